@@ -1,6 +1,6 @@
 """The ``telegraft`` command.
 
-This module owns the command and the sub-commands of the implementation. The other packages add theirs through the
+This module defines the command and the subcommands of the implementation. The other packages add theirs through the
 entry-point group ``telegraft.commands``: each entry point loads to a function that takes the typer application.
 """
 
@@ -22,7 +22,7 @@ COMMANDS_GROUP = "telegraft.commands"
 
 app = typer.Typer(
     name="telegraft",
-    help="A replicated chat service on its own Raft, and the machinery that checks it.",
+    help="A replicated chat service on its own Raft implementation, with tools to verify it.",
     cls=PlainGroup,
     rich_markup_mode=None,
     no_args_is_help=True,
@@ -31,8 +31,8 @@ app = typer.Typer(
 )
 
 
-def _say_version(asked: bool) -> None:
-    if asked:
+def _print_version(requested: bool) -> None:
+    if requested:
         print(f"telegraft {importlib.metadata.version('telegraft')}")
         raise typer.Exit
 
@@ -40,21 +40,21 @@ def _say_version(asked: bool) -> None:
 @app.callback()
 def telegraft(
     version: Annotated[
-        bool, typer.Option("--version", is_eager=True, callback=_say_version, help="Print the version, and end.")
+        bool, typer.Option("--version", is_eager=True, callback=_print_version, help="Print the version and exit.")
     ] = False,
 ) -> None:
-    """The options of the command itself."""
+    """Handle the global options."""
 
 
 @app.command()
 def node(
     config: Annotated[Path, typer.Option("--config", help="The node's configuration, a TOML file.")],
     end_with_parent: Annotated[
-        bool, typer.Option("--end-with-parent", help="End when the process that started this one ends.")
+        bool, typer.Option("--end-with-parent", help="Exit when the parent process exits.")
     ] = False,
     parent_id: Annotated[
         int | None,
-        typer.Option("--parent-id", min=1, help="With --end-with-parent: the id of the process that starts this one."),
+        typer.Option("--parent-id", min=1, help="With --end-with-parent: the process id of the parent."),
     ] = None,
 ) -> None:
     """Run one node from a configuration file, until SIGTERM or Ctrl-C."""
@@ -65,31 +65,20 @@ def node(
 def statemachine(
     data_dir: Annotated[Path, typer.Option("--data-dir", help="The data directory of the node.")],
     parent_id: Annotated[
-        int | None, typer.Option("--parent-id", min=1, help="End when this process, which starts this one, ends.")
+        int | None, typer.Option("--parent-id", min=1, help="Exit when the parent process with this id exits.")
     ] = None,
 ) -> None:
-    """Run the chat's state machine in a process of its own, for a node with `chat_process = "separate"`."""
+    """Run the chat's state machine in its own process, for a node with `chat_process = "separate"`."""
     raise typer.Exit(run_state_machine(str(data_dir), parent_id=parent_id))
 
 
 app.add_typer(commands.app)
 
 OWN_COMMANDS = frozenset(
-    {
-        "node",
-        "statemachine",
-        "cluster",
-        "init",
-        "member",
-        "transfer",
-        "backup",
-        "restore",
-        "doctor",
-        "auth",
-        "certs",
-        "chat",
-    }
+    {"node", "statemachine", "cluster", "chat"}
+    | {"init", "member", "transfer", "backup", "restore", "doctor", "auth", "certs"}
 )
+"""The commands that need no other package: those that run a program, and those that administer a cluster."""
 
 
 POSIX_MODULES = frozenset({"fcntl", "resource", "termios"})
@@ -117,18 +106,18 @@ LISTED = {
         "model": "Model-check the specification, and check the implementation against it.",
     },
 }
-"""The commands that the project's other packages register, by entry point, each with its line in the list of commands.
-So the list is shown without importing these packages, which takes a second."""
+"""The commands of the other packages and their summaries, by entry point. This lets ``--help`` list them without
+importing those packages, which takes a second."""
 
 LISTED_GROUPS = frozenset({"harness", "bench", "model"})
-"""The commands among them that have sub-commands: they come last in the list."""
+"""The commands in ``LISTED`` that have subcommands. The help lists them last."""
 
 
 def build(command: str | None = None) -> typer.Typer:
-    """The whole command: the sub-commands above and those of the other packages, in the order of their names.
+    """Register the subcommands of the other packages, sorted by entry point, and return the application.
 
-    With the name of a ``command``, or an empty one for the list of commands, only the packages that it needs are
-    imported: the one that registers it, or those whose commands are not known. The other commands are only listed.
+    Given a ``command`` (empty for the command list), import only the package that registers it, or else the packages
+    that are not in ``LISTED``. The other commands get placeholders.
     """
     found = sorted(importlib.metadata.entry_points(group=COMMANDS_GROUP), key=lambda entry_point: entry_point.name)
     chosen = [one for one in found if command in (one.name, *LISTED.get(one.value, ()))]
@@ -142,17 +131,17 @@ def build(command: str | None = None) -> typer.Typer:
 
 
 def _list(commands: dict[str, str]) -> None:
-    """Show these commands in the list of commands. None of them is the one that is called."""
-    for name, words in commands.items():
+    """Register placeholders that only show these commands in the help."""
+    for name, summary in commands.items():
         if name in LISTED_GROUPS:
-            app.add_typer(typer.Typer(), name=name, help=words)
+            app.add_typer(typer.Typer(), name=name, help=summary)
         else:
-            app.command(name, help=words)(lambda: None)
+            app.command(name, help=summary)(lambda: None)
 
 
 @crash_guard()
 def main() -> None:
-    """Run the command. A node starts without loading the packages that only judge it."""
+    """Run the command line, loading the checking tools only if the command needs them."""
     words = sys.argv[1:]
     command = next((word for word in words if not word.startswith("-")), "")  # the options before it take no value
     try:

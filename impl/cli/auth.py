@@ -43,14 +43,14 @@ def register(
 @app.command("close-registration")
 def close_registration(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
     """Allow only administrators to register users, with `telegraft auth register USERNAME --other`."""
-    _need_administrator()
+    _require_token()
     operate(cluster, lambda api: api.request("PUT", "/v1/registration/closed", None))
 
 
 @app.command("open-registration")
 def open_registration(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
     """Allow anyone to register again."""
-    _need_administrator()
+    _require_token()
     operate(cluster, lambda api: api.request("DELETE", "/v1/registration/closed", None))
 
 
@@ -83,7 +83,7 @@ def set_password(
         another = _password("New password: ", again=True)
         operate(cluster, lambda api: _reset_password(api, username, another))
         return
-    old = _password("Old password (none yet: empty): ")
+    old = _password("Old password (empty if none): ")
     new = _password("New password: ", again=True)
     operate(cluster, lambda api: _change_password(api, username, old, new), in_session=False)
 
@@ -111,7 +111,7 @@ def log_out(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
     try:
         session_id = session_of(token())
     except ValueError as error:
-        raise typer.BadParameter(f"{TOKEN_VARIABLE} holds no token of a session") from error
+        raise typer.BadParameter(f"{TOKEN_VARIABLE} does not hold a session token") from error
     operate(cluster, lambda api: api.request("DELETE", f"/v1/sessions/{session_id}", None))
 
 
@@ -195,12 +195,12 @@ def claim(
     operate(cluster, lambda api: api.request("POST", "/v1/administrators", {"claim": secret}))
 
 
-def _need_administrator() -> None:
+def _require_token() -> None:
     """Raise ``BadParameter`` if no token is set, with advice on logging in and creating the first administrator."""
     if not token():
         raise typer.BadParameter(
-            f"this is for administrators: export {TOKEN_VARIABLE}=$(telegraft auth log-in USERNAME). "
-            "`telegraft auth require USERNAME` makes the first one"
+            f"this command requires an administrator: export {TOKEN_VARIABLE}=$(telegraft auth log-in USERNAME). "
+            "`telegraft auth require USERNAME` creates the first one"
         )
 
 

@@ -1,23 +1,30 @@
-"""``telegraft backup``: downloads a snapshot. The file gets its final name only after it is synced and verified."""
+"""``telegraft backup``: saves a snapshot of a running or stopped node. Only a complete file gets the name."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import httpx2
 
+from impl.chat.node.data_directory import DATABASE, open_chat_directory
+from impl.chat.store.database import StateUnusable
 from impl.client.operator import NodeApi, OperatorError, error_from_response
 from impl.http import wire
+from impl.raft.log import RaftLog
+from impl.runtime.config import ConfigError, NodeConfig, load_config
+from impl.runtime.output import done, explain
 from impl.storage.disk import RealDisk, RealFile
-from impl.storage.errors import FormatTooNew, SnapshotDamaged
-from impl.storage.snapshot_file import payload
+from impl.storage.errors import DiskFull, FormatTooNew, SnapshotDamaged, StorageError, StorageFailed
+from impl.storage.snapshot_file import verify_snapshot
+from impl.storage.snapshots import Snapshot, SnapshotStore
 
 SNAPSHOT_TIMEOUT_S = 90.0
 """The timeout for each chunk. A node may need up to a minute to take the snapshot."""
 
-PIECE_BYTES = 256 * 1024
+CHUNK_BYTES = 256 * 1024
 
 
 async def download(api: NodeApi, file: Path, *, fresh: bool) -> tuple[int, int]:
@@ -31,14 +38,14 @@ async def download(api: NodeApi, file: Path, *, fresh: bool) -> tuple[int, int]:
                     await response.aread()
                     raise error_from_response(response)
                 size_bytes = 0
-                async for piece in response.aiter_bytes(PIECE_BYTES):
+                async for piece in response.aiter_bytes(CHUNK_BYTES):
                     draft.write(size_bytes, piece)
                     size_bytes += len(piece)
             if size_bytes != int(response.headers["Content-Length"]):
-                raise OperatorError(f"the backup was cut short after {size_bytes} bytes: ask again")
+                raise OperatorError(f"the download ended early, after {size_bytes} bytes: try again")
     except httpx2.RequestError as error:
         raise OperatorError(
-            f"{api.url} stopped answering ({type(error).__name__}): ask again, or another node"
+            f"{api.url} stopped responding ({type(error).__name__}): try again, or use another node"
         ) from error
     return int(response.headers[wire.SNAPSHOT_INDEX_HEADER]), size_bytes
 
@@ -63,8 +70,8 @@ def _draft_of(file: Path) -> Iterator[RealFile]:
             disk.sync_directory(file.parent)
     except OSError as error:
         raise OperatorError(
-            f"{file} cannot be written ({error.strerror or error}): name a file in a directory that exists, on a disk "
-            "with room, where you may write"
+            f"{file} cannot be written ({error.strerror or error}): choose an existing, writable directory with enough "
+            "free space"
         ) from error
     finally:
         with suppress(OSError):
@@ -74,16 +81,44 @@ def _draft_of(file: Path) -> Iterator[RealFile]:
 def _check(draft: Path) -> None:
     """Verify a download. Raises ``OperatorError`` if it is corrupt or its format is too new, and ``OSError``."""
     try:
-        for _ in payload(RealDisk(), draft):
-            pass
+        verify_snapshot(RealDisk(), draft)
     except SnapshotDamaged as error:
         raise OperatorError(
-            f"the backup arrived damaged at byte {error.offset} ({error.problem}), and was not kept: ask again. The "
-            "node checks its snapshot before it sends it; if this happens twice, check the disk here and the network "
-            "on the way, or ask another node"
+            f"the backup arrived damaged at byte {error.offset} ({error.problem}), and was discarded: try again. The "
+            "node verifies its snapshot before sending it; if this happens twice, check the local disk and the "
+            "network, or use another node"
         ) from error
     except FormatTooNew as error:
         raise OperatorError(
             f"the node sends snapshots of format {error.found}, and this release reads up to {error.supported}, so the "
             "backup cannot be checked here: take it with the `telegraft` of the release that the node runs"
         ) from error
+
+
+def save(config: NodeConfig, file: Path) -> Snapshot:
+    """Write a stopped node's applied state to a new snapshot file, leaving no file on error.
+
+    This works without a quorum, which an online backup needs to verify the operator's token. Raises ``StorageError``,
+    ``StateUnusable`` and ``OSError``.
+    """
+    disk = RealDisk()
+    with (
+        closing(open_chat_directory(disk, config, config.data_dir / DATABASE)) as opened,
+        TemporaryDirectory(prefix=f"{file.name}.", dir=file.parent) as folder,
+    ):
+        with closing(opened.machine.open_snapshot()) as state:
+            base = RaftLog(opened.entries, opened.base).base_at(state.applied_index)
+            store = SnapshotStore(disk, Path(folder), opened.identity, has_accounts=opened.snapshots.has_accounts)
+            saved = store.save(base, state.write_to)
+        saved.path.rename(file)
+    return saved
+
+
+def save_offline(config_path: Path, file: Path) -> int:
+    """Run ``telegraft backup --config`` and return the exit status."""
+    try:
+        saved = save(load_config(config_path), file)
+    except Exception as raised:
+        return explain(raised, (ConfigError, StorageError, StateUnusable, OSError), (StorageFailed, DiskFull))
+    done(f"{file}: everything up to entry {saved.base.index}, {saved.size_bytes:,} bytes")
+    return 0

@@ -30,7 +30,7 @@ NODE_DAYS = 365
 CLOCK_SKEW = timedelta(hours=1)
 """Certificates are backdated by this much to tolerate clock skew."""
 
-THIS_MACHINE = ("localhost", "127.0.0.1", "::1")
+LOCAL_HOSTS = ("localhost", "127.0.0.1", "::1")
 """Hosts included in every certificate, for local access by the operator."""
 
 PRIVATE_MODE = 0o600
@@ -50,7 +50,7 @@ class Authority:
         self._cluster = cluster
         self.file, self._key_file = folder / "ca.pem", folder / "ca.key"
         if not self.file.exists() and not self._key_file.exists():
-            self._found()
+            self._create()
         try:
             self._certificate = x509.load_pem_x509_certificate(self.file.read_bytes())
             key = serialization.load_pem_private_key(self._key_file.read_bytes(), None)
@@ -59,13 +59,13 @@ class Authority:
             self._key = key
         except FileNotFoundError as error:
             raise CannotCertify(
-                f"{error.filename} is missing beside the other file of the authority: bring it back, or use another "
-                "--dir for a new authority, and give every node a certificate of that one"
+                f"{error.filename} is missing from the CA directory: restore it, or create a new CA in another "
+                "--dir and issue new certificates for all nodes"
             ) from error
         except (ValueError, TypeError) as error:
-            raise CannotCertify(f"the authority in {folder} cannot be read: {error}") from error
+            raise CannotCertify(f"the CA in {folder} cannot be read: {error}") from error
 
-    def _found(self) -> None:
+    def _create(self) -> None:
         self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         key = ec.generate_private_key(ec.SECP256R1())
         name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"Telegraft {self._cluster}")])
@@ -83,12 +83,12 @@ class Authority:
     def certify(self, node_id: int, hosts: list[str]) -> Path:
         """Issue a node's certificate and return its path. Raises ``CannotCertify`` if the file exists."""
         file = self.file_of(node_id)
-        names = [x509.DNSName(node_name(self._cluster, node_id)), *map(_host, dict.fromkeys((*hosts, *THIS_MACHINE)))]
+        names = [x509.DNSName(node_name(self._cluster, node_id)), *map(_host, dict.fromkeys((*hosts, *LOCAL_HOSTS)))]
         try:
             self._issue(file, names, replace=False)
         except FileExistsError as error:
             raise CannotCertify(
-                f"{file} exists: to replace it by a new one with the same names, use --renew"
+                f"{file} exists: use --renew to replace it with a new one for the same names"
             ) from error
         return file
 
@@ -99,9 +99,9 @@ class Authority:
             old = x509.load_pem_x509_certificate(file.read_bytes())
             names = old.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         except FileNotFoundError as error:
-            raise CannotCertify(f"{file} does not exist: leave out --renew to make it") from error
+            raise CannotCertify(f"{file} does not exist: omit --renew to create it") from error
         except (ValueError, x509.ExtensionNotFound) as error:
-            raise CannotCertify(f"{file} holds no certificate of a node: {error}") from error
+            raise CannotCertify(f"{file} is not a node certificate: {error}") from error
         self._issue(file, list(names), replace=True)
         return file
 
@@ -196,8 +196,8 @@ def main(folder: Path, cluster: str, nodes: list[str], *, renew: bool) -> int:
     done("\n".join([f"{file}: {'renewed' if renew else 'certificate and key'}" for file in made]))
     if not renew:
         done(
-            f"{authority.file}: the authority, for every node (peer_ca) and client (TELEGRAFT_CA). Keep "
-            f"{folder / 'ca.key'} to yourself: it makes further nodes"
+            f"{authority.file}: the CA certificate, for every node (peer_ca) and client (TELEGRAFT_CA). Keep "
+            f"{folder / 'ca.key'} private: it signs new node certificates"
         )
     return 0
 

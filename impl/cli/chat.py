@@ -15,7 +15,7 @@ from impl.ui.terminal.tty import CannotTalk, chat
 
 FIND_TIMEOUT_S = 5.0
 
-PATIENCE_S: Final = 120.0
+DISCOVERY_TIMEOUT_S: Final = 120.0
 """How long to retry discovery, since nodes may be starting or partitioned."""
 
 PAUSE_S: Final = 1.0
@@ -26,8 +26,8 @@ def main(urls: list[str], username: str, chat_id: int | None) -> int:
     """Run ``telegraft chat`` and return the exit status."""
 
     async def run() -> None:
-        patience_s = PATIENCE_S if sys.stdin.isatty() else 0.0  # fail fast when not interactive
-        await chat(await all_nodes(urls, patience_s), username, chat_id)
+        timeout_s = DISCOVERY_TIMEOUT_S if sys.stdin.isatty() else 0.0  # fail fast when not interactive
+        await chat(await all_nodes(urls, timeout_s), username, chat_id)
 
     try:
         NodeSelector(urls)
@@ -40,10 +40,10 @@ def main(urls: list[str], username: str, chat_id: int | None) -> int:
     return 0
 
 
-async def all_nodes(urls: list[str], patience_s: float) -> list[str]:
-    """Return ``urls`` followed by the other nodes' URLs. Retry for ``patience_s``, then raise the client's error."""
-    give_up_s = trio.current_time() + patience_s
-    is_told = False
+async def all_nodes(urls: list[str], timeout_s: float) -> list[str]:
+    """Return ``urls`` followed by the other nodes' URLs. Retry for ``timeout_s``, then raise the client's error."""
+    give_up_s = trio.current_time() + timeout_s
+    is_reported = False
     async with Client(urls, timeout_s=FIND_TIMEOUT_S) as client:
         while True:
             try:
@@ -51,9 +51,9 @@ async def all_nodes(urls: list[str], patience_s: float) -> list[str]:
             except (NotDone, OutcomeUnknown) as error:
                 if trio.current_time() >= give_up_s:
                     raise
-                if not is_told:
+                if not is_reported:
                     ERROR.say(f"{error}\ntrying again; --cluster URL names other nodes")
-                is_told = True
+                is_reported = True
                 await trio.sleep(PAUSE_S)
             else:
                 return [*urls, *(url for url in others if url and url not in urls)]

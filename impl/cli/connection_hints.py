@@ -12,7 +12,7 @@ from pathlib import Path
 from impl.http.limits import USERNAME_MAX_CHARACTERS, USERNAME_PATTERN
 from impl.runtime.output import OUT
 
-SOMEBODY = "ann"
+DEFAULT_USERNAME = "ann"
 
 
 def ways_in(link: str) -> str:
@@ -29,7 +29,7 @@ def view_of_nodes(url: str) -> str:
     return f"See the nodes in a browser\n{url}/#nodes"
 
 
-class Invitation:
+class ConnectionHints:
     """Prints the connection hints once, after every node has been tried and a majority is up."""
 
     def __init__(self, urls: Mapping[int, str], *, has_program: bool = False) -> None:
@@ -38,19 +38,19 @@ class Invitation:
         self._urls = urls
         self._tried: set[int] = set()
         self._up: set[int] = set()
-        self._is_said = False
+        self._is_printed = False
 
     def tried(self, node_id: int, *, is_up: bool) -> None:
         """Record whether a node has started."""
         self._tried.add(node_id)
         if is_up:
             self._up.add(node_id)
-        if not self._is_said and self._tried == self._urls.keys() and 2 * len(self._up) > len(self._urls):
-            self._is_said = True
+        if not self._is_printed and self._tried == self._urls.keys() and 2 * len(self._up) > len(self._urls):
+            self._is_printed = True
             url = self._urls[min(self._up)]
             OUT.say(f"{ways_in(url)}\n{view_of_nodes(url)}")
             if self._has_program:
-                OUT.say(f"Your program gets its commands at\n{url}/v1/state-machine/commands")
+                OUT.say(f"Send commands to your state machine at\n{url}/v1/state-machine/commands")
 
 
 def program() -> str:
@@ -64,6 +64,6 @@ def username() -> str:
     try:
         name = getpass.getuser().lower()
     except (OSError, KeyError):  # the user id has no login name
-        return SOMEBODY
+        return DEFAULT_USERNAME
     is_possible = re.match(USERNAME_PATTERN, name) and len(name) <= USERNAME_MAX_CHARACTERS
-    return name if is_possible else SOMEBODY
+    return name if is_possible else DEFAULT_USERNAME

@@ -15,18 +15,19 @@ import sys
 from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import trio
 
-from impl.cli.connection_hints import Invitation
+from impl.cli.connection_hints import ConnectionHints
 from impl.cli.dev_cluster_layout import (
     CERTIFICATES,
     ClusterError,
-    found,
+    bootstrap,
+    ephemeral_port_warning,
     initial_members,
-    lost,
+    lost_data_advice,
     node_folder,
-    port_at_risk,
     port_in_use,
     resume,
 )
@@ -65,17 +66,17 @@ async def _keep_running(
     node_id: int,
     configs: Mapping[int, NodeConfig],
     folder: Path,
-    invitation: Invitation,
+    hints: ConnectionHints,
     *,
     restart: bool,
     trace: bool,
 ) -> None:
     """Supervise one node, restarting it if ``restart`` is set. Return when it stays down."""
     worked = False
-    said = ""  # the last reported exit reason; cleared when the node becomes ready
-    by_hand = f"telegraft node --config {folder / 'node.toml'}"
+    reported = ""  # the last reported exit reason; cleared when the node becomes ready
+    start_command = f"telegraft node --config {folder / 'node.toml'}"
     while True:
-        await _until_ports_are_free(configs[node_id], invitation)
+        await _until_ports_are_free(configs[node_id], hints)
         log_begins = _size(folder / "node.log")
         environment = {**os.environ, "TELEGRAFT_TRACE_FILE": str((folder / TRACE).resolve())} if trace else None
         process = spawn(
@@ -87,46 +88,46 @@ async def _keep_running(
                 line = await _first_line(stdout)
             process.stdout.close()
             if line:
-                worked, said = True, ""
+                worked, reported = True, ""
                 ready = json.loads(line)
                 scheme = "http" if configs[node_id].http_certificate is None else "https"
                 OUT.say(f"node {node_id}  {scheme}://{ready['http']}  pid {ready['pid']}")
-                invitation.tried(node_id, is_up=True)
+                hints.tried(node_id, is_up=True)
             await wait_for_exit([process], POLL_S)
         except BaseException:
             with trio.CancelScope(shield=True):
                 await terminate([process], STOP_TIMEOUT_S)
             raise
         status = process.returncode or 0
-        how = f"killed by {signal.Signals(-status).name}" if status < 0 else f"ended with status {status}"
+        how = f"killed by {signal.Signals(-status).name}" if status < 0 else f"exited with status {status}"
         if status > 0 or (status == 0 and not worked):
-            why = lost(node_id, configs) or _exit_reason(folder / "node.log", log_begins)
-            if why != said:
-                OUT.say(f"node {node_id}  {'has ended' if worked else 'cannot be started'}: {why}")
-                invitation.tried(node_id, is_up=False)
-            if not worked and why == said:  # the same startup failure twice: give up
-                OUT.say(f"node {node_id}  stays down; once that is repaired, start it with: {by_hand}")
+            why = lost_data_advice(node_id, configs) or _exit_reason(folder / "node.log", log_begins)
+            if why != reported:
+                OUT.say(f"node {node_id}  {'exited' if worked else 'cannot be started'}: {why}")
+                hints.tried(node_id, is_up=False)
+            if not worked and why == reported:  # the same startup failure twice: give up
+                OUT.say(f"node {node_id}  stays down; once that is fixed, start it with: {start_command}")
                 return
-            if why == said and restart:
+            if why == reported and restart:
                 await trio.sleep(RESTART_PAUSE_S)
                 continue
-            said = why
+            reported = why
         if not restart:
-            OUT.say(f"node {node_id}  {how}; start it again with: {by_hand}")
+            OUT.say(f"node {node_id}  {how}; start it again with: {start_command}")
             return
-        OUT.say(f"node {node_id}  {how}; starts again in {RESTART_PAUSE_S:g} s")
+        OUT.say(f"node {node_id}  {how}; restarts in {RESTART_PAUSE_S:g} s")
         await trio.sleep(RESTART_PAUSE_S)
 
 
-async def _until_ports_are_free(config: NodeConfig, invitation: Invitation) -> None:
+async def _until_ports_are_free(config: NodeConfig, hints: ConnectionHints) -> None:
     """Wait until the node's ports are free, reporting each change in what occupies them."""
-    said = ""
+    reported = ""
     pause_s = PORT_PAUSE_MIN_S
     while why := port_in_use(config):
-        if why != said:
-            OUT.say(f"node {config.node_id}  waits for a port: {why}")
-            invitation.tried(config.node_id, is_up=False)
-        said = why
+        if why != reported:
+            OUT.say(f"node {config.node_id}  is waiting for a port: {why}")
+            hints.tried(config.node_id, is_up=False)
+        reported = why
         await trio.sleep(pause_s)
         pause_s = min(2 * pause_s, PORT_PAUSE_MAX_S)
 
@@ -147,31 +148,32 @@ def _size(file: Path) -> int:
 def _exit_reason(log: Path, begin: int) -> str:
     """Extract a node's exit reason from its log, starting at byte offset ``begin``."""
     lines = log.read_bytes()[begin:].decode("utf-8", "replace").strip().splitlines()
-    said = next((line for line in reversed(lines) if line.startswith("telegraft: ")), "")
-    if not said:
-        return f"it ended unexpectedly, see {log}"
-    return said.removeprefix("telegraft: ")
+    reported = next((line for line in reversed(lines) if line.startswith("telegraft: ")), "")
+    if not reported:
+        return f"it exited unexpectedly, see {log}"
+    return reported.removeprefix("telegraft: ")
 
 
-async def _run(
+async def run(
     nodes: int,
     data_dir: Path,
     http_port: int | None,
     peer_port: int | None,
     *,
     restart: bool,
-    trace: bool,
-    tls: bool,
-    state_machine: Path | None,
+    trace: bool = False,
+    tls: bool = False,
+    state_machine: Path | None = None,
 ) -> None:
+    """Create or resume the cluster and supervise it until a signal. Ports that were not given are None."""
     if not initial_members(data_dir):
         ports = http_port or DEFAULT_HTTP_PORT, peer_port or DEFAULT_PEER_PORT
-        found(data_dir, nodes, *ports, tls=tls, state_machine=state_machine)
+        bootstrap(data_dir, nodes, *ports, tls=tls, state_machine=state_machine)
     configs = resume(data_dir, nodes, http_port, peer_port)
     if tls and any(config.http_certificate is None for config in configs.values()):
         raise ClusterError(
             f"--tls is for a new cluster, and the one in {data_dir} has no certificates: use another --data-dir, or "
-            "make some and name them in every node.toml (docs/operating.md)"
+            "create certificates and set them in every node.toml (docs/operating.md)"
         )
     if state_machine is not None and any(config.state_machine != state_machine for config in configs.values()):
         raise ClusterError(
@@ -182,11 +184,11 @@ async def _run(
     if tls:
         url, authority = next(iter(configs.values())).url, (data_dir / CERTIFICATES / "ca.pem").resolve()
         OUT.say(f"for commands and clients: export {URL_VARIABLE}={url} TELEGRAFT_CA={authority}")
-        OUT.say("browsers warn of the nodes' certificates until they trust that authority, too")
-    if warning := port_at_risk(configs):
+        OUT.say("browsers warn about the nodes' certificates until they trust that CA")
+    if warning := ephemeral_port_warning(configs):
         OUT.say(warning)
     urls = {node_id: config.url for node_id, config in configs.items()}
-    invitation = Invitation(urls, has_program=any(config.state_machine for config in configs.values()))
+    hints = ConnectionHints(urls, has_program=any(config.state_machine for config in configs.values()))
     # Keep the receiver open throughout, so that a second signal cannot interrupt shutdown and leave nodes running.
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
         async with trio.open_nursery() as nursery:
@@ -200,32 +202,20 @@ async def _run(
             async with trio.open_nursery() as supervisors:
                 for node_id in configs:
                     folder = node_folder(data_dir, node_id)
-                    if why := lost(node_id, configs):
+                    if why := lost_data_advice(node_id, configs):
                         OUT.say(f"node {node_id}  cannot be started: {why}")
-                        invitation.tried(node_id, is_up=False)
+                        hints.tried(node_id, is_up=False)
                     else:
                         supervisors.start_soon(
-                            partial(_keep_running, node_id, configs, folder, invitation, restart=restart, trace=trace)
+                            partial(_keep_running, node_id, configs, folder, hints, restart=restart, trace=trace)
                         )
             raise ClusterError("no node is running")
 
 
-def main(
-    nodes: int,
-    data_dir: Path,
-    http_port: int | None,
-    peer_port: int | None,
-    *,
-    restart: bool,
-    trace: bool = False,
-    tls: bool = False,
-    state_machine: Path | None = None,
-) -> int:
-    """Run the cluster until it stops and return the exit status. Ports not given on the command line are None."""
-    program = state_machine and state_machine.resolve()
-    run = partial(_run, nodes, data_dir, http_port, peer_port, restart=restart, trace=trace, tls=tls)
+def main(nodes: int, data_dir: Path, http_port: int | None, peer_port: int | None, **options: Any) -> int:
+    """Call ``run`` and return the exit status."""
     try:
-        trio.run(partial(run, state_machine=program))
+        trio.run(partial(run, nodes, data_dir, http_port, peer_port, **options))
     except Exception as raised:
         return explain(raised, (ClusterError, ConfigError, StorageError, OSError), ())
     return 0

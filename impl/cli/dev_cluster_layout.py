@@ -17,7 +17,7 @@ import tomli_w
 
 from impl.cli.init import format_node
 from impl.runtime.config import NodeConfig, load_config, parse_address
-from impl.runtime.ports import ENDED_CONNECTION, outgoing_ports, taken_by
+from impl.runtime.ports import TIME_WAIT_MESSAGE, outgoing_ports, taken_by
 from impl.storage.identity import IDENTITY_FILE
 
 HOST = "127.0.0.1"
@@ -62,7 +62,7 @@ def node_folder(data_dir: Path, node_id: int) -> Path:
     return data_dir / f"node-{node_id}"
 
 
-def found(
+def bootstrap(
     data_dir: Path,
     nodes: int,
     http_port: int,
@@ -87,7 +87,7 @@ def found(
             (folder / "node.toml").write_text(tomli_w.dumps(config), encoding="utf-8")
         except OSError as error:
             raise ClusterError(
-                f"{folder} cannot be made ({error.strerror}): name another --data-dir, where you may write"
+                f"{folder} cannot be created ({error.strerror}): choose a writable --data-dir"
             ) from error
         format_node(load_config(folder / "node.toml"), join=False)
 
@@ -101,7 +101,7 @@ def _certify(folder: Path, nodes: int) -> None:
             if not authority.file_of(node_id).exists():  # may remain from an interrupted first start
                 authority.certify(node_id, [])
     except (CannotCertify, OSError) as error:
-        raise ClusterError(f"no certificates can be made in {folder}: {error}") from error
+        raise ClusterError(f"cannot create certificates in {folder}: {error}") from error
 
 
 def check_ports(configs: Mapping[int, Mapping[str, Any]], http_port: int, peer_port: int) -> None:
@@ -115,13 +115,13 @@ def check_ports(configs: Mapping[int, Mapping[str, Any]], http_port: int, peer_p
         for use, option in (("http", "--http-port"), ("peer", "--peer-port")):
             try:
                 taken = taken_by(*parse_address(config[use]))
-                why = f"it is {taken}, or" if taken not in ("", ENDED_CONNECTION) else ""
+                why = f"it is {taken}, or" if taken not in ("", TIME_WAIT_MESSAGE) else ""
             except OSError as error:
                 why = f"{error.strerror}:"
             if why:
                 raise ClusterError(
                     f"{config[use]} cannot be used for node {config['node_id']}: {why} choose another {option}; "
-                    "nothing was made"
+                    "nothing was created"
                 )
 
 
@@ -135,15 +135,15 @@ def port_in_use(config: NodeConfig) -> str:
     return ""
 
 
-def port_at_risk(configs: Mapping[int, NodeConfig]) -> str:
+def ephemeral_port_warning(configs: Mapping[int, NodeConfig]) -> str:
     """Return a warning for the first node port in the ephemeral port range, or an empty string."""
     outgoing = outgoing_ports()
     for config in configs.values():
         for address in (config.http, config.peer):
             if (port := parse_address(address)[1]) in outgoing:
                 return (
-                    f"port {port} of node {config.node_id} is one that this system also gives to outgoing connections "
-                    f"({outgoing.start} to {outgoing.stop - 1}): while the node is down, one of them may take it"
+                    f"port {port} of node {config.node_id} is in the ephemeral port range "
+                    f"({outgoing.start} to {outgoing.stop - 1}): while the node is down, a connection may take it"
                 )
     return ""
 
@@ -158,7 +158,7 @@ def resume(data_dir: Path, nodes: int, http_port: int | None, peer_port: int | N
             if given is not None and port != given + node_id - 1:
                 raise ClusterError(
                     f"{option} {given} is for a new cluster, and {data_dir} holds one whose node {node_id} has port "
-                    f"{port}: leave the option out, use another --data-dir, or stop the cluster and change `{use}`, "
+                    f"{port}: omit the option, use another --data-dir, or stop the cluster and change `{use}`, "
                     "`peers` and `peer_urls` in every node.toml"
                 )
     return configs
@@ -177,8 +177,8 @@ def check_folders(data_dir: Path, nodes: int) -> None:
         )
     else:
         advice = (
-            "a folder is missing. Bring it back, or use another --data-dir. A node whose folder is lost for good is "
-            "not founded again but replaced (docs/operating.md)"
+            "a folder is missing. Restore it, or use another --data-dir. A node whose folder is permanently lost "
+            "must be replaced, not bootstrapped again (docs/operating.md)"
         )
     raise ClusterError(f"{data_dir} holds a cluster of {len(existing)} nodes ({names}), not {nodes}: {advice}")
 
@@ -189,7 +189,7 @@ def initial_members(data_dir: Path) -> list[int]:
     return sorted(int(suffix) for suffix in suffixes if suffix.isdecimal())
 
 
-def lost(node_id: int, configs: Mapping[int, NodeConfig]) -> str:
+def lost_data_advice(node_id: int, configs: Mapping[int, NodeConfig]) -> str:
     """Return recovery instructions if an initial member's data is gone, otherwise an empty string. The node itself
     reports corrupt data."""
     config = configs[node_id]
@@ -198,9 +198,9 @@ def lost(node_id: int, configs: Mapping[int, NodeConfig]) -> str:
     other = next((config.url for other, config in configs.items() if other != node_id), "URL")
     file = config.data_dir.parent / "node.toml"
     return (
-        f"its data in {config.data_dir} is gone, and {file} says that it has run before. It is not formatted again: a "
-        "node that has lost its log could make the group lose acknowledged messages. If the data is elsewhere (a disk "
-        "that is not mounted?), bring it back. If it is lost, replace the node while the others run:\n"
+        f"its data in {config.data_dir} is gone, and {file} shows that it has run before. It is not formatted again: a "
+        "node that has lost its log could make the cluster lose acknowledged messages. If the data is elsewhere (an "
+        "unmounted disk?), restore it. If it is lost, replace the node while the others run:\n"
         f"  telegraft member remove {node_id} --cluster {other}\n"
         f"  telegraft init --join --config {file}\n"
         f"  telegraft node --config {file}\n"

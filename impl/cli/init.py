@@ -22,18 +22,16 @@ def format_node(config: NodeConfig, *, join: bool, segment_bytes: int = DEFAULT_
     if join:
         owner = Identity(config.cluster, config.node_id, incarnation=new_incarnation())
         base = Base()
-        said = "start it, then add it: telegraft member add --cluster URL-OF-ANY-MEMBER URL-OF-THIS-NODE"
+        advice = "start it, then add it: telegraft member add --cluster URL-OF-ANY-MEMBER URL-OF-THIS-NODE"
     else:
         owner = Identity(config.cluster, config.node_id)
         base = Base(configuration=founding(config.voters))
         others = ", ".join(str(voter) for voter in config.voters if voter != config.node_id)
-        said = f"it founds cluster {config.cluster!r} " + (
-            f"together with nodes {others}"
-            if others
-            else "alone; a node that is to join a group is formatted with --join"
+        advice = f"it bootstraps cluster {config.cluster!r} " + (
+            f"together with nodes {others}" if others else "alone; to join an existing cluster, format with --join"
         )
     format_directory(RealDisk(), config.data_dir, owner, base, segment_bytes=segment_bytes, has_accounts=not join)
-    return f"formatted {config.data_dir} for node {config.node_id}; {said}"
+    return f"formatted {config.data_dir} for node {config.node_id}; {advice}"
 
 
 def main(config_path: Path, *, join: bool) -> int:

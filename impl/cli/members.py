@@ -24,22 +24,22 @@ CATCH_UP_TIMEOUT_S = 600.0
 CAUGHT_UP_ENTRIES = 200
 """The maximum lag, in log entries, at which a learner can be promoted."""
 
-RACES = ("configuration-changed", "change-in-progress")
+CONFLICT_REASONS = ("configuration-changed", "change-in-progress")
 """Rejection reasons that indicate a concurrent change."""
 
-MAX_RACES = 10
+MAX_CONFLICTS = 10
 """The number of attempts to add a learner despite concurrent changes."""
 
-Say = Callable[[str], None]
+Reporter = Callable[[str], None]
 
 
-class Group:
+class ClusterAdmin:
     """Membership operations through one node. They report progress to ``say`` and raise ``OperatorError``.
 
     Unless ``force`` is set, the leader rejects a change that would leave no reachable quorum (``no-quorum``).
     """
 
-    def __init__(self, api: NodeApi, say: Say, *, force: bool = False) -> None:
+    def __init__(self, api: NodeApi, say: Reporter, *, force: bool = False) -> None:
         self.api = api
         self.say = say
         self.force = force
@@ -52,31 +52,31 @@ class Group:
         its role and has its address updated."""
         group = await self.look()
         status = await self.api.at(url).status()
-        new = newcomer(status, group["cluster"], url)
+        new = new_member(status, group["cluster"], url)
         node_id = int(new["node_id"])
-        there = member_of(group, node_id)
-        if there is None:
+        existing = member_of(group, node_id)
+        if existing is None:
             if status.membership != "waiting":
                 raise OperatorError(
-                    f"the node at {url} says that it is a {status.membership} of a group, and it is not a member of "
-                    "this one: its directory was formatted as a founder, or has been a member before. Stop it, move "
+                    f"the node at {url} is a {status.membership} of another cluster, not a member of this one: its "
+                    "directory was formatted as an initial member, or was used before. Stop it, move "
                     "the directory away, format a new one (telegraft init --join), start it and add it again"
                 )
             await self._add_learner(group, new)
-            self.say(f"node {node_id} is a learner now; it gets the log, or a snapshot and the log")
-        elif there["incarnation"] != new["incarnation"]:
+            self.say(f"node {node_id} is a learner now; it is catching up")
+        elif existing["incarnation"] != new["incarnation"]:
             raise OperatorError(
                 f"node {node_id} is a member already, with another data directory (incarnation "
-                f"{there['incarnation']}, this one has {new['incarnation']}): if the old directory is lost, remove the "
-                f"member first (telegraft member remove {node_id}), then add it again"
+                f"{existing['incarnation']}, this one has {new['incarnation']}): if the old directory is lost, remove "
+                f"the member first (telegraft member remove {node_id}), then add it again"
             )
-        elif (there["peer"], there["url"]) != (new["peer"], new["url"]):
+        elif (existing["peer"], existing["url"]) != (new["peer"], new["url"]):
             others = [as_member(member) for member in group["members"] if member["node_id"] != node_id]
             await self._change(group, [*others, new], voters_of(group))
-            self.say(f"node {node_id} is a {there['role']} already; its address is now {new['peer']}")
+            self.say(f"node {node_id} is a {existing['role']} already; its address is now {new['peer']}")
         else:
-            self.say(f"node {node_id} is a {there['role']} already")
-        role = there["role"] if there is not None else ""
+            self.say(f"node {node_id} is a {existing['role']} already")
+        role = existing["role"] if existing is not None else ""
         if learner:
             if role not in ("", "learner"):
                 self.say(f"node {node_id} keeps its vote: --learner applies only to new nodes")
@@ -88,16 +88,16 @@ class Group:
 
     async def _add_learner(self, group: Json, new: Json) -> None:
         """Add a learner, retrying after concurrent changes."""
-        for _ in range(MAX_RACES):
+        for _ in range(MAX_CONFLICTS):
             try:
                 await self._change(group, [*map(as_member, group["members"]), new], voters_of(group))
             except OperatorError as error:
-                if error.reason not in RACES:
+                if error.reason not in CONFLICT_REASONS:
                     raise
                 group = await self._settled()
             else:
                 return
-        raise OperatorError(f"{MAX_RACES} other changes came first: repeat the command when they have finished")
+        raise OperatorError(f"{MAX_CONFLICTS} other changes came first: repeat the command when they have finished")
 
     async def promote(self, node_id: int) -> None:
         """Make a learner a voter, once it has caught up."""
@@ -132,9 +132,9 @@ class Group:
         if member_of(group, old) is None:
             raise OperatorError(f"node {old} is not a member: {names(group)}")
         voted = old in voters_of(group)
-        new = int(newcomer(await self.api.at(url).status(), group["cluster"], url)["node_id"])
+        new = int(new_member(await self.api.at(url).status(), group["cluster"], url)["node_id"])
         if new == old:
-            raise OperatorError(f"{url} is node {old} itself: give the URL of the node that takes its place")
+            raise OperatorError(f"{url} is node {old} itself: give the URL of the replacement node")
         if new in voters_of(group):
             raise OperatorError(
                 f"node {new} at {url} votes already, so the cluster would only lose node {old}: give the URL of "
@@ -151,7 +151,7 @@ class Group:
             )
 
         await self._once_caught_up(new, swap)
-        self.say(f"node {new} has taken the place of node {old}; stop the old one")
+        self.say(f"node {new} has replaced node {old}; stop the old one")
         return new
 
     async def transfer(self, target: int) -> None:
@@ -175,13 +175,13 @@ class Group:
                 return
             await trio.sleep(POLL_S)
         raise OperatorError(
-            "leadership was handed over, but no other node has been elected: see `telegraft member list`"
+            "leadership was transferred, but no other node has been elected: see `telegraft member list`"
         )
 
     async def _once_caught_up(self, node_id: int, change: Callable[[Json], Awaitable[None]]) -> None:
         """Apply ``change`` once the member has caught up, retrying if it stops responding."""
         deadline = trio.current_time() + CATCH_UP_TIMEOUT_S
-        away = False
+        is_reported = False
         while True:
             group = await self._caught_up(node_id, deadline)
             try:
@@ -189,14 +189,14 @@ class Group:
             except OperatorError as error:
                 if error.reason != "not-caught-up":
                     raise
-                if not away:
-                    self.say(f"node {node_id} has stopped answering: start it again if it has ended, and this goes on")
-                away = True
+                if not is_reported:
+                    self.say(f"node {node_id} has stopped responding: restart it if it has exited; still waiting")
+                is_reported = True
                 await trio.sleep(POLL_S)
 
     async def _caught_up(self, node_id: int, deadline: float) -> Json:
         """Wait until the member is at most ``CAUGHT_UP_ENTRIES`` behind, and return the cluster state."""
-        said = -math.inf
+        reported_s = -math.inf
         while trio.current_time() < deadline:
             group = await self.look()
             member = member_of(group, node_id)
@@ -204,14 +204,14 @@ class Group:
                 raise OperatorError(f"node {node_id} is not a member: {names(group)}")
             if not group["changing"] and member["match_index"] and member["behind"] <= CAUGHT_UP_ENTRIES:
                 return group
-            if trio.current_time() - said > 2:
-                said = trio.current_time()
-                behind = f"is {member['behind']} entries behind" if member["match_index"] else "has not answered yet"
+            if trio.current_time() - reported_s > 2:
+                reported_s = trio.current_time()
+                behind = f"is {member['behind']} entries behind" if member["match_index"] else "has not responded yet"
                 self.say(f"node {node_id} {behind}")
             await trio.sleep(POLL_S)
         raise OperatorError(
-            f"node {node_id} has not caught up in {CATCH_UP_TIMEOUT_S:g} s: look at its log and at the links to it; "
-            f"it stays a learner, and `telegraft member promote {node_id}` goes on from here"
+            f"node {node_id} has not caught up in {CATCH_UP_TIMEOUT_S:g} s: check its log and its network connections; "
+            f"it stays a learner, and `telegraft member promote {node_id}` resumes the change"
         )
 
     async def _settled(self) -> Json:
@@ -237,15 +237,15 @@ class Group:
                 },
             )
         except OperatorError as error:
-            if not error.outcome_unknown and error.reason not in RACES:
+            if not error.outcome_unknown and error.reason not in CONFLICT_REASONS:
                 raise
             try:
                 now = await self._settled()
             except OperatorError:
                 raise error from None  # the original error is more informative
-            there = {(member["node_id"], member["incarnation"], member["peer"]) for member in now["members"]}
+            existing = {(member["node_id"], member["incarnation"], member["peer"]) for member in now["members"]}
             wanted = {(member["node_id"], member["incarnation"], member["peer"]) for member in members}
-            if now["changing"] or there != wanted or sorted(voters_of(now)) != sorted(voters):
+            if now["changing"] or existing != wanted or sorted(voters_of(now)) != sorted(voters):
                 raise
 
     async def _check_incarnation(self, member: Json | None) -> None:
@@ -265,7 +265,11 @@ class Group:
             )
 
 
-def newcomer(status: NodeStatus, cluster: str, url: str) -> Json:
+Group = ClusterAdmin
+"""The released name."""
+
+
+def new_member(status: NodeStatus, cluster: str, url: str) -> Json:
     """Build a member record from a new node's status. Raises ``OperatorError`` if the node cannot join."""
     if status.cluster != cluster:
         raise OperatorError(
@@ -274,7 +278,7 @@ def newcomer(status: NodeStatus, cluster: str, url: str) -> Json:
         )
     if status.membership in ("removed", "superseded"):
         raise OperatorError(
-            f"the node at {url} was a member once, with this very data directory: stop it, move the directory away, "
+            f"the node at {url} was a member once, with the same data directory: stop it, move the directory away, "
             "format a new one (telegraft init --join), start it and add it again"
         )
     return {"node_id": status.node_id, "incarnation": str(status.incarnation), "peer": status.peer, "url": url}

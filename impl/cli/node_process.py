@@ -71,7 +71,7 @@ OPERATOR_ERRORS = (
 )
 """Errors that the operator can correct without data loss."""
 
-STOPPING = (StorageFailed, DiskFull, SnapshotMissing, ProtocolViolation, UnusableEntry, sqlite3.Error)
+FATAL_ERRORS = (StorageFailed, DiskFull, SnapshotMissing, ProtocolViolation, UnusableEntry, sqlite3.Error)
 """Fatal errors: the disk failed, or the node's state is known to be wrong."""
 
 
@@ -103,7 +103,7 @@ def raise_open_file_limit(wanted: int = CONNECTIONS_MAX + STREAMS_MAX + REFUSALS
         )
 
 
-def say_if_checksums_are_slow() -> None:
+def warn_about_slow_checksums() -> None:
     """Log an error if the checksum implementation is too slow for a busy cluster."""
     if problem := slowness():
         log.error(problem, do=HOW_TO_BE_FAST)
@@ -136,7 +136,7 @@ async def watch_certificates(
                     await trio.to_thread.run_sync(each.reload, abandon_on_cancel=True)
 
 
-def days_of_certificates(*secured: PeerSecurity | Https | None) -> int | None:
+def days_until_expiry(*secured: PeerSecurity | Https | None) -> int | None:
     """Return the days until the earliest certificate expiry, or None without certificates."""
     days = [one.certificates.expiry.days() for one in secured if one is not None]
     return min((left for left in days if left is not None), default=None)
@@ -183,7 +183,7 @@ async def run_node(config: NodeConfig, node_class: type[ChatNode] = ChatNode) ->
     secure_peers, secure_clients = peer_security(config), https(config)
     random = Random()  # seeded by the OS, so that nodes draw different election timeouts
     node = node_class(config, RealDisk(), random, SteadyClock())
-    node.certificate_days = partial(days_of_certificates, secure_peers, secure_clients)
+    node.certificate_days = partial(days_until_expiry, secure_peers, secure_clients)
     network = node.raft.tcp_network(random, secure_peers)
     counters = HttpCounters()
     authenticator = Authenticator(node, request_timeout_s=REQUEST_TIMEOUT_S)
@@ -209,15 +209,15 @@ async def run_node(config: NodeConfig, node_class: type[ChatNode] = ChatNode) ->
                 )
             )
             with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
-                _say_ready(config)
-                front.start_soon(_complete, app)
+                _print_ready(config)
+                front.start_soon(_build_application, app)
                 await anext(aiter(signals))
                 await node.hand_over(hand_over_timeout_s(config))
             shutdown.set()
         nursery.cancel_scope.cancel()
 
 
-def _say_ready(config: NodeConfig) -> None:
+def _print_ready(config: NodeConfig) -> None:
     ready = {
         "event": "ready",
         "node_id": config.node_id,
@@ -230,7 +230,7 @@ def _say_ready(config: NodeConfig) -> None:
     gc.set_threshold(*GARBAGE_THRESHOLDS)
 
 
-async def _complete(app: LazyApplication) -> None:
+async def _build_application(app: LazyApplication) -> None:
     await app.build()
     gc.freeze()
 
@@ -242,9 +242,9 @@ def main(config_path: Path, *, node_class: type[ChatNode] = ChatNode) -> int:
         config = load_config(config_path)
         structlog.contextvars.bind_contextvars(node=config.node_id)
         raise_open_file_limit()
-        say_if_checksums_are_slow()
+        warn_about_slow_checksums()
         warn_about_plaintext(config)
         trio.run(run_node, config, node_class)
     except BaseException as raised:
-        return explain(raised, OPERATOR_ERRORS, STOPPING)
+        return explain(raised, OPERATOR_ERRORS, FATAL_ERRORS)
     return 0

@@ -13,11 +13,11 @@ from impl.cli import auth
 from impl.cli.options import DEFAULT_CLUSTER, URL_VARIABLE, ClusterOption, JsonOption, operate
 from impl.cli.plain_help import PlainGroup
 from impl.runtime.node_ids import MAX_NODE_ID
-from impl.runtime.output import EXIT_USAGE
+from impl.runtime.output import ERROR, EXIT_USAGE, answer, done
 from impl.runtime.shutdown import ended_in_order
 
 if TYPE_CHECKING:
-    from impl.cli.members import Group
+    from impl.cli.members import ClusterAdmin
     from impl.client.operator import NodeApi
 
 app = typer.Typer()
@@ -27,6 +27,7 @@ cluster_app = typer.Typer(cls=PlainGroup, help="Run a local development cluster.
 app.add_typer(cluster_app, name="cluster")
 app.add_typer(auth.app, name="auth")
 
+NodeIdArgument = Annotated[int, typer.Argument(min=1, max=MAX_NODE_ID)]
 ForceOption = Annotated[
     bool, typer.Option("--force", help="Make the change even if it leaves no reachable quorum; risks an outage.")
 ]
@@ -45,9 +46,9 @@ def init(
     Without --join, the node is an initial member. All initial members need the same cluster name and the same set of
     nodes in `peers`.
     """
-    from impl.cli import init as formatting
+    from impl.cli import init as command
 
-    raise typer.Exit(formatting.main(config, join=join))
+    raise typer.Exit(command.main(config, join=join))
 
 
 @app.command()
@@ -62,20 +63,18 @@ def certs(
     ] = False,
 ) -> None:
     """Create a certificate authority and node certificates for a small cluster."""
-    _need_cryptography()
+    _require_cryptography()
     from impl.cli import certificates
 
     raise typer.Exit(certificates.main(folder, cluster, nodes, renew=renew))
 
 
-def _need_cryptography() -> None:
+def _require_cryptography() -> None:
     """Exit with a message if the optional ``cryptography`` package is missing."""
     from importlib.util import find_spec
 
-    from impl.runtime.output import ERROR
-
     if find_spec("cryptography") is None:
-        ERROR.say("telegraft: certificates are made by a package that is not installed: pip install cryptography")
+        ERROR.say("telegraft: creating certificates requires an optional package: pip install cryptography")
         raise typer.Exit(EXIT_USAGE)
 
 
@@ -110,12 +109,16 @@ def up(
 ) -> None:
     """Run a cluster on this machine until Ctrl-C. Data is kept, so the same command resumes it."""
     if tls:
-        _need_cryptography()
+        _require_cryptography()
     from impl.cli import dev_cluster
 
-    ports = http_port, peer_port
-    options = {"restart": restart, "trace": trace, "tls": tls}
-    raise typer.Exit(dev_cluster.main(nodes, data_dir, *ports, **options, state_machine=state_machine))
+    options = {
+        "restart": restart,
+        "trace": trace,
+        "tls": tls,
+        "state_machine": state_machine and state_machine.resolve(),
+    }
+    raise typer.Exit(dev_cluster.main(nodes, data_dir, http_port, peer_port, **options))
 
 
 @app.command()
@@ -131,32 +134,30 @@ def chat(
     ] = None,
 ) -> None:
     """Chat in the terminal."""
-    from impl.cli import chat as talking
+    from impl.cli import chat as command
 
     url, _, number = (link or "").rpartition("#")
     if link is not None and not number.isdecimal():
         raise typer.BadParameter(
-            f"{link!r} is not the link of a chat, such as {DEFAULT_CLUSTER}/#1234567", param_hint="--join"
+            f"{link!r} is not a chat link, such as {DEFAULT_CLUSTER}/#1234567", param_hint="--join"
         )
     urls = cluster or [url.rstrip("/") or DEFAULT_CLUSTER]
-    raise typer.Exit(talking.main(urls, username, int(number) if number else None))
+    raise typer.Exit(command.main(urls, username, int(number) if number else None))
 
 
-def _operate(url: str, work: Callable[[Group], Awaitable[object]], *, force: bool = False) -> None:
+def _operate(url: str, work: Callable[[ClusterAdmin], Awaitable[object]], *, force: bool = False) -> None:
     """Run a membership operation against a running cluster."""
-    from impl.cli.members import Group
-    from impl.runtime.output import ERROR
+    from impl.cli.members import ClusterAdmin
 
-    operate(url, lambda api: work(Group(api, ERROR.say, force=force)))
+    operate(url, lambda api: work(ClusterAdmin(api, ERROR.say, force=force)))
 
 
 @member_app.command("list")
 def list_members(cluster: ClusterOption = DEFAULT_CLUSTER, as_json: JsonOption = False) -> None:
     """List the members, the leader and each member's replication lag."""
     from impl.cli.members import table
-    from impl.runtime.output import answer
 
-    async def work(group: Group) -> None:
+    async def work(group: ClusterAdmin) -> None:
         seen = await group.look()
         raise typer.Exit(answer(json.dumps(seen) if as_json else table(seen)))
 
@@ -176,9 +177,7 @@ def add_member(
 
 @member_app.command("remove")
 def remove_member(
-    node_id: Annotated[int, typer.Argument(min=1, max=MAX_NODE_ID)],
-    cluster: ClusterOption = DEFAULT_CLUSTER,
-    force: ForceOption = False,
+    node_id: NodeIdArgument, cluster: ClusterOption = DEFAULT_CLUSTER, force: ForceOption = False
 ) -> None:
     """Remove a node from the cluster."""
     _operate(cluster, lambda group: group.remove(node_id), force=force)
@@ -186,9 +185,7 @@ def remove_member(
 
 @member_app.command("promote")
 def promote_member(
-    node_id: Annotated[int, typer.Argument(min=1, max=MAX_NODE_ID)],
-    cluster: ClusterOption = DEFAULT_CLUSTER,
-    force: ForceOption = False,
+    node_id: NodeIdArgument, cluster: ClusterOption = DEFAULT_CLUSTER, force: ForceOption = False
 ) -> None:
     """Make a learner a voter, once it has caught up."""
     _operate(cluster, lambda group: group.promote(node_id), force=force)
@@ -226,22 +223,19 @@ def backup(
     ] = None,
 ) -> None:
     """Save a snapshot of a node's state for `telegraft restore`."""
-    from impl.cli.backup import download
-    from impl.runtime.output import ERROR, done
+    from impl.cli.backup import download, save_offline
 
     if file.exists():
         ERROR.say(f"telegraft: {file} exists: choose another name")
         raise typer.Exit(EXIT_USAGE)
     if config is not None:
-        from impl.cli import offline_backup
+        raise typer.Exit(save_offline(config, file))
 
-        raise typer.Exit(offline_backup.main(config, file))
-
-    async def work(group: Group) -> None:
-        index, size_bytes = await download(group.api, file, fresh=fresh)
+    async def work(api: NodeApi) -> None:
+        index, size_bytes = await download(api, file, fresh=fresh)
         done(f"{file}: everything up to entry {index}, {size_bytes:,} bytes")
 
-    _operate(cluster, work)
+    operate(cluster, work)
 
 
 @app.command()
@@ -258,9 +252,9 @@ def restore(
 
     Run this once per initial member, with the same backup and that member's configuration, then start the nodes.
     """
-    from impl.cli import restore as restoring
+    from impl.cli import restore as command
 
-    raise typer.Exit(restoring.main(config, backup, same_name=same_name))
+    raise typer.Exit(command.main(config, backup, same_name=same_name))
 
 
 @app.command()
@@ -315,9 +309,9 @@ def doctor(
 
 
 def _compare_nodes(url: str, *, as_json: bool) -> None:
-    from impl.cli.doctor.cluster_comparison import ask, tell
+    from impl.cli.doctor.cluster_comparison import ask, print_comparison
 
     async def work(api: NodeApi) -> None:
-        raise typer.Exit(tell(await ask(api), as_json=as_json))
+        raise typer.Exit(print_comparison(await ask(api), as_json=as_json))
 
     operate(url, work)

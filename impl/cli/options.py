@@ -28,8 +28,8 @@ TOKEN_VARIABLE = "TELEGRAFT_TOKEN"
 """The token has no command-line option, because other local users can see a process's arguments."""
 
 NO_SESSION = {
-    "session-needed": "everybody has to log in here",
-    "session-ended": f"{TOKEN_VARIABLE} holds no token of an open session of this group",
+    "session-needed": "this cluster requires login",
+    "session-ended": f"{TOKEN_VARIABLE} is not the token of an open session of this cluster",
 }
 """Rejection reasons that logging in would resolve, with their messages."""
 
@@ -62,6 +62,6 @@ def operate(url: str, work: Callable[[NodeApi], Awaitable[object]], *, in_sessio
             named = "" if url == DEFAULT_CLUSTER else f" --cluster {url}"
             words = f"{NO_SESSION[error.reason]}: export {TOKEN_VARIABLE}=$(telegraft auth log-in USERNAME{named})"
         elif url == DEFAULT_CLUSTER:
-            words += f". Without `--cluster URL`, which names any node of a group, {url} is asked"
+            words += f". The default node is {url}; use `--cluster URL` to choose another"
         ERROR.say(f"telegraft: {words}")
         raise typer.Exit(EXIT_FAILED) from error

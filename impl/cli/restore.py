@@ -15,7 +15,7 @@ import hashlib
 import shutil
 import sqlite3
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -33,19 +33,17 @@ from impl.storage.disk import Disk, RealDisk
 from impl.storage.errors import DiskFull, SnapshotDamaged, StorageError, StorageFailed
 from impl.storage.identity import IDENTITY_FILE, LOCK_FILE, Identity
 from impl.storage.initialization import SNAPSHOTS_FOLDER, format_directory
-from impl.storage.snapshot_file import Header, payload, read_header
+from impl.storage.snapshot_file import Header, payload, read_header, verify_snapshot
 from impl.storage.snapshots import SnapshotStore
 from impl.storage.wal import Wal
 
-MAKING = "restoring"
+STAGING_FOLDER = "restoring"
 """The staging directory inside the data directory."""
 
 LOST_AND_FOUND = "lost+found"
 """Present at the root of a file system, and ignored."""
 
-HASH_BYTES = 1024 * 1024
-
-USE_ANOTHER = "Nothing was made. Copy it again from where it was taken, or use another backup"
+USE_ANOTHER = "Nothing was created. Copy it again from its source, or use another backup"
 
 
 class CannotRestore(Exception):
@@ -66,13 +64,13 @@ def restore(config: NodeConfig, backup: Path, *, same_name: bool = False, disk: 
     no files behind."""
     disk = disk or RealDisk()
     if not backup.is_file():
-        raise CannotRestore(f"{backup} is not there: name a file that `telegraft backup` has written")
+        raise CannotRestore(f"{backup} does not exist: specify a file written by `telegraft backup`")
     header = check_backup(disk, backup)
     if header.cluster == config.cluster and not same_name:
         raise CannotRestore(
-            f"the backup is of a cluster that is called {header.cluster!r} too: choose another name in the "
-            "configuration, so that nodes and clients of the old one cannot take the new one for it; or, if the old "
-            "one is gone for good, say --same-name"
+            f"the backup is from a cluster also named {header.cluster!r}: choose another name in the "
+            "configuration, so that nodes and clients of the old one cannot confuse the two; or, if the old "
+            "one is permanently gone, pass --same-name"
         )
     target = config.data_dir
     configuration = members_of(config, digest_of(backup))
@@ -81,16 +79,16 @@ def restore(config: NodeConfig, backup: Path, *, same_name: bool = False, disk: 
     identity = Identity(config.cluster, config.node_id, header.group, member.incarnation)
     base = Base(header.base.index, header.base.term, configuration)
     with _writing(target), _all_or_nothing(target):
-        making = target / MAKING
-        format_directory(disk, making, identity, base, has_accounts=header.has_accounts)
-        remember_term(disk, making, identity, base.term)
+        staging_folder = target / STAGING_FOLDER
+        format_directory(disk, staging_folder, identity, base, has_accounts=header.has_accounts)
+        write_term(disk, staging_folder, identity, base.term)
         try:
-            take_over(disk, making, backup, header, identity, base)
+            import_state(disk, staging_folder, backup, header, identity, base)
         except SnapshotUnusable as error:
             raise CannotRestore(
                 f"{backup} is not a backup that this release can use: {error}. {USE_ANOTHER}"
             ) from error
-        put_in_place(disk, making, target)
+        move_into_place(disk, staging_folder, target)
     return Restored(header.cluster, base.index, config.voters)
 
 
@@ -102,8 +100,8 @@ def _writing(target: Path) -> Iterator[None]:
     except (DiskFull, StorageFailed, OSError, sqlite3.Error) as error:
         why = error.error if isinstance(error, DiskFull | StorageFailed) else error
         raise CannotRestore(
-            f"{target} cannot be written ({why}). Nothing was made. See that its disk has room for several times the "
-            "backup, and that you may write there; then restore again"
+            f"{target} cannot be written ({why}). Nothing was created. Check that its disk has space for several times "
+            "the backup, and that you have write permission; then restore again"
         ) from error
 
 
@@ -112,10 +110,10 @@ def _all_or_nothing(target: Path) -> Iterator[None]:
     """Require ``target`` to be empty or absent, and return it to that state on error."""
     was_there = target.exists()
     names = [path.name for path in _content(target)] if was_there else []
-    if MAKING in names and IDENTITY_FILE not in names:
-        raise CannotRestore(f"{target} holds the rest of a restore that was cut short: empty it, and restore again")
+    if STAGING_FOLDER in names and IDENTITY_FILE not in names:
+        raise CannotRestore(f"{target} holds files of an interrupted restore: empty it, and restore again")
     if names:
-        raise CannotRestore(f"{target} is not empty: move it away, or name another data_dir")
+        raise CannotRestore(f"{target} is not empty: move it away, or choose another data_dir")
     try:
         yield
     except BaseException:
@@ -132,23 +130,22 @@ def _content(directory: Path) -> list[Path]:
     return [path for path in directory.iterdir() if path.name not in (LOST_AND_FOUND, LOCK_FILE)]
 
 
-def put_in_place(disk: Disk, making: Path, target: Path) -> None:
+def move_into_place(disk: Disk, staging_folder: Path, target: Path) -> None:
     """Move the staged files into place, ``identity`` last, because a node cannot start without it."""
-    for name in disk.list_directory(making):
+    for name in disk.list_directory(staging_folder):
         if name not in (IDENTITY_FILE, LOCK_FILE):
-            disk.rename(making / name, target / name)
+            disk.rename(staging_folder / name, target / name)
     disk.sync_directory(target)
-    disk.rename(making / IDENTITY_FILE, target / IDENTITY_FILE)
+    disk.rename(staging_folder / IDENTITY_FILE, target / IDENTITY_FILE)
     disk.sync_directory(target)
-    shutil.rmtree(making)
+    shutil.rmtree(staging_folder)
 
 
 def check_backup(disk: Disk, backup: Path) -> Header:
     """Verify the backup and return its header. Raises ``CannotRestore`` if it is corrupt, and ``FormatTooNew``."""
     try:
         header, _ = read_header(disk, backup)
-        for _ in payload(disk, backup):
-            pass
+        verify_snapshot(disk, backup)
     except SnapshotDamaged as error:
         raise CannotRestore(
             f"the backup {backup} is damaged at byte {error.offset}: {error.problem}. {USE_ANOTHER}"
@@ -157,11 +154,8 @@ def check_backup(disk: Disk, backup: Path) -> Header:
 
 
 def digest_of(backup: Path) -> bytes:
-    digest = hashlib.blake2b(digest_size=32)
     with backup.open("rb") as file:
-        while piece := file.read(HASH_BYTES):
-            digest.update(piece)
-    return digest.digest()
+        return hashlib.file_digest(file, lambda: hashlib.blake2b(digest_size=32)).digest()
 
 
 def members_of(config: NodeConfig, digest: bytes) -> Configuration:
@@ -178,17 +172,15 @@ def members_of(config: NodeConfig, digest: bytes) -> Configuration:
     return msgspec.structs.replace(group, members=members)
 
 
-def remember_term(disk: Disk, directory: Path, identity: Identity, term: int) -> None:
+def write_term(disk: Disk, directory: Path, identity: Identity, term: int) -> None:
     """Write the snapshot's term to the log, so that the new cluster's terms continue from it."""
-    wal, _ = Wal.open(disk, directory, identity, format_new=False)
-    try:
+    wal, _ = Wal.open(disk, directory, identity)
+    with closing(wal):
         wal.append(HardState(term), [])
         wal.sync()
-    finally:
-        wal.close()
 
 
-def take_over(disk: Disk, directory: Path, backup: Path, header: Header, identity: Identity, base: Base) -> None:
+def import_state(disk: Disk, directory: Path, backup: Path, header: Header, identity: Identity, base: Base) -> None:
     """Validate the backup's state and write it as a snapshot of the new cluster."""
     before = Origin(header.cluster, header.group)
     origin = Origin(identity.cluster, identity.group, identity.incarnation)
@@ -197,14 +189,8 @@ def take_over(disk: Disk, directory: Path, backup: Path, header: Header, identit
         assert prepared.path is not None
         horizon_ms = prepared.progress.time_ms - RETENTION_MS
         store = SnapshotStore(disk, directory / SNAPSHOTS_FOLDER, identity, has_accounts=header.has_accounts)
-        writer = store.create(base)
-        try:
-            with StateSnapshot(open_reader(prepared.path), origin, horizon_ms) as state:
-                state.write_to(writer.write)
-            writer.finish()
-        except BaseException:
-            writer.abort()
-            raise
+        with StateSnapshot(open_reader(prepared.path), origin, horizon_ms) as state:
+            store.save(base, state.write_to)
     finally:
         prepared.discard(disk)
 

@@ -6,6 +6,7 @@ import gc
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 
 @contextmanager
@@ -34,23 +35,19 @@ def quick_imports() -> Iterator[None]:
 
 def run_node(config: str, *, end_with_parent: bool = False, parent_id: int | None = None) -> int:
     """Run a node from its configuration file until it stops, and return the exit code."""
-    from pathlib import Path
-
     with quick_imports():
-        from impl.cli import node_process as process
-        from impl.runtime import shutdown as ending
+        from impl.cli import node_process
+        from impl.runtime import shutdown
     if end_with_parent:
-        ending.end_with_parent(parent_id)
-    return process.main(Path(config))
+        shutdown.end_with_parent(parent_id)
+    return node_process.main(Path(config))
 
 
 def run_state_machine(data_dir: str, *, parent_id: int | None = None) -> int:
     """Run a node's state machine in this process until it or the parent stops, and return the exit code."""
-    from pathlib import Path
-
     with quick_imports():
-        from impl.chat.out_of_process import server as serving
-        from impl.runtime import shutdown as ending
+        from impl.chat.out_of_process import server
+        from impl.runtime import shutdown
     if parent_id is not None:
-        ending.end_with_parent(parent_id)
-    return serving.main(Path(data_dir))
+        shutdown.end_with_parent(parent_id)
+    return server.main(Path(data_dir))

@@ -1,9 +1,9 @@
 """Admission control: queues writes until the leader's log has room, and rejects them under overload.
 
 A write in the log may still commit, so its timeout leaves the outcome unknown. The leader therefore appends only what
-it can apply promptly (``MAX_IN_LOG``). Other writes wait in a FIFO queue, where they can be rejected without effect: on
-arrival if the oldest has waited ``LONG_WAIT_S``, or after waiting ``MAX_WAIT_S`` themselves. No rate is estimated:
-bursts queue up, and an overloaded leader processes the accepted writes at full speed.
+it can apply promptly (``MAX_UNAPPLIED_ENTRIES``). Other writes wait in a FIFO queue, where they can be rejected without
+effect: on arrival if the oldest has waited ``LONG_WAIT_S``, or after waiting ``MAX_WAIT_S`` themselves. No rate is
+estimated: bursts queue up, and an overloaded leader processes the accepted writes at full speed.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from itertools import islice
 
 from impl.raft.events import Token
 
-MAX_IN_LOG = 1024
+MAX_UNAPPLIED_ENTRIES = 1024
 """Limit on unapplied entries in the leader's log: about 0.2 s of work, enough to keep disk, network and CPU busy."""
 
 LONG_WAIT_S = 1.0
@@ -23,7 +23,7 @@ LONG_WAIT_S = 1.0
 MAX_WAIT_S = 1.5
 """Below the client library's timeout of 2 s per attempt."""
 
-MAX_IN_LOG_BYTES = 512 * 1024
+MAX_UNAPPLIED_BYTES = 512 * 1024
 """Limit on the payload of unapplied entries, which may each hold many messages."""
 
 MAX_GROUP_BYTES = 2 * 1024 * 1024
@@ -72,14 +72,14 @@ class WriteQueue:
         if room_bytes <= 0:
             return ()
         sizes_bytes = [len(payload) for _, payload in islice(self._waiting.values(), room)]
-        count = within_bytes(sizes_bytes, min(room_bytes, MAX_GROUP_BYTES))
+        count = count_within_bytes(sizes_bytes, min(room_bytes, MAX_GROUP_BYTES))
         taken = [(token, payload) for token, (_, payload) in islice(self._waiting.items(), count)]
         for token, _ in taken:
             del self._waiting[token]
         return tuple(taken)
 
 
-def within_bytes(sizes_bytes: Iterable[int], limit_bytes: int) -> int:
+def count_within_bytes(sizes_bytes: Iterable[int], limit_bytes: int) -> int:
     """Return how many leading sizes fit within the limit; the first always counts."""
     total = count = 0
     for size_bytes in sizes_bytes:

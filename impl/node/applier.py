@@ -31,9 +31,9 @@ import msgspec
 import structlog
 import trio
 
-from impl.node.admission_control import within_bytes
+from impl.node.admission_control import count_within_bytes
 from impl.node.disk_io import RETRY_S, DiskRoom, RunBlocking
-from impl.node.futures import DeadlineExceeded, Slot, Slots, Tokens
+from impl.node.futures import DeadlineExceeded, Future, Futures, Tokens
 from impl.node.service import NotDone
 from impl.node.state_machine import Application, StateMachine
 from impl.raft.events import Token
@@ -82,7 +82,7 @@ class _WaitingQuery(msgspec.Struct, frozen=True, order=True):
     index: int
     token: Token
     query: Any
-    slot: Slot[Any]
+    future: Future[Any]
 
 
 class Applying(Generic[M]):
@@ -107,18 +107,18 @@ class Applying(Generic[M]):
         self._application = application
         self.storage_errors = application.storage_errors
         self._disk_errors = OSError, *application.storage_errors
-        self._disk_room = room
-        self._slots: Slots[Any] = Slots(tokens)
+        self._disk_monitor = room
+        self._futures: Futures[Any] = Futures(tokens)
         self._on_applied = applied
         self._on_restored = restored
         self._entries: deque[Entry] = deque()
         self._last_index = 0  # of the last entry received
         self._snapshot: Base | None = None  # to be restored before the entries
         self._queries: list[_WaitingQuery] = []  # a heap by read index
-        self._jobs: deque[tuple[Callable[[M], Any], Callable[[Any], None], Slot[tuple[Any]]]] = deque()
-        self._job_slots: Slots[tuple[Any]] = Slots(tokens)
+        self._jobs: deque[tuple[Callable[[M], Any], Callable[[Any], None], Future[tuple[Any]]]] = deque()
+        self._job_futures: Futures[tuple[Any]] = Futures(tokens)
         self._wake = Wakeup()
-        self._left = trio.Event()  # set while entries wait for a batch
+        self._has_delayed = trio.Event()  # set while entries wait for a batch
         self._applied = trio.Event()  # set while applied entries are uncommitted
         self._commit_is_due = False
         self._committed = trio.Event()
@@ -129,15 +129,15 @@ class Applying(Generic[M]):
         return self.machine.applied_index
 
     @property
-    def lacks_room(self) -> bool:
+    def is_blocked_by_full_disk(self) -> bool:
         """Whether a full disk keeps entries from being applied, so that reads that need them are rejected."""
-        return self._disk_room.is_full_for(WRITER) and self.machine.applied_index < self._last_index
+        return self._disk_monitor.is_full_for(WRITER) and self.machine.applied_index < self._last_index
 
     def take(self, entries: Sequence[Entry], *, may_delay: bool = False) -> None:
         """Apply or queue committed entries. ``may_delay`` allows a delay for batching."""
         self._last_index = entries[-1].index
-        is_at_once = not may_delay and len(entries) <= MAX_INLINE_ENTRIES and self._is_idle
-        if is_at_once and not self._entries and not self._queries and self._can_run_inline(()):
+        is_inline = not may_delay and len(entries) <= MAX_INLINE_ENTRIES and self._is_idle
+        if is_inline and not self._entries and not self._queries and self._can_run_inline(()):
             try:
                 replies = self.machine.apply(entries, commit=False)
             except self.storage_errors:
@@ -149,7 +149,7 @@ class Applying(Generic[M]):
         if not may_delay or self._queries or len(self._entries) >= MAX_APPLY_ENTRIES:
             self._wake.notify()
         else:
-            self._left.set()
+            self._has_delayed.set()
 
     def take_snapshot(self, base: Base) -> None:
         """Schedule a restore of the received snapshot that ends at ``base``; later entries follow it."""
@@ -171,27 +171,27 @@ class Applying(Generic[M]):
                 reply = self.machine.query(query)
                 self._answered += 1
                 return reply
-        with self._slots.open(deadline) as slot:
-            heapq.heappush(self._queries, _WaitingQuery(index, slot.token, query, slot))
+        with self._futures.open(deadline) as future:
+            heapq.heappush(self._queries, _WaitingQuery(index, future.token, query, future))
             self._wake.notify()
             try:
-                return await slot.wait()
+                return await future.wait()
             except (trio.Cancelled, DeadlineExceeded):  # the index may never be reached
-                self._queries = [waiting for waiting in self._queries if waiting.token != slot.token]
+                self._queries = [waiting for waiting in self._queries if waiting.token != future.token]
                 heapq.heapify(self._queries)
                 raise
 
     async def between_batches(self, job: Callable[[M], T], release: Callable[[T], None] = lambda _: None) -> T:
         """Run a short job on the worker thread with exclusive access to the state machine. If the caller is cancelled,
         the result is passed to ``release`` for cleanup."""
-        with self._job_slots.open() as slot:
-            self._jobs.append((job, release, slot))
+        with self._job_futures.open() as future:
+            self._jobs.append((job, release, future))
             self._wake.notify()
             try:
-                (result,) = await slot.wait()
+                (result,) = await future.wait()
             except trio.Cancelled:
-                if isinstance(slot.value, tuple):  # the result arrived just after the cancellation
-                    release(slot.value[0])
+                if isinstance(future.value, tuple):  # the result arrived just after the cancellation
+                    release(future.value[0])
                 raise
             return cast("T", result)
 
@@ -221,9 +221,9 @@ class Applying(Generic[M]):
     async def _flush_delayed(self) -> None:
         """Background task: flush pending entries after ``MAX_BATCH_DELAY_S``."""
         while True:
-            await self._left.wait()
+            await self._has_delayed.wait()
             await trio.sleep(MAX_BATCH_DELAY_S)
-            self._left = trio.Event()
+            self._has_delayed = trio.Event()
             self._wake.notify()
 
     async def _take_turn(self) -> None:
@@ -233,7 +233,7 @@ class Applying(Generic[M]):
             await self._replace(base)
             return
         sizes_bytes = [len(entry.payload) for entry in islice(self._entries, MAX_APPLY_ENTRIES)]
-        entries = [self._entries.popleft() for _ in range(within_bytes(sizes_bytes, MAX_APPLY_BYTES))]
+        entries = [self._entries.popleft() for _ in range(count_within_bytes(sizes_bytes, MAX_APPLY_BYTES))]
         if self._entries:
             self._wake.notify()
         await self._apply(entries)
@@ -242,10 +242,10 @@ class Applying(Generic[M]):
             self._committed.set()
         self._commit_is_due = False
         while self._jobs:
-            job, release, slot = self._jobs.popleft()
+            job, release, future = self._jobs.popleft()
             result = await self._run_blocking(job, self.machine)
-            if slot.is_open:
-                slot.put((result,))
+            if future.is_open:
+                future.put((result,))
             else:
                 release(result)
 
@@ -257,7 +257,7 @@ class Applying(Generic[M]):
         queries, replies, answers = await self._retry_while_disk_full(lambda: self._try_to_apply(entries, reachable))
         if entries:
             self._after_apply(entries, replies)
-        self._give(queries, answers)
+        self._deliver_results(queries, answers)
 
     def _after_apply(self, entries: Sequence[Entry], replies: Sequence[Any]) -> None:
         self._applied.set()
@@ -286,8 +286,8 @@ class Applying(Generic[M]):
 
     def _can_run_inline(self, queries: Iterable[Any]) -> bool:
         """Return whether these queries and a small batch may run on the event loop."""
-        is_in_order = not self._disk_room.is_full_for(WRITER) and not self._disk_room.may_hang
-        return is_in_order and not self._application.may_block and all(map(self._application.is_short, queries))
+        is_disk_healthy = not self._disk_monitor.is_full_for(WRITER) and not self._disk_monitor.may_hang
+        return is_disk_healthy and not self._application.may_block and all(map(self._application.is_short, queries))
 
     async def _replace(self, base: Base) -> None:
         if base.index <= self.machine.applied_index:
@@ -304,21 +304,21 @@ class Applying(Generic[M]):
             except self._disk_errors as error:
                 if not await self._run_blocking(self._application.is_disk_full, error):
                     raise
-                self._disk_room.lacks(WRITER, error)
-                await self._answer_until(trio.current_time() + RETRY_S)
+                self._disk_monitor.report_full(WRITER, error)
+                await self._serve_queries_until(trio.current_time() + RETRY_S)
             else:
-                self._disk_room.found(WRITER)
+                self._disk_monitor.report_success(WRITER)
                 return result
 
-    async def _answer_until(self, time_s: float) -> None:
+    async def _serve_queries_until(self, time_s: float) -> None:
         """While the disk is full, answer the queries that the current state can serve and reject the rest."""
         while trio.current_time() < time_s:
             queries = self._take_due(self.machine.applied_index)
             while self._queries:  # reject before awaiting: new arrivals may be answerable
-                heapq.heappop(self._queries).slot.put(
+                heapq.heappop(self._queries).future.put(
                     NotDone("disk-full", "this node's disk is full, so it cannot catch up for the read; try another")
                 )
-            self._give(queries, (await self._run_blocking(self._apply_and_query, (), queries))[1])
+            self._deliver_results(queries, (await self._run_blocking(self._apply_and_query, (), queries))[1])
             with trio.move_on_at(time_s):
                 await self._wake.wait()
         self._wake.notify()  # for entries and jobs that arrived meanwhile
@@ -333,9 +333,9 @@ class Applying(Generic[M]):
             due.append(heapq.heappop(self._queries))
         return due
 
-    def _give(self, queries: Sequence[_WaitingQuery], answers: Sequence[Any]) -> None:
+    def _deliver_results(self, queries: Sequence[_WaitingQuery], answers: Sequence[Any]) -> None:
         for waiting, answer in zip(queries, answers, strict=True):
-            waiting.slot.put(answer)
+            waiting.future.put(answer)
             self._answered += not isinstance(answer, NotDone)
 
     def _apply_and_query(

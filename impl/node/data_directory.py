@@ -24,7 +24,7 @@ from impl.raft.messages import NOBODY, Base, Entry, HardState
 from impl.runtime.config import NodeConfig
 from impl.storage.disk import Disk
 from impl.storage.errors import EntriesLost, NotFormatted, SnapshotNeeded, WrongIdentity
-from impl.storage.identity import IDENTITY_FILE, Identity, read_identity, settled_directory_id
+from impl.storage.identity import IDENTITY_FILE, Identity, ensure_directory_id, read_identity
 from impl.storage.initialization import SNAPSHOTS_FOLDER, check_formatted
 from impl.storage.peer_pins import Pins
 from impl.storage.snapshots import Snapshot, SnapshotStore
@@ -66,20 +66,20 @@ def open_directory(
     return a state machine whose applied index lies within that log. ``stored_index`` returns the applied index of the
     state that the application keeps on disk.
     """
-    identity = owner_of(disk, config)
+    identity = check_owner(disk, config)
     wal, recovered = Wal.open(disk, config.data_dir, identity)
     try:
-        if recovered.cut_bytes:
-            log.warning("torn tail cut from the log: a write was under way at the crash", bytes=recovered.cut_bytes)
-        directory_id = settled_directory_id(disk, config.data_dir)
+        if recovered.torn_bytes:
+            log.warning("torn tail removed from the log: a crash interrupted a write", bytes=recovered.torn_bytes)
+        directory_id = ensure_directory_id(disk, config.data_dir)
         pins = Pins(disk, config.data_dir)
         snapshots = SnapshotStore(disk, config.data_dir / SNAPSHOTS_FOLDER, identity)
         newest = snapshots.newest()
         hard_state, base, entries = recovered.hard_state, recovered.base, recovered.entries
         if (applied_index := stored_index(identity)) > last_index(base, entries):
             raise EntriesLost(config.data_dir, last_index(base, entries), applied_index)
-        if newest is not None and not fits(newest.base, base, entries):
-            hard_state, base, entries = begin_at(wal, newest.base, hard_state)
+        if newest is not None and not log_contains(newest.base, base, entries):
+            hard_state, base, entries = reset_log_to(wal, newest.base, hard_state)
         if base is not None and base.index > (newest.base.index if newest is not None else 0):
             raise SnapshotNeeded(config.data_dir, base.index)
         machine = open_machine(
@@ -91,7 +91,7 @@ def open_directory(
     return OpenDirectory(identity, directory_id, pins, wal, hard_state, base, entries, snapshots, newest, machine)
 
 
-def owner_of(disk: Disk, config: NodeConfig) -> Identity:
+def check_owner(disk: Disk, config: NodeConfig) -> Identity:
     """Return the directory's identity. Raises ``WrongIdentity``, or an error of ``check_formatted`` or
     ``read_identity``."""
     found = read_identity(disk, config.data_dir)
@@ -108,7 +108,7 @@ def last_index(base: Base | None, entries: list[Entry]) -> int:
     return entries[-1].index if entries else (base.index if base is not None else 0)
 
 
-def fits(snapshot: Base, base: Base | None, entries: list[Entry]) -> bool:
+def log_contains(snapshot: Base, base: Base | None, entries: list[Entry]) -> bool:
     """Return whether the log contains the snapshot's last entry or starts after it."""
     begin = base or Base()
     if snapshot.index <= begin.index:
@@ -118,12 +118,12 @@ def fits(snapshot: Base, base: Base | None, entries: list[Entry]) -> bool:
     return entries[snapshot.index - begin.index - 1].term == snapshot.term
 
 
-def begin_at(wal: Wal, base: Base, hard_state: HardState) -> tuple[HardState, Base, list[Entry]]:
+def reset_log_to(wal: Wal, base: Base, hard_state: HardState) -> tuple[HardState, Base, list[Entry]]:
     """Reset the log to start at a snapshot. Also restores the snapshot's term, which this node had reached on receiving
     it but may not have persisted."""
     if hard_state.term < base.term:
         hard_state = HardState(base.term, NOBODY)
     wal.append(hard_state, [], base)
     wal.sync()
-    log.info("the log begins at the snapshot that was received last", index=base.index)
+    log.info("log reset to the last received snapshot", index=base.index)
     return hard_state, base, []

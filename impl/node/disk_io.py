@@ -67,10 +67,10 @@ class DiskRoom:
 
     async def wait_for(self, writer: str, error: Exception) -> None:
         """Record that a writer found the disk full, and sleep until its next retry."""
-        self.lacks(writer, error)
+        self.report_full(writer, error)
         await trio.sleep(RETRY_S)
 
-    def lacks(self, writer: str, error: Exception) -> None:
+    def report_full(self, writer: str, error: Exception) -> None:
         """Record that a writer found the disk full. The caller waits ``RETRY_S`` before retrying."""
         if not self._waiting:
             self._post(DiskSpace(True))
@@ -78,7 +78,7 @@ class DiskRoom:
             log.warning("disk full: writes wait for free space, reads continue", writer=writer, error=str(error))
         self._waiting.add(writer)
 
-    def found(self, writer: str) -> None:
+    def report_success(self, writer: str) -> None:
         """Record a successful write, clearing the writer's disk-full state."""
         if writer in self._waiting:
             self._waiting.remove(writer)

@@ -1,8 +1,8 @@
 """One-shot futures for request outcomes, keyed by request token.
 
-A request opens a ``Slot`` and passes its token along. The first outcome put into the slot wakes the request; later ones
-are dropped. A cancel scope per request would be too costly, so one task watches all deadlines and delivers a timeout as
-an ordinary outcome (``DeadlineExceeded``), which the slot's owner interprets.
+A request opens a ``Future`` and passes its token along. The first outcome put into the future wakes the request; later
+ones are dropped. A cancel scope per request would be too costly, so one task watches all deadlines and delivers a
+timeout as an ordinary outcome (``DeadlineExceeded``), which the future's owner interprets.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ MIN_WATCHED = 1024
 T = TypeVar("T")
 
 
-class Overtaken(Exception):
+class LeaderChanged(Exception):
     """The leader stepped down or was disconnected before it responded. The request may have been executed."""
 
 
@@ -31,18 +31,18 @@ class DeadlineExceeded(Exception):
 
 
 CLOSED = DeadlineExceeded("the request has ended")
-"""The outcome of a closed slot. Replaces the response so that it can be freed."""
+"""The outcome of a closed future. Replaces the response so that it can be freed."""
 
 
-class Slot(Waiter[T | Exception]):
+class Future(Waiter[T | Exception]):
     """The future of one request: its ``outcome`` is a value or an exception. Leaving its context closes it."""
 
     __slots__ = ("_open", "token")
 
-    def __init__(self, token: Token, open_slots: dict[Token, Slot[T]]) -> None:
+    def __init__(self, token: Token, open_futures: dict[Token, Future[T]]) -> None:
         self.task = self.value = None  # inlines ``Waiter.__init__`` to save a call
         self.token = token
-        self._open = open_slots
+        self._open = open_futures
 
     def __enter__(self) -> Self:
         return self
@@ -56,7 +56,7 @@ class Slot(Waiter[T | Exception]):
         return self.value is None
 
     def close(self) -> None:
-        """Unregister the slot, with or without an outcome."""
+        """Unregister the future, with or without an outcome."""
         del self._open[self.token]
         self.value = CLOSED
 
@@ -74,25 +74,25 @@ class Slot(Waiter[T | Exception]):
 
 
 class Deadlines:
-    """Times out open slots at their deadlines."""
+    """Times out open futures at their deadlines."""
 
     def __init__(self) -> None:
-        self._watched: list[tuple[float, Token, Slot[Any]]] = []  # a heap; includes completed slots
-        self._look_for_ended_at = MIN_WATCHED
+        self._watched: list[tuple[float, Token, Future[Any]]] = []  # a heap; includes completed futures
+        self._prune_at = MIN_WATCHED
         self._sleep = trio.CancelScope()  # until the first deadline
         self._first = math.inf
 
-    def watch(self, slot: Slot[Any], deadline: float) -> None:
-        """Put ``DeadlineExceeded`` into the slot at the deadline, or now if that has passed (the process may have
+    def watch(self, future: Future[Any], deadline: float) -> None:
+        """Put ``DeadlineExceeded`` into the future at the deadline, or now if that has passed (the process may have
         paused)."""
         if deadline <= current_time():
-            slot.put(DeadlineExceeded())
+            future.put(DeadlineExceeded())
             return
-        if len(self._watched) >= self._look_for_ended_at:
+        if len(self._watched) >= self._prune_at:
             self._watched = [watched for watched in self._watched if watched[2].value is None]
             heapq.heapify(self._watched)
-            self._look_for_ended_at = 2 * len(self._watched) + MIN_WATCHED
-        heapq.heappush(self._watched, (deadline, slot.token, slot))
+            self._prune_at = 2 * len(self._watched) + MIN_WATCHED
+        heapq.heappush(self._watched, (deadline, future.token, future))
         if deadline < self._first:
             self._first = self._sleep.deadline = deadline
 
@@ -115,24 +115,24 @@ class Tokens:
         self.last: Token = 0
 
 
-class Slots(dict[Token, Slot[T]]):
-    """The open slots of one kind of request, by token."""
+class Futures(dict[Token, Future[T]]):
+    """The open futures of one kind of request, by token."""
 
     def __init__(self, tokens: Tokens) -> None:
         super().__init__()
         self._tokens = tokens
 
-    def open(self, deadline: float = math.inf) -> Slot[T]:
-        """Return a new slot, for use as a context manager. It receives ``DeadlineExceeded`` at the deadline."""
+    def open(self, deadline: float = math.inf) -> Future[T]:
+        """Return a new future, for use as a context manager. It receives ``DeadlineExceeded`` at the deadline."""
         self._tokens.last = token = self._tokens.last + 1
-        slot = self[token] = Slot(token, self)
+        future = self[token] = Future(token, self)
         if deadline < math.inf:
-            self._tokens.deadlines.watch(slot, deadline)
-        return slot
+            self._tokens.deadlines.watch(future, deadline)
+        return future
 
     def put(self, token: Token, outcome: T | Exception) -> bool:
-        """Set a slot's outcome. Return False if the token has no open slot."""
-        slot = self.get(token)
-        if slot is not None and slot.value is None:
-            slot.wake(outcome)
-        return slot is not None
+        """Set a future's outcome. Return False if the token has no open future."""
+        future = self.get(token)
+        if future is not None and future.value is None:
+            future.wake(outcome)
+        return future is not None

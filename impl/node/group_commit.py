@@ -20,7 +20,7 @@ from contextlib import suppress
 import msgspec
 import structlog
 
-from impl.node.admission_control import MAX_GROUP_BYTES, within_bytes
+from impl.node.admission_control import MAX_GROUP_BYTES, count_within_bytes
 from impl.node.disk_io import DiskRoom
 from impl.node.worker_thread import Worker
 from impl.raft.events import Event, Persist, Persisted
@@ -35,7 +35,7 @@ SYNC_BUCKETS_S = (0.0005, 0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128
 log = structlog.get_logger()
 
 
-class PersistenceStatistics(msgspec.Struct, frozen=True):
+class LogWriterStatistics(msgspec.Struct, frozen=True):
     """Counters since the start of the process."""
 
     syncs: int  # frames made durable
@@ -46,8 +46,8 @@ class PersistenceStatistics(msgspec.Struct, frozen=True):
     log: WalStatistics
 
 
-class Persistence:
-    """The log and the batches that wait for it."""
+class LogWriter:
+    """Queues the core's batches and writes them to the log."""
 
     def __init__(
         self,
@@ -59,7 +59,7 @@ class Persistence:
     ) -> None:
         self._wal = wal
         self._disk = disk
-        self._disk_room = room
+        self._disk_monitor = room
         self._post = post
         self._clock_s = clock_s
         self._waiting: list[Persist] = []
@@ -93,13 +93,13 @@ class Persistence:
                     taken_s, written_bytes = await self._disk.result()
                 except DiskFull as error:
                     if len(self._begun) == 1:
-                        await self._disk_room.wait_for("log", error)
+                        await self._disk_monitor.wait_for("log", error)
                     self._begin(self._begun[:1])
                 else:
                     done = self._begun
                     del self._waiting[: len(done)]
                     if done:
-                        self._disk_room.found("log")
+                        self._disk_monitor.report_success("log")
                     self._write_next()
                     if done:
                         self._post(Persisted(done[-1].sequence))
@@ -111,21 +111,21 @@ class Persistence:
         """Start writing the next frame, or go idle. The previous write must have finished."""
         self._is_idle = not self._waiting
         if self._is_idle:
-            self._disk_room.log_writes_since_s = math.inf
+            self._disk_monitor.log_writes_since_s = math.inf
         else:
             self._begin(self._next_batches())
 
     def _begin(self, batches: Sequence[Persist]) -> None:
         """Start writing these batches as one frame."""
         self._begun = batches
-        self._disk_room.log_writes_since_s = current_time()
+        self._disk_monitor.log_writes_since_s = current_time()
         self._disk.begin(self._write, *merged(batches))
 
     def _next_batches(self) -> Sequence[Persist]:
         """Return the oldest batches that fit into one frame."""
         if len(self._waiting) == 1:
             return self._waiting[:]
-        count = within_bytes((_payload_bytes(batch.entries) for batch in self._waiting), MAX_GROUP_BYTES)
+        count = count_within_bytes((_payload_bytes(batch.entries) for batch in self._waiting), MAX_GROUP_BYTES)
         count = next((n for n in range(1, count) if self._waiting[n].base is not None), count)
         return self._waiting[:count]
 
@@ -157,8 +157,8 @@ class Persistence:
         else:
             self._wal.close()
 
-    def statistics(self) -> PersistenceStatistics:
-        return PersistenceStatistics(
+    def statistics(self) -> LogWriterStatistics:
+        return LogWriterStatistics(
             syncs=self._syncs,
             written_bytes=self._written_bytes,
             sync_seconds=self._seconds,

@@ -39,7 +39,7 @@ from impl.storage.peer_pins import Pin, Pins
 from impl.transport.framing import Hello
 from impl.transport.tcp import NotAdmitted
 
-REPLACE = (
+REPLACE_ADVICE = (
     "the directory was formatted or restored a second time, and lacks the votes and entries that the first one had "
     "acknowledged: its messages are ignored. Stop that node, move its data directory away, and replace it: telegraft "
     "member remove {node_id}, telegraft init --join, telegraft node, telegraft member add. If two nodes run under one "
@@ -47,13 +47,13 @@ REPLACE = (
 )
 """Instructions for the operator."""
 
-REMOVE = (
-    "the group knows another data directory as this node. If the node was replaced, stop the old process. If this one "
-    "is to take the place of the member: telegraft member remove {node_id}, then telegraft member add"
+REMOVE_ADVICE = (
+    "the cluster uses another data directory for this node. If the node was replaced, stop the old process. If this "
+    "one should replace the member: telegraft member remove {node_id}, then telegraft member add"
 )
 
-STOP_ONE = (
-    "one of the two nodes was replaced, or is of a group whose backup was restored under the same name: stop that one"
+STOP_ONE_ADVICE = (
+    "one of the two nodes was replaced, or belongs to a cluster that was restored under the same name: stop it"
 )
 
 MAX_REMEMBERED_WARNINGS = 1000
@@ -108,7 +108,7 @@ class Admission:
         self._pins = pins
         self._run_blocking = run_blocking
         self._record_peer = record_peer
-        self._one_at_a_time = trio.Lock()
+        self._lock = trio.Lock()
         self._present: dict[NodeId, MemberAt] = {}  # newest incarnation shown by each accepted peer
         self._refused: Counter[NodeId] = Counter()
         self._warned: set[Pin] = set()
@@ -123,67 +123,75 @@ class Admission:
         ``configuration`` is the local active configuration, from log index ``index``. Raises ``NotAdmitted``, or the
         fatal ``StorageFailed`` if the directory cannot be recorded.
         """
-        shown = Pin(hello.source, hello.incarnation, hello.directory_id)
-        here = member_at(index, configuration, shown.node_id)
+        presented = Pin(hello.source, hello.incarnation, hello.directory_id)
+        here = member_at(index, configuration, presented.node_id)
         own = self._identity.incarnation
         is_member = member_at(index, configuration, self._identity.node_id).incarnation == own
-        is_of_this_group = here.incarnation == shown.incarnation or hello.expects == own
-        async with self._one_at_a_time:
-            known = self._pins.directory_of(shown.node_id, shown.incarnation)
-            if known not in ("", shown.directory_id) or not shown.directory_id:
+        is_same_cluster = here.incarnation == presented.incarnation or hello.expects == own
+        async with self._lock:
+            known = self._pins.directory_of(presented.node_id, presented.incarnation)
+            if known not in ("", presented.directory_id) or not presented.directory_id:
                 self._refuse(
-                    shown, "its data directory is not the one that is known here", REPLACE, known_directory_id=known
+                    presented,
+                    "its data directory differs from the recorded one",
+                    REPLACE_ADVICE,
+                    known_directory_id=known,
                 )
-            if is_member and hello.expects and not is_of_this_group:
+            if is_member and hello.expects and not is_same_cluster:
                 why = "it knows another incarnation of this node"
-                self._refuse(shown, why, STOP_ONE, expected_incarnation=hello.expects)
+                self._refuse(presented, why, STOP_ONE_ADVICE, expected_incarnation=hello.expects)
             self._compare(
-                MemberAt(hello.configuration_index if is_of_this_group else 0, shown.incarnation), shown, here
+                MemberAt(hello.configuration_index if is_same_cluster else 0, presented.incarnation), presented, here
             )
             others = [pin for pin in hello.pins if pin.node_id != self._identity.node_id]
-            news = self._pins.news(shown, others)
-            if news:
-                await self._remember(shown, news)
-            if is_of_this_group or not configuration.members:
-                await self._write(shown, self._record_peer(hello))
-        if is_of_this_group:
+            new_pins = self._pins.new_pins(presented, others)
+            if new_pins:
+                await self._remember(presented, new_pins)
+            if is_same_cluster or not configuration.members:
+                await self._write(presented, self._record_peer(hello))
+        if is_same_cluster:
             self.reported = max(self.reported, MemberAt(hello.configuration_index, hello.expects))
         self._check_superseded(hello)
 
-    def _compare(self, shows: MemberAt, shown: Pin, here: MemberAt) -> None:
+    def _compare(self, shows: MemberAt, presented: Pin, here: MemberAt) -> None:
         """Reject a peer if a configuration at least as new as its own names another incarnation."""
-        present = self._present.get(shown.node_id, UNKNOWN)
+        present = self._present.get(presented.node_id, UNKNOWN)
         known = here if here.incarnation and here.configuration_index >= present.configuration_index else present
-        if known.incarnation not in (0, shown.incarnation) and shows.configuration_index <= known.configuration_index:
+        if (
+            known.incarnation not in (0, presented.incarnation)
+            and shows.configuration_index <= known.configuration_index
+        ):
             why = "another incarnation of the node is known here"
-            self._refuse(shown, why, REMOVE, known_incarnation=known.incarnation)
+            self._refuse(presented, why, REMOVE_ADVICE, known_incarnation=known.incarnation)
         if shows.configuration_index >= present.configuration_index:
-            self._present[shown.node_id] = shows
+            self._present[presented.node_id] = shows
 
-    async def _remember(self, shown: Pin, news: list[Pin]) -> None:
-        await self._write(shown, self._run_blocking(self._pins.add, news))
-        for pin in news:
-            log.info("met", peer=pin.node_id, incarnation=pin.incarnation, directory_id=pin.directory_id)
+    async def _remember(self, presented: Pin, new_pins: list[Pin]) -> None:
+        await self._write(presented, self._run_blocking(self._pins.add, new_pins))
+        for pin in new_pins:
+            log.info("peer recorded", peer=pin.node_id, incarnation=pin.incarnation, directory_id=pin.directory_id)
 
-    async def _write(self, shown: Pin, write: Awaitable[None]) -> None:
+    async def _write(self, presented: Pin, write: Awaitable[None]) -> None:
         """Persist information about a peer. Raises ``NotAdmitted`` if the disk is full."""
         try:
             await write
         except DiskFull as error:
-            log.warning("a peer is refused until its directory can be recorded", peer=shown.node_id, error=str(error))
+            log.warning(
+                "a peer is refused until its directory can be recorded", peer=presented.node_id, error=str(error)
+            )
             raise NotAdmitted from error
 
-    def _refuse(self, shown: Pin, why: str, do: str, **known: str | int) -> NoReturn:
-        self._refused[shown.node_id] += 1
-        if shown not in self._warned and len(self._warned) < MAX_REMEMBERED_WARNINGS:
-            self._warned.add(shown)
+    def _refuse(self, presented: Pin, why: str, do: str, **known: str | int) -> NoReturn:
+        self._refused[presented.node_id] += 1
+        if presented not in self._warned and len(self._warned) < MAX_REMEMBERED_WARNINGS:
+            self._warned.add(presented)
             log.error(
                 f"a peer is refused: {why}",
-                peer=shown.node_id,
-                incarnation=shown.incarnation,
-                directory_id=shown.directory_id,
+                peer=presented.node_id,
+                incarnation=presented.incarnation,
+                directory_id=presented.directory_id,
                 **known,
-                do=do.format(node_id=shown.node_id),
+                do=do.format(node_id=presented.node_id),
             )
         raise NotAdmitted
 
@@ -193,12 +201,12 @@ class Admission:
         if there != self.directory_id and not self.superseded:
             self.superseded = True
             log.error(
-                "this data directory is refused: a peer knows another one in its place",
+                "this data directory is refused: a peer has recorded another one for this node",
                 peer=hello.source,
                 incarnation=own[1],
                 directory_id=self.directory_id,
                 known=there,
-                do=REPLACE.format(node_id=own[0]),
+                do=REPLACE_ADVICE.format(node_id=own[0]),
             )
 
     def statistics(self) -> AdmissionStatistics:

@@ -21,7 +21,7 @@ import trio
 
 from impl.node.applier import Applying
 from impl.node.driver import Driver
-from impl.node.futures import DeadlineExceeded, Slots, Tokens
+from impl.node.futures import DeadlineExceeded, Futures, Tokens
 from impl.node.service import Consistency, NotDone
 from impl.raft.events import ReadReady, Refused
 from impl.runtime.event_loop import Wakeup
@@ -52,7 +52,7 @@ class Reads:
         self._stored = Wakeup()
         self._driver = driver
         self._applying = applying
-        self._slots: Slots[int] = Slots(tokens)
+        self._futures: Futures[int] = Futures(tokens)
         self._confirmed = self._refused = self._stale = 0
 
     async def query(
@@ -72,12 +72,12 @@ class Reads:
 
     async def read_index(self, deadline: float = math.inf, *, lease: bool = False) -> int:
         """Return the index that must be applied for a read that starts now. Raises ``NotDone`` if unconfirmed."""
-        with self._slots.open(deadline) as slot:
-            self._driver.read(slot.token, lease=lease)
+        with self._futures.open(deadline) as future:
+            self._driver.read(future.token, lease=lease)
             try:
-                return await slot.wait()
+                return await future.wait()
             except DeadlineExceeded:
-                problem = "the read could not be confirmed in time: this node may be cut off"
+                problem = "the read could not be confirmed in time: this node may be partitioned"
                 raise NotDone("read-timeout", problem) from None
 
     def poll_soon(self) -> None:
@@ -100,15 +100,15 @@ class Reads:
     # --- effects of the core -----------------------------------------------------------------------------------------
 
     def ready(self, ready: ReadReady) -> None:
-        self._confirmed += self._slots.put(ready.token, ready.index)
+        self._confirmed += self._futures.put(ready.token, ready.index)
 
     def refused(self, refused: Refused) -> bool:
         """Handle a rejection by the core. Return whether it belonged to a read."""
-        mine = self._slots.put(refused.token, NotDone(refused.reason, f"the read was refused: {refused.reason}"))
-        self._refused += mine
-        return mine
+        is_ours = self._futures.put(refused.token, NotDone(refused.reason, f"the read was refused: {refused.reason}"))
+        self._refused += is_ours
+        return is_ours
 
     def statistics(self) -> ReadsStatistics:
         return ReadsStatistics(
-            waiting=len(self._slots), confirmed=self._confirmed, refused=self._refused, stale=self._stale
+            waiting=len(self._futures), confirmed=self._confirmed, refused=self._refused, stale=self._stale
         )

@@ -23,7 +23,7 @@ import msgspec
 import trio
 
 from impl.node.driver import Driver
-from impl.node.futures import DeadlineExceeded, Overtaken, Slots, Tokens
+from impl.node.futures import DeadlineExceeded, Futures, LeaderChanged, Tokens
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft.events import Token
 from impl.raft.messages import NOBODY, NodeId
@@ -53,16 +53,17 @@ class RequestKind(msgspec.Struct, Generic[Q, A], frozen=True):
 
     number: int
     """The wire identifier. Must not change between releases."""
-    carry_out: Callable[[Q, float], Awaitable[A]]
-    """Execute on the leader by a deadline (trio's clock). Raises ``NotDone``, ``OutcomeUnknown`` or ``Overtaken``."""
+    execute: Callable[[Q, float], Awaitable[A]]
+    """Execute on the leader by a deadline (trio's clock). Raises ``NotDone``, ``OutcomeUnknown`` or ``LeaderChanged``.
+    """
     encode: Callable[[Q], bytes]
     decode: Callable[[bytes], Q]
     """Raises ``ValueError`` or ``msgspec.MsgspecError`` for an invalid request."""
-    encode_answer: Callable[[A], bytes]
-    decode_answer: Callable[[bytes], A]
+    encode_response: Callable[[A], bytes]
+    decode_response: Callable[[bytes], A]
     has_effect: bool = True
     execute_batch: Callable[[Sequence[tuple[Q, float]]], Awaitable[list[A | Exception]]] | None = None
-    """Optional batch form of ``carry_out``: takes (request, deadline) pairs, returns a response or exception each."""
+    """Optional batch form of ``execute``: takes (request, deadline) pairs, returns a response or exception each."""
     count: Callable[[Q], int] | None = None
     """The number of client requests that one request stands for; None: always one."""
     hides_outcome: Callable[[A], bool] | None = None
@@ -96,7 +97,7 @@ class _RetryState(msgspec.Struct):
             problem = NotDone("read-timeout", error.detail)  # queries have no effect
         else:
             self.maybe_done = self.maybe_done or self.has_effect
-            problem = NotDone("lost-leadership", "the leader lost its leadership before it answered")
+            problem = NotDone("lost-leadership", "the leader stepped down before it responded")
         if problem.reason in RETRIED and current_time() + RETRY_PAUSE_S < self.deadline:
             return None
         if self.maybe_done:
@@ -104,7 +105,7 @@ class _RetryState(msgspec.Struct):
         return problem
 
 
-class RequestsStatistics(msgspec.Struct, frozen=True):
+class RequestRouterStatistics(msgspec.Struct, frozen=True):
     """Counters since the start of the process."""
 
     open: int  # in progress, local and forwarded (gauge)
@@ -113,7 +114,7 @@ class RequestsStatistics(msgspec.Struct, frozen=True):
     forwarded: int  # attempts that were sent to a leader
 
 
-class Requests:
+class RequestRouter:
     """The requests in progress on this node."""
 
     def __init__(
@@ -132,13 +133,13 @@ class Requests:
         self._send = send
         self._kinds = {kind.number: kind for kind in kinds}
         self._group = group
-        self._slots: Slots[bytes] = Slots(tokens)
+        self._futures: Futures[bytes] = Futures(tokens)
         self._asked: dict[Token, NodeId] = {}  # the leader that each open request was sent to
-        self._gathered: dict[int, list[_ForwardedRequest]] = {}  # forwarded requests awaiting a task, by kind
+        self._pending_batches: dict[int, list[_ForwardedRequest]] = {}  # forwarded requests awaiting a task, by kind
         self._failed = self._repeated = self._forwarded = 0
         self.open = 0
         """The requests in progress. ``Writes.execute`` counts its own here."""
-        self.most_open = MAX_OPEN_REQUESTS
+        self.max_open = MAX_OPEN_REQUESTS
 
     def register(self, kind: RequestKind[Any, Any]) -> None:
         """Accept forwarded requests of an application-defined kind. Numbers 0 to 3 belong to the node."""
@@ -153,11 +154,11 @@ class Requests:
         error of a first attempt that the caller already made."""
         attempt = partial(self.ask, kind, request, deadline)
         count = kind.count(request) if kind.count else 1
-        return self.until_done(
+        return self.retry(
             attempt, deadline, has_effect=kind.has_effect, count=count, failed=failed, hides_outcome=kind.hides_outcome
         )
 
-    async def until_done(
+    async def retry(
         self,
         attempt: Callable[[], Awaitable[T]],
         deadline: float,
@@ -169,31 +170,32 @@ class Requests:
     ) -> T:
         """Retry ``attempt`` until it succeeds, fails permanently or times out.
 
-        An attempt may raise ``NotDone``, ``OutcomeUnknown`` or ``Overtaken``; with ``has_effect``, an overtaken one may
-        have been applied. ``count`` is the number of client requests represented. For ``failed``, see ``at_leader``.
+        An attempt may raise ``NotDone``, ``OutcomeUnknown`` or ``LeaderChanged``; with ``has_effect``, an overtaken one
+        may have been applied. ``count`` is the number of client requests represented. For ``failed``, see
+        ``at_leader``.
         """
         # A request that has failed once was admitted before. It may be in a log, and must not be refused as not done.
-        if failed is None and self.open + count > self.most_open:
+        if failed is None and self.open + count > self.max_open:
             self._failed += count
             raise self._overloaded()
         self.open += count
-        trials: _RetryState | None = None
+        retries: _RetryState | None = None
         try:
             while True:
                 try:
-                    if failed is not None and trials is None:
+                    if failed is not None and retries is None:
                         raise failed
                     answer = await attempt()
-                except (NotDone, OutcomeUnknown, Overtaken) as error:
-                    trials = trials or _RetryState(deadline, has_effect)
-                    if (end := trials.end(error)) is not None:
+                except (NotDone, OutcomeUnknown, LeaderChanged) as error:
+                    retries = retries or _RetryState(deadline, has_effect)
+                    if (end := retries.end(error)) is not None:
                         self._failed += count
                         raise end from None
                 else:
-                    if trials is not None and trials.maybe_done and hides_outcome and hides_outcome(answer):
+                    if retries is not None and retries.maybe_done and hides_outcome and hides_outcome(answer):
                         self._failed += count
                         raise OutcomeUnknown(
-                            "an earlier attempt may have succeeded; the response to the retry does not say"
+                            "an earlier attempt may have succeeded; the retry's response does not show whether it did"
                         )
                     return answer
                 await trio.sleep(RETRY_PAUSE_S)
@@ -203,7 +205,7 @@ class Requests:
 
     def _begin(self, count: int = 1) -> None:
         """Count requests as in progress. Raises ``NotDone`` if there are too many."""
-        if self.open + count > self.most_open:
+        if self.open + count > self.max_open:
             raise self._overloaded()
         self.open += count
 
@@ -212,7 +214,7 @@ class Requests:
 
     def overload(self, count: int) -> NotDone | None:
         """Return the error with which to reject ``count`` requests before parsing them, or None to accept them."""
-        if self.open + count <= self.most_open:
+        if self.open + count <= self.max_open:
             return None
         self._failed += count
         return self._overloaded()
@@ -223,40 +225,42 @@ class Requests:
             with trio.move_on_at(min(deadline, current_time() + LEADER_WAIT_S)):
                 await self._driver.leader_known.wait()
         if self._driver.core.leader_id == NOBODY:
-            raise NotDone("no-leader", f"node {self._node_id} knows of no leader: an election may be under way")
+            raise NotDone("no-leader", f"node {self._node_id} knows of no leader: an election may be in progress")
         return self._driver.core.leader_id
 
     # --- to the leader -----------------------------------------------------------------------------------------------
 
     def ask(self, kind: RequestKind[Q, A], request: Q, deadline: float) -> Awaitable[A]:
-        """Make one attempt on the leader. Raises ``NotDone``, ``OutcomeUnknown`` or ``Overtaken``."""
+        """Make one attempt on the leader. Raises ``NotDone``, ``OutcomeUnknown`` or ``LeaderChanged``."""
         if self._driver.core.leader_id == self._node_id:
-            return kind.carry_out(request, deadline)
-        return self._ask_leader(kind, request, deadline)
+            return kind.execute(request, deadline)
+        return self._attempt_remotely(kind, request, deadline)
 
-    async def _ask_leader(self, kind: RequestKind[Q, A], request: Q, deadline: float) -> A:
+    async def _attempt_remotely(self, kind: RequestKind[Q, A], request: Q, deadline: float) -> A:
         leader = self._driver.core.leader_id or await self.leader(deadline)
         if leader == self._node_id:
-            return await kind.carry_out(request, deadline)
+            return await kind.execute(request, deadline)
         return await self._forward(leader, kind, request, deadline)
 
     async def _forward(self, leader: NodeId, kind: RequestKind[Q, A], request: Q, deadline: float) -> A:
         self._forwarded += 1
-        with self._slots.open(deadline) as slot:
-            self._asked[slot.token] = leader
+        with self._futures.open(deadline) as future:
+            self._asked[future.token] = leader
             timeout_ms = max(int((deadline - current_time()) * 1000), 1)
-            message = self._message(leader, kind.number, slot.token, kind.encode(request), timeout_ms)
+            message = self._message(leader, kind.number, future.token, kind.encode(request), timeout_ms)
             try:
                 if not self._send(message):
                     problem = f"node {self._node_id} has no connection to the leader, node {leader}"
                     raise NotDone("no-leader", problem)
-                return kind.decode_answer(await slot.wait())
+                return kind.decode_response(await future.wait())
             except DeadlineExceeded:
-                raise OutcomeUnknown(f"the leader, node {leader}, has not answered in time") from None
+                raise OutcomeUnknown(f"the leader, node {leader}, did not respond in time") from None
             except (msgspec.MsgspecError, RecursionError) as error:
-                raise OutcomeUnknown(f"the reply of node {leader} is of another release: {error}") from error
+                raise OutcomeUnknown(
+                    f"the reply of node {leader} cannot be decoded; it may run another release: {error}"
+                ) from error
             finally:
-                del self._asked[slot.token]
+                del self._asked[future.token]
 
     def broadcast(self, kind: int, body: bytes) -> None:
         """Send a one-way message to all other members. A member that does not know its kind rejects it harmlessly."""
@@ -278,21 +282,21 @@ class Requests:
             case "not-done":
                 outcome = NotDone(message.reason, message.detail)
             case "overtaken":
-                outcome = Overtaken()
+                outcome = LeaderChanged()
             case _:
                 outcome = OutcomeUnknown(message.detail)
-        self._slots.put(message.request, outcome)
+        self._futures.put(message.request, outcome)
 
     def lost(self, peer: NodeId) -> None:
-        """Fail the requests forwarded to a peer with ``Overtaken``, after possible message loss."""
+        """Fail the requests forwarded to a peer with ``LeaderChanged``, after possible message loss."""
         for token, asked in self._asked.items():
             if asked == peer:
-                self._slots.put(token, Overtaken())
+                self._futures.put(token, LeaderChanged())
 
-    def overtake(self) -> None:
-        """Fail all forwarded requests with ``Overtaken``, after a leader change."""
-        for slot in self._slots.values():
-            slot.put(Overtaken())
+    def leader_changed(self) -> None:
+        """Fail all forwarded requests with ``LeaderChanged``, after a leader change."""
+        for future in self._futures.values():
+            future.put(LeaderChanged())
 
     # --- forwarded requests ------------------------------------------------------------------------------------------
 
@@ -303,7 +307,7 @@ class Requests:
             if self._driver.core.role != "leader":
                 raise NotDone("not-leader", "the request was forwarded to a node that is not the leader")
             if message.kind not in self._kinds:
-                raise ValueError(f"a request of kind {message.kind} is of another release")
+                raise ValueError(f"unknown request kind {message.kind}; the sender may run another release")
             kind = self._kinds[message.kind]
             request = kind.decode(message.body)
             size = kind.count(request) if kind.count else 1
@@ -317,17 +321,17 @@ class Requests:
         taken = _ForwardedRequest(message, kind, request, current_time() + message.timeout_ms / 1000, size)
         if kind.execute_batch is None:
             return [taken]
-        gathered = self._gathered.setdefault(message.kind, [])
-        gathered.append(taken)
-        return gathered if len(gathered) == 1 else None
+        batch = self._pending_batches.setdefault(message.kind, [])
+        batch.append(taken)
+        return batch if len(batch) == 1 else None
 
     async def serve(self, requests: Sequence[_ForwardedRequest]) -> None:
         """Execute forwarded requests of one kind and send the replies."""
         kind = requests[0].kind
-        self._gathered.pop(kind.number, None)  # those that arrive from now on are served by the next task
+        self._pending_batches.pop(kind.number, None)  # those that arrive from now on are served by the next task
         try:
             if kind.execute_batch is None:
-                outcomes = [await _outcome(kind.carry_out(requests[0].request, requests[0].deadline))]
+                outcomes = [await _outcome(kind.execute(requests[0].request, requests[0].deadline))]
             else:
                 outcomes = await kind.execute_batch([(taken.request, taken.deadline) for taken in requests])
         finally:
@@ -338,10 +342,10 @@ class Requests:
                     self._reply(taken.message, "not-done", reason=outcome.reason, detail=outcome.detail)
                 case OutcomeUnknown():
                     self._reply(taken.message, "unknown", detail=outcome.detail)
-                case Overtaken():
+                case LeaderChanged():
                     self._reply(taken.message, "overtaken")
                 case _:
-                    self._reply(taken.message, "ok", reply=kind.encode_answer(outcome))
+                    self._reply(taken.message, "ok", reply=kind.encode_response(outcome))
 
     def _reply(self, message: Forward, outcome: str, *, reply: bytes = b"", reason: str = "", detail: str = "") -> None:
         answer = ForwardReply(
@@ -360,15 +364,15 @@ class Requests:
         except BadFrame as error:  # one reply that does not fit a frame must not end the node
             self._reply(message, "unknown", detail=f"the reply cannot be sent: {error}")
 
-    def statistics(self) -> RequestsStatistics:
-        return RequestsStatistics(
+    def statistics(self) -> RequestRouterStatistics:
+        return RequestRouterStatistics(
             open=self.open, failed=self._failed, repeated=self._repeated, forwarded=self._forwarded
         )
 
 
-async def _outcome(carried_out: Awaitable[A]) -> A | Exception:
+async def _outcome(attempt: Awaitable[A]) -> A | Exception:
     """Return an attempt's result, or its exception as a value."""
     try:
-        return await carried_out
-    except (NotDone, OutcomeUnknown, Overtaken) as error:
+        return await attempt
+    except (NotDone, OutcomeUnknown, LeaderChanged) as error:
         return error

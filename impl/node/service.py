@@ -95,7 +95,7 @@ class MemberView(msgspec.Struct, frozen=True):
 
 
 class ClusterView(msgspec.Struct, frozen=True):
-    """The group at one instant."""
+    """The cluster's members and log positions, as the leader sees them."""
 
     cluster: str
     configuration_index: int  # log index of the active configuration; 0 for the initial one
@@ -109,7 +109,7 @@ class ClusterView(msgspec.Struct, frozen=True):
 
 
 class BackupView(msgspec.Struct, frozen=True):
-    """A snapshot that is about to be read."""
+    """The cluster name, last log index and size of a snapshot that is being backed up."""
 
     cluster: str
     index: int
@@ -128,6 +128,8 @@ class BackupReader(Protocol):
 
 
 class ClusterService(Protocol):
+    """The administrative operations of a node."""
+
     async def cluster(self, *, timeout_s: float) -> ClusterView:
         """Return the members and their replication progress. Raises ``NotDone``."""
         ...

@@ -25,24 +25,24 @@ from impl.raft.messages import Base, InstallSnapshot, Message, NodeId
 from impl.storage.errors import DiskFull, SnapshotMissing
 from impl.storage.snapshots import SnapshotStore
 
-MAX_RECEIVED_PIECES = 8
+MAX_QUEUED_CHUNKS = 8
 """Limit on queued chunks. The leader sends one at a time and resends only after an election timeout."""
 
-SENDING_S = 5.0
+ACTIVE_S = 5.0
 """A transfer counts as active for this long after its last chunk request. Lost chunks are retried sooner."""
 
-STUCK_S = 30.0
+STALLED_S = 30.0
 """A transfer counts as stalled after this long without progress. A chunk takes less on the slowest usable link."""
 
 log = structlog.get_logger()
 
 
-class TransfersStatistics(msgspec.Struct, frozen=True):
+class SnapshotTransferStatistics(msgspec.Struct, frozen=True):
     """Counters since the start of the process."""
 
-    sent_pieces: int
+    sent_chunks: int
     sent_bytes: int
-    received_pieces: int
+    received_chunks: int
     received_bytes: int
 
 
@@ -50,16 +50,16 @@ class _Transfer(msgspec.Struct):
     """The progress of an outgoing snapshot."""
 
     reached: tuple[int, int]  # snapshot index and highest requested offset
-    moved_s: float  # when that offset was first requested
-    asked_s: float  # time of the latest request
+    progressed_s: float  # when that offset was first requested
+    requested_s: float  # time of the latest request
 
     @property
     def ends_s(self) -> float:
         """When the transfer stops counting as active, unless another chunk is requested."""
-        return min(self.asked_s + SENDING_S, self.moved_s + STUCK_S)
+        return min(self.requested_s + ACTIVE_S, self.progressed_s + STALLED_S)
 
 
-class Transfers:
+class SnapshotTransfers:
     """Handles a node's outgoing and incoming snapshot transfers."""
 
     def __init__(
@@ -82,7 +82,7 @@ class Transfers:
         self._send_wake = trio.Event()
         self._received: deque[StoreChunk] = deque()
         self._store_wake = trio.Event()
-        self._sent_pieces = self._sent_bytes = self._received_pieces = self._received_bytes = 0
+        self._sent_chunks = self._sent_bytes = self._received_chunks = self._received_bytes = 0
 
     # --- sending -----------------------------------------------------------------------------------------------------
 
@@ -90,7 +90,7 @@ class Transfers:
         """Return when the last active transfer expires, unless more chunks are requested (trio's clock)."""
         return max((transfer.ends_s for transfer in self._transfers.values()), default=float("-inf"))
 
-    def start_over(self) -> None:
+    def reverify_all(self) -> None:
         """Make every transfer verify its file again, after the newest snapshot has changed."""
         self._begun.clear()
 
@@ -99,14 +99,14 @@ class Transfers:
         self._wanted[wanted.target] = wanted
         now, reached = trio.current_time(), (wanted.base.index, wanted.offset)
         transfer = self._transfers.get(wanted.target)
-        if transfer is None or now >= transfer.asked_s + SENDING_S:
+        if transfer is None or now >= transfer.requested_s + ACTIVE_S:
             transfer = self._transfers[wanted.target] = _Transfer(reached, now, now)  # the one before is over
-        transfer.asked_s = now
+        transfer.requested_s = now
         if reached > transfer.reached:
-            transfer.reached, transfer.moved_s = reached, now
+            transfer.reached, transfer.progressed_s = reached, now
         self._send_wake.set()
 
-    async def send_pieces(self) -> None:
+    async def send_chunks(self) -> None:
         """Background task: send requested chunks. Raises ``StorageError``."""
         while True:
             await self._send_wake.wait()
@@ -124,15 +124,15 @@ class Transfers:
                     continue
                 end = wanted.offset + len(data)
                 self._begun[wanted.target] = wanted.base, (end if end == total_bytes else wanted.offset)
-                self._sent_pieces += 1
+                self._sent_chunks += 1
                 self._sent_bytes += len(data)
-                self._send(self._piece(wanted, data, total_bytes))
+                self._send(self._message(wanted, data, total_bytes))
 
     def _begins(self, wanted: SendChunk) -> bool:
         """Return whether a request starts or restarts a transfer, rather than resending the first of several chunks."""
         return wanted.offset == 0 and self._begun.get(wanted.target) != (wanted.base, 0)
 
-    def _piece(self, wanted: SendChunk, data: bytes, total_bytes: int) -> InstallSnapshot:
+    def _message(self, wanted: SendChunk, data: bytes, total_bytes: int) -> InstallSnapshot:
         settings = self._driver.core.settings
         return InstallSnapshot(
             group=settings.group,
@@ -148,34 +148,34 @@ class Transfers:
 
     # --- receiving ---------------------------------------------------------------------------------------------------
 
-    def store_chunk(self, piece: StoreChunk) -> None:
+    def store_chunk(self, chunk: StoreChunk) -> None:
         """Queue a received chunk, or drop it if the queue is full."""
-        if len(self._received) < MAX_RECEIVED_PIECES:
-            self._received.append(piece)
+        if len(self._received) < MAX_QUEUED_CHUNKS:
+            self._received.append(chunk)
             self._store_wake.set()
 
-    async def store_pieces(self) -> None:
+    async def store_chunks(self) -> None:
         """Background task: store received chunks. Raises ``StorageError``."""
         while True:
             await self._store_wake.wait()
             self._store_wake = trio.Event()
             while self._received:
-                piece = self._received.popleft()
+                chunk = self._received.popleft()
                 try:
-                    so_far = await self._run_blocking(
-                        self._store.store, piece.base, piece.offset, piece.data, piece.total_bytes
+                    progress = await self._run_blocking(
+                        self._store.store, chunk.base, chunk.offset, chunk.data, chunk.total_bytes
                     )
                 except DiskFull as error:
-                    log.warning("no room for a snapshot: the leader will send it again", error=str(error))
+                    log.warning("no space for a snapshot chunk; the leader will resend it", error=str(error))
                     continue
-                self._received_pieces += 1
-                self._received_bytes += len(piece.data)
-                self._driver.post(ChunkStored(piece.base, so_far.bytes, so_far.complete))
+                self._received_chunks += 1
+                self._received_bytes += len(chunk.data)
+                self._driver.post(ChunkStored(chunk.base, progress.bytes, progress.complete))
 
-    def statistics(self) -> TransfersStatistics:
-        return TransfersStatistics(
-            sent_pieces=self._sent_pieces,
+    def statistics(self) -> SnapshotTransferStatistics:
+        return SnapshotTransferStatistics(
+            sent_chunks=self._sent_chunks,
             sent_bytes=self._sent_bytes,
-            received_pieces=self._received_pieces,
+            received_chunks=self._received_chunks,
             received_bytes=self._received_bytes,
         )

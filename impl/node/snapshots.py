@@ -28,7 +28,7 @@ from impl.node.applier import Applying
 from impl.node.disk_io import RunBlocking
 from impl.node.driver import Driver
 from impl.node.service import NotDone
-from impl.node.snapshot_transfer import Transfers
+from impl.node.snapshot_transfer import SnapshotTransfers
 from impl.node.state_machine import SnapshotAbandoned, SnapshotSource
 from impl.raft.events import Compact
 from impl.raft.messages import Base, Entry
@@ -38,7 +38,7 @@ from impl.storage.snapshots import Snapshot, SnapshotStore
 PAUSE_S = 10.0
 """Time before the next attempt after a snapshot could not be taken."""
 
-MAX_REWRITTEN = 4
+MAX_WRITE_AMPLIFICATION = 4
 """Maximum write amplification: snapshot bytes per byte of entries. ``SnapshotPolicy.bytes`` still bounds the log."""
 
 log = structlog.get_logger()
@@ -65,7 +65,7 @@ class SnapshotStatistics(msgspec.Struct, frozen=True):
 
 
 class Snapshotting:
-    """The snapshots of one node."""
+    """Takes, retains and reads the snapshots of one node."""
 
     def __init__(
         self,
@@ -74,7 +74,7 @@ class Snapshotting:
         driver: Driver,
         applying: Applying[Any],
         run_blocking: RunBlocking,
-        transfers: Transfers,
+        transfers: SnapshotTransfers,
         newest: Snapshot | None,
     ) -> None:
         self._store = store
@@ -106,7 +106,7 @@ class Snapshotting:
 
     def _is_due(self) -> bool:
         policy, newest_bytes = self._policy, self.newest.size_bytes if self.newest is not None else 0
-        is_worth_it = newest_bytes <= policy.bytes or self._bytes_since * MAX_REWRITTEN >= newest_bytes
+        is_worth_it = newest_bytes <= policy.bytes or self._bytes_since * MAX_WRITE_AMPLIFICATION >= newest_bytes
         return (
             self._is_lost
             or self._bytes_since >= policy.bytes
@@ -118,7 +118,7 @@ class Snapshotting:
         while True:
             await self._due.wait()
             self._due = trio.Event()
-            await self._sent_or_lost()
+            await self._wait_for_transfers()
             taken = self._taken
             if self._is_due():
                 await self.take()
@@ -127,7 +127,7 @@ class Snapshotting:
             if self._is_due():
                 self._due.set()
 
-    async def _sent_or_lost(self) -> None:
+    async def _wait_for_transfers(self) -> None:
         """Wait until no transfer is active or the newest snapshot is lost."""
         while not self._is_lost:
             until_s = self._transfers.sends_until_s()
@@ -157,8 +157,8 @@ class Snapshotting:
                 state.close()
             self._taken += 1
             self._last_seconds = trio.current_time() - started
-            self._has_newest(snapshot)
-            self._driver.post(Compact(base, self._end_of_use(base.index - self._policy.keep_entries)))
+            self._set_newest(snapshot)
+            self._driver.post(Compact(base, self._compaction_limit(base.index - self._policy.keep_entries)))
             await self.remove_older()
             log.info("snapshot taken", index=base.index, bytes=snapshot.size_bytes, seconds=self._last_seconds)
             return self.newest
@@ -173,9 +173,9 @@ class Snapshotting:
 
     def shorten_log(self, snapshot: Snapshot, index: int) -> None:
         """Compact the log up to ``index``, which the snapshot must include, ignoring ``keep_entries``."""
-        self._driver.post(Compact(snapshot.base, self._end_of_use(index)))
+        self._driver.post(Compact(snapshot.base, self._compaction_limit(index)))
 
-    def _end_of_use(self, end: int) -> int:
+    def _compaction_limit(self, end: int) -> int:
         """Return the highest index up to ``end`` that can be compacted. Entries are kept for lagging members, but no
         more than would trigger a snapshot."""
         core, policy = self._driver.core, self._policy
@@ -196,24 +196,18 @@ class Snapshotting:
         return base if base.configuration.voters else None
 
     def _write(self, base: Base, state: SnapshotSource) -> Snapshot:
-        writer = self._store.create(base)
         try:
-            state.write_to(writer.write)
-            return writer.finish()
+            return self._store.save(base, state.write_to)
         except FileNotFoundError as error:
-            writer.abort()
             raise SnapshotAbandoned(f"the snapshot of entry {base.index} was removed while it was taken") from error
-        except BaseException:
-            writer.abort()
-            raise
 
-    def _has_newest(self, snapshot: Snapshot) -> None:
+    def _set_newest(self, snapshot: Snapshot) -> None:
         """Make a complete snapshot the newest, unless a newer one was received while it was taken."""
         if self.newest is not None and snapshot.base.index < self.newest.base.index:
             return
         self.newest = snapshot
         self._is_lost = False
-        self._transfers.start_over()
+        self._transfers.reverify_all()
         self._entries_since = max(self._applying.applied_index - snapshot.base.index, 0)
         self._bytes_since = 0
 
@@ -223,12 +217,12 @@ class Snapshotting:
             oldest = min([self.newest.base.index, *self._readers])
             await self._run_blocking(self._store.retain, oldest)
 
-    async def whole(self, *, fresh: bool) -> Snapshot | None:
+    async def verified(self, *, fresh: bool) -> Snapshot | None:
         """Return the newest or a fresh snapshot after verifying it, or None on failure."""
         snapshot = None if fresh else self.newest
         if snapshot is None:
             snapshot = await self._take_for_backup()
-        if snapshot is not None and not await self._is_whole(snapshot):
+        if snapshot is not None and not await self._verify(snapshot):
             snapshot = await self._take_for_backup()  # the previous one is damaged or missing
         return snapshot
 
@@ -238,14 +232,14 @@ class Snapshotting:
         try:
             return await self.take()
         except self._applying.storage_errors:
-            self._take_at_once()
+            self._schedule_snapshot()
             return None
 
-    def _take_at_once(self) -> None:
+    def _schedule_snapshot(self) -> None:
         self._is_lost = True
         self._due.set()
 
-    async def _is_whole(self, snapshot: Snapshot) -> bool:
+    async def _verify(self, snapshot: Snapshot) -> bool:
         with self.held(snapshot):
             try:
                 async with self._reading:
@@ -281,14 +275,14 @@ class Snapshotting:
         if self.newest is not None and self.newest.base == base:
             self.newest = None
             self._lost += 1
-            self._take_at_once()
-            log.error("the newest snapshot is lost: taking another one", index=base.index, error=str(error))
+            self._schedule_snapshot()
+            log.error("the newest snapshot is lost; taking another one", index=base.index, error=str(error))
 
     async def keep_only_newest(self) -> None:
         """After a received snapshot was restored: make it the newest, and remove older ones."""
         newest = await self._run_blocking(self._store.newest)
         if newest is not None:
-            self._has_newest(newest)
+            self._set_newest(newest)
             await self.remove_older()
 
     def statistics(self) -> SnapshotStatistics:

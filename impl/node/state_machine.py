@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol
 
 from impl.raft.messages import Entry
-from impl.storage.errors import lacks_room
+from impl.storage.errors import is_out_of_space
 
 if TYPE_CHECKING:
     from impl.transport.framing import Hello
@@ -105,7 +105,7 @@ class Application:
     """Return whether a query is cheap enough to run on the event loop."""
     storage_errors: tuple[type[Exception], ...] = ()
     """The exceptions of the state machine's storage engine, if it has one."""
-    is_disk_full: Callable[[Exception], bool] = lacks_room
+    is_disk_full: Callable[[Exception], bool] = is_out_of_space
     """Return whether an ``OSError`` or a storage error means that the disk is full. May block."""
     has_subscribers: Callable[[], bool] = lambda: False
     """Return whether clients of this node wait for new entries, so that a follower must apply them without delay."""

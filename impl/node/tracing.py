@@ -55,7 +55,8 @@ class Trace:
                 self._put(b"\n")
                 self._size = self._before = self._size + 1
         except OSError as error:
-            self._give_up(error)
+            log.warning("cannot open the trace file", file=str(path), why=str(error.strerror))
+            self._close_file()
 
     @property
     def recording(self) -> bool:
@@ -65,8 +66,7 @@ class Trace:
     def start(self, core: Core, cluster: str, hard_state: HardState, base: Base, entries: Sequence[Entry]) -> None:
         """Record the core as it was recovered."""
         if self.recording:
-            said = self._encoder.start(core, cluster, hard_state.term, hard_state.voted_for, base, entries)
-            self._lines.append(said)
+            self._lines.append(self._encoder.start(core, cluster, hard_state.term, hard_state.voted_for, base, entries))
             self.flush()
 
     def step(self, core: Core, event: Event, effects: Effects) -> None:
@@ -93,6 +93,9 @@ class Trace:
     def close(self) -> None:
         """Write the last lines, and close the file."""
         self.flush()
+        self._close_file()
+
+    def _close_file(self) -> None:
         if self.recording:
             os.close(self._descriptor)
             self._descriptor = -1
@@ -103,7 +106,7 @@ class Trace:
 
     def _end(self, why: str, size: int) -> None:
         """Truncate the file to a line boundary and write the end marker, dropping the last write if space is short."""
-        log.warning("the trace ends", file=str(self._path), why=why)
+        log.warning("tracing stopped", file=str(self._path), why=why)
         for kept in (size, self._before):
             try:
                 os.ftruncate(self._descriptor, kept)
@@ -112,11 +115,4 @@ class Trace:
                 break
             except OSError:
                 continue
-        os.close(self._descriptor)
-        self._descriptor = -1
-
-    def _give_up(self, error: OSError) -> None:
-        log.warning("there is no trace", file=str(self._path), why=str(error.strerror))
-        if self._descriptor >= 0:
-            os.close(self._descriptor)
-            self._descriptor = -1
+        self._close_file()

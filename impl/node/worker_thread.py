@@ -4,8 +4,8 @@
 80 us; every log batch makes one call. Any task can start work without awaiting, which saves a scheduling round. A
 single task awaits the results.
 
-A cancelled call still waits for its work, but at most ``patience_s``, so that a hanging disk cannot block shutdown. The
-thread is then abandoned and may still run, so nothing that it uses may be touched.
+A cancelled call still waits for its work, but at most ``cancel_timeout_s``, so that a hanging disk cannot block
+shutdown. The thread is then abandoned and may still run, so nothing that it uses may be touched.
 """
 
 from __future__ import annotations
@@ -41,14 +41,14 @@ class Worker(Protocol):
 class OwnThread:
     """A ``Worker`` and ``RunBlocking`` backed by one thread, which starts on first use."""
 
-    def __init__(self, name: str, patience_s: float = math.inf) -> None:
+    def __init__(self, name: str, cancel_timeout_s: float = math.inf) -> None:
         self._name = name
-        self._patience_s = patience_s
+        self._cancel_timeout_s = cancel_timeout_s
         self._work: SimpleQueue[Callable[[], Any] | None] = SimpleQueue()
         self._is_busy = False
         self._result: Any = None
         self._error: BaseException | None = None
-        self._done, self._tell_done = -1, -1  # the ends of the pipe
+        self._done, self._signal_done = -1, -1  # the ends of the pipe
         self._is_done: Readable | None = None  # the read end
 
     async def __call__(self, function: Callable[..., T], /, *arguments: Any) -> T:
@@ -66,24 +66,24 @@ class OwnThread:
             await done.wait()
         except trio.Cancelled:
             if self._is_busy:
-                with trio.move_on_after(self._patience_s, shield=True):
+                with trio.move_on_after(self._cancel_timeout_s, shield=True):
                     await done.wait()
-                    self._take_report()
+                    self._consume_signal()
             raise
-        self._take_report()
+        self._consume_signal()
         error, self._error = self._error, None
         if error is not None:
             raise error
         result, self._result = self._result, None
         return result
 
-    def _take_report(self) -> None:
+    def _consume_signal(self) -> None:
         os.read(self._done, 1)
         self._is_busy = False
 
     def _start(self) -> Readable:
         if self._is_done is None:
-            self._done, self._tell_done = os.pipe()
+            self._done, self._signal_done = os.pipe()
             self._is_done = Readable(self._done)
             threading.Thread(target=self._run, name=self._name, daemon=True).start()
         return self._is_done
@@ -94,9 +94,9 @@ class OwnThread:
                 self._result = work()
             except BaseException as error:  # re-raised in the caller
                 self._error = error
-            os.write(self._tell_done, b".")
+            os.write(self._signal_done, b".")
         os.close(self._done)
-        os.close(self._tell_done)
+        os.close(self._signal_done)
 
     def close(self) -> None:
         """End the thread once it has finished its work. Nothing may be called afterwards."""

@@ -46,7 +46,7 @@ def all_voters(configuration: Configuration) -> frozenset[NodeId]:
 
 
 def changed(current: Configuration, members: Collection[Member], voters: Collection[NodeId]) -> Configuration:
-    """The configuration to append in order to change the group to these members and voters. ``current`` is not joint.
+    """Return the configuration to append to reach these members and voters. ``current`` must not be joint.
 
     Raises ``BadChange`` if there are no voters, if a voter is not a member, if an id occurs twice, or if a node would
     keep its vote under another incarnation: its state is lost, so it has to be removed and added again.
@@ -57,22 +57,22 @@ def changed(current: Configuration, members: Collection[Member], voters: Collect
     if len(set(ids)) != len(ids) or len(set(new_voters)) != len(new_voters) or any(node_id < 1 for node_id in ids):
         raise BadChange("node ids must be positive and distinct")
     if not new_voters:
-        raise BadChange("a group needs a voter")
+        raise BadChange("a cluster needs a voter")
     if not set(new_voters) <= set(ids):
         raise BadChange(f"voters must be members: {sorted(set(new_voters) - set(ids))} are not")
     for member in wanted:
         known = current.member(member.node_id)
         if known is not None and known.incarnation != member.incarnation and member.node_id in current.voters:
             raise BadChange(
-                f"node {member.node_id} has a vote as incarnation {known.incarnation}: remove it before another "
+                f"node {member.node_id} votes as incarnation {known.incarnation}: remove it before another "
                 "incarnation of it is added"
             )
     if new_voters == current.voters:
         return Configuration(wanted, new_voters)
     leaving = tuple(member.node_id for member in current.members if member.node_id not in ids)
-    still_here = tuple(member for member in current.members if member.node_id in leaving)
-    everybody = tuple(sorted(wanted + still_here, key=lambda member: member.node_id))
-    return Configuration(everybody, new_voters, current.voters, leaving)
+    leaving_members = tuple(member for member in current.members if member.node_id in leaving)
+    combined = tuple(sorted(wanted + leaving_members, key=lambda member: member.node_id))
+    return Configuration(combined, new_voters, current.voters, leaving)
 
 
 def final(joint: Configuration) -> Configuration:

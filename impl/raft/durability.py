@@ -55,7 +55,7 @@ class Durability:
         self._entries.extend(entries)
 
     def begin_after(self, base: Base) -> None:
-        """The log begins after ``base`` from this step on."""
+        """Write a new log base with the batch of this step."""
         self._base = base
 
     def hold(self, message: Message) -> None:
@@ -90,7 +90,7 @@ class Durability:
     # --- as the disk reports -----------------------------------------------------------------------------------------
 
     def persisted(self, sequence: int) -> bool:
-        """The disk reports that a batch, and all before it, are durable. Returns whether this was not known before."""
+        """Record that a batch and all before it are durable. Return False if this was already known."""
         if sequence > self.sequence:
             raise ProtocolViolation(f"batch {sequence} reported durable, of {self.sequence} given out")
         if sequence <= self._durable_sequence:
@@ -98,10 +98,6 @@ class Durability:
         self._durable_sequence = sequence
         self.stalled_ticks = 0
         return True
-
-    def space(self, *, full: bool) -> None:
-        """Record whether the disk is full."""
-        self.disk_full = full
 
     def tick(self, count: int) -> None:
         """Count ticks with an unconfirmed write. A full disk does not count as hung."""

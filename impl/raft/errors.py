@@ -4,7 +4,7 @@ from __future__ import annotations
 
 
 class ProtocolViolation(AssertionError):
-    """Something happened that Raft excludes: two leaders in a term, or a committed entry about to be replaced.
+    """A Raft safety rule is broken: two leaders in a term, or a committed entry about to be replaced.
 
     The node must stop: otherwise it would serve from a state that is known to be wrong.
     """

@@ -1,6 +1,6 @@
 """The events that the core takes and the effects that it returns: the whole interface between Raft and its driver.
 
-A driver owns one core. In a loop it waits for something to happen, passes it to the core as one event, and carries out
+A driver owns one core. In a loop it waits for something to happen, passes it to the core as one event, and executes
 the effects. It must keep these rules:
 
 1. ``persist`` batches become durable in the order in which they were given out, and each is reported with
@@ -11,7 +11,7 @@ the effects. It must keep these rules:
    and returns them with the ``Persisted`` event of that batch: a driver cannot send them too early.
 3. ``restore`` comes before ``apply``: the state machine is replaced by the received snapshot that ends there. Entries
    in ``apply`` are committed and durable here; they are applied in order, once.
-4. The driver transfers snapshots: it reads and sends the pieces in ``chunks``, and stores those in ``store``, each of
+4. The driver transfers snapshots: it reads and sends the parts in ``chunks``, and stores those in ``store``, each of
    which it reports with ``ChunkStored``. It reports a snapshot of its own state machine with ``Compact``.
 
 Messages may be lost, duplicated, delayed and reordered. Time enters as ``Tick``, chance as its ``entropy``.
@@ -87,7 +87,7 @@ class Unreachable(msgspec.Struct, frozen=True):
 
 
 class Reconfigure(msgspec.Struct, frozen=True):
-    """Change the group to these members and voters, if the configuration in force is still that of entry
+    """Change the cluster to these members and voters, if the active configuration is still that of entry
     ``expected_index`` of term ``expected_term``. An index alone is not enough: two leaders may each have a change at
     the same index, and one of the two will be overwritten. If the configuration is committed and its term is no longer
     known, the term is ``ANY_COMMITTED``.
@@ -177,7 +177,7 @@ class Persist(msgspec.Struct, frozen=True):
 
 
 class Accepted(msgspec.Struct, frozen=True):
-    """A proposal stands in the leader's log. It is committed if the entry applied at ``index`` has this ``term``,
+    """A proposal is in the leader's log. It is committed if the entry applied at ``index`` has this ``term``,
     and certainly lost if that entry has another."""
 
     token: Token
@@ -191,11 +191,11 @@ Reason: TypeAlias = Literal[
     "lost-leadership",
     "transferring",  # leadership is being handed over: ask again
     "disk-full",
-    "read-timeout",  # the leader did not answer a follower's question for a read index
+    "read-timeout",  # the leader did not answer a follower's ReadIndex request
     "not-ready",  # a new leader, without a committed entry of its own term, changes nothing
     "configuration-changed",  # it is no longer the expected one
     "change-in-progress",
-    "bad-change",  # no voter, a voter that is no member, ...
+    "bad-change",  # no voter, a voter that is not a member, ...
     "not-caught-up",  # a future voter is not a learner that has (nearly) all of the log and answers
     "unknown-member",  # the target of a transfer is not a voter, or is this node
     "transfer-failed",  # the target did not take over in time, or no other voter answers

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 
 class Follower:
-    """The part of a member that serves its leaders."""
+    """Handles a leader's messages, and this member's reads while it is not the leader."""
 
     def __init__(self, core: Core) -> None:
         self._core = core
@@ -113,9 +113,11 @@ class Follower:
         )
 
     def _answer_append(self, message: AppendEntries, *, success: bool, index: int) -> None:
-        """A heartbeat is answered at once, with the index that is durable by then, so that a member whose disk is busy,
-        full or hung can still confirm its leader. All other answers wait until the entries that they acknowledge are
-        durable."""
+        """Respond to an append.
+
+        A heartbeat is answered at once, with the durable index, so that a member whose disk is busy, full or hung can
+        still confirm its leader. All other responses wait until the entries that they acknowledge are durable.
+        """
         core, log = self._core, self._log
         hint_index, hint_term = 0, 0
         if not success:
@@ -155,8 +157,7 @@ class Follower:
         core.effects.store.append(StoreChunk(message.base, message.offset, message.data, message.total_bytes))
 
     def chunk_stored(self, event: ChunkStored) -> None:
-        """The driver has stored a piece. If it was the last piece, the snapshot replaces the log up to the snapshot's
-        end.
+        """Acknowledge a stored chunk. After the last one, the snapshot replaces the log up to its end.
 
         This is safe even if another member leads by now: the whole snapshot is committed, and entries that it drops
         conflict with it. A leader has all committed entries in its log, and ignores the snapshot.
@@ -230,7 +231,7 @@ class Follower:
         self._ask_leader()
 
     @property
-    def ticks_to_answer(self) -> int:
+    def ticks_to_read_timeout(self) -> int:
         """The number of ticks after which a read is refused if the leader does not answer."""
         return self._questions.remaining_ticks
 

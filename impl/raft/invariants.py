@@ -126,7 +126,8 @@ def configuration_is_in_the_log(core: Core) -> bool:
 
 
 def one_open_change(core: Core) -> bool:
-    """A leader changes the group only once the previous change is committed (dissertation 4.1, and its correction)."""
+    """A leader changes the membership only once the previous change is committed (dissertation 4.1, and its
+    correction)."""
     if core.leader is None or core.log.term_at(core.configuration_index) != core.term:
         return True
     return core.configuration_index <= core.commit_index or core.log.previous_configuration_index <= core.commit_index

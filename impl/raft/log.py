@@ -109,7 +109,7 @@ class RaftLog:
         """The greatest index <= ``index`` whose entry has a term <= ``term``: where two logs may still agree.
 
         Both sides of a rejected append use it, so that a conflict costs one round trip per *term* of difference and
-        not one per entry (section 5.3, the optimisation at its end). An index before the base means that the follower
+        not one per entry (section 5.3, the optimization at its end). An index before the base means that the follower
         needs a snapshot.
         """
         index = min(index, self.last_index)
@@ -211,11 +211,11 @@ class RaftLog:
         return False
 
     def writing(self, sequence: int) -> None:
-        """The present log has been handed over to be persisted as batch ``sequence``."""
+        """Record that batch ``sequence`` will make the current log durable."""
         self._open.append((sequence, self.last_index))
 
     def persisted(self, sequence: int) -> None:
-        """Batch ``sequence`` and all before it are durable."""
+        """Advance ``stable`` once batch ``sequence`` and all before it are durable."""
         while self._open and self._open[0][0] <= sequence:
             _, last = self._open.popleft()
             self.stable = max(self.stable, last)

@@ -40,7 +40,7 @@ class Entry(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Member(msgspec.Struct, frozen=True, array_like=True):
-    """One node of a group. Other nodes reach it at ``peer``, clients at ``url``; empty: the driver knows the address.
+    """One node of a cluster. Other nodes reach it at ``peer``, clients at ``url``; empty: the driver knows the address.
 
     ``incarnation`` names one data directory: a node that lost its directory comes back with another incarnation, and
     answers count only from the incarnation that the configuration names. Initial members have incarnation 1.
@@ -53,7 +53,7 @@ class Member(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Configuration(msgspec.Struct, frozen=True, array_like=True):
-    """The members of a group (paper section 6). ``members`` and both sets of voters are sorted by id.
+    """The members of a cluster (paper section 6). ``members`` and both sets of voters are sorted by id.
 
     While ``outgoing`` is not empty the configuration is *joint*: every decision takes a majority of ``voters`` (the new
     voters) and a majority of ``outgoing`` (the old voters). Members that vote in neither are learners. ``leaving`` are
@@ -80,7 +80,7 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
 class Base(msgspec.Struct, frozen=True, array_like=True):
     """Stands for the entries 1..index after a compaction: at the start of a log, and with every snapshot.
 
-    ``configuration`` is the configuration in force at ``index``; its entry was at ``configuration_index`` <= index (0:
+    ``configuration`` is the active configuration at ``index``; its entry was at ``configuration_index`` <= index (0:
     the initial configuration).
     """
 
@@ -159,7 +159,7 @@ class AppendEntriesResponse(msgspec.Struct, frozen=True, array_like=True, tag=4)
 
 
 class InstallSnapshot(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """A piece of the snapshot that ends at ``base``: ``data`` stands at ``offset`` of ``total_bytes``. One piece is in
+    """A chunk of the snapshot that ends at ``base``: ``data`` stands at ``offset`` of ``total_bytes``. One chunk is in
     flight at a time; its answer names the next. Drivers read the bytes; see ``events.SendChunk``."""
 
     group: int

@@ -45,7 +45,7 @@ class Progress:
         self.leaving = False  # removed: it is sent the committed change, then nothing
         self.snapshot: Base | None = None  # under way
         self.snapshot_offset = 0  # the bytes of it that have arrived there
-        self.chunk_ticks = 0  # since the last piece left
+        self.chunk_ticks = 0  # since the last chunk left
         self._in_flight: deque[tuple[int, int]] = deque()  # of each append that is out: last index, payload bytes
         self._in_flight_bytes = 0
 
@@ -63,7 +63,7 @@ class Progress:
         return self._in_flight_bytes == total and (self.replicating or not self._in_flight)
 
     def sent(self, last_index: int, size_bytes: int = 0) -> None:
-        """An append whose last entry is ``last_index`` was sent (without entries: its ``prev_log_index``)."""
+        """Record a sent append. ``last_index`` is its last entry, or its ``prev_log_index`` if it is empty."""
         if not self.replicating:
             self.probe_pending = True
         elif last_index >= self.next:
@@ -72,9 +72,8 @@ class Progress:
             self._in_flight_bytes += size_bytes
 
     def succeeded(self, index: int) -> bool:
-        """The member's log matches up to ``index``. Returns whether this was not known before. Ends a probe, not a
-        snapshot."""
-        news = index > self.match
+        """Record that the log matches up to ``index``, and return whether that is new. Ends a probe, not a snapshot."""
+        is_new = index > self.match
         self.match = max(self.match, index)
         if not self.replicating and self.snapshot is None:
             self.replicating = True
@@ -82,10 +81,10 @@ class Progress:
         self.next = max(self.next, self.match + 1)
         while self._in_flight and self._in_flight[0][0] <= index:
             self._in_flight_bytes -= self._in_flight.popleft()[1]
-        return news
+        return is_new
 
     def rejected(self, index: int, retry_next: int) -> bool:
-        """An append after ``index`` was refused; the logs may agree before ``retry_next``. False for a late refusal."""
+        """Probe from ``retry_next`` after the append after ``index`` was rejected. Return False if that is stale."""
         if self.snapshot is not None or index <= self.match or (not self.replicating and index != self.next - 1):
             return False
         self.probe(min(retry_next, index))
@@ -98,8 +97,8 @@ class Progress:
             self.has_lost = True
 
     def lost(self) -> None:
-        """A message did not arrive. While probing nothing changes: the next heartbeat asks again. No new snapshot
-        begins before the next answer, or a member that is down would be sent the first piece with every round."""
+        """Record a lost message. While probing nothing changes: the next heartbeat asks again. No new snapshot
+        begins before the next answer, or a member that is down would be sent the first chunk with every round."""
         self.reachable = False
         if self.replicating or self.snapshot is not None:
             self.probe(self.match + 1)
@@ -114,8 +113,7 @@ class Progress:
         self._in_flight_bytes = 0
 
     def begin_snapshot(self, base: Base) -> None:
-        """The member needs a snapshot. Sending begins at the first byte; the answer says how many bytes the member
-        already has."""
+        """Start sending a snapshot from its first byte. The response reports how much the member already has."""
         self.probe(self.match + 1)
         self.snapshot = base
         self.snapshot_offset = 0

@@ -20,13 +20,13 @@ class Questions:
         self._timeout_ticks = settings.election_ticks
         self._max_pending = settings.max_pending_reads
         self._context = 0
-        self._asked: list[Token] = []
+        self._in_flight: list[Token] = []
         self._next: list[Token] = []
         self._ticks = 0  # since the in-flight request was sent
 
     @property
     def pending(self) -> int:
-        return len(self._asked) + len(self._next)
+        return len(self._in_flight) + len(self._next)
 
     @property
     def remaining_ticks(self) -> int:
@@ -41,9 +41,9 @@ class Questions:
 
     def begin(self) -> int | None:
         """Start a request for all queued reads and return its number; None if one is in flight or none are queued."""
-        if self._asked or not self._next:
+        if self._in_flight or not self._next:
             return None
-        self._asked, self._next = self._next, []
+        self._in_flight, self._next = self._next, []
         self._context += 1
         self._ticks = 0
         return self._context
@@ -52,7 +52,7 @@ class Questions:
         """Return the reads that this response covers; none if it is stale."""
         if context != self._context:
             return []
-        tokens, self._asked = self._asked, []
+        tokens, self._in_flight = self._in_flight, []
         return tokens
 
     def tick(self, count: int = 1) -> list[Token]:
@@ -64,6 +64,6 @@ class Questions:
 
     def drop(self) -> list[Token]:
         """Give up and return all reads. An answer that still comes is ignored."""
-        tokens = self._asked + self._next
-        self._asked, self._next = [], []
+        tokens = self._in_flight + self._next
+        self._in_flight, self._next = [], []
         return tokens

@@ -81,20 +81,19 @@ class PendingReads:
         return readers[room:]
 
     def committed(self) -> None:
-        """An entry of this term is committed: reads may use the commit index now."""
+        """Queue the reads that waited for an entry of this term to commit."""
         self._next_round += self._before_commit
         self._before_commit = []
 
     def begin_round(self, number: int, commit_index: int, now_ms: int) -> None:
-        """A round begins, for all reads that are queued."""
+        """Assign all queued reads to a new heartbeat round."""
         self._round_starts.append((number, now_ms))
         if self._next_round:
             self._in_round.append(_Batch(number, commit_index, self._next_round))
             self._next_round = []
 
     def confirmed(self, number: int) -> list[tuple[Reader, int]]:
-        """A quorum has answered round ``number`` or a later one. Returns the reads that it releases, each with its
-        index."""
+        """Record that a quorum has acknowledged round ``number``. Return the released reads with their indexes."""
         while self._round_starts and self._round_starts[0][0] <= number:
             self._lease_from_ms = self._round_starts.popleft()[1]
         released: list[tuple[Reader, int]] = []
@@ -107,13 +106,13 @@ class PendingReads:
         return self._lease_allowed and self._lease_from_ms is not None and 0 <= now_ms - self._lease_from_ms < lease_ms
 
     def forget_lease(self, *, for_good: bool) -> None:
-        """Rounds so far no longer give a lease; with ``for_good`` no round of this term gives one."""
+        """End the lease; with ``for_good``, for the rest of the term."""
         self._lease_from_ms = None
         self._round_starts.clear()
         self._lease_allowed = self._lease_allowed and not for_good
 
     def drop(self) -> Iterable[Reader]:
-        """All reads that wait: this leader can no longer answer them."""
+        """Yield all pending reads, for a leader that steps down."""
         yield from self._before_commit
         yield from self._next_round
         for batch in self._in_round:

@@ -27,7 +27,7 @@ class Settings(msgspec.Struct, frozen=True):
     Drivers draw it at random."""
     priority: int = MAX_PRIORITY
     """When this member stands for election. 2: as in the paper; 1: an election timeout later; 0: never, unless
-    leadership is transferred to it. A group in which all priorities are 0 elects no leader."""
+    leadership is transferred to it. A cluster in which all priorities are 0 elects no leader."""
     election_ticks: int = 10
     """Election timeouts are drawn from election_ticks .. 2 * election_ticks - 1 (paper 9.3: well above a heartbeat)."""
     heartbeat_ticks: int = 2
@@ -55,7 +55,7 @@ class Settings(msgspec.Struct, frozen=True):
     max_pending_reads: int = 4096
     """Back-pressure: reads are refused while this many wait for a confirmation of leadership."""
     snapshot_chunk_bytes: int = 1024 * 1024
-    """The size of one piece of a snapshot. The next piece is sent after the answer to the last, so this bounds memory,
+    """The size of one chunk of a snapshot. The next chunk is sent after the answer to the last, so this bounds memory,
     and appends and heartbeats to other members are not delayed."""
 
     def __post_init__(self) -> None:

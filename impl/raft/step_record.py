@@ -123,8 +123,7 @@ class TraceEncoder:
         )
 
     def end(self, why: str) -> bytes:
-        """The last line, with the reason why no other follows. Its ``seq`` is that of the step that could not be
-        written."""
+        """Encode the end marker with its reason. Its ``seq`` is that of the step that could not be written."""
         return self._line(RecordedEnd(self._node, self._life, self._seq, why))
 
     def _next(self) -> int:
@@ -237,7 +236,7 @@ def digest(payload: bytes) -> str:
 
 
 def configuration_json(group: Configuration) -> Json:
-    """A configuration without addresses."""
+    """Return a configuration as JSON, without addresses."""
     return {
         "members": [(member.node_id, member.incarnation) for member in group.members],
         "voters": group.voters,

@@ -20,7 +20,7 @@ extend_crc32c: Callable[[int, bytes], int] = google_crc32c.extend
 """Return the checksum after appending bytes to data with the given checksum."""
 
 HOW_TO_BE_FAST = (
-    "install google-crc32c with its compiled part: use a Python for which it has a wheel, or build it with a C "
+    "install google-crc32c with its C extension: use a Python for which it has a wheel, or build it with a C "
     "compiler and libcrc32c"
 )
 

@@ -43,7 +43,7 @@ READ_TURN_S = 0.02
 """Time limit for reading pending input before other tasks run: a small fraction of an election timeout, and enough for
 short requests from 256 clients."""
 
-AT_ONCE = 16
+MAX_EVENTS_PER_POLL = 16
 """The maximum number of events per epoll call. The kernel reports the remaining ones first in the next call."""
 
 T = TypeVar("T")
@@ -207,7 +207,7 @@ class Alarm(Waiter[bool]):
         super().__init__()
         self.at_s = math.inf
         """The deadline, on trio's clock."""
-        self._scope: trio.CancelScope | None = None  # while a task waits without a inner loop
+        self._scope: trio.CancelScope | None = None  # while a task waits without an inner loop
 
     def set(self, at_s: float) -> None:
         if self._scope is not None and at_s != self.at_s:
@@ -275,7 +275,7 @@ class InnerLoop(trio.abc.Instrument):
     def _run(self, timeout_s: float) -> bool:
         """Run tasks until trio has work. Return whether trio must poll for events immediately instead of blocking."""
         runner, woken, woken_last = self._runner, self.woken, self.woken_last
-        ready = self._epoll.poll(0, AT_ONCE)
+        ready = self._epoll.poll(0, MAX_EVENTS_PER_POLL)
         has_run = False
         while True:
             if (alarm := self.alarm) is not None and alarm.at_s <= current_time():
@@ -291,7 +291,7 @@ class InnerLoop(trio.abc.Instrument):
                 return True
             trio_s = min(wait_s, timeout_s)
             alarm_s = math.inf if self.alarm is None else max(self.alarm.at_s - current_time(), 0)
-            ready = self._epoll.poll(min(trio_s, alarm_s), AT_ONCE)
+            ready = self._epoll.poll(min(trio_s, alarm_s), MAX_EVENTS_PER_POLL)
             if not ready and trio_s < alarm_s:
                 return has_run or wait_s <= timeout_s
 
@@ -320,16 +320,16 @@ class InnerLoop(trio.abc.Instrument):
                 return True
             if not self.woken_last and not self._runner.runq:
                 break
-            ready = self._epoll.poll(0, AT_ONCE)
+            ready = self._epoll.poll(0, MAX_EVENTS_PER_POLL)
         return False
 
     def _step_task(self, task: Any) -> None:
         """Run a task until it suspends or exits."""
         self._context.task = task
-        was_ours = task.custom_sleep_data is _WAIT
+        waited_in_inner_loop = task.custom_sleep_data is _WAIT
         task.custom_sleep_data = None
         try:
-            trap = task.context.run(task.coro.send, None if was_ours else Value(None))
+            trap = task.context.run(task.coro.send, None if waited_in_inner_loop else Value(None))
         except StopIteration as end:
             self._runner.task_exited(task, Value(end.value))
         except BaseException as error:  # it belongs to the task's nursery

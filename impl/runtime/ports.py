@@ -23,7 +23,7 @@ LISTEN = "0A"
 TIME_WAIT = "06"
 """States in the socket tables, from <net/tcp_states.h>."""
 
-ENDED_CONNECTION = "in use by an outgoing connection that has ended (TIME-WAIT): wait a minute"
+TIME_WAIT_MESSAGE = "in use by an outgoing connection that has ended (TIME-WAIT): wait a minute"
 
 
 def taken_by(host: str, port: int) -> str:
@@ -42,15 +42,15 @@ def taken_by(host: str, port: int) -> str:
 
 def holder(port: int) -> str:
     """Describe what is using a port and what to do about it, as "in use by ...: ..."."""
-    states = {state for table in SOCKET_TABLES if table.exists() for state in states_of(port, _lines(table))}
+    states = {state for table in SOCKET_TABLES if table.exists() for state in socket_states(port, _lines(table))}
     if states == {TIME_WAIT}:
-        return ENDED_CONNECTION
+        return TIME_WAIT_MESSAGE
     if states and LISTEN not in states:
         return f"in use by a connection of another process: end it (`ss -tanp 'sport = :{port}'` shows which it is)"
     return f"in use by another process: stop it (`ss -ltnp 'sport = :{port}'` shows which it is)"
 
 
-def states_of(port: int, table: Iterable[str]) -> set[str]:
+def socket_states(port: int, table: Iterable[str]) -> set[str]:
     """Return the states of the sockets with this local port, given the lines of ``/proc/net/tcp``."""
     rows = (line.split() for line in table)
     return {row[3] for row in rows if len(row) > 3 and row[1].endswith(f":{port:04X}")}

@@ -13,7 +13,7 @@ import msgspec
 from impl.runtime.checksum import crc32c
 from impl.storage.disk import Disk
 from impl.storage.errors import FormatTooNew, FormatTooOld, LogDamaged, StorageFailed, disk_operation
-from impl.storage.segments import make_draft, name_draft, remove_draft
+from impl.storage.segments import create_draft, remove_draft, rename_draft
 
 T = TypeVar("T", bound=msgspec.Struct)
 
@@ -44,7 +44,7 @@ def decode_line(file: Path, content: bytes, kind: type[T], what: str, *, oldest:
         raise LogDamaged(file, 0, f"{what} cannot be read: {error}") from error
 
 
-def read_if_there(disk: Disk, file: Path) -> bytes | None:
+def read_if_exists(disk: Disk, file: Path) -> bytes | None:
     """Return the content of a file, or None if it does not exist. Raises ``StorageFailed``."""
     try:
         return disk.read_file(file)
@@ -57,8 +57,8 @@ def read_if_there(disk: Disk, file: Path) -> bytes | None:
 def replace_file(disk: Disk, file: Path, draft: Path, content: bytes) -> None:
     """Replace a file durably. Raises ``StorageFailed``, or ``DiskFull``, which leaves the file unchanged."""
     remove_draft(disk, draft)
-    make_draft(disk, draft, content, len(content)).close()
-    name_draft(disk, draft, file)
+    create_draft(disk, draft, content, len(content)).close()
+    rename_draft(disk, draft, file)
     with disk_operation("sync", file.parent):
         disk.sync_directory(file.parent)
 

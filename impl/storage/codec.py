@@ -64,11 +64,11 @@ assert SEGMENT_PREAMBLE_BYTES % ALIGNMENT_BYTES == 0
 assert MAX_BODY_BYTES % ALIGNMENT_BYTES == 0
 
 
-class NotRecognised(ValueError):
+class InvalidEncoding(ValueError):
     """The bytes are not a valid frame or header; the message gives the reason."""
 
 
-class OtherFormat(Exception):
+class UnsupportedFormat(Exception):
     """The segment header is intact but has format ``version``, which this release cannot read."""
 
     def __init__(self, version: int) -> None:
@@ -169,29 +169,30 @@ def encode_segment_header(header: SegmentHeader, *, version: int = FORMAT_VERSIO
 
 
 def decode_segment_header(data: bytes) -> tuple[SegmentHeader, int, int]:
-    """Return the header at the start of ``data``, its size and its CRC. Raises ``NotRecognised``, ``OtherFormat``."""
+    """Return the header at the start of ``data``, its size and its CRC. Raises ``InvalidEncoding``,
+    ``UnsupportedFormat``."""
     if len(data) < SEGMENT_PREAMBLE_BYTES:
-        raise NotRecognised("the header is not complete")
+        raise InvalidEncoding("the header is not complete")
     magic, version, length = _SEGMENT_PREAMBLE.unpack_from(data)
     crc, zero = _SEGMENT_CHECKSUM.unpack_from(data, _SEGMENT_PREAMBLE.size)
     if magic != SEGMENT_MAGIC:
-        raise NotRecognised("it does not begin with the mark of a segment")
+        raise InvalidEncoding("it lacks the magic number of a segment")
     if length > MAX_SEGMENT_BODY_BYTES:
-        raise NotRecognised(f"the header claims to be {length} bytes long")
+        raise InvalidEncoding(f"the header claims to be {length} bytes long")
     end = SEGMENT_PREAMBLE_BYTES + length + -length % ALIGNMENT_BYTES
     if len(data) < end:
-        raise NotRecognised("the header is not complete")
+        raise InvalidEncoding("the header is not complete")
     if _checksum(data[: _SEGMENT_PREAMBLE.size] + data[SEGMENT_PREAMBLE_BYTES:end]) != crc:
-        raise NotRecognised("the header does not match its checksum")
+        raise InvalidEncoding("the header does not match its checksum")
     if version != FORMAT_VERSION:
-        raise OtherFormat(version)
+        raise UnsupportedFormat(version)
     if zero != 0:
-        raise NotRecognised("the reserved bytes of the header are not zero")
+        raise InvalidEncoding("the reserved bytes of the header are not zero")
     try:
         header = _segment_header_decoder.decode(data[SEGMENT_PREAMBLE_BYTES : SEGMENT_PREAMBLE_BYTES + length])
         _ = header.identity
     except ValueError as error:
-        raise NotRecognised(f"the header cannot be read: {error}") from error
+        raise InvalidEncoding(f"the header cannot be read: {error}") from error
     return header, end, crc
 
 
@@ -219,23 +220,23 @@ def encode_frame(seed: int, sequence: int, previous_crc: int, body: bytes, *, ki
 
 
 def decode_frame(seed: int, data: bytes, offset: int) -> Frame:
-    """Decode the frame at ``offset``, without checking its place in the chain. Raises ``NotRecognised``."""
+    """Decode the frame at ``offset``, without checking its place in the chain. Raises ``InvalidEncoding``."""
     if len(data) - offset < FRAME_HEADER_BYTES:
-        raise NotRecognised("a frame is truncated in its header")
+        raise InvalidEncoding("a frame is truncated in its header")
     magic, kind, length, sequence, previous_crc = _FRAME_PREFIX.unpack_from(data, offset)
     if magic != FRAME_MAGIC:
-        raise NotRecognised("no frame begins there")
+        raise InvalidEncoding("no frame begins there")
     if length > MAX_BODY_BYTES:
-        raise NotRecognised(f"a frame claims a body of {length} bytes")
+        raise InvalidEncoding(f"a frame claims a body of {length} bytes")
     body_offset = offset + FRAME_HEADER_BYTES
     end = body_offset + length + -length % ALIGNMENT_BYTES
     if end > len(data):
-        raise NotRecognised("a frame is truncated in its body")
+        raise InvalidEncoding("a frame is truncated in its body")
     (crc,) = _CRC.unpack_from(data, offset + _FRAME_PREFIX.size)
     prefix_crc = _checksum(data[offset : offset + _FRAME_PREFIX.size], seed)
     padded_body = data[body_offset:end]  # the only copy; recovery passes every byte of the log through here
     if _checksum(padded_body, prefix_crc) != crc:
-        raise NotRecognised("a frame does not match its checksum")
+        raise InvalidEncoding("a frame does not match its checksum")
     return Frame(kind, sequence, previous_crc, crc, offset, end, memoryview(padded_body)[:length])
 
 
@@ -254,7 +255,7 @@ def find_frame(seed: int, data: bytes, start: int, first_sequence: int) -> Frame
             if first_sequence <= sequence <= last_sequence:
                 try:
                     return decode_frame(seed, data, offset)
-                except NotRecognised:
+                except InvalidEncoding:
                     pass
         offset = data.find(FRAME_MAGIC, offset + 1)
     return None

@@ -26,7 +26,7 @@ from pathlib import Path
 from threading import Thread
 from typing import Protocol
 
-from impl.storage.errors import lacks_room
+from impl.storage.errors import is_out_of_space
 
 #: Chat logs are private: only the account that runs the node may read them.
 FILE_MODE = 0o600
@@ -232,7 +232,7 @@ class RealDisk:
                 os.ftruncate(descriptor, 0)
                 os.pwrite(descriptor, f"pid {os.getpid()}".encode(), 0)
             except OSError as error:
-                if not lacks_room(error):  # the lock holds without this text
+                if not is_out_of_space(error):  # the lock holds without this text
                     raise
         except BlockingIOError:
             holder = os.pread(descriptor, 64, 0).decode(errors="replace")
@@ -245,7 +245,7 @@ class RealDisk:
 
 
 def _share_one_heap() -> None:
-    """Have new threads allocate from the heap of the main thread. Only glibc gives them heaps of their own."""
+    """Make new threads allocate from the heap of the main thread. Only glibc gives them heaps of their own."""
     with suppress(OSError, AttributeError, TypeError):
         ctypes.CDLL(None).mallopt(_M_ARENA_MAX, 1)
 

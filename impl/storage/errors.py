@@ -9,23 +9,23 @@ from __future__ import annotations
 import errno
 from pathlib import Path
 
-NO_ROOM = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
+NO_SPACE_ERRNOS = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 """The errno values for a full file system, an exhausted quota and the file size limit (``ulimit -f``)."""
 
-KEEP_AND_REPLACE = (
-    "Nothing was changed. Look with `telegraft doctor`; then restore the directory from an exact copy of this node's "
-    "own disk as it was when it stopped, or replace the node: `telegraft doctor --set-aside` keeps what is here and "
-    "says how. Do not empty the directory by hand and format it as the same member, and do not take an older copy: it "
-    "could vote twice in one term and forget what it has acknowledged."
+RECOVERY_ADVICE = (
+    "Nothing was changed. Run `telegraft doctor`; then restore the directory from an exact copy of this node's disk "
+    "at the time it stopped, or replace the node: `telegraft doctor --set-aside` keeps the files and prints the steps. "
+    "Do not empty the directory and format it as the same member, and do not use an older copy: the node could vote "
+    "twice in one term and forget what it has acknowledged."
 )
 
 
-def lacks_room(error: BaseException) -> bool:
+def is_out_of_space(error: BaseException) -> bool:
     """Return whether an operation failed only for lack of space."""
-    return isinstance(error, OSError) and error.errno in NO_ROOM
+    return isinstance(error, OSError) and error.errno in NO_SPACE_ERRNOS
 
 
-def how_to_make_room(error: OSError) -> str:
+def space_advice(error: OSError) -> str:
     """Return advice on freeing space, without a final period."""
     if error.errno == errno.EDQUOT:
         return "free some space, or raise the disk quota of the node's account"
@@ -42,14 +42,14 @@ class StorageFailed(StorageError):
     """A disk ``operation`` ("write", "sync", ...) on ``file`` failed. The process must restart to use the log again."""
 
     def __init__(self, operation: str, file: Path, error: OSError) -> None:
-        if lacks_room(error):
-            how = how_to_make_room(error)
+        if is_out_of_space(error):
+            how = space_advice(error)
             advice = f"{how[0].upper()}{how[1:]}, then start the node again: nothing synced is lost."
         elif error.errno in (errno.EACCES, errno.EPERM, errno.EROFS):
-            advice = "Give the user of this process the right to write there, then start the node again."
+            advice = "Give the user of this process write permission, then start the node again."
         else:
-            advice = "Look at the disk (kernel log, SMART), then start the node again: it reads back what is there."
-        super().__init__(f"{operation} of {file} failed: {error.strerror or error}. The node stops here. {advice}")
+            advice = "Check the disk (kernel log, SMART), then start the node again: it recovers from its log."
+        super().__init__(f"{operation} of {file} failed: {error.strerror or error}. The node stops. {advice}")
         self.operation = operation
         self.file = file
         self.error = error
@@ -63,8 +63,8 @@ class DiskFull(StorageError):
 
     def __init__(self, file: Path, needed_bytes: int, error: OSError) -> None:
         super().__init__(
-            f"no room for {needed_bytes} bytes in {file}: {error.strerror or error}. Nothing is lost; "
-            f"{how_to_make_room(error)}, and the node goes on by itself."
+            f"no space for {needed_bytes} bytes in {file}: {error.strerror or error}. Nothing is lost; "
+            f"{space_advice(error)}, and the node resumes automatically."
         )
         self.file = file
         self.needed_bytes = needed_bytes
@@ -81,9 +81,9 @@ class LogDamaged(StorageError):
         self, file: Path, offset: int, problem: str, *, good_frames: int | None = None, good_index: int | None = None
     ) -> None:
         known = (
-            f" Whole before it: {good_frames} frames, entries up to {good_index}." if good_frames is not None else ""
+            f" Intact before it: {good_frames} frames, entries up to {good_index}." if good_frames is not None else ""
         )
-        super().__init__(f"{file} is damaged at byte {offset}: {problem}.{known} {KEEP_AND_REPLACE}")
+        super().__init__(f"{file} is damaged at byte {offset}: {problem}.{known} {RECOVERY_ADVICE}")
         self.file = file
         self.offset = offset
         self.problem = problem
@@ -98,8 +98,8 @@ class EntriesLost(StorageError):
         super().__init__(
             f"the log in {directory} ends at entry {last_index}, and the node has applied entries up to "
             f"{applied_index}: the end of the log is lost, and with it entries that this node acknowledged. It does "
-            "not start, since it could help a majority to forget them. Look with `telegraft doctor`, and replace "
-            "the node: `telegraft doctor --set-aside` keeps what is here and says how."
+            "not start, because a majority could then lose them. Run `telegraft doctor`, and replace the node: "
+            "`telegraft doctor --set-aside` keeps the files and prints the steps."
         )
         self.last_index = last_index
         self.applied_index = applied_index
@@ -110,8 +110,8 @@ class SnapshotNeeded(StorageError):
 
     def __init__(self, directory: Path, base_index: int) -> None:
         super().__init__(
-            f"the log in {directory} begins after entry {base_index}, and no snapshot there holds what was before. "
-            "Nothing was changed. If one was moved away, put it back; else look with `telegraft doctor`, which says "
+            f"the log in {directory} begins after entry {base_index}, and no snapshot covers the earlier entries. "
+            "Nothing was changed. If a snapshot was moved away, put it back; otherwise run `telegraft doctor` to see "
             "how to replace the node."
         )
 
@@ -120,7 +120,7 @@ class SnapshotMissing(StorageError):
     """The snapshot does not exist, or was quarantined as damaged (see ``why``)."""
 
     def __init__(self, file: Path, why: str = "") -> None:
-        super().__init__(f"there is no snapshot {file} (any more){f': {why}' if why else ''}")
+        super().__init__(f"snapshot {file} does not exist{f': {why}' if why else ''}")
 
 
 class SnapshotDamaged(StorageError):
@@ -128,7 +128,7 @@ class SnapshotDamaged(StorageError):
 
     def __init__(self, file: Path, offset: int, problem: str) -> None:
         super().__init__(
-            f"{file} is damaged at byte {offset}: {problem}. Look with `telegraft doctor`: it says whether the log "
+            f"{file} is damaged at byte {offset}: {problem}. Run `telegraft doctor` to see whether the log "
             "needs this file, and what to do."
         )
         self.file = file
@@ -141,34 +141,34 @@ class NotFormatted(StorageError):
 
     def __init__(self, directory: Path) -> None:
         super().__init__(
-            f"{directory} has not been formatted for a node. Run `telegraft init --config FILE` for a founding member "
-            "of a new group, or with `--join` for a node that is to be added to one. If this node has run before, look "
-            "for its data first: this may be the wrong directory, or a disk that is not mounted."
+            f"{directory} has not been formatted for a node. Run `telegraft init --config FILE` for an initial member "
+            "of a new cluster, or add `--join` for a node that will join one. If this node has run before, look for "
+            "its data first: this may be the wrong directory, or a disk that is not mounted."
         )
 
 
-class SetAsideCutShort(NotFormatted):
+class QuarantineInterrupted(NotFormatted):
     """A quarantine was interrupted: the files were moved to ``folder``, but the directory was not reformatted."""
 
     def __init__(self, directory: Path, folder: Path) -> None:
         StorageError.__init__(
             self,
-            f"what {directory} held was set aside in {folder}, and then it was not formatted again. Finish that: "
-            f"`telegraft doctor {directory} --set-aside`. Do not format it as a founding member: this node has run "
-            "before, and could make its group forget what it has acknowledged.",
+            f"the files of {directory} were set aside in {folder}, but it was not formatted again. To finish, run "
+            f"`telegraft doctor {directory} --set-aside`. Do not format it as an initial member: this node has run "
+            "before, and the cluster could lose acknowledged entries.",
         )
         self.folder = folder
 
 
-class RemainsOfANode(StorageError):
+class OrphanedNodeFiles(StorageError):
     """The log and the identity file are missing, but the files ``names`` show that a node has run here."""
 
     def __init__(self, directory: Path, names: list[str]) -> None:
         super().__init__(
-            f"{directory} holds {', '.join(names)} of a node that has run here, but neither its log nor the file that "
-            "says whose it is. Nothing was changed. Look for them first. If they are lost, move the directory away and "
+            f"{directory} holds {', '.join(names)} of a node that has run here, but neither its log nor its "
+            "identity file. Nothing was changed. Look for them first. If they are lost, move the directory away and "
             "replace the node: `telegraft member remove`, `telegraft init --join`, `telegraft node`, `telegraft member "
-            "add`. Do not format it as the same member: it could make its group forget what it has acknowledged."
+            "add`. Do not format it as the same member: the cluster could lose acknowledged entries."
         )
 
 
@@ -177,7 +177,7 @@ class AlreadyFormatted(StorageError):
 
     def __init__(self, directory: Path, found: str) -> None:
         super().__init__(
-            f"{directory} has been formatted already, for {found}. Nothing was changed. Start that node, or give the "
+            f"{directory} is already formatted for {found}. Nothing was changed. Start that node, or give the "
             "new one a directory of its own."
         )
 
@@ -189,7 +189,7 @@ class FormatTooOld(StorageError):
         super().__init__(
             f"{file} is in format {found}, this release reads formats from {supported} on. Nothing was changed. Start "
             "this node with the release that wrote the directory, or move the directory away and add the node to its "
-            "group anew: `telegraft member remove`, `telegraft init --join`, `telegraft member add`."
+            "cluster again: `telegraft member remove`, `telegraft init --join`, `telegraft member add`."
         )
 
 

@@ -21,15 +21,9 @@ from pathlib import Path
 
 import msgspec
 
-from impl.storage.checksummed_file import decode_line, encode_line, read_if_there, replace_file
+from impl.storage.checksummed_file import decode_line, encode_line, read_if_exists, replace_file
 from impl.storage.disk import AlreadyLocked, Disk, DiskLock
-from impl.storage.errors import (
-    DirectoryInUse,
-    LogDamaged,
-    NotFormatted,
-    WrongIdentity,
-    disk_operation,
-)
+from impl.storage.errors import DirectoryInUse, LogDamaged, NotFormatted, WrongIdentity, disk_operation
 
 LOCK_FILE = "lock"
 IDENTITY_FILE = "identity"
@@ -42,7 +36,7 @@ DIRECTORY_ID_BYTES = 16
 """128 random bits make collisions negligible."""
 
 #: A parent directory whose sync fails with one of these belongs to the system; formatting did not create it.
-_NOT_OURS = (errno.EACCES, errno.EPERM, errno.EROFS, errno.EINVAL)
+_SYSTEM_DIRECTORY_ERRNOS = (errno.EACCES, errno.EPERM, errno.EROFS, errno.EINVAL)
 
 FIRST_INCARNATION = 1
 
@@ -60,13 +54,13 @@ class Identity(msgspec.Struct, frozen=True):
 
     def __post_init__(self) -> None:
         if not 1 <= len(self.cluster.encode()) <= MAX_CLUSTER_NAME_BYTES:
-            raise ValueError(f"a cluster name has 1 to {MAX_CLUSTER_NAME_BYTES} bytes, not {self.cluster!r}")
+            raise ValueError(f"a cluster name must have 1 to {MAX_CLUSTER_NAME_BYTES} bytes, not {self.cluster!r}")
         if self.node_id < 1:
-            raise ValueError(f"a node id is positive, not {self.node_id}")
+            raise ValueError(f"a node id must be positive, not {self.node_id}")
         if self.group < 0:
-            raise ValueError(f"a group is not negative, like {self.group}")
+            raise ValueError(f"a group must not be negative, got {self.group}")
         if not 1 <= self.incarnation < 2**63:
-            raise ValueError(f"an incarnation is from 1 to 2^63 - 1, not {self.incarnation}")
+            raise ValueError(f"an incarnation must be from 1 to 2^63 - 1, not {self.incarnation}")
 
     def __str__(self) -> str:
         return f"node {self.node_id}, incarnation {self.incarnation}, group {self.group}, of cluster {self.cluster!r}"
@@ -112,7 +106,7 @@ def encode_identity(
 
 def decode_identity(file: Path, content: bytes) -> IdentityFile:
     """Decode the identity file. Raises ``LogDamaged``, ``FormatTooNew`` or ``FormatTooOld``."""
-    what = "the identity of the node"
+    what = "the identity file"
     line = decode_line(file, content, _IdentityLine, what, oldest=OLDEST_IDENTITY_FORMAT, newest=IDENTITY_FORMAT)
     try:
         if not line.directory_id and line.format > OLDEST_IDENTITY_FORMAT:
@@ -156,11 +150,11 @@ def read_identity(disk: Disk, directory: Path) -> Identity | None:
 def read_identity_file(disk: Disk, directory: Path) -> IdentityFile | None:
     """Like ``read_identity``, but return all fields of the file."""
     file = directory / IDENTITY_FILE
-    content = read_if_there(disk, file)
+    content = read_if_exists(disk, file)
     return None if content is None else decode_identity(file, content)
 
 
-def settled_directory_id(disk: Disk, directory: Path) -> str:
+def ensure_directory_id(disk: Disk, directory: Path) -> str:
     """Return the directory id, durably assigning one to a format 2 directory. The caller must hold the lock.
 
     Raises ``NotFormatted``, ``DiskFull``, and the errors of ``read_identity``.
@@ -201,7 +195,7 @@ def sync_parents(disk: Disk, directory: Path) -> None:
             try:
                 disk.sync_directory(above)
             except OSError as error:
-                if error.errno in _NOT_OURS and above != directory.parent:
+                if error.errno in _SYSTEM_DIRECTORY_ERRNOS and above != directory.parent:
                     return
                 raise
 

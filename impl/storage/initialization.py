@@ -28,8 +28,8 @@ from impl.storage.errors import (
     AlreadyFormatted,
     LogDamaged,
     NotFormatted,
-    RemainsOfANode,
-    SetAsideCutShort,
+    OrphanedNodeFiles,
+    QuarantineInterrupted,
     disk_operation,
 )
 from impl.storage.identity import (
@@ -46,7 +46,7 @@ from impl.storage.identity import (
 from impl.storage.peer_pins import PINS_FILE
 from impl.storage.record_validation import LogEnd
 from impl.storage.recovery import segment_header
-from impl.storage.segments import DRAFT_NAME, make_draft, remove_draft
+from impl.storage.segments import DRAFT_NAME, create_draft, remove_draft
 
 #: Small enough that creating a segment stalls the log for only milliseconds and space is freed in small steps; large
 #: enough that its two extra syncs are negligible.
@@ -59,10 +59,10 @@ STATE_FILE = "chat.db"
 
 SNAPSHOTS_FOLDER = "snapshots"
 
-MADE_BY_RUNNING = (STATE_FILE, PINS_FILE, SNAPSHOTS_FOLDER)
+RUNTIME_FILES = (STATE_FILE, PINS_FILE, SNAPSHOTS_FOLDER)
 """Files that exist only after a node has run in the directory."""
 
-ASIDE = re.compile(r"damaged-(\d+)", re.ASCII)
+QUARANTINE_NAME = re.compile(r"damaged-(\d+)", re.ASCII)
 """Matches quarantine folders (see ``quarantine``). The newest has the highest number."""
 
 
@@ -81,25 +81,25 @@ def format_directory(
     ``base`` holds the initial configuration at index 0 for an initial member, is ``Base()`` for a joining node, or is
     None for a log without a base. ``directory_id`` defaults to a random id. For ``has_accounts``, see ``identity``.
 
-    Raises ``AlreadyFormatted``, ``LogDamaged`` (a log without an identity), ``RemainsOfANode``, ``SetAsideCutShort``
-    (for an initial member), ``DirectoryInUse``, ``DiskFull``, ``StorageFailed``.
+    Raises ``AlreadyFormatted``, ``LogDamaged`` (a log without an identity), ``OrphanedNodeFiles``,
+    ``QuarantineInterrupted`` (for an initial member), ``DirectoryInUse``, ``DiskFull``, ``StorageFailed``.
     """
     lock = lock_directory(disk, directory, make=True)
     try:
         try:
             check_formatted(disk, directory)
         except NotFormatted as error:
-            if isinstance(error, SetAsideCutShort) and identity.incarnation == FIRST_INCARNATION:
+            if isinstance(error, QuarantineInterrupted) and identity.incarnation == FIRST_INCARNATION:
                 raise
-            _remove_what_was_begun(disk, directory)
+            _remove_partial_format(disk, directory)
         else:
             raise AlreadyFormatted(directory, str(read_identity(disk, directory)))
         sync_parents(disk, directory)
         draft, identity_draft = directory / DRAFT_NAME, directory / IDENTITY_DRAFT
         first = _first_segment(identity, base, segment_bytes)
-        make_draft(disk, draft, first, max(segment_bytes, len(first))).close()
+        create_draft(disk, draft, first, max(segment_bytes, len(first))).close()
         line = encode_identity(identity, directory_id or new_directory_id(), has_accounts=has_accounts)
-        make_draft(disk, identity_draft, line, len(line)).close()
+        create_draft(disk, identity_draft, line, len(line)).close()
         with disk_operation("sync", directory):
             disk.sync_directory(directory)
         with disk_operation("rename", draft):
@@ -117,8 +117,8 @@ def format_directory(
 def check_formatted(disk: Disk, directory: Path) -> list[str]:
     """Check that the directory is formatted, and return its sorted segment names.
 
-    Raises ``NotFormatted`` or its subclass ``SetAsideCutShort``; ``LogDamaged`` if the log or the identity file is
-    missing and no crash explains it; ``RemainsOfANode`` if both are missing although a node has run there.
+    Raises ``NotFormatted`` or its subclass ``QuarantineInterrupted``; ``LogDamaged`` if the log or the identity file is
+    missing and no crash explains it; ``OrphanedNodeFiles`` if both are missing although a node has run there.
     """
     with disk_operation("list", directory):
         try:
@@ -133,22 +133,20 @@ def check_formatted(disk: Disk, directory: Path) -> list[str]:
             )
         return segments
     if segments and IDENTITY_DRAFT not in names:
-        raise LogDamaged(
-            directory / IDENTITY_FILE, 0, "the directory holds a log, but the file that says whose is missing"
-        )
-    if remains := [name for name in names if name in MADE_BY_RUNNING]:
-        raise RemainsOfANode(directory, remains)
-    if aside := last_aside(names):
-        raise SetAsideCutShort(directory, directory / f"damaged-{aside}")
+        raise LogDamaged(directory / IDENTITY_FILE, 0, "the directory holds a log, but its identity file is missing")
+    if remains := [name for name in names if name in RUNTIME_FILES]:
+        raise OrphanedNodeFiles(directory, remains)
+    if aside := last_quarantine_number(names):
+        raise QuarantineInterrupted(directory, directory / f"damaged-{aside}")
     raise NotFormatted(directory)
 
 
-def last_aside(names: list[str]) -> int:
+def last_quarantine_number(names: list[str]) -> int:
     """Return the number of the newest quarantine folder, or 0 if there is none."""
-    return max((int(match[1]) for name in names if (match := ASIDE.fullmatch(name))), default=0)
+    return max((int(match[1]) for name in names if (match := QUARANTINE_NAME.fullmatch(name))), default=0)
 
 
-def _remove_what_was_begun(disk: Disk, directory: Path) -> None:
+def _remove_partial_format(disk: Disk, directory: Path) -> None:
     """Remove the files of an interrupted formatting. The draft of the identity is last: it marks the interruption."""
     first = directory / segment_name(FIRST_SEQUENCE)
     for path in (directory / DRAFT_NAME, first):

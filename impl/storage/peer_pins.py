@@ -8,7 +8,7 @@ so a crash cannot lose it. Nodes exchange pins when they connect, so a joining n
 Not detected: an old copy of a directory, which has the same id; and a member that was reinitialized before any running
 node saw its first directory id (a format 2 directory gets one only when it is upgraded).
 
-The ``pins`` file (see ``checksummed_file``) keeps the last ``MAX_PINS_OF_A_NODE`` incarnations of each node id.
+The ``pins`` file (see ``checksummed_file``) keeps the last ``MAX_PINS_PER_NODE`` incarnations of each node id.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ from typing import NamedTuple
 
 import msgspec
 
-from impl.storage.checksummed_file import decode_line, encode_line, read_if_there, replace_file
+from impl.storage.checksummed_file import decode_line, encode_line, read_if_exists, replace_file
 from impl.storage.disk import Disk
 
 PINS_FILE = "pins"
 PINS_DRAFT = "pins.draft"
 PINS_FORMAT = 1
 
-MAX_PINS_OF_A_NODE = 8
+MAX_PINS_PER_NODE = 8
 
 
 class Pin(NamedTuple):
@@ -55,7 +55,7 @@ class Pins:
 
     def _read(self) -> tuple[Pin, ...]:
         file = self._directory / PINS_FILE
-        content = read_if_there(self._disk, file)
+        content = read_if_exists(self._disk, file)
         if content is None:
             return ()
         what = "the record of the peers' directories"
@@ -65,26 +65,26 @@ class Pins:
         """Return the directory id pinned for this incarnation, or an empty string."""
         return next((pin.directory_id for pin in self.all if pin[:2] == (node_id, incarnation)), "")
 
-    def news(self, met: Pin, told: Iterable[Pin] = ()) -> list[Pin]:
-        """Return the unrecorded pins among a connecting peer's own (``met``) and those it reports (``told``).
+    def new_pins(self, own: Pin, reported: Iterable[Pin] = ()) -> list[Pin]:
+        """Return the unrecorded pins among a connecting peer's own (``own``) and those it reports (``reported``).
 
         Reported pins are taken only within the per-node limit; only the peer's own pin can evict an older one.
         """
         found: list[Pin] = []
         count = Counter(pin.node_id for pin in self.all)
-        for pin in (met, *told):
+        for pin in (own, *reported):
             known = self.directory_of(pin.node_id, pin.incarnation) or any(one[:2] == pin[:2] for one in found)
-            if not known and (pin is met or count[pin.node_id] < MAX_PINS_OF_A_NODE):
+            if not known and (pin is own or count[pin.node_id] < MAX_PINS_PER_NODE):
                 found.append(pin)
                 count[pin.node_id] += 1
         return found
 
-    def add(self, news: Sequence[Pin]) -> None:
+    def add(self, new_pins: Sequence[Pin]) -> None:
         """Record new pins durably. Raises ``DiskFull``, without effect, and ``StorageFailed``."""
-        remembered = [*self.all, *news]
-        for node_id in {pin.node_id for pin in news}:
+        remembered = [*self.all, *new_pins]
+        for node_id in {pin.node_id for pin in new_pins}:
             of_the_node = [pin for pin in remembered if pin.node_id == node_id]
-            for pin in of_the_node[: max(len(of_the_node) - MAX_PINS_OF_A_NODE, 0)]:
+            for pin in of_the_node[: max(len(of_the_node) - MAX_PINS_PER_NODE, 0)]:
                 remembered.remove(pin)
         content = encode_line(_PinsLine(PINS_FORMAT, tuple(remembered)))
         replace_file(self._disk, self._directory / PINS_FILE, self._directory / PINS_DRAFT, content)

@@ -18,23 +18,23 @@ from impl.raft.messages import Base
 from impl.storage.codec import (
     MAX_SEGMENT_BODY_BYTES,
     SEGMENT_PREAMBLE_BYTES,
-    NotRecognised,
-    OtherFormat,
+    InvalidEncoding,
+    UnsupportedFormat,
     decode_segment_header,
     first_sequence_of,
 )
 from impl.storage.disk import Disk
-from impl.storage.errors import LogDamaged, SetAsideCutShort, disk_operation
+from impl.storage.errors import LogDamaged, QuarantineInterrupted, disk_operation
 from impl.storage.identity import IDENTITY_FILE, Identity, lock_directory, new_incarnation, read_identity
 from impl.storage.initialization import (
     DEFAULT_SEGMENT_BYTES,
-    MADE_BY_RUNNING,
+    RUNTIME_FILES,
     check_formatted,
     format_directory,
-    last_aside,
+    last_quarantine_number,
 )
 
-OURS = ("log-", "log.", IDENTITY_FILE, *MADE_BY_RUNNING)
+NODE_FILE_PREFIXES = ("log-", "log.", IDENTITY_FILE, *RUNTIME_FILES)
 """Name prefixes of the files that belong to a node."""
 
 _HEADER_BYTES = SEGMENT_PREAMBLE_BYTES + MAX_SEGMENT_BODY_BYTES + 8
@@ -51,7 +51,7 @@ class SetAside(msgspec.Struct, frozen=True):
 def set_aside(disk: Disk, directory: Path, *, segment_bytes: int = DEFAULT_SEGMENT_BYTES) -> SetAside:
     """Quarantine the node's files and format the directory for a joining node.
 
-    Raises ``NotFormatted``, ``RemainsOfANode``, ``LogDamaged`` (neither the identity file nor a segment names the
+    Raises ``NotFormatted``, ``OrphanedNodeFiles``, ``LogDamaged`` (neither the identity file nor a segment names the
     owner), ``DirectoryInUse``, ``DiskFull``, ``StorageFailed``.
     """
     lock = lock_directory(disk, directory)
@@ -59,16 +59,16 @@ def set_aside(disk: Disk, directory: Path, *, segment_bytes: int = DEFAULT_SEGME
         with disk_operation("list", directory):
             names = disk.list_directory(directory)
         try:
-            before = _whose(disk, directory, names)
-        except SetAsideCutShort as cut:
+            before = _read_owner(disk, directory, names)
+        except QuarantineInterrupted as cut:
             folder = cut.folder
-            before = _whose(disk, folder, disk.list_directory(folder))
+            before = _read_owner(disk, folder, disk.list_directory(folder))
         else:
-            folder = directory / f"damaged-{last_aside(names) + 1}"
+            folder = directory / f"damaged-{last_quarantine_number(names) + 1}"
             _move(disk, directory, names, folder)
     finally:
         lock.release()
-    after = replace_incarnation(before)
+    after = msgspec.structs.replace(before, incarnation=new_incarnation())
     format_directory(disk, directory, after, Base(), segment_bytes=segment_bytes)
     return SetAside(folder, before, after)
 
@@ -78,7 +78,7 @@ def _move(disk: Disk, directory: Path, names: list[str], folder: Path) -> None:
     with disk_operation("make", folder):
         disk.make_directory(folder)
         disk.sync_directory(directory)
-    moving = [name for name in names if name.startswith(OURS)]
+    moving = [name for name in names if name.startswith(NODE_FILE_PREFIXES)]
     for name in sorted(moving, key=lambda name: (name == IDENTITY_FILE, name)):
         with disk_operation("move", directory / name):
             disk.rename(directory / name, folder / name)
@@ -87,11 +87,7 @@ def _move(disk: Disk, directory: Path, names: list[str], folder: Path) -> None:
         disk.sync_directory(directory)
 
 
-def replace_incarnation(identity: Identity) -> Identity:
-    return Identity(identity.cluster, identity.node_id, identity.group, new_incarnation())
-
-
-def _whose(disk: Disk, directory: Path, names: list[str]) -> Identity:
+def _read_owner(disk: Disk, directory: Path, names: list[str]) -> Identity:
     """Return the directory's owner from the identity file, or else from any readable segment header."""
     unreadable: LogDamaged | None = None
     try:
@@ -106,8 +102,8 @@ def _whose(disk: Disk, directory: Path, names: list[str]) -> Identity:
             beginning = disk.read_at(directory / name, 0, _HEADER_BYTES)
         try:
             return decode_segment_header(beginning)[0].identity
-        except (NotRecognised, OtherFormat):
+        except (InvalidEncoding, UnsupportedFormat):
             continue
     if unreadable is None and not segments:
         check_formatted(disk, directory)  # always raises here, with the specific reason
-    raise unreadable or LogDamaged(directory / IDENTITY_FILE, 0, "neither it nor a segment says whose directory it is")
+    raise unreadable or LogDamaged(directory / IDENTITY_FILE, 0, "neither it nor any segment identifies the owner")

@@ -25,7 +25,7 @@ class Discontinuity(ValueError):
     """The record cannot follow the log's last record; the message names the violated rule."""
 
 
-def _continue(entries: Sequence[Entry], index: int, term: int) -> bool:
+def _is_continuation(entries: Sequence[Entry], index: int, term: int) -> bool:
     """Return whether the entries are contiguous from ``index`` and all have ``term``."""
     for entry in entries:
         if entry.index != index or entry.term != term:
@@ -86,7 +86,7 @@ class LogEnd:
     ) -> None:
         """Raise ``Discontinuity`` if the record is not valid as the next one."""
         is_plain = base is None and hard_state is None and bool(self._run_terms)
-        if is_plain and _continue(entries, self.last_index + 1, self._run_terms[-1]):
+        if is_plain and _is_continuation(entries, self.last_index + 1, self._run_terms[-1]):
             return  # fast path: nearly all records just continue the last term
         if base is not None:
             self._check_base(base, drops=drops)
@@ -109,13 +109,11 @@ class LogEnd:
         if not 0 <= base.configuration_index <= base.index:
             raise Discontinuity(f"the configuration of the base at {base.index} is from {base.configuration_index}")
         if base.index == self.base_index and base.term != self.base_term:
-            raise Discontinuity(
-                f"the base at {base.index} is of term {self.base_term} and of term {base.term}, which cannot both be"
-            )
+            raise Discontinuity(f"the base at {base.index} has conflicting terms {self.base_term} and {base.term}")
         if self.drops(base) is not None and self.drops(base) != drops:
             raise Discontinuity(
                 f"the record says that the log {'does not hold' if drops else 'holds'} entry {base.index} of term "
-                f"{base.term}, and that is not so"
+                f"{base.term}, which is false"
             )
 
     def _check_entries(self, entries: Sequence[Entry], base: Base | None, *, drops: bool) -> None:
@@ -125,7 +123,7 @@ class LogEnd:
         if not 1 <= first <= last_index + 1:
             raise Discontinuity(f"entry {first} cannot follow entry {last_index}")
         if first <= base_index:
-            raise Discontinuity(f"entry {first} is not behind the base at {base_index}")
+            raise Discontinuity(f"entry {first} is not after the base at {base_index}")
         if base is not None and first == base_index + 1:
             term: int | None = base.term
         else:
@@ -135,7 +133,7 @@ class LogEnd:
         expected_index = first
         for entry in entries:
             if entry.index != expected_index:
-                raise Discontinuity(f"entry {entry.index} stands where entry {expected_index} must")
+                raise Discontinuity(f"entry {entry.index} found where entry {expected_index} was expected")
             if entry.term < term or entry.term < 1:
                 raise Discontinuity(f"entry {entry.index} is of term {entry.term}, the one before it of term {term}")
             term = entry.term

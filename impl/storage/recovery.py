@@ -37,10 +37,10 @@ from impl.storage.codec import (
     MAX_FRAME_BYTES,
     RECORD,
     Frame,
-    NotRecognised,
-    OtherFormat,
+    InvalidEncoding,
     Record,
     SegmentHeader,
+    UnsupportedFormat,
     decode_frame,
     decode_record,
     decode_segment_header,
@@ -84,7 +84,7 @@ class Recovery:
         self.chain_crc = 0  # the crc from which the next frame, or the next segment, continues
         self.segments = Segments()
         self.tail = Tail("", 0, 0, b"")
-        self.cut_bytes = 0  # of the torn tail
+        self.torn_bytes = 0  # of the torn tail
         self._directory = directory
         self._names = names
         self._read = read
@@ -125,7 +125,7 @@ class Recovery:
         if first:
             self.next_sequence = first_sequence_of(name) or 0
         elif first_sequence_of(name) != self.next_sequence:
-            self._blame_broken()
+            self._report_broken_segment()
             expected = segment_name(self.next_sequence)
             raise self._damage(path, 0, f"the next segment should be {expected}; part of the log is missing")
         data = self._read(path)
@@ -137,11 +137,11 @@ class Recovery:
         while offset < len(data) and self.next_sequence != end_sequence:
             try:
                 found = decode_frame(self._seed, data, offset)
-            except NotRecognised as error:
+            except InvalidEncoding as error:
                 problem = str(error)
                 break
             frame = found
-            self._check_place(path, frame)
+            self._check_chain(path, frame)
             self._replay(path, frame)
             self.next_sequence += 1
             self.chain_crc = frame.crc
@@ -155,7 +155,7 @@ class Recovery:
             )
         self._broken = (path, offset, problem) if problem and end_of_data(data, offset) > offset else None
 
-    def _blame_broken(self) -> None:
+    def _report_broken_segment(self) -> None:
         """Raise ``LogDamaged`` if the previous segment ended in an invalid frame, which explains a discontinuity."""
         if self._broken is not None:
             path, offset, problem = self._broken
@@ -165,63 +165,59 @@ class Recovery:
         """Check the header against the log so far. Return its end offset and the CRC it chains to."""
         try:
             header, header_end, crc = decode_segment_header(data)
-        except OtherFormat as other:
+        except UnsupportedFormat as other:
             kind = FormatTooNew if other.version > FORMAT_VERSION else FormatTooOld
             raise kind(path, other.version, FORMAT_VERSION) from other
-        except NotRecognised as problem:
+        except InvalidEncoding as problem:
             raise self._damage(path, 0, str(problem)) from problem
         if header.identity != self._identity:
             raise WrongIdentity(path, str(header.identity), str(self._identity))
         if first and self.next_sequence > 1:
-            self._begin_in_the_middle(header)
+            self._start_from_header(header)
         if len(data) < header.size_bytes:
             raise self._damage(
                 path,
                 len(data),
-                f"the file ends here, but it was made with {header.size_bytes} bytes: it was cut short, and what stood "
-                "behind may have been acknowledged",
+                f"the file ends here, but it was made with {header.size_bytes} bytes: it was truncated, and the lost "
+                "part may have been acknowledged",
             )
-        expected = self._expected_header(
-            header.previous_crc if first and self.next_sequence > 1 else self.chain_crc, header.size_bytes
-        )
+        previous_crc = header.previous_crc if first and self.next_sequence > 1 else self.chain_crc
+        expected = segment_header(self._identity, self.next_sequence, previous_crc, self.end, header.size_bytes)
         if header != expected:
-            self._blame_broken()
+            self._report_broken_segment()
             raise self._damage(
                 path, 0, f"the segment does not continue the log before it: its header says {header}, not {expected}"
             )
         self.chain_crc = crc
         return header_end, header.previous_crc
 
-    def _begin_in_the_middle(self, header: SegmentHeader) -> None:
+    def _start_from_header(self, header: SegmentHeader) -> None:
         self.end = LogEnd(header.hard_state, header.base, header.last_index, header.last_term)
         self.first_index = header.last_index + 1
-
-    def _expected_header(self, previous_crc: int, size_bytes: int) -> SegmentHeader:
-        return segment_header(self._identity, self.next_sequence, previous_crc, self.end, size_bytes)
 
     def _check_torn(self, path: Path, data: bytes, offset: int, problem: str) -> None:
         """Record the length of the torn tail. Raise ``LogDamaged`` if a torn last frame cannot explain it."""
         end = end_of_data(data, offset)
-        self.cut_bytes = end - offset
-        if not self.cut_bytes:
+        self.torn_bytes = end - offset
+        if not self.torn_bytes:
             return
-        if self.cut_bytes > MAX_FRAME_BYTES:
+        if self.torn_bytes > MAX_FRAME_BYTES:
             raise self._damage(path, offset, f"{problem}, and more follows than one torn write could leave")
         later = find_frame(self._seed, data, offset, self.next_sequence)
         if later is not None:
             raise self._damage(
-                path, offset, f"{problem}, but frame {later.sequence} behind it, at {later.offset}, is whole"
+                path, offset, f"{problem}, but frame {later.sequence} after it, at {later.offset}, is intact"
             )
 
-    def _check_place(self, path: Path, frame: Frame) -> None:
+    def _check_chain(self, path: Path, frame: Frame) -> None:
         if frame.sequence != self.next_sequence:
-            raise self._damage(path, frame.offset, f"frame {frame.sequence} stands where {self.next_sequence} must")
+            raise self._damage(path, frame.offset, f"frame {frame.sequence} found instead of {self.next_sequence}")
         if frame.previous_crc != self.chain_crc:
             raise self._damage(path, frame.offset, f"frame {frame.sequence} does not continue the frame before it")
 
     def _replay(self, path: Path, frame: Frame) -> None:
         if frame.kind != RECORD:
-            raise self._damage(path, frame.offset, f"frame {frame.sequence} is of kind {frame.kind}, unknown here")
+            raise self._damage(path, frame.offset, f"frame {frame.sequence} has unknown kind {frame.kind}")
         try:
             record = decode_record(frame.body)
             self.end.check(record.hard_state, record.entries, record.base, drops=record.drops)

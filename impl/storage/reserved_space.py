@@ -16,7 +16,7 @@ from pathlib import Path
 
 from impl.storage.disk import Disk
 from impl.storage.errors import disk_operation
-from impl.storage.segments import make_draft, remove_draft
+from impl.storage.segments import create_draft, remove_draft
 
 FILE_BYTES = 1024 * 1024
 """Enough for 250 votes in 4 KiB blocks, or for several of a copy-on-write file system's largest records."""
@@ -25,7 +25,7 @@ SEGMENT_PART = 4
 """The reserve is at most a quarter of the segment size: 4 files for 16 MiB segments, none for very small ones."""
 
 
-def files_beside(segment_bytes: int) -> int:
+def reserve_file_count(segment_bytes: int) -> int:
     """Return the number of reserve files for this segment size."""
     return segment_bytes // SEGMENT_PART // FILE_BYTES
 
@@ -35,7 +35,7 @@ class Reserve:
 
     def __init__(self, disk: Disk, directory: Path, segment_bytes: int) -> None:
         self._disk = disk
-        self._missing = [directory / f"log.reserve-{number + 1}" for number in range(files_beside(segment_bytes))]
+        self._missing = [directory / f"log.reserve-{number + 1}" for number in range(reserve_file_count(segment_bytes))]
         self._kept: list[Path] = []
         self.is_spent = False
         """Whether a write has used the reserve, and not all files are complete again."""
@@ -59,7 +59,7 @@ class Reserve:
         while self._missing:
             path = self._missing[-1]
             remove_draft(self._disk, path)
-            make_draft(self._disk, path, os.urandom(FILE_BYTES), FILE_BYTES).close()
+            create_draft(self._disk, path, os.urandom(FILE_BYTES), FILE_BYTES).close()
             self._kept.append(self._missing.pop())
         self.is_spent = False
 

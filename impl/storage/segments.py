@@ -18,7 +18,7 @@ import msgspec
 
 from impl.raft.messages import Entry
 from impl.storage.disk import Disk, DiskFile
-from impl.storage.errors import DiskFull, StorageFailed, lacks_room
+from impl.storage.errors import DiskFull, StorageFailed, is_out_of_space
 
 DRAFT_NAME = "log.draft"
 
@@ -89,7 +89,7 @@ class Segments:
         return count
 
 
-def make_draft(disk: Disk, path: Path, content: bytes, size_bytes: int) -> DiskFile:
+def create_draft(disk: Disk, path: Path, content: bytes, size_bytes: int) -> DiskFile:
     """Make a file of ``size_bytes``: ``content``, then zeros. It is durable except for its name.
 
     Raises ``StorageFailed``, or ``DiskFull`` after removing the file.
@@ -109,19 +109,19 @@ def make_draft(disk: Disk, path: Path, content: bytes, size_bytes: int) -> DiskF
         if file is not None:
             with suppress(OSError):
                 file.close()
-        if not lacks_room(error):
+        if not is_out_of_space(error):
             raise StorageFailed(operation, path, error) from error
         remove_draft(disk, path)
         raise DiskFull(path, size_bytes, error) from error
     return file
 
 
-def name_draft(disk: Disk, draft: Path, path: Path) -> None:
+def rename_draft(disk: Disk, draft: Path, path: Path) -> None:
     """Rename a draft to ``path``. Raises ``StorageFailed``, or ``DiskFull`` after removing the draft."""
     try:
         disk.rename(draft, path)
     except OSError as error:
-        if not lacks_room(error):
+        if not is_out_of_space(error):
             raise StorageFailed("rename", draft, error) from error
         remove_draft(disk, draft)
         raise DiskFull(path, 0, error) from error

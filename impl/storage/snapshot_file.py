@@ -27,7 +27,7 @@ BLOCK_BYTES = 256 * 1024
 """Payload of one block: the part of a snapshot that is held in memory at a time."""
 
 MAX_HEADER_BYTES = 1024 * 1024
-"""The configuration of the largest group is much shorter; a greater length is damage."""
+"""The configuration of the largest cluster is much shorter; a greater length means corruption."""
 
 PREFIX_BYTES = 8
 FOOTER_BYTES = PREFIX_BYTES + 16
@@ -91,7 +91,7 @@ def read_header(disk: Disk, path: Path) -> tuple[Header, int]:
         raise SnapshotDamaged(path, len(start), f"its header cannot be read: {error}") from error
 
 
-def whole_bytes(disk: Disk, path: Path) -> int:
+def intact_bytes(disk: Disk, path: Path) -> int:
     """Return the length of the file's intact prefix, in whole blocks. Raises ``OSError``, ``FormatTooNew``."""
     try:
         _, whole = read_header(disk, path)
@@ -102,6 +102,12 @@ def whole_bytes(disk: Disk, path: Path) -> int:
         return damage.offset if damage.offset > len(MAGIC) + PREFIX_BYTES else 0
 
 
+def verify_snapshot(disk: Disk, path: Path) -> None:
+    """Read a whole snapshot file. Raises ``SnapshotDamaged``, ``FormatTooNew`` and ``OSError``."""
+    for _ in payload(disk, path):
+        pass
+
+
 def payload(disk: Disk, path: Path) -> Iterator[bytes]:
     """Yield the verified payload blocks. Raises ``SnapshotDamaged``, which names the block, and ``OSError``."""
     _, offset = read_header(disk, path)
@@ -110,12 +116,12 @@ def payload(disk: Disk, path: Path) -> Iterator[bytes]:
     blocks = payload_bytes = 0
     while True:
         prefix = disk.read_at(path, offset, PREFIX_BYTES)
-        length, said = int.from_bytes(prefix[:4], "big"), int.from_bytes(prefix[4:], "big")
+        length, stored_crc = int.from_bytes(prefix[:4], "big"), int.from_bytes(prefix[4:], "big")
         if len(prefix) < PREFIX_BYTES or length > BLOCK_BYTES:
-            raise SnapshotDamaged(path, offset, f"block {blocks + 1} is cut off or has no possible length")
+            raise SnapshotDamaged(path, offset, f"block {blocks + 1} is truncated or has an invalid length")
         data = disk.read_at(path, offset + PREFIX_BYTES, length or 16)
         crc = extend_crc32c(crc, data)
-        if len(data) < (length or 16) or crc != said:
+        if len(data) < (length or 16) or crc != stored_crc:
             raise SnapshotDamaged(path, offset, f"block {blocks + 1} fails its checksum")
         offset += PREFIX_BYTES + len(data)
         if length == 0:

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from impl.client.operator import NodeApi, OperatorError
 from impl.runtime.output import ERROR, answer
 
-WHAT_TO_DO = (
+ADVICE = (
     "The program is not deterministic: see docs/your_own_state_machine.md for alternatives to clocks and random "
     "numbers. Fix it, and restore the cluster from a backup of one node"
 )
@@ -51,22 +51,22 @@ async def ask(api: NodeApi) -> Comparison:
         try:
             found = await api.at(member["url"]).request("GET", "/v1/state-machine/digests", None)
         except OperatorError as error:
-            ERROR.say(f"telegraft: node {member['node_id']} is left out: {error}")
+            ERROR.say(f"telegraft: node {member['node_id']} is skipped: {error}")
         else:
             digests[member["node_id"]] = {one["index"]: (one["digest"], one["command"]) for one in found["items"]}
     return compare(digests)
 
 
-def tell(found: Comparison, *, as_json: bool) -> int:
+def print_comparison(found: Comparison, *, as_json: bool) -> int:
     """Print the result and return the exit status: 0 if nodes agree, 1 if they differ, 2 if nothing was compared."""
     status = 1 if found.entry else 0 if found.compared else 2
     if as_json:
         return answer(json.dumps(found._asdict()), status)
     if not found.compared:
-        return answer("No two nodes know the same command of a custom state machine: there is nothing to compare.", 2)
+        return answer("Nothing to compare: no two nodes have a digest of the same state-machine command.", 2)
     if not found.entry:
-        return answer(f"All nodes did the same with the last commands ({found.compared:,} compared).")
-    return answer(f"{difference(found)}\n{WHAT_TO_DO}.", status)
+        return answer(f"All nodes agree on the recent commands ({found.compared:,} compared).")
+    return answer(f"{difference(found)}\n{ADVICE}.", status)
 
 
 def difference(found: Comparison) -> str:

@@ -22,24 +22,24 @@ from impl.raft.messages import Base
 from impl.storage.codec import Record
 from impl.storage.disk import DiskLock, RealDisk
 from impl.storage.errors import (
-    KEEP_AND_REPLACE,
-    NO_ROOM,
+    NO_SPACE_ERRNOS,
+    RECOVERY_ADVICE,
     DirectoryInUse,
     FormatTooNew,
     LogDamaged,
     NotFormatted,
-    RemainsOfANode,
+    OrphanedNodeFiles,
     SnapshotDamaged,
     StorageError,
     StorageFailed,
     disk_operation,
 )
 from impl.storage.identity import IDENTITY_FORMAT, Identity, lock_directory, read_identity_file
-from impl.storage.initialization import SNAPSHOTS_FOLDER, STATE_FILE, check_formatted, last_aside
+from impl.storage.initialization import SNAPSHOTS_FOLDER, STATE_FILE, check_formatted, last_quarantine_number
 from impl.storage.peer_pins import Pins
-from impl.storage.quarantine import OURS
+from impl.storage.quarantine import NODE_FILE_PREFIXES
 from impl.storage.recovery import Recovery
-from impl.storage.snapshot_file import payload, read_header, whole_bytes
+from impl.storage.snapshot_file import intact_bytes, read_header, verify_snapshot
 from impl.storage.snapshots import PART_SUFFIX
 
 Compare: TypeAlias = Callable[[RealDisk, Path, Identity], list[str]]
@@ -145,7 +145,7 @@ def examine(directory: Path, compare: Compare | None = None) -> Report:
     report = Report(str(directory))
     disk = RealDisk()
     if directory.exists() and not directory.is_dir():
-        return _set_verdict(report, "not formatted", f"{directory} is not a directory: name the data_dir of a node.")
+        return _set_verdict(report, "not formatted", f"{directory} is not a directory: specify a node's data_dir.")
     if not _is_data_directory(disk, directory):  # avoids creating a lock file in an unrelated directory
         return _set_verdict(report, "not formatted", str(NotFormatted(directory)))
     lock: DiskLock | None = None
@@ -156,7 +156,7 @@ def examine(directory: Path, compare: Compare | None = None) -> Report:
     except NotFormatted as error:
         return _set_verdict(report, "not formatted", str(error))
     except StorageError as error:
-        if not isinstance(error, StorageFailed) or error.error.errno not in NO_ROOM | {errno.EROFS}:
+        if not isinstance(error, StorageFailed) or error.error.errno not in NO_SPACE_ERRNOS | {errno.EROFS}:
             return _set_verdict(report, "unreadable", str(error))
     try:
         _examine_snapshots(disk, directory / SNAPSHOTS_FOLDER, report)
@@ -174,7 +174,7 @@ def examine(directory: Path, compare: Compare | None = None) -> Report:
     except LogDamaged as error:
         report.damaged_file, report.damaged_offset = str(error.file), error.offset
         _set_verdict(report, "damaged", str(error))
-    except RemainsOfANode as error:
+    except OrphanedNodeFiles as error:
         _set_verdict(report, "damaged", str(error))
     except StorageError as error:
         _set_verdict(report, "unreadable", str(error))
@@ -187,7 +187,7 @@ def examine(directory: Path, compare: Compare | None = None) -> Report:
 def _is_data_directory(disk: RealDisk, directory: Path) -> bool:
     try:
         names = disk.list_directory(directory)
-        return any(name.startswith(OURS) for name in names) or last_aside(names) > 0
+        return any(name.startswith(NODE_FILE_PREFIXES) for name in names) or last_quarantine_number(names) > 0
     except FileNotFoundError:
         return False
     except OSError:
@@ -216,12 +216,12 @@ def _examine_log(disk: RealDisk, directory: Path, report: Report) -> None:
     finally:
         report.segments = found.segment_reports()
         report.term, report.voted_for = found.hard_state.term, found.hard_state.voted_for
-        report.base, report.last_index, report.torn_bytes = found.base, found.end.last_index, found.cut_bytes
+        report.base, report.last_index, report.torn_bytes = found.base, found.end.last_index, found.torn_bytes
     if report.torn_bytes:
         _set_verdict(
             report,
             "torn tail",
-            f"{report.torn_bytes} bytes of a write that a crash has cut short stand at the end of the log. This "
+            f"{report.torn_bytes} bytes of an incomplete write are at the end of the log. This "
             "is normal after a crash of the machine: the write had not been acknowledged, and the next start removes "
             "it. Without a crash the last write may have been damaged later, and an acknowledged entry may be "
             "lost: then replace the node.",
@@ -232,7 +232,7 @@ def _examine_log(disk: RealDisk, directory: Path, report: Report) -> None:
             "damaged",
             f"The log ends at entry {report.last_index}, and chat.db has applied entries up to {report.applied_index}: "
             "the end of the log is lost, and with it entries that may have been acknowledged. The node does not start, "
-            f"since it could help a majority to forget them. {KEEP_AND_REPLACE}",
+            f"because a majority could then lose them. {RECOVERY_ADVICE}",
         )
     if report.verdict != "damaged":
         _check_snapshots(directory / SNAPSHOTS_FOLDER, report)
@@ -251,24 +251,24 @@ def _check_snapshots(directory: Path, report: Report) -> None:
                 report,
                 "damaged",
                 f"{report.damaged_file}: {damaged.problem}. The log does not depend on it: move this one file away, "
-                "and leave the rest. Setting everything aside would give up more than is lost.",
+                "and leave the rest. --set-aside would discard more than is lost.",
             )
         return
-    missing = f"The log begins after entry {begin}, and no snapshot here holds what was before"
+    missing = f"The log begins after entry {begin}, and no snapshot covers the earlier entries"
     if damaged is None:
         advice = (
-            f"{missing}: the node does not start. If one was moved away, put it back, and look once more. If it is "
-            f"gone: {KEEP_AND_REPLACE}"
+            f"{missing}: the node does not start. If one was moved away, put it back and run doctor again. If it is "
+            f"gone: {RECOVERY_ADVICE}"
         )
     elif complete[-1].index >= begin:  # startup reads only its header, unless it needs the state
         advice = (
-            f"{report.damaged_file}: {damaged.problem}. {missing} and is whole: leave it where it is, and start the "
-            "node. If chat.db has the state, the node goes on from that, and `telegraft backup FILE --cluster "
+            f"{report.damaged_file}: {damaged.problem}. {missing} intact: leave it where it is, and start the "
+            "node. If chat.db has the state, the node continues from that, and `telegraft backup FILE --cluster "
             "URL_OF_THIS_NODE` makes it take another one. If it refuses to start, the state is lost here, and the "
-            "node is to be replaced: `telegraft doctor --set-aside` keeps what is here and says how."
+            "node must be replaced: `telegraft doctor --set-aside` keeps the files and prints the steps."
         )
     else:
-        advice = f"{report.damaged_file}: {damaged.problem}. {missing}: the node does not start. {KEEP_AND_REPLACE}"
+        advice = f"{report.damaged_file}: {damaged.problem}. {missing}: the node does not start. {RECOVERY_ADVICE}"
     _set_verdict(report, "damaged", advice)
 
 
@@ -282,11 +282,11 @@ def _examine_pins(disk: RealDisk, directory: Path, report: Report) -> None:
             _set_verdict(
                 report,
                 "damaged",
-                f"{error.file} is damaged: {error.problem}. It holds which data directory is that of which peer, and "
-                "nothing else depends on it; the node does not start with it. If you know that no node of this group "
-                "was ever founded or restored a second time, move this one file away, and start the node: it "
-                "remembers the directories that it meets from then on, and what its peers know of each other. If you "
-                "do not know, replace the node: `telegraft doctor --set-aside` keeps what is here and says how.",
+                f"{error.file} is damaged: {error.problem}. It records the data directory of each peer. Nothing else "
+                "depends on it, but the node does not start with it. If you know that no node of this cluster was "
+                "ever bootstrapped or restored a second time, move this one file away, and start the node: it records "
+                "the directories again as its peers connect. If you "
+                "do not know, replace the node: `telegraft doctor --set-aside` keeps the files and prints the steps.",
             )
 
 
@@ -303,10 +303,9 @@ def _examine_snapshots(disk: RealDisk, directory: Path, report: Report) -> None:
             header, _ = read_header(disk, path)
             found.index, found.term = header.base.index, header.base.term
             if found.complete:
-                for _ in payload(disk, path):
-                    pass
+                verify_snapshot(disk, path)
             elif name.endswith(PART_SUFFIX):
-                found.problem = f"being received: {whole_bytes(disk, path)} bytes of it are whole"
+                found.problem = f"being received: {intact_bytes(disk, path)} bytes are intact"
             else:
                 found.problem = "never finished, or set aside"
         except SnapshotDamaged as error:
@@ -334,7 +333,7 @@ def _compare_state(differences: list[str], report: Report) -> None:
         _set_verdict(
             report,
             "damaged",
-            f"{report.damaged_file} is not what the log says: {'; '.join(differences)}. The log and snapshots "
+            f"{report.damaged_file} does not match the log: {'; '.join(differences)}. The log and snapshots "
             "are intact. Move this one file away, and start the node: it rebuilds the state from them.",
         )
 

@@ -33,32 +33,32 @@ def certificates_of(config: NodeConfig) -> list[CertificateReport]:
     return [CertificateReport(str(file), Expiry(file).days()) for file in sorted(files)]
 
 
-def in_words(configuration: Configuration) -> str:
+def describe_members(configuration: Configuration) -> str:
     """Describe the members of a configuration."""
     if not configuration.members:
         return "no members yet"
     words = f"voters {', '.join(map(str, configuration.voters))}"
     if configuration.outgoing:
-        words += f" together with the outgoing {', '.join(map(str, configuration.outgoing))}"
+        words += f" jointly with the outgoing {', '.join(map(str, configuration.outgoing))}"
     if configuration.learners:
         words += f"; learners {', '.join(map(str, configuration.learners))}"
     return words
 
 
-def lines_of(report: Report) -> list[str]:
+def format_report(report: Report) -> list[str]:
     """Format the report as text lines."""
     lines = [f"{report.directory}: {report.verdict}"]
     if report.identity is not None:
         directory = report.directory_id or "without an id"
         lines.append(f"  {report.identity}; identity file of format {report.format}; directory {directory}")
-        vote = f"voted for node {report.voted_for}" if report.voted_for else "no vote given"
+        vote = f"voted for node {report.voted_for}" if report.voted_for else "no vote"
         lines.append(f"  hard state: term {report.term}, {vote}")
         if report.base is None:
             lines.append("  base: none")
         else:
             base = report.base
             lines.append(
-                f"  base: entry {base.index}, term {base.term}; {in_words(base.configuration)} (since entry "
+                f"  base: entry {base.index}, term {base.term}; {describe_members(base.configuration)} (since entry "
                 f"{base.configuration_index})"
             )
         lines.append(f"  log: up to entry {report.last_index}, {len(report.segments)} segments")
@@ -79,16 +79,16 @@ def lines_of(report: Report) -> list[str]:
             f"{state}"
         )
     if report.pins:
-        lines.append(f"  pins: remembers the directories of {report.pins} peers")
+        lines.append(f"  pins: records the directories of {report.pins} peers")
     if report.applied_index is not None:
         lines.append(f"  chat.db: applied up to entry {report.applied_index} at least")
     if report.state_differences == []:
-        lines.append("  chat.db: every row is what snapshots and log say")
+        lines.append("  chat.db: every row matches the snapshot and the log")
     if report.needs_sessions is not None:
         lines.append(f"  access: {access(report)}")
     if report.state_problem:
         lines.append(
-            f"  chat.db: cannot be read ({report.state_problem}); the next start sets it aside and makes it anew from "
+            f"  chat.db: cannot be read ({report.state_problem}); the next start sets it aside and rebuilds it from "
             "snapshot and log"
         )
     for certificate in report.certificates:
@@ -105,16 +105,16 @@ def lines_of(report: Report) -> list[str]:
 def access(report: Report) -> str:
     """Describe the authentication mode."""
     if report.needs_sessions:
-        return "everybody has to log in"
+        return "login is required"
     if report.has_accounts and report.is_reachable:
         from impl.chat.node.auth_bootstrap import HOW_TO_SERVE, REFUSES_USERS  # slow import, rarely needed
 
         return f"{REFUSES_USERS}; {HOW_TO_SERVE}"
-    where = " where only programs of this machine reach the node" if report.has_accounts else ""
-    return f"nobody has to log in: clients are believed to be who they say{where} (telegraft auth require ends that)"
+    where = " on loopback connections" if report.has_accounts else ""
+    return f"login is not required: user ids are trusted{where} (telegraft auth require changes that)"
 
 
-def steps_after(made: SetAside) -> list[str]:
+def next_steps(made: SetAside) -> list[str]:
     """Return the operator's next steps after ``--set-aside``."""
     node_id = made.before.node_id
     return [
@@ -123,7 +123,7 @@ def steps_after(made: SetAside) -> list[str]:
         f"  1. telegraft member remove {node_id} --cluster URL",
         "  2. start this node: telegraft node --config FILE",
         "  3. telegraft member add URL_OF_THIS_NODE --cluster URL",
-        "It then gets everything from its peers. Keep the folder until it has caught up (telegraft member list).",
+        "It then copies the state from its peers. Keep the folder until it has caught up (telegraft member list).",
     ]
 
 
@@ -142,18 +142,18 @@ def main(
         ERROR.say(f"telegraft: {error}")
         return EXIT_USAGE
     if problem := slowness():
-        ERROR.say(f"telegraft: {problem}, and so is this examination: {HOW_TO_BE_FAST}.")
+        ERROR.say(f"telegraft: {problem}, and so is this inspection: {HOW_TO_BE_FAST}.")
     if aside:
         found = examine(directory)
         if found.verdict in ("healthy", "torn tail", "in use"):
             ERROR.say(f"telegraft: {directory} is {found.verdict}: nothing was set aside.")
             return EXIT_USAGE
         try:
-            steps = steps_after(set_aside(RealDisk(), directory))
+            steps = next_steps(set_aside(RealDisk(), directory))
         except DiskFull as error:
             ERROR.say(
-                f"telegraft: there is no room in {directory} for a new log ({error.needed_bytes:,} bytes). What was "
-                "there is kept. Free some space on this file system, and ask again: it goes on from here."
+                f"telegraft: there is no space in {directory} for a new log ({error.needed_bytes:,} bytes). The old "
+                "files are kept. Free some space on this file system, and repeat the command to finish."
             )
             return EXIT_USAGE
         except StorageError as error:
@@ -170,7 +170,7 @@ def main(
     if loaded is not None:
         report.certificates = certificates_of(loaded)
         report.is_reachable = is_reachable(loaded)
-    words = msgspec.json.encode(report).decode() if as_json else "\n".join(lines_of(report))
+    words = msgspec.json.encode(report).decode() if as_json else "\n".join(format_report(report))
     return answer(words, EXIT_STATUS[report.verdict])
 
 

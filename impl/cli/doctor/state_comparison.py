@@ -33,7 +33,7 @@ def differences(disk: Disk, directory: Path, identity: Identity, program: Path |
     log.run()
     database = directory / STATE_FILE
     if not database.exists():
-        raise NotComparable("there is no chat.db: the next start makes it from snapshot and log")
+        raise NotComparable("there is no chat.db: the next start rebuilds it from snapshot and log")
     origin = Origin(identity.cluster, identity.group, identity.incarnation)
     try:
         with open_read_only(database) as ours, _running(program) as custom:
@@ -41,7 +41,7 @@ def differences(disk: Disk, directory: Path, identity: Identity, program: Path |
             if log.base is not None and applied_index < log.base.index:
                 raise NotComparable(
                     f"chat.db has entries applied up to {applied_index}, and the log begins only after "
-                    f"{log.base.index}: the next start makes the state anew from the newest snapshot"
+                    f"{log.base.index}: the next start rebuilds the state from the newest snapshot"
                 )
             snapshot = _newest(disk, directory / SNAPSHOTS_FOLDER, applied_index)
             blocks = None if snapshot is None else payload(disk, snapshot)

@@ -19,7 +19,7 @@ class PlayedGroup:
         self.members = {n: self.member(n, "1", "voter") for n in (1, 2, 3)}
         self.leader = 1
         self.changes = []
-        self.newcomer = msgspec.to_builtins(STATUS) | {
+        self.new_member = msgspec.to_builtins(STATUS) | {
             "cluster": "tea",
             "node_id": 4,
             "incarnation": "77",
@@ -46,9 +46,9 @@ class PlayedGroup:
             return httpx2.Response(503, json={"detail": "no leader", "reason": "no-leader"})
         match (request.url.host, request.url.path):
             case ("new", "/v1/status"):
-                return httpx2.Response(200, json=self.newcomer)
+                return httpx2.Response(200, json=self.new_member)
             case (_, "/v1/status"):
-                return httpx2.Response(200, json=self.newcomer | {"incarnation": "1", "leader_id": self.leader})
+                return httpx2.Response(200, json=self.new_member | {"incarnation": "1", "leader_id": self.leader})
             case (_, "/v1/cluster"):
                 return httpx2.Response(200, json=self.view())
             case (_, "/v1/cluster/transfer"):

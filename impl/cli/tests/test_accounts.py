@@ -54,13 +54,13 @@ def test_from_the_first_user_to_the_second_administrator(auth, monkeypatch):
     assert auth("demote", "bob") == ""
     assert "no other administrator. Make another user an administrator first" in auth("demote", "ann")
     assert auth("log-out") == ""
-    assert "holds no token of an open session of this group" in auth("require", "bob")
+    assert "is not the token of an open session of this cluster" in auth("require", "bob")
     assert auth("log-in", "ann", typed=OLD).startswith("tgs_")  # whatever token is still there
 
 
 def test_while_registration_is_closed_only_administrators_register(auth, monkeypatch):
     auth("register", "ann", typed=OLD)
-    assert "this is for administrators" in auth("close-registration")
+    assert "this command requires an administrator" in auth("close-registration")
     auth("require", "ann")
     monkeypatch.setenv("TELEGRAFT_TOKEN", auth("log-in", "ann", typed=OLD))
     assert auth("close-registration") == ""
@@ -77,7 +77,7 @@ def test_a_password_is_changed_by_who_knows_it(auth, monkeypatch):
     assert "The username or password is wrong" in auth("password", "ann", typed=NEW + NEW)
     assert auth("password", "ann", typed=OLD + NEW) == ""
     assert auth("log-in", "ann", typed=NEW).startswith("tgs_")
-    assert "holds no token of an open session of this group" in auth("require", "ann")
+    assert "is not the token of an open session of this cluster" in auth("require", "ann")
 
 
 def test_a_program_gets_a_token_of_its_own(auth, monkeypatch):

@@ -81,7 +81,9 @@ async def test_a_backup_that_arrives_damaged_or_cut_short_is_none(tmp_path, offs
         del sent[100:]
     else:
         sent[offset] ^= 4
-    with pytest.raises(OperatorError, match=r"the backup (arrived damaged at byte|was cut short after 100).*ask again"):
+    with pytest.raises(
+        OperatorError, match=r"the (backup arrived damaged at byte|download ended early, after 100).*try again"
+    ):
         await Node(bytes(sent)).save(tmp_path / "backup")
     assert [(path.name, path.read_bytes()) for path in tmp_path.iterdir()] == [("backup", b"of yesterday")]
 

@@ -86,5 +86,5 @@ def test_half_an_authority_is_not_made_whole_by_another(tmp_path, capsys, lost):
     Authority(tmp_path, "chat")
     (tmp_path / lost).unlink()
     assert certificates.main(tmp_path, "chat", ["1"], renew=False) == 2
-    assert f"{lost} is missing beside the other file of the authority" in capsys.readouterr().err
+    assert f"{lost} is missing from the CA directory" in capsys.readouterr().err
     assert not (tmp_path / lost).exists()

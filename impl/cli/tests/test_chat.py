@@ -43,9 +43,9 @@ async def test_it_waits_for_a_node_and_says_so_once(monkeypatch, capfd, autojump
     monkeypatch.setattr(chat, "Client", Client)
     Client.attempts = 0
     began_s = trio.current_time()
-    assert await chat.all_nodes(["http://a"], patience_s=60) == ["http://a", "http://b"]
+    assert await chat.all_nodes(["http://a"], timeout_s=60) == ["http://a", "http://b"]
     assert capfd.readouterr().err == "no answer\ntrying again; --cluster URL names other nodes\n"
     assert trio.current_time() - began_s == 2 * chat.PAUSE_S
     Client.attempts = 0
     with pytest.raises(NotDone):
-        await chat.all_nodes(["http://a"], patience_s=0)
+        await chat.all_nodes(["http://a"], timeout_s=0)

@@ -3,7 +3,7 @@
 import httpx2
 import pytest
 
-from impl.cli.doctor.cluster_comparison import Comparison, ask, compare, tell
+from impl.cli.doctor.cluster_comparison import Comparison, ask, compare, print_comparison
 from impl.cli.tests.played import PlayedGroup
 from impl.client.connections import open_http
 from impl.client.operator import NodeApi
@@ -42,10 +42,10 @@ async def test_all_members_that_answer_are_asked(capfd):
 
     api = NodeApi("http://node-2", open_http(1.0, httpx2.MockTransport(answered)))
     found = await ask(api)
-    assert tell(found, as_json=False) == 1
+    assert print_comparison(found, as_json=False) == 1
     said = capfd.readouterr()
-    assert "node 3 is left out" in said.err
+    assert "node 3 is skipped" in said.err
     assert 'At log entry 7 node 1 and node 2 differ. The command: {"now":1}' in said.out
-    assert tell(found, as_json=True) == 1
-    assert tell(Comparison(5), as_json=False) == 0
-    assert tell(Comparison(0), as_json=False) == 2
+    assert print_comparison(found, as_json=True) == 1
+    assert print_comparison(Comparison(5), as_json=False) == 0
+    assert print_comparison(Comparison(0), as_json=False) == 2

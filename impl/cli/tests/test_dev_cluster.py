@@ -9,8 +9,8 @@ import trio
 
 from harness.cluster.ports import free_ports
 from impl.cli import dev_cluster
-from impl.cli.connection_hints import Invitation, ways_in
-from impl.cli.dev_cluster_layout import found, node_folder, resume
+from impl.cli.connection_hints import ConnectionHints, ways_in
+from impl.cli.dev_cluster_layout import bootstrap, node_folder, resume
 
 SERVES = """echo '{"http": "127.0.0.1:1", "pid": 7}'; kill -9 $$"""
 FAILS = "echo 'telegraft: the log is damaged' >&2; exit 2"
@@ -20,7 +20,7 @@ Supervise = Callable[..., Awaitable[None]]
 
 @pytest.fixture
 def configs(tmp_path):
-    found(tmp_path, 1, *free_ports(2))
+    bootstrap(tmp_path, 1, *free_ports(2))
     return resume(tmp_path, 1, None, None)
 
 
@@ -30,8 +30,8 @@ def supervise(configs, tmp_path, monkeypatch):
         """Run a node that is another script at each start. Raises ``IndexError`` at the start after the last one."""
         left = list(scripts)
         monkeypatch.setattr(dev_cluster, "node_command", lambda config: ["/bin/sh", "-c", left.pop(0)])
-        folder, invitation = node_folder(tmp_path, 1), Invitation({1: "http://a", 2: "http://b"})
-        await dev_cluster._keep_running(1, configs, folder, invitation, restart=restart, trace=False)
+        folder, hints = node_folder(tmp_path, 1), ConnectionHints({1: "http://a", 2: "http://b"})
+        await dev_cluster._keep_running(1, configs, folder, hints, restart=restart, trace=False)
 
     return supervise
 
@@ -43,7 +43,9 @@ async def test_a_node_whose_port_is_in_use_starts_once_it_comes_free(supervise, 
             nursery.start_soon(lambda: supervise(SERVES, restart=False))
             await trio.sleep(60)
             (said,) = capfd.readouterr().out.splitlines()
-        assert said.startswith(f"node 1  waits for a port: its peer address {address} is in use by another process")
+        assert said.startswith(
+            f"node 1  is waiting for a port: its peer address {address} is in use by another process"
+        )
     assert capfd.readouterr().out.startswith("node 1  http://127.0.0.1:1  pid 7\n")
 
 
@@ -52,9 +54,9 @@ async def test_a_node_that_could_not_be_started_once_is_tried_again(supervise, a
         await supervise(FAILS, SERVES)
     assert capfd.readouterr().out.splitlines() == [
         "node 1  cannot be started: the log is damaged",
-        "node 1  ended with status 2; starts again in 3 s",
+        "node 1  exited with status 2; restarts in 3 s",
         "node 1  http://127.0.0.1:1  pid 7",
-        "node 1  killed by SIGKILL; starts again in 3 s",
+        "node 1  killed by SIGKILL; restarts in 3 s",
     ]
 
 
@@ -66,20 +68,20 @@ async def test_a_node_that_is_given_up_is_named_with_the_command_that_starts_it(
 
 
 def test_one_is_told_once_how_to_talk_when_it_is_possible(capfd):
-    invitation = Invitation({1: "http://a", 2: "http://b", 3: "http://c"})
+    hints = ConnectionHints({1: "http://a", 2: "http://b", 3: "http://c"})
     for node_id, is_up in ((3, True), (1, False), (2, False)):
-        invitation.tried(node_id, is_up=is_up)
+        hints.tried(node_id, is_up=is_up)
     assert capfd.readouterr().out == ""  # no majority
     for node_id in (2, 1, 3):
-        invitation.tried(node_id, is_up=True)
+        hints.tried(node_id, is_up=True)
     assert capfd.readouterr().out.splitlines() == [
         *ways_in("http://b").splitlines(),
         "See the nodes in a browser",
         "http://b/#nodes",
     ]
     assert ways_in("http://b").endswith("--cluster http://b")
-    Invitation({1: "http://a"}, has_program=True).tried(1, is_up=True)
-    assert capfd.readouterr().out.endswith("gets its commands at\nhttp://a/v1/state-machine/commands\n")
+    ConnectionHints({1: "http://a"}, has_program=True).tried(1, is_up=True)
+    assert capfd.readouterr().out.endswith("commands to your state machine at\nhttp://a/v1/state-machine/commands\n")
 
 
 def test_a_cluster_that_was_made_without_certificates_gets_none(configs, tmp_path, capfd):
@@ -91,5 +93,5 @@ def test_a_cluster_keeps_the_state_machine_that_it_was_made_with(configs, tmp_pa
     program = tmp_path / "kv.py"
     assert dev_cluster.main(1, tmp_path, None, None, restart=False, state_machine=program) == 2
     assert "--state-machine is for a new cluster" in capfd.readouterr().err
-    found(tmp_path / "new", 1, *free_ports(2), state_machine=program)
+    bootstrap(tmp_path / "new", 1, *free_ports(2), state_machine=program)
     assert resume(tmp_path / "new", 1, None, None)[1].state_machine == program

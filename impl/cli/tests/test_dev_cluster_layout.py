@@ -8,7 +8,7 @@ import pytest
 
 from harness.cluster.ports import free_ports
 from impl.cli import dev_cluster_layout
-from impl.cli.dev_cluster_layout import ClusterError, found, lost, port_at_risk, resume
+from impl.cli.dev_cluster_layout import ClusterError, bootstrap, ephemeral_port_warning, lost_data_advice, resume
 from impl.cli.node_process import https
 from impl.storage.disk import RealDisk
 from impl.storage.identity import read_identity
@@ -18,7 +18,7 @@ from impl.transport.peer_tls import peer_security
 @pytest.fixture
 def data_dir(tmp_path, monkeypatch):
     monkeypatch.setattr(dev_cluster_layout, "check_ports", lambda *_: None)
-    found(tmp_path / "cluster", 3, 8101, 9101)
+    bootstrap(tmp_path / "cluster", 3, 8101, 9101)
     return tmp_path / "cluster"
 
 
@@ -31,14 +31,14 @@ def test_a_new_cluster_is_founded_whole(data_dir):
         identity = read_identity(RealDisk(), config.data_dir)
         assert identity is not None
         assert identity.node_id == node_id
-        assert lost(node_id, configs) == ""
+        assert lost_data_advice(node_id, configs) == ""
 
 
 def test_a_cluster_with_tls_has_certificates_that_its_nodes_can_use(tmp_path, monkeypatch):
     """Also if a first start was interrupted when only they were there."""
     monkeypatch.setattr(dev_cluster_layout, "check_ports", lambda *_: None)
     for _ in range(2):
-        found(tmp_path, 2, 8101, 9101, tls=True)
+        bootstrap(tmp_path, 2, 8101, 9101, tls=True)
         for config in resume(tmp_path, 2, None, None).values():
             assert peer_security(config)
             assert https(config)
@@ -52,12 +52,12 @@ def test_a_founder_that_has_lost_its_data_is_not_founded_again(data_dir, *, empt
     if emptied:
         (data_dir / "node-1" / "data").mkdir()
     configs = resume(data_dir, 3, None, None)
-    words = lost(1, configs)
+    words = lost_data_advice(1, configs)
     assert "is gone" in words
     assert "telegraft member remove 1 --cluster http://127.0.0.1:8102" in words
     assert f"telegraft init --join --config {data_dir / 'node-1' / 'node.toml'}" in words
     assert "telegraft member add http://127.0.0.1:8101 --cluster http://127.0.0.1:8102" in words
-    assert lost(2, configs) == ""
+    assert lost_data_advice(2, configs) == ""
     assert not (data_dir / "node-1" / "data" / "identity").exists()
 
 
@@ -95,20 +95,20 @@ def test_a_port_that_is_taken_is_met_before_anything_is_made(tmp_path):
         busy.bind(("127.0.0.1", peer_port))
         busy.listen()
         with pytest.raises(ClusterError, match=rf"{peer_port} cannot be used .* in use by .* another --peer-port"):
-            found(tmp_path / "cluster", 1, http_port, peer_port)
+            bootstrap(tmp_path / "cluster", 1, http_port, peer_port)
     assert not (tmp_path / "cluster").exists()
-    found(tmp_path / "cluster", 1, http_port, peer_port)
+    bootstrap(tmp_path / "cluster", 1, http_port, peer_port)
 
 
 def test_ranges_of_ports_that_overlap_are_refused(tmp_path):
     with pytest.raises(ClusterError, match="too close for 9 nodes"):
-        found(tmp_path / "cluster", 9, 64_998, 64_995)
+        bootstrap(tmp_path / "cluster", 9, 64_998, 64_995)
     assert not (tmp_path / "cluster").exists()
 
 
 def test_a_port_in_the_range_of_outgoing_connections_is_warned_of(data_dir, monkeypatch):
     configs = resume(data_dir, 3, None, None)
     monkeypatch.setattr(dev_cluster_layout, "outgoing_ports", lambda: range(32768, 61000))
-    assert port_at_risk(configs) == ""
+    assert ephemeral_port_warning(configs) == ""
     monkeypatch.setattr(dev_cluster_layout, "outgoing_ports", lambda: range(9103, 61000))
-    assert port_at_risk(configs).startswith("port 9103 of node 3 is one that")
+    assert ephemeral_port_warning(configs).startswith("port 9103 of node 3 is in the ephemeral")

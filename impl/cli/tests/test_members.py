@@ -38,12 +38,12 @@ async def test_a_learner_may_stay_one(played, autojump_clock):
         ("cluster", "coffee", "belongs to cluster 'coffee'"),
         ("membership", "removed", "was a member once"),
         ("membership", "superseded", "was a member once"),
-        ("membership", "voter", "formatted as a founder"),
+        ("membership", "voter", "formatted as an initial member"),
         ("node_id", 3, "member remove 3"),  # a member, with another data directory
     ],
 )
 async def test_who_may_not_be_added(played, field, value, words, autojump_clock):
-    played.newcomer[field] = value
+    played.new_member[field] = value
     with pytest.raises(OperatorError, match=words):
         await played.operated()[0].add("http://new", learner=False)
     assert played.changes == []
@@ -55,7 +55,7 @@ async def test_a_member_that_is_added_again_keeps_its_role(played, role, as_lear
     group, said = played.operated()
     await group.add("http://new", learner=role == "learner")
     before = len(played.changes)
-    played.newcomer |= {"membership": role, "peer": "10.0.0.9:9104"}
+    played.new_member |= {"membership": role, "peer": "10.0.0.9:9104"}
     for _ in range(2):  # the second time the group knows the address already
         await group.add("http://new", learner=as_learner)
         assert (played.roles[4], played.members[4]["peer"], len(played.changes)) == (role, "10.0.0.9:9104", before + 1)
@@ -79,7 +79,7 @@ async def test_a_node_that_ends_just_before_it_gets_its_vote_gets_it_when_it_is_
     group, said = played.operated()
     await work(group)
     assert played.roles[4] == "voter"
-    assert len([line for line in said if "has stopped answering: start it again" in line]) == 1
+    assert len([line for line in said if "has stopped responding: restart it" in line]) == 1
 
 
 async def test_replacing_swaps_both_in_one_change(played, autojump_clock):
@@ -90,7 +90,7 @@ async def test_replacing_swaps_both_in_one_change(played, autojump_clock):
 
 async def test_a_voter_replaces_nobody(played, autojump_clock):
     """The group would only be smaller: three voters, and after "replacing" two."""
-    played.newcomer |= {"node_id": 3, "incarnation": "1", "membership": "voter"}
+    played.new_member |= {"node_id": 3, "incarnation": "1", "membership": "voter"}
     for old, words in ((1, r"node 3 .* votes already.*member remove 1"), (3, "itself")):
         with pytest.raises(OperatorError, match=words):
             await played.operated()[0].replace(old, "http://new")
@@ -147,7 +147,7 @@ async def test_an_addition_that_another_change_overtakes_starts_from_the_new_gro
 
 async def test_a_member_that_runs_with_another_directory_is_not_said_to_vote(played, autojump_clock):
     played.members[3]["url"] = "http://new"
-    played.newcomer |= {"node_id": 3, "incarnation": "88"}
+    played.new_member |= {"node_id": 3, "incarnation": "88"}
     with pytest.raises(OperatorError, match="another data directory"):
         await played.operated()[0].promote(3)
 

@@ -18,7 +18,7 @@ from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import FakeService
 from impl.cli import node_process
 from impl.cli.init import format_node
-from impl.cli.node_process import OPERATOR_ERRORS, STOPPING, SteadyClock, raise_open_file_limit
+from impl.cli.node_process import FATAL_ERRORS, OPERATOR_ERRORS, SteadyClock, raise_open_file_limit
 from impl.http.counters import HttpCounters
 from impl.raft import ProtocolViolation
 from impl.runtime import shutdown
@@ -27,7 +27,7 @@ from impl.runtime.log_config import configure_logging
 from impl.runtime.output import EXIT_FAILED, EXIT_USAGE, explain
 from impl.storage.errors import LogDamaged, StorageFailed
 
-ENDS = (OPERATOR_ERRORS, STOPPING)
+ENDS = (OPERATOR_ERRORS, FATAL_ERRORS)
 
 
 def test_a_clock_that_is_set_while_the_node_runs_changes_nothing():
@@ -62,8 +62,8 @@ def test_what_nobody_planned_for_is_not_explained_away():
 @pytest.mark.parametrize(
     ("peers", "words"),
     [
-        ({}, "it founds cluster 'tea' alone; a node that is to join a group is formatted with --join"),
-        ({2: "127.0.0.1:9102", 3: "127.0.0.1:9103"}, "it founds cluster 'tea' together with nodes 2, 3"),
+        ({}, "it bootstraps cluster 'tea' alone; to join an existing cluster, format with --join"),
+        ({2: "127.0.0.1:9102", 3: "127.0.0.1:9103"}, "it bootstraps cluster 'tea' together with nodes 2, 3"),
     ],
 )
 def test_a_founder_is_told_with_whom(peers, words, tmp_path):

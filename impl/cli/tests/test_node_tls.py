@@ -9,7 +9,7 @@ import pytest
 import structlog
 import trio
 
-from impl.cli.node_process import days_of_certificates, https, warn_about_plaintext, watch_certificates
+from impl.cli.node_process import days_until_expiry, https, warn_about_plaintext, watch_certificates
 from impl.runtime.config import NodeConfig
 from impl.transport.peer_tls import peer_security
 from impl.transport.tls.tests.authority import files_of_node
@@ -41,9 +41,9 @@ def test_the_certificate_that_expires_first_counts(tmp_path):
     )
     names = {"peer_certificate": peers.certificate, "peer_key": peers.key, "peer_ca": peers.ca}
     secured = config(**names, http_certificate=clients.certificate, http_key=clients.key)
-    assert days_of_certificates(peer_security(secured), https(secured)) == 12
-    assert days_of_certificates(None, https(secured)) == 90
-    assert days_of_certificates(None, None) is None
+    assert days_until_expiry(peer_security(secured), https(secured)) == 12
+    assert days_until_expiry(None, https(secured)) == 90
+    assert days_until_expiry(None, None) is None
 
 
 async def test_a_hangup_has_new_certificates_used_at_once(tmp_path, mock_clock):

@@ -40,7 +40,7 @@ def test_the_first_node_of_a_local_cluster_is_asked_where_none_is_named(command,
     result = CliRunner().invoke(app, command)
     assert (result.exit_code, asked) == (1, [first])
     words = " ".join(result.stderr.split())
-    assert f"Without `--cluster URL`, which names any node of a group, {first} is asked" in words
+    assert f"The default node is {first}; use `--cluster URL` to choose another" in words
     result = CliRunner().invoke(app, [*command, "--cluster", "http://node-2"])
     assert asked[1:] == ["http://node-2"]
     assert first not in result.stderr

@@ -20,11 +20,11 @@ from impl.chat.store.database import Origin
 from impl.chat.tests.logs import MIDDLE, the_log
 from impl.cli.app import app
 from impl.cli.doctor.inspection import Report, examine
-from impl.cli.doctor.report import lines_of, main
+from impl.cli.doctor.report import format_report, main
 from impl.raft.messages import Base, Configuration, Entry, HardState, Member
 from impl.runtime.config import NodeConfig
 from impl.storage.disk import RealDisk
-from impl.storage.errors import RemainsOfANode
+from impl.storage.errors import OrphanedNodeFiles
 from impl.storage.identity import Identity, read_identity
 from impl.storage.initialization import format_directory
 from impl.storage.peer_pins import Pin, Pins
@@ -131,7 +131,7 @@ def lose_log_and_identity(directory):
     ("harm", "status", "words", "never"),
     [
         (tear, 0, ["torn tail", "5 bytes", "Without a crash", "replace the node"], []),
-        (shorten, 1, [f"made with {SEGMENT_BYTES} bytes: it was cut short"], ["had not been acknowledged"]),
+        (shorten, 1, [f"made with {SEGMENT_BYTES} bytes: it was truncated"], ["had not been acknowledged"]),
         (
             lose_the_end,
             1,
@@ -139,7 +139,7 @@ def lose_log_and_identity(directory):
             ["had not been acknowledged"],
         ),
         (scribble, 0, ["chat.db: cannot be read (file is not a database)"], []),
-        (damage_log, 1, ["byte ", "--set-aside", "Whole before it"], ["pins"]),
+        (damage_log, 1, ["byte ", "--set-aside", "Intact before it"], ["pins"]),
         (damage_snapshot, 1, ["block 1 fails its checksum", "snapshots/snapshot-"], []),
         (lose_log_and_identity, 1, ["holds chat.db, snapshots of a node that has run here"], []),
     ],
@@ -203,7 +203,7 @@ def node(tmp_path):
 
 def test_a_changed_bit_in_a_text_is_found_by_comparing_with_the_log(node, capsys):
     assert main(node, compare_state=True) == 0
-    assert "every row is what snapshots and log say" in capsys.readouterr().out
+    assert "every row matches the snapshot and the log" in capsys.readouterr().out
     with closing(sqlite3.connect(node / "chat.db")) as database:
         database.execute("UPDATE messages SET text = text || '.' WHERE seq = 1")
         database.commit()
@@ -263,7 +263,7 @@ def test_a_state_that_is_behind_the_log_is_not_compared(node, capsys):
     machine.apply(the_log()[:10])
     machine.close()
     assert main(node, compare_state=True) == 2
-    assert "the next start makes the state anew" in capsys.readouterr().out
+    assert "the next start rebuilds the state" in capsys.readouterr().out
 
 
 def test_remains_of_a_node_are_not_formatted_anew(directory, capsys):
@@ -271,7 +271,7 @@ def test_remains_of_a_node_are_not_formatted_anew(directory, capsys):
     lose_log_and_identity(directory)
     assert main(directory, aside=True) == 2
     assert "move the directory away and replace the node" in capsys.readouterr().err
-    with pytest.raises(RemainsOfANode):
+    with pytest.raises(OrphanedNodeFiles):
         format_directory(RealDisk(), directory, IDENTITY, Base(0, 0, GROUP))
 
 
@@ -324,7 +324,7 @@ def test_a_damaged_snapshot_that_the_log_needs_is_not_to_be_moved_away(directory
     flip(snapshot, 20)
     doctor(directory, 1, "the node does not start")  # the snapshot cannot even say what it is
     snapshot.rename(directory / "elsewhere")
-    doctor(directory, 1, "no snapshot here holds what was before", "put it back")
+    doctor(directory, 1, "no snapshot covers the earlier entries", "put it back")
     assert main(directory, aside=True) == 0
     doctor(directory, 0)
 
@@ -344,10 +344,10 @@ def test_a_damaged_snapshot_beside_another_one_may_be_moved_away(directory, doct
 def test_damaged_pins_are_named_with_what_to_do(directory, doctor):
     """The node would not start."""
     Pins(RealDisk(), directory).add([Pin(2, 1, "a" * 32), Pin(3, 1, "b" * 32)])
-    doctor(directory, 0, "remembers the directories of 2 peers")
+    doctor(directory, 0, "records the directories of 2 peers")
     pins = directory / "pins"
     flip(pins, 20)
-    doctor(directory, 1, str(pins), "founded or restored a second time", "move this one file away", "--set-aside")
+    doctor(directory, 1, str(pins), "bootstrapped or restored a second time", "move this one file away", "--set-aside")
     aside = pins.read_bytes()
     assert main(directory, aside=True) == 0
     assert (directory / "damaged-1" / "pins").read_bytes() == aside
@@ -379,16 +379,16 @@ def test_certificates_of_a_configuration_are_looked_at(directory, capsys, tmp_pa
 @pytest.mark.parametrize(
     ("found", "words"),
     [
-        ({"needs_sessions": True, "has_accounts": True, "is_reachable": True}, "everybody has to log in"),
+        ({"needs_sessions": True, "has_accounts": True, "is_reachable": True}, "login is required"),
         ({"has_accounts": True, "is_reachable": True}, "it serves no users; run `telegraft auth register NAME`"),
-        ({"has_accounts": True, "is_reachable": False}, "where only programs of this machine reach the node"),
-        ({"has_accounts": True}, "where only programs of this machine reach the node"),
-        ({"is_reachable": True}, "believed to be who they say (telegraft auth require ends that)"),
+        ({"has_accounts": True, "is_reachable": False}, "on loopback connections"),
+        ({"has_accounts": True}, "on loopback connections"),
+        ({"is_reachable": True}, "user ids are trusted (telegraft auth require changes that)"),
     ],
 )
 def test_the_report_says_who_is_believed(found, words):
     report = Report("d", **{"needs_sessions": False} | found)
-    assert words in next(line for line in lines_of(report) if "access: " in line)
+    assert words in next(line for line in format_report(report) if "access: " in line)
 
 
 def test_an_old_sqlite_is_refused_instead_of_blaming_the_database(directory, monkeypatch, capsys):

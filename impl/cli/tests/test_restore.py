@@ -10,7 +10,7 @@ from impl.chat.commands import CreateUser, Rejected, UserCreated, encode_command
 from impl.chat.node.data_directory import DATABASE, open_chat_directory
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import Origin
-from impl.cli.offline_backup import save
+from impl.cli.backup import save
 from impl.cli.restore import CannotRestore, main, restore
 from impl.node.disk_io import InThread
 from impl.node.peer_verification import Admission
@@ -83,7 +83,7 @@ def test_a_new_group_believes_as_little_as_the_old_one(tmp_path, backup, has_acc
     restore(later, tmp_path / "saved")
     opened = open_chat_directory(RealDisk(), later, later.data_dir / DATABASE)
     opened.close()
-    assert opened.has_accounts is opened.snapshots.has_accounts is has_accounts
+    assert opened.snapshots.has_accounts is has_accounts
 
 
 def test_all_members_begin_with_the_same_state_and_the_same_group(tmp_path, backup):
@@ -127,7 +127,7 @@ def test_another_cluster_from_the_same_backup_has_other_incarnations(tmp_path, b
 def test_what_is_refused_changes_nothing(tmp_path, backup):
     with pytest.raises(CannotRestore, match="--same-name"):
         restore(config(tmp_path, 1, "before"), backup)
-    with pytest.raises(CannotRestore, match="not there"):
+    with pytest.raises(CannotRestore, match="does not exist"):
         restore(config(tmp_path, 1), tmp_path / "nothing")
     assert not (tmp_path / "new-1").exists()
     restore(config(tmp_path, 1, "before"), backup, same_name=True)
@@ -159,8 +159,10 @@ def test_a_restore_that_fails_leaves_nothing_and_says_what_to_do(tmp_path, backu
     def fail(*_):
         raise error
 
-    monkeypatch.setattr("impl.cli.restore.take_over", fail)
-    with pytest.raises(CannotRestore, match=r"new-1 cannot be written \(.*No space.*\)\. Nothing was made\. See that"):
+    monkeypatch.setattr("impl.cli.restore.import_state", fail)
+    with pytest.raises(
+        CannotRestore, match=r"new-1 cannot be written \(.*No space.*\)\. Nothing was created\. Check that"
+    ):
         restore(config(tmp_path, 1), backup)
     assert sorted(path.name for path in tmp_path.iterdir()) == ["old"]
 
@@ -172,7 +174,7 @@ def test_the_data_directory_may_be_the_root_of_a_disk(tmp_path, backup, monkeypa
     (target / "lock").touch()
     root = target.stat().st_ino
     with monkeypatch.context() as patched:
-        patched.setattr("impl.cli.restore.put_in_place", lambda *_: 1 / 0)
+        patched.setattr("impl.cli.restore.move_into_place", lambda *_: 1 / 0)
         with pytest.raises(ZeroDivisionError):
             restore(config(tmp_path, 1), backup)
     assert {path.name for path in target.iterdir()} == {"lost+found", "lock"}
@@ -188,9 +190,9 @@ def test_a_restore_that_was_cut_short_does_not_start_and_is_named(tmp_path, back
     restore(config(tmp_path, 1), backup)
     (target / "restoring").mkdir()
     (target / "identity").rename(target / "restoring" / "identity")
-    with pytest.raises(LogDamaged, match="the file that says whose is missing"):
+    with pytest.raises(LogDamaged, match="its identity file is missing"):
         open_chat_directory(RealDisk(), config(tmp_path, 1), target / DATABASE)
-    with pytest.raises(CannotRestore, match="holds the rest of a restore that was cut short: empty it"):
+    with pytest.raises(CannotRestore, match="holds files of an interrupted restore: empty it"):
         restore(config(tmp_path, 1), backup)
 
 

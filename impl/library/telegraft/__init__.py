@@ -1,4 +1,4 @@
-"""What a program needs that talks to a Telegraft cluster.
+"""The public Python API of Telegraft.
 
     from telegraft import SyncClient
 

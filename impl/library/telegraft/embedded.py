@@ -37,6 +37,7 @@ from impl.node.state_machine import Application
 from impl.raft.configuration import founding
 from impl.raft.messages import NORMAL, Base, Entry
 from impl.runtime.config import ConfigError, NodeConfig
+from impl.runtime.output import leaves
 from impl.storage.disk import RealDisk
 from impl.storage.errors import AlreadyFormatted, NotFormatted, StorageError
 from impl.storage.identity import Identity
@@ -435,7 +436,7 @@ async def open_node(
             await member.hand_over(HAND_OVER_ELECTION_TIMEOUTS * config.election_ticks * config.tick_ms / 1000)
             nursery.cancel_scope.cancel()
     except BaseExceptionGroup as group:
-        if failure is not None or len(errors := _leaves(group)) > 1:
+        if failure is not None or len(errors := set(leaves(group))) > 1:
             raise group from failure
         (failure,) = errors
     finally:
@@ -451,7 +452,3 @@ def _as_config_error() -> Iterator[None]:
         yield
     except (AddressUnusable, CertificateUnusable) as error:
         raise ConfigError(str(error)) from error
-
-
-def _leaves(error: BaseException) -> set[BaseException]:
-    return set().union(*map(_leaves, error.exceptions)) if isinstance(error, BaseExceptionGroup) else {error}

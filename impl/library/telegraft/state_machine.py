@@ -24,7 +24,7 @@ from typing import Any
 
 __all__ = ["Refused", "State", "run"]
 
-ALONE_S = 60
+COMMAND_TIMEOUT_S = 60
 """Seconds after which a running command terminates this process, in case the node was killed and cannot do so."""
 
 
@@ -35,66 +35,66 @@ class Refused(Exception):
 class State:
     """The replicated rows: a dictionary-like mapping from strings to JSON values."""
 
-    def __init__(self, node: _Node, asked: dict[str, Any]) -> None:
+    def __init__(self, node: _Node, request: dict[str, Any]) -> None:
         self._node = node
-        self.index: int = asked["index"]
+        self.index: int = request["index"]
         """The command's unique log index; for a query, the index of the last entry that it sees."""
-        self.time_ms: int = asked["time_ms"]
+        self.time_ms: int = request["time_ms"]
         """Unix time in milliseconds. The same on all nodes, and never decreases."""
-        self.user: str | None = asked["user"]
+        self.user: str | None = request["user"]
         """The id of the calling user, or None if the request names none."""
 
     def get(self, key: str, default: Any = None) -> Any:
-        return self._node.ask({"get": key}).get("value", default)
+        return self._node.call({"get": key}).get("value", default)
 
     def __getitem__(self, key: str) -> Any:
-        found = self._node.ask({"get": key})
+        found = self._node.call({"get": key})
         if "value" not in found:
             raise KeyError(key)
         return found["value"]
 
     def __contains__(self, key: str) -> bool:
-        return "value" in self._node.ask({"get": key})
+        return "value" in self._node.call({"get": key})
 
     def __setitem__(self, key: str, value: Any) -> None:
-        self._node.say({"put": key, "value": value})
+        self._node.send({"put": key, "value": value})
 
     def __delitem__(self, key: str) -> None:
         """Delete a row, if it is there."""
-        self._node.say({"delete": key})
+        self._node.send({"delete": key})
 
     def items(self, prefix: str = "", after: str | None = None) -> Iterator[tuple[str, Any]]:
         """Yield the rows whose keys start with ``prefix`` and follow ``after``, in key order."""
-        while rows := self._node.ask({"scan": prefix, "after": after})["rows"]:
+        while rows := self._node.call({"scan": prefix, "after": after})["rows"]:
             yield from map(tuple, rows)
             after = rows[-1][0]
 
 
-Carry = Callable[[State, Any], Any]
+Handler = Callable[[State, Any], Any]
 
 
-def run(apply: Carry, query: Carry) -> None:
+def run(apply: Handler, query: Handler) -> None:
     """Serve the node until it exits.
 
     ``apply`` is called for each command and may change the state; ``query`` is called for each query. Their return
     values must be JSON-serializable and are sent to the client. Anything printed goes to the node's log.
     """
     node = _Node()
-    node.say({"ready": 1})
+    node.send({"ready": 1})
     while True:
-        line = node.hear()
-        signal.alarm(ALONE_S)
+        line = node.receive()
+        signal.alarm(COMMAND_TIMEOUT_S)
         try:
-            asked = json.loads(line)
-            carry, what = (apply, asked["apply"]) if "apply" in asked else (query, asked["query"])
-            node.say({"reply": carry(State(node, asked), what)})
+            request = json.loads(line)
+            handler, argument = (apply, request["apply"]) if "apply" in request else (query, request["query"])
+            node.send({"reply": handler(State(node, request), argument)})
         except Refused as error:
-            node.say({"error": str(error).encode("utf-8", "replace").decode()})
+            node.send({"error": str(error).encode("utf-8", "replace").decode()})
         except MemoryError:
             raise  # not deterministic: other nodes may have more memory
         except Exception as error:
             traceback.print_exc()
-            node.say({"error": type(error).__name__})  # the message may contain memory addresses
+            node.send({"error": type(error).__name__})  # the message may contain memory addresses
         signal.alarm(0)
 
 
@@ -106,15 +106,15 @@ class _Node:
         self._output = os.fdopen(os.dup(1), "wb")
         os.dup2(2, 1)
 
-    def say(self, line: dict[str, Any]) -> None:
+    def send(self, line: dict[str, Any]) -> None:
         self._output.write(json.dumps(line, ensure_ascii=False, allow_nan=False).encode() + b"\n")
 
-    def hear(self) -> bytes:
+    def receive(self) -> bytes:
         """Read the next line from the node, or exit if the node has gone."""
         self._output.flush()
         return self._input.readline() or sys.exit()
 
-    def ask(self, line: dict[str, Any]) -> dict[str, Any]:
-        self.say(line)
-        answer: dict[str, Any] = json.loads(self.hear())
+    def call(self, line: dict[str, Any]) -> dict[str, Any]:
+        self.send(line)
+        answer: dict[str, Any] = json.loads(self.receive())
         return answer

@@ -81,7 +81,7 @@ async def alone(node, sends, timeout_s):
 @pytest.mark.parametrize("asked", ["leader", "all"])
 @pytest.mark.parametrize(
     ("send", "limit", "room"),
-    [(alone, "MAX_IN_LOG", 10), (execute_many, "MAX_IN_LOG_BYTES", 400)],
+    [(alone, "MAX_UNAPPLIED_ENTRIES", 10), (execute_many, "MAX_UNAPPLIED_BYTES", 400)],
     ids=["each", "together"],
 )
 async def test_a_leader_refuses_what_it_cannot_do_in_time_and_leaves_nothing_unknown(
@@ -103,7 +103,7 @@ async def test_a_leader_refuses_what_it_cannot_do_in_time_and_leaves_nothing_unk
 
 
 async def test_a_leader_into_whose_log_nothing_gets_refuses_at_once(tmp_path, autojump_clock, monkeypatch):
-    monkeypatch.setattr(driver, "MAX_IN_LOG", 10)
+    monkeypatch.setattr(driver, "MAX_UNAPPLIED_ENTRIES", 10)
     async with chatting(tmp_path) as chat:
         chat.leader.raft.applying._can_run_inline = lambda queries: False
         chat.leader.raft.applying._run_blocking = InlineRunner(10.0)
@@ -111,7 +111,7 @@ async def test_a_leader_into_whose_log_nothing_gets_refuses_at_once(tmp_path, au
             nursery.start_soon(sent_at_once, chat, [chat.leader], 2, 10, alone)
             await trio.sleep(admission_control.LONG_WAIT_S + 0.3)
             began = trio.current_time()
-            with pytest.raises(NotDone, match="more writes waiting"):
+            with pytest.raises(NotDone, match="too many writes are queued"):
                 await chat.send(chat.leader, "too much")
             refused = chat.leader.statistics().writes.refused
             assert overload(chat.leader, 5).reason == "overloaded"
@@ -120,7 +120,7 @@ async def test_a_leader_into_whose_log_nothing_gets_refuses_at_once(tmp_path, au
 
 
 async def test_a_burst_that_can_be_done_in_time_is_not_refused(tmp_path, autojump_clock, monkeypatch):
-    monkeypatch.setattr(driver, "MAX_IN_LOG", 10)
+    monkeypatch.setattr(driver, "MAX_UNAPPLIED_ENTRIES", 10)
     async with chatting(tmp_path) as chat:
         chat.cluster.disk_speeds[chat.leader_id].delay_s = 0.02
         outcomes, *_ = await sent_at_once(chat, list(chat.cluster.nodes.values()), 20, 10, alone)
@@ -136,7 +136,7 @@ async def test_a_node_with_many_requests_in_progress_takes_as_many_more_as_fit(t
 
 
 async def test_writes_before_the_log_of_a_lost_leader_are_done_by_the_next(tmp_path, autojump_clock, monkeypatch):
-    monkeypatch.setattr(driver, "MAX_IN_LOG", 10)
+    monkeypatch.setattr(driver, "MAX_UNAPPLIED_ENTRIES", 10)
     async with chatting(tmp_path) as chat:
         chat.cluster.isolate(chat.leader_id)
         async with trio.open_nursery() as nursery:

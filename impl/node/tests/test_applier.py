@@ -140,9 +140,9 @@ async def test_a_batch_that_found_no_room_is_applied_once_when_there_is(places, 
         with pytest.raises(NotDone) as refused:
             await task.applying.query(ListChats(1), 1)
         assert refused.value.reason == "disk-full"
-        assert task.applying.lacks_room
+        assert task.applying.is_blocked_by_full_disk
         await trio.sleep(10.0)
-        assert not task.applying.lacks_room
+        assert not task.applying.is_blocked_by_full_disk
         (created,) = task.replies
         assert isinstance(created, UserCreated)
         assert await task.applying.query(ListChats(created.user_id), 1) == Chats((), 1)
@@ -161,11 +161,11 @@ async def test_entries_whose_commit_found_no_room_are_in_the_state_all_the_time(
         assert task.posted == [DiskSpace(True)]
         (ann,) = task.replies
         assert await task.applying.query(FindUser("ann"), 1) == Users((User(ann.user_id, "ann"),), 1)
-        assert not task.applying.lacks_room, "nothing waits for it"
+        assert not task.applying.is_blocked_by_full_disk, "nothing waits for it"
         task.applying.take([Entry(2, 1, encode_command(CreateUser("t", "bob", proposed_id=2 << 22)), NORMAL)])
         with pytest.raises(NotDone):
             await task.applying.query(FindUser("bob"), 2)
-        assert task.applying.lacks_room
+        assert task.applying.is_blocked_by_full_disk
         await trio.sleep(10.0)
         assert task.posted == [DiskSpace(True), DiskSpace(False)]
         assert [reply.as_of for reply in task.replies] == [1, 2]
@@ -412,10 +412,10 @@ async def test_a_snapshot_for_which_there_is_no_room_is_restored_once_there_is(a
         nursery.start_soon(task.applying.run)
         task.applying.take_snapshot(Base(5, 1))
         await trio.sleep(1.0)
-        assert task.applying.lacks_room
+        assert task.applying.is_blocked_by_full_disk
         assert restored == []
         await trio.sleep(2.0)
-        assert not task.applying.lacks_room
+        assert not task.applying.is_blocked_by_full_disk
         task.applying.take_snapshot(Base(5, 1))  # the machine holds that much already
         await trio.sleep(1.0)
         assert restored == [Base(5, 1)]

@@ -11,7 +11,7 @@ from harness.simulation.disk import SimulatedDisk
 from impl.chat.commands import CreateUser, encode_command
 from impl.chat.node.data_directory import open_chat_directory, origin_of
 from impl.chat.state_machine import ChatStateMachine
-from impl.node.data_directory import fits, last_index
+from impl.node.data_directory import last_index, log_contains
 from impl.raft.messages import NOBODY, Base, Configuration, Entry, HardState, Member
 from impl.runtime.config import NodeConfig
 from impl.storage.errors import NotFormatted, SnapshotNeeded, WrongIdentity
@@ -74,7 +74,7 @@ def test_a_vote_outlives_a_crash_before_the_log_begins_at_the_snapshot(promised,
 def test_a_log_fits_a_snapshot_whose_last_entry_it_has_or_has_dropped(begins_at, index, term, fitting):
     before = begins_at.index if begins_at else 0
     entries = [Entry(before + place, at, b"") for place, at in ((1, 2), (2, 2), (3, 3))]
-    assert fits(Base(index, term), begins_at, entries) is fitting
+    assert log_contains(Base(index, term), begins_at, entries) is fitting
     assert last_index(begins_at, entries) == before + 3
     assert last_index(begins_at, []) == before
 

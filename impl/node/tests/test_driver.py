@@ -94,10 +94,10 @@ async def test_requests_that_have_piled_up_go_to_the_core_together_behind_the_ne
         driver.read(2, lease=True)
         driver.read(3)
         driver.take(Unreachable(2))
-        news = [Tick(Random(1).getrandbits(32), 7), Unreachable(2)]
-        assert driver.core.events == news
+        new_pins = [Tick(Random(1).getrandbits(32), 7), Unreachable(2)]
+        assert driver.core.events == new_pins
         await trio.testing.wait_all_tasks_blocked()
-        assert driver.core.events == [*news, Read((1, 3), False, 7), Read((2,), True, 7)]
+        assert driver.core.events == [*new_pins, Read((1, 3), False, 7), Read((2,), True, 7)]
         assert driver.statistics().reads == 3
         nursery.cancel_scope.cancel()
 

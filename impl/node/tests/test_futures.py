@@ -9,14 +9,14 @@ import trio
 import trio.testing
 
 from impl.node import futures
-from impl.node.futures import DeadlineExceeded, Overtaken, Slots, Tokens
+from impl.node.futures import DeadlineExceeded, Futures, LeaderChanged, Tokens
 
 
 async def ended(waiting):
     """When, and how."""
     try:
         outcome = await waiting.wait()
-    except (Overtaken, DeadlineExceeded) as error:
+    except (LeaderChanged, DeadlineExceeded) as error:
         outcome = type(error)
     return trio.current_time(), outcome
 
@@ -25,12 +25,12 @@ async def test_each_request_ends_with_its_first_outcome_or_at_its_deadline(autoj
     """However many have ended before, and in whatever order their deadlines come."""
     monkeypatch.setattr(futures, "MIN_WATCHED", 4)
     tokens = Tokens()
-    waiting = Slots(tokens)
+    waiting = Futures(tokens)
     found = {}
 
     async def request(name, deadline):
-        with waiting.open(deadline) as slot:
-            found[name] = await ended(slot)
+        with waiting.open(deadline) as future:
+            found[name] = await ended(future)
 
     with trio.fail_after(10):
         async with trio.open_nursery() as nursery:
@@ -40,10 +40,10 @@ async def test_each_request_ends_with_its_first_outcome_or_at_its_deadline(autoj
                     requests.start_soon(request, name, deadline)
                     await trio.testing.wait_all_tasks_blocked()
                 for number in range(100):
-                    with waiting.open(4.0) as slot:
-                        slot.put(number)
-                        slot.put(Overtaken())
-                        assert await slot.wait() == number
+                    with waiting.open(4.0) as future:
+                        future.put(number)
+                        future.put(LeaderChanged())
+                        assert await future.wait() == number
                 await trio.sleep(2.0)
                 _, latest, _ = waiting
                 assert waiting.put(latest, "done")
@@ -62,15 +62,15 @@ async def test_each_request_ends_with_its_first_outcome_or_at_its_deadline(autoj
 async def test_deadlines_are_kept_and_forgotten_whatever_ends_before(seed, autojump_clock, monkeypatch):
     monkeypatch.setattr(futures, "MIN_WATCHED", 4)
     random, tokens = Random(seed), Tokens()
-    waiting = Slots(tokens)
+    waiting = Futures(tokens)
     late = []
 
     async def request(deadline, answered):
-        with waiting.open(deadline) as slot:
+        with waiting.open(deadline) as future:
             if answered < deadline:
                 await trio.sleep_until(answered)
                 return
-            if await ended(slot) != (deadline, DeadlineExceeded):
+            if await ended(future) != (deadline, DeadlineExceeded):
                 late.append(deadline)
 
     async with trio.open_nursery() as nursery:
@@ -80,7 +80,7 @@ async def test_deadlines_are_kept_and_forgotten_whatever_ends_before(seed, autoj
                 now = trio.current_time()
                 requests.start_soon(request, now + random.uniform(0.1, 9), now + random.choice((0.1, 0.1, 0.1, 99)))
                 await trio.sleep(random.uniform(0, 0.02))
-                still_open = sum(slot.is_open for slot in waiting.values())
+                still_open = sum(future.is_open for future in waiting.values())
                 assert len(tokens.deadlines._watched) <= 2 * still_open + 3 * futures.MIN_WATCHED + 20
         assert late == []
         assert len(waiting) == 0
@@ -89,7 +89,7 @@ async def test_deadlines_are_kept_and_forgotten_whatever_ends_before(seed, autoj
 
 async def test_requests_that_have_ended_are_forgotten_with_the_first_deadline(autojump_clock):
     tokens = Tokens()
-    waiting = Slots(tokens)
+    waiting = Futures(tokens)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(tokens.deadlines.run)
         for number in range(9):
@@ -101,23 +101,23 @@ async def test_requests_that_have_ended_are_forgotten_with_the_first_deadline(au
 
 
 async def test_a_request_that_comes_too_late_or_has_ended_waits_for_nothing(autojump_clock):
-    waiting = Slots(Tokens())
-    with waiting.open(trio.current_time()) as slot:
-        assert not slot.is_open
-    with waiting.open() as slot:
-        assert slot.is_open
-    assert not slot.is_open
+    waiting = Futures(Tokens())
+    with waiting.open(trio.current_time()) as future:
+        assert not future.is_open
+    with waiting.open() as future:
+        assert future.is_open
+    assert not future.is_open
 
 
 async def test_an_outcome_does_not_wake_a_task_that_has_been_cancelled(autojump_clock):
-    waiting = Slots(Tokens())
-    with waiting.open() as slot:
+    waiting = Futures(Tokens())
+    with waiting.open() as future:
         with trio.CancelScope() as scope:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(slot.wait)
+                nursery.start_soon(future.wait)
                 await trio.testing.wait_all_tasks_blocked()
                 scope.cancel()
-                slot.put("at the same time")
+                future.put("at the same time")
         assert scope.cancelled_caught
-        assert await slot.wait() == "at the same time"
+        assert await future.wait() == "at the same time"
     assert len(waiting) == 0

@@ -16,7 +16,7 @@ import trio.testing
 from harness.simulation.disk import SimulatedDisk
 from impl.node import group_commit as persistence_module
 from impl.node.disk_io import RETRY_S, DiskRoom
-from impl.node.group_commit import SYNC_BUCKETS_S, Persistence, merged
+from impl.node.group_commit import SYNC_BUCKETS_S, LogWriter, merged
 from impl.node.worker_thread import InlineWorker, OwnThread
 from impl.raft.events import DiskSpace, Event, Persist, Persisted
 from impl.raft.messages import Base, Configuration, Entry, HardState
@@ -49,9 +49,7 @@ class FullDisk:
         self.wal.sync()
         self.disk.capacity_bytes = 0
         self.posted: list[Event] = []
-        self.persistence = Persistence(
-            self.wal, InlineWorker(at_once), DiskRoom(self.posted.append), self.posted.append
-        )
+        self.persistence = LogWriter(self.wal, InlineWorker(at_once), DiskRoom(self.posted.append), self.posted.append)
 
     def recovered(self) -> tuple[HardState, Base | None, int]:
         self.disk.kill()
@@ -99,7 +97,7 @@ async def test_a_base_begins_a_frame_of_its_own(autojump_clock):
     disk = SimulatedDisk()
     wal, _ = Wal.open(disk, DIRECTORY, IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
     posted: list[Event] = []
-    persistence = Persistence(wal, InlineWorker(at_once), DiskRoom(posted.append), posted.append)
+    persistence = LogWriter(wal, InlineWorker(at_once), DiskRoom(posted.append), posted.append)
     base = Base(20, 1, Configuration(), 0)
     persistence.take(Persist(1, HardState(1, 1), entries(1, 3, 10)))
     persistence.take(Persist(2, None, (), base))
@@ -119,7 +117,7 @@ async def test_batches_that_pile_up_are_one_frame_without_what_later_ones_replac
     disk = SimulatedDisk()
     wal, _ = Wal.open(disk, DIRECTORY, IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
     posted = []
-    persistence = Persistence(wal, InlineWorker(at_once), DiskRoom(posted.append), posted.append)
+    persistence = LogWriter(wal, InlineWorker(at_once), DiskRoom(posted.append), posted.append)
     replacing = (Entry(2, 2, b"new"), Entry(3, 2, b"new"))
     persistence.take(Persist(1, HardState(2, 3), entries(1, 4, 10)))
     persistence.take(Persist(2, None, replacing))
@@ -157,7 +155,7 @@ async def test_a_frame_holds_what_fits_and_at_least_one_batch(autojump_clock, mo
     wal, _ = Wal.open(SimulatedDisk(), DIRECTORY, IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
     clock_s = iter((0.0, 0.003, 10.0, 10.003, 20.0, 30.0)).__next__
     posted = []
-    persistence = Persistence(wal, InlineWorker(at_once), DiskRoom(posted.append), posted.append, clock_s)
+    persistence = LogWriter(wal, InlineWorker(at_once), DiskRoom(posted.append), posted.append, clock_s)
     for number, size_bytes in enumerate((10, 10, 10, 40, 10), 1):
         persistence.take(Persist(number, None, entries(number, 1, size_bytes)))
     assert persistence.statistics().waiting_batches == 5
@@ -179,12 +177,12 @@ def test_a_disk_is_full_until_every_writer_has_found_room():
     full = OSError("No space left on device")
     with structlog.testing.capture_logs() as logged:
         for writer in ("log", "state machine", "log"):
-            room.lacks(writer, full)
-        room.found("log")
+            room.report_full(writer, full)
+        room.report_success("log")
         assert (room.is_full, room.is_full_for("log"), room.is_full_for("state machine")) == (True, False, True)
         assert posted == [DiskSpace(True)]
-        room.found("state machine")
-        room.found("log")
+        room.report_success("state machine")
+        room.report_success("log")
     assert posted == [DiskSpace(True), DiskSpace(False)]
     assert [(line["log_level"], line["writer"]) for line in logged] == [
         ("warning", "log"),
@@ -198,7 +196,7 @@ def test_a_log_that_was_never_written_is_closed_like_any_other():
     disk = SimulatedDisk()
     for _ in range(2):
         wal, _ = Wal.open(disk, DIRECTORY, IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
-        Persistence(wal, InlineWorker(at_once), DiskRoom(lambda _: None), lambda _: None).close()
+        LogWriter(wal, InlineWorker(at_once), DiskRoom(lambda _: None), lambda _: None).close()
 
 
 class HangingFile:
@@ -222,7 +220,7 @@ async def test_a_batch_reaches_an_idle_disk_before_any_task_has_its_turn():
     hanging = wal._file = HangingFile(wal._file)
     thread = OwnThread("log", 5.0)
     posted = []
-    persistence = Persistence(wal, thread, DiskRoom(posted.append), posted.append)
+    persistence = LogWriter(wal, thread, DiskRoom(posted.append), posted.append)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(persistence.run)
         await trio.testing.wait_all_tasks_blocked()
@@ -244,7 +242,7 @@ async def test_a_disk_that_hangs_keeps_neither_the_loop_nor_an_orderly_end_waiti
     thread = OwnThread("log", 5.0)
     posted = []
     room = DiskRoom(posted.append)
-    persistence = Persistence(wal, thread, room, posted.append)
+    persistence = LogWriter(wal, thread, room, posted.append)
     persistence.take(Persist(1, HardState(1, 1), entries(1, 3, 10)))
     assert not room.may_hang
     async with trio.open_nursery() as nursery:
@@ -278,7 +276,7 @@ async def test_a_thread_gives_back_what_a_function_returns_or_raises_and_ends_wh
 
 
 async def test_a_thread_without_work_lets_its_caller_end_at_once(autojump_clock):
-    thread = OwnThread("idle", patience_s=5.0)
+    thread = OwnThread("idle", cancel_timeout_s=5.0)
     await thread(divmod, 7, 2)
     with trio.move_on_after(1.0):
         await thread.result()

@@ -9,7 +9,7 @@ import structlog.testing
 import trio
 from msgspec import structs
 
-from impl.node.membership import known, peers_of, urls_of
+from impl.node.membership import client_urls, known, peer_addresses
 from impl.node.node import MEMBERSHIP_LOST_MESSAGES
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import OFTEN, chatting
@@ -138,7 +138,7 @@ async def test_a_leader_that_finds_no_successor_ends_in_time_and_says_so(tmp_pat
         with structlog.testing.capture_logs() as logged:
             await chat.leader.hand_over(0.2)
         assert trio.current_time() <= started + 0.2 + 1e-6
-        assert [line["event"] for line in logged] == ["leadership could not be handed over"]
+        assert [line["event"] for line in logged] == ["leadership transfer failed"]
 
 
 async def test_every_node_tells_who_leads_and_where_also_after_a_change(tmp_path, autojump_clock):
@@ -303,8 +303,8 @@ CONFIG = NodeConfig(
 def test_a_founder_is_where_the_file_says_until_it_has_moved():
     moved = Member(2, peer="10.0.0.9:9101", url="http://10.0.0.9:8101")
     group = Configuration((Member(1), moved, Member(3)), (1, 2, 3))
-    assert peers_of(group, CONFIG) == {2: ("10.0.0.9", 9101), 3: ("10.0.0.3", 9101)}
-    assert urls_of(group, CONFIG) == {
+    assert peer_addresses(group, CONFIG) == {2: ("10.0.0.9", 9101), 3: ("10.0.0.3", 9101)}
+    assert client_urls(group, CONFIG) == {
         1: "http://10.0.0.1:8101",
         2: "http://10.0.0.9:8101",
         3: "http://10.0.0.3:8101",
@@ -314,6 +314,6 @@ def test_a_founder_is_where_the_file_says_until_it_has_moved():
 def test_an_operator_may_say_where_to_dial_whatever_the_group_says():
     group = Configuration((Member(1), Member(2, peer="10.0.0.9:9101"), Member(3), Member(4)), (1, 2, 3))
     config = CONFIG.model_copy(update={"dial": {2: "127.0.0.1:7002", 4: "127.0.0.1:7004"}})
-    assert peers_of(group, config) == {2: ("127.0.0.1", 7002), 3: ("10.0.0.3", 9101), 4: ("127.0.0.1", 7004)}
+    assert peer_addresses(group, config) == {2: ("127.0.0.1", 7002), 3: ("10.0.0.3", 9101), 4: ("127.0.0.1", 7004)}
     config = CONFIG.model_copy(update={"dial": {1: "127.0.0.1:7001", 3: "127.0.0.1:7003"}})
     assert known(config) == {2: ("10.0.0.2", 9101), 3: ("127.0.0.1", 7003)}

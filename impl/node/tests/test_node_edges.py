@@ -152,16 +152,16 @@ async def test_a_node_without_room_that_is_asked_to_take_over_refuses_and_logs_i
             return [(line["event"], line.get("why", "")) for line in logged if line["event"].startswith("asked")]
 
         follower.raft.driver.post(DiskSpace(True))
-        assert await ask_to_take_over(3) == [("asked to take over, and refused", "its disk is full")]
+        assert await ask_to_take_over(3) == [("leadership transfer refused", "its disk is full")]
         assert await ask_to_take_over(1) == []
         follower.raft.driver.post(DiskSpace(False))
-        assert await ask_to_take_over(1) == [("asked to take over", "")]
+        assert await ask_to_take_over(1) == [("leadership transfer accepted", "")]
         assert follower.status().role == "candidate"
         await chat.cluster.leader(among={chat.followers[0]})
         await chat.cluster.settled()
         follower = next(node for node in chat.cluster.nodes.values() if node.status().role == "follower")
         asked = structs.replace(asked, target=follower.config.node_id)
-        refused = [("asked to take over, and refused", "it may not stand, or knows better who leads")]
+        refused = [("leadership transfer refused", "it is not a voter, or follows another leader")]
         assert await ask_to_take_over(1) == refused, "by the leader of an earlier term"
 
 

@@ -45,15 +45,15 @@ def admission(node_id: int, incarnation: int = 1) -> Admission:
 
 
 def hello(incarnation: int, configuration_index: int = 0, **fields: Any) -> Hello:
-    shown = {"source": 3, "target": 1, "run_id": f"r{incarnation}", **fields}
-    directory_id = f"{shown['source']}-{incarnation}"
+    presented = {"source": 3, "target": 1, "run_id": f"r{incarnation}", **fields}
+    directory_id = f"{presented['source']}-{incarnation}"
     return Hello(
         WIRE_VERSION,
         "tea",
         incarnation=incarnation,
         directory_id=directory_id,
         configuration_index=configuration_index,
-        **shown,
+        **presented,
     )
 
 
@@ -66,15 +66,15 @@ def group(index: int, *incarnations_of_3: int) -> tuple[int, Configuration]:
 @pytest.mark.parametrize("first", [OLD, PRESENT])
 async def test_of_two_incarnations_the_one_with_the_newer_configuration_is_heard(first):
     """Node 1 was away while node 3 was replaced: its own configuration still names the old one."""
-    shown = {OLD: hello(OLD, 49, expects=1), PRESENT: hello(PRESENT, 52, expects=1)}
+    presented = {OLD: hello(OLD, 49, expects=1), PRESENT: hello(PRESENT, 52, expects=1)}
     here = group(40, OLD)
     one = admission(1)
-    await one.admit(shown[first], *here)
-    await one.admit(shown[PRESENT], *here)
+    await one.admit(presented[first], *here)
+    await one.admit(presented[PRESENT], *here)
     for _ in range(2):
         with pytest.raises(NotAdmitted):
-            await one.admit(shown[OLD], *here)
-        await one.admit(shown[PRESENT], *here)
+            await one.admit(presented[OLD], *here)
+        await one.admit(presented[PRESENT], *here)
     assert one.statistics().refused == {3: 2}
 
 
@@ -94,13 +94,13 @@ async def test_an_incarnation_that_is_being_added_is_heard_before_that_is_commit
     [
         (
             replace(hello(PRESENT, 52), directory_id="formatted again"),
-            ("its data directory is not the one that is known here", "telegraft member remove 3"),
+            ("its data directory differs from the recorded one", "telegraft member remove 3"),
             {"known_directory_id": f"3-{PRESENT}"},
         ),
         (replace(hello(8), directory_id=""), ("its data directory",), {"known_directory_id": ""}),
         (
             hello(9, source=4, expects=9),
-            ("it knows another incarnation of this node", "stop that one"),
+            ("it knows another incarnation of this node", "same name: stop it"),
             {"expected_incarnation": 9},
         ),
         (
@@ -215,11 +215,11 @@ async def test_an_old_process_that_comes_back_neither_disturbs_the_present_one_n
     into, received = trio.open_memory_channel[WireMessage](1000)
     one, old = admission(1), admission(3, OLD)
 
-    async def admit_to_one(shown: Hello):
-        await one.admit(shown, *group(52, PRESENT))
+    async def admit_to_one(presented: Hello):
+        await one.admit(presented, *group(52, PRESENT))
 
-    async def admit_to_old(shown: Hello):
-        await old.admit(shown, *group(49, OLD))
+    async def admit_to_old(presented: Hello):
+        await old.admit(presented, *group(49, OLD))
 
     def network(
         node_id: int, incarnation: int, peer: tuple[int, int], let_in: Callable[[Hello], Awaitable[None]]

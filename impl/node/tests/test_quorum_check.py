@@ -6,7 +6,7 @@ import msgspec
 import pytest
 import trio
 
-from impl.node.membership import Change, packed
+from impl.node.membership import Change, msgpack_codec
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import chatting
 from impl.raft.messages import Member
@@ -140,7 +140,7 @@ class ReleasedChange(msgspec.Struct, array_like=True):
 
 def test_forwarded_changes_are_compatible_with_the_previous_release():
     fields = (7, (Member(1), Member(2, 5, "host:1", "http://host")), (1, 2), 3)
-    (encode_released, decode_released), (_, decode) = packed(ReleasedChange), packed(Change)
+    (encode_released, decode_released), (_, decode) = msgpack_codec(ReleasedChange), msgpack_codec(Change)
     released = encode_released(ReleasedChange(*fields))
     assert Change(*fields).encode() == released
     assert decode(released) == Change(*fields, force=False)

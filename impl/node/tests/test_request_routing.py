@@ -11,8 +11,8 @@ import trio.testing
 
 from impl.chat.commands import Posted, Rejected
 from impl.chat.commands.replies import masks_stored_response
-from impl.node.futures import Overtaken, Tokens
-from impl.node.request_routing import LEADER_WAIT_S, RETRY_PAUSE_S, RequestKind, Requests
+from impl.node.futures import LeaderChanged, Tokens
+from impl.node.request_routing import LEADER_WAIT_S, RETRY_PAUSE_S, RequestKind, RequestRouter
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft.messages import NOBODY
 from impl.transport.framing import Forward, ForwardReply
@@ -42,7 +42,7 @@ class Place:
             6, self.carry_out, str.encode, self.decode, str.encode, bytes.decode, execute_batch=self.execute_batch
         )
         kinds = self.alone, self.asking, self.many
-        self.requests = Requests(node_id, "run", self.driver, Tokens(), self.send, kinds, GROUP)
+        self.requests = RequestRouter(node_id, "run", self.driver, Tokens(), self.send, kinds, GROUP)
 
     @staticmethod
     def decode(body):
@@ -132,11 +132,11 @@ async def test_a_request_and_its_answer_are_the_same_on_the_other_side(follower,
         ("alone", [NotDone("not-ready", "new")], "WHAT", 2),
         ("alone", [OutcomeUnknown("in the log")], (OutcomeUnknown, "", "in the log"), 1),
         ("asking", [OutcomeUnknown("in the log")], "WHAT", 2),
-        ("alone", [Overtaken()], "WHAT", 2),
-        ("asking", [Overtaken(), NotDone("overloaded", "too much")], (NotDone, "overloaded", "too much"), 2),
+        ("alone", [LeaderChanged()], "WHAT", 2),
+        ("asking", [LeaderChanged(), NotDone("overloaded", "too much")], (NotDone, "overloaded", "too much"), 2),
         (
             "alone",
-            [Overtaken(), NotDone("not-ready", "new"), NotDone("overloaded", "too much")],
+            [LeaderChanged(), NotDone("not-ready", "new"), NotDone("overloaded", "too much")],
             (OutcomeUnknown, "", "an earlier attempt may have succeeded; the last: too much"),
             3,
         ),
@@ -168,7 +168,7 @@ async def test_requests_of_other_nodes_that_arrive_together_are_carried_out_toge
         return Forward(GROUP, FOLLOWER, LEADER, "run", number, 6, b"%d" % number, 1000 * number)
 
     refused = NotDone("overloaded", "too much")
-    leader.answers = ["one", refused, OutcomeUnknown("late"), Overtaken()]
+    leader.answers = ["one", refused, OutcomeUnknown("late"), LeaderChanged()]
     together = leader.requests.take(asked(1))
     assert [leader.requests.take(asked(number)) for number in (2, 3, 4)] == [None] * 3
     assert leader.requests.statistics().open == 4
@@ -187,7 +187,7 @@ async def test_requests_of_other_nodes_that_arrive_together_are_carried_out_toge
 @pytest.mark.parametrize(
     ("asked", "kind", "body", "reason", "words"),
     [
-        (LEADER, 99, b"what", "bad-request", "kind 99 is of another release"),
+        (LEADER, 99, b"what", "bad-request", "unknown request kind 99; the sender may run another release"),
         (LEADER, 4, b"", "bad-request", "empty"),
         (FOLLOWER, 4, b"what", "not-leader", "is not the leader"),
     ],
@@ -202,10 +202,10 @@ async def test_a_request_that_cannot_be_carried_out_is_refused(asked, kind, body
 
 
 async def test_a_request_that_may_be_in_a_log_is_tried_again_however_many_are_open(leader, autojump_clock):
-    leader.requests.most_open = 0
+    leader.requests.max_open = 0
     assert (await ended(leader.requests.at_leader(leader.alone, "what", 1.0)))[:2] == (NotDone, "overloaded")
-    assert await leader.requests.at_leader(leader.alone, "what", 1.0, failed=Overtaken()) == "WHAT"
-    too_late = await ended(leader.requests.at_leader(leader.alone, "what", 0.0, failed=Overtaken()))
+    assert await leader.requests.at_leader(leader.alone, "what", 1.0, failed=LeaderChanged()) == "WHAT"
+    too_late = await ended(leader.requests.at_leader(leader.alone, "what", 0.0, failed=LeaderChanged()))
     assert too_late[0] is OutcomeUnknown
     assert leader.requests.statistics().open == 0
 
@@ -256,7 +256,7 @@ async def test_who_is_refused_after_an_attempt_that_may_be_done_does_not_know_it
     """The session has ended since. The state machine refuses the caller before it looks for a first answer."""
     ended = Rejected("session-ended", 0)
     refusal = (Posted(1, 1, 1), ended) if shared else ended
-    leader.answers = [refusal, Overtaken(), refusal]
+    leader.answers = [refusal, LeaderChanged(), refusal]
     assert await leader.requests.at_leader(leader.alone, "a", 5.0) == refusal
     with pytest.raises(OutcomeUnknown, match="earlier attempt"):
         await leader.requests.at_leader(leader.alone, "a", 5.0)

@@ -11,12 +11,12 @@ import trio
 import trio.testing
 
 from harness.simulation.memory_cluster import InlineRunner
-from impl.node.snapshot_transfer import SENDING_S, STUCK_S, Transfers, TransfersStatistics
+from impl.node.snapshot_transfer import ACTIVE_S, STALLED_S, SnapshotTransfers, SnapshotTransferStatistics
 from impl.raft import Settings
 from impl.raft.events import ChunkStored, SendChunk, StoreChunk, Unreachable
 from impl.raft.messages import Base, InstallSnapshot
 from impl.storage.errors import DiskFull, SnapshotMissing
-from impl.storage.snapshots import ReceivedSoFar
+from impl.storage.snapshots import ReceiveProgress
 
 CONTENT = b"0123456789"
 HERE, GONE = Base(50, 3), Base(40, 3)
@@ -29,17 +29,17 @@ class Store:
     def __init__(self):
         self.checked, self.stored, self.is_full = [], [], False
 
-    def read(self, base, offset, limit_bytes, afresh=False):
+    def read(self, base, offset, limit_bytes, reverify=False):
         if base != HERE:
             raise SnapshotMissing(Path(f"snapshot-{base.index}"))
-        self.checked.append(afresh)
+        self.checked.append(reverify)
         return CONTENT[offset : offset + limit_bytes], len(CONTENT)
 
     def store(self, base, offset, data, total_bytes):
         if self.is_full:
             raise DiskFull(Path("snapshot"), len(data), OSError(errno.ENOSPC, "No space left on device"))
         self.stored.append((base, offset, data, total_bytes))
-        return ReceivedSoFar(offset + len(data), offset + len(data) == total_bytes)
+        return ReceiveProgress(offset + len(data), offset + len(data) == total_bytes)
 
 
 class Parts:
@@ -48,7 +48,7 @@ class Parts:
     def __init__(self):
         self.store, self.sent, self.posted, self.missing = Store(), [], [], []
         driver = SimpleNamespace(post=self.posted.append, core=SimpleNamespace(settings=Settings(1, group=7)))
-        self.transfers = Transfers(
+        self.transfers = SnapshotTransfers(
             self.store,
             driver,
             InlineRunner(),
@@ -61,30 +61,30 @@ class Parts:
 async def parts():
     parts = Parts()
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(parts.transfers.send_pieces)
-        nursery.start_soon(parts.transfers.store_pieces)
+        nursery.start_soon(parts.transfers.send_chunks)
+        nursery.start_soon(parts.transfers.store_chunks)
         yield parts
         nursery.cancel_scope.cancel()
 
 
-def piece(offset, **fields):
+def chunk(offset, **fields):
     return SendChunk(**{name: getattr(ASKED, name) for name in ASKED.__struct_fields__} | {"offset": offset} | fields)
 
 
 async def test_a_piece_is_sent_as_it_was_asked_for(parts, autojump_clock):
     for offset in (0, 6):
-        parts.transfers.send_chunk(piece(offset))
+        parts.transfers.send_chunk(chunk(offset))
         await trio.testing.wait_all_tasks_blocked()
     assert parts.sent == [
         InstallSnapshot(7, source=1, target=2, term=4, base=HERE, offset=0, data=b"012345", total_bytes=10, round=9),
         InstallSnapshot(7, source=1, target=2, term=4, base=HERE, offset=6, data=b"6789", total_bytes=10, round=9),
     ]
-    assert parts.transfers.statistics() == TransfersStatistics(2, 10, 0, 0)
+    assert parts.transfers.statistics() == SnapshotTransferStatistics(2, 10, 0, 0)
 
 
 async def test_a_snapshot_is_read_through_whenever_a_transfer_of_it_begins(parts, autojump_clock):
     async def ask(offset, **fields):
-        parts.transfers.send_chunk(piece(offset, **fields))
+        parts.transfers.send_chunk(chunk(offset, **fields))
         await trio.testing.wait_all_tasks_blocked()
         return parts.store.checked[-1]
 
@@ -93,14 +93,14 @@ async def test_a_snapshot_is_read_through_whenever_a_transfer_of_it_begins(parts
     assert not await ask(0)
     assert await ask(0, target=3)
     assert [await ask(0, target=4, limit_bytes=10) for _ in range(2)] == [True, True]
-    parts.transfers.start_over()
+    parts.transfers.reverify_all()
     assert await ask(0)
 
 
 async def test_a_snapshot_that_is_gone_is_told_and_the_next_one_asked_for_is_sent(parts, autojump_clock):
-    parts.transfers.send_chunk(piece(0, base=GONE))
-    parts.transfers.send_chunk(piece(0, target=3))
-    assert parts.transfers.sends_until_s() == SENDING_S
+    parts.transfers.send_chunk(chunk(0, base=GONE))
+    parts.transfers.send_chunk(chunk(0, target=3))
+    assert parts.transfers.sends_until_s() == ACTIVE_S
     await trio.testing.wait_all_tasks_blocked()
     assert parts.posted == [Unreachable(2)]
     ((base, why),) = parts.missing
@@ -113,19 +113,19 @@ async def test_how_long_a_snapshot_counts_as_being_sent(parts, autojump_clock):
     """As long as pieces are asked for, and it gets further."""
     sends_until_s = parts.transfers.sends_until_s
     assert sends_until_s() < 0
-    parts.transfers.send_chunk(piece(0))
+    parts.transfers.send_chunk(chunk(0))
     await trio.sleep(4.0)
-    parts.transfers.send_chunk(piece(6))
-    assert sends_until_s() == 4.0 + SENDING_S
+    parts.transfers.send_chunk(chunk(6))
+    assert sends_until_s() == 4.0 + ACTIVE_S
     while trio.current_time() < 32.0:
         await trio.sleep(4.0)
-        parts.transfers.send_chunk(piece(6))  # it is lost again and again
-    assert sends_until_s() == 4.0 + STUCK_S
-    parts.transfers.send_chunk(piece(0, target=3))
-    assert sends_until_s() == 32.0 + SENDING_S
-    await trio.sleep(SENDING_S)
-    parts.transfers.send_chunk(piece(6))
-    assert sends_until_s() == 37.0 + SENDING_S, "another transfer"
+        parts.transfers.send_chunk(chunk(6))  # it is lost again and again
+    assert sends_until_s() == 4.0 + STALLED_S
+    parts.transfers.send_chunk(chunk(0, target=3))
+    assert sends_until_s() == 32.0 + ACTIVE_S
+    await trio.sleep(ACTIVE_S)
+    parts.transfers.send_chunk(chunk(6))
+    assert sends_until_s() == 37.0 + ACTIVE_S, "another transfer"
 
 
 async def test_what_arrives_is_stored_in_its_order_and_the_core_told_how_far_it_is(parts, autojump_clock):
@@ -134,7 +134,7 @@ async def test_what_arrives_is_stored_in_its_order_and_the_core_told_how_far_it_
     await trio.testing.wait_all_tasks_blocked()
     assert parts.store.stored == [(HERE, 0, b"012345", 10), (HERE, 6, b"6789", 10)]
     assert parts.posted == [ChunkStored(HERE, 6, False), ChunkStored(HERE, 10, True)]
-    assert parts.transfers.statistics() == TransfersStatistics(0, 0, 2, 10)
+    assert parts.transfers.statistics() == SnapshotTransferStatistics(0, 0, 2, 10)
 
 
 async def test_a_piece_without_room_is_dropped_and_the_next_one_stored(parts, autojump_clock):

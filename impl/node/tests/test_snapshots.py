@@ -33,7 +33,7 @@ from impl.storage.snapshots import SnapshotStore, SnapshotWriter
 SELDOM = {**OFTEN, "snapshot_entries": 100_000}
 """Settings under which a node takes a snapshot when it must, and else none."""
 
-PIECE_BYTES = 700
+CHUNK_BYTES = 700
 """Of a snapshot that is sent: few enough for a small one to travel in many."""
 
 
@@ -41,8 +41,8 @@ async def download(node, *, fresh=True):
     """A backup, as it comes: where it ends, and its bytes."""
     async with node.backup(fresh=fresh, timeout_s=3.0) as reader:
         content = b""
-        while piece := await reader.read(len(content), 1000):
-            content += piece
+        while chunk := await reader.read(len(content), 1000):
+            content += chunk
         assert len(content) == reader.view.size_bytes
         return reader.view.index, content
 
@@ -63,7 +63,7 @@ async def in_vain(chat, node, text):
         await chat.send(node, text, timeout_s=0.1)
 
 
-async def stop_one_behind_a_snapshot(chat, piece_bytes=PIECE_BYTES):
+async def stop_one_behind_a_snapshot(chat, piece_bytes=CHUNK_BYTES):
     """Stop a follower that will need the leader's only snapshot: its id, and the snapshot as a backup."""
     core = chat.leader.raft.driver.core
     core.leader._settings = replace(core.leader._settings, snapshot_chunk_bytes=piece_bytes)
@@ -235,7 +235,7 @@ async def test_a_node_that_was_away_goes_on_from_a_snapshot_and_keeps_it_through
 async def test_a_member_without_room_for_a_snapshot_does_not_keep_the_log_of_the_leader(
     tmp_path, autojump_clock, monkeypatch
 ):
-    monkeypatch.setattr(snapshot_transfer, "STUCK_S", 3.0)
+    monkeypatch.setattr(snapshot_transfer, "STALLED_S", 3.0)
     async with chatting(tmp_path, tick_ms=50, **OFTEN) as chat:
         cluster, leader, away = chat.cluster, chat.leader, chat.followers[0]
         await cluster.stop(away)
@@ -262,13 +262,13 @@ async def test_no_snapshot_is_taken_while_one_is_sent(tmp_path, autojump_clock):
         taken = leader.statistics().snapshots.taken
         cluster.links[chat.leader_id, away].extra_s = 0.1
         node = await cluster.start(away)
-        while not leader.statistics().transfers.sent_pieces:
+        while not leader.statistics().transfers.sent_chunks:
             await trio.sleep(0.01)
         while not node.statistics().applying.restored:
             assert leader.statistics().snapshots.taken == taken
             await chat.send_many(leader, f"{trio.current_time()} ", 10)
             await trio.sleep(0.1)
-        await trio.sleep(2 * snapshot_transfer.SENDING_S)
+        await trio.sleep(2 * snapshot_transfer.ACTIVE_S)
         assert leader.statistics().snapshots.taken > taken
         assert leader.statistics().snapshots.lost == 0
         assert len(files(cluster, node)) == 1
@@ -281,7 +281,7 @@ async def test_pieces_that_arrive_faster_than_a_disk_stores_them_are_dropped(tmp
         for _ in range(100):
             chat.leader.raft._transfers.store_chunk(StoreChunk(Base(1000, 1), 0, b"a", 9))
         await trio.sleep(20.0)
-        assert chat.leader.statistics().transfers.received_pieces == snapshot_transfer.MAX_RECEIVED_PIECES
+        assert chat.leader.statistics().transfers.received_chunks == snapshot_transfer.MAX_QUEUED_CHUNKS
 
 
 @pytest.mark.long
@@ -298,7 +298,7 @@ async def test_a_slow_member_is_served_from_the_log_which_is_shortened_all_the_s
         assert unsent > 5, "the test wants one that is behind"
         after = leader.statistics()
         assert after.snapshots.taken > 4
-        assert after.transfers.sent_pieces == 0
+        assert after.transfers.sent_chunks == 0
         assert after.raft.last_index - after.raft.first_index < 3 * 160
 
 
@@ -374,12 +374,12 @@ async def test_a_power_cut_between_a_received_snapshot_and_the_log_that_contradi
         complete = trio.Event()
         store = SnapshotStore.store
 
-        def store_and_say(self, *piece):
-            so_far = store(self, *piece)
-            if so_far.complete:
+        def store_and_say(self, *chunk):
+            progress = store(self, *chunk)
+            if progress.complete:
                 complete.set()
                 cluster.disk_speeds[chat.leader_id].delay_s = 60.0
-            return so_far
+            return progress
 
         monkeypatch.setattr(SnapshotStore, "store", store_and_say)
         cluster.cuts.clear()
@@ -505,12 +505,12 @@ async def test_a_snapshot_is_read_through_for_each_who_needs_it_and_when_a_trans
     async with chatting(tmp_path, **SELDOM) as chat:
         cluster, leader = chat.cluster, chat.leader
         away, content = await stop_one_behind_a_snapshot(chat)
-        assert len(content) > 3 * PIECE_BYTES
+        assert len(content) > 3 * CHUNK_BYTES
         damage(cluster, leader)  # it was whole when it was read for the backup
         cluster.disk_speeds[chat.leader_id].delay_s = 0.02
         node = await cluster.start(away)
         with trio.fail_after(3.0):
-            while not node.statistics().transfers.received_pieces:
+            while not node.statistics().transfers.received_chunks:
                 await trio.sleep(0.001)
         assert leader.statistics().snapshots.lost == 1
         damage(cluster, leader)  # the new one, half-way: it arrives, is refused at its end, and starts over
@@ -527,8 +527,8 @@ async def test_a_snapshot_of_one_piece_is_read_through_again_when_it_was_refused
         away, content = await stop_one_behind_a_snapshot(chat, 1024 * 1024)
         verify = SnapshotStore._verify
 
-        def verify_and_damage(store, path, afresh):
-            verify(store, path, afresh)
+        def verify_and_damage(store, path, reverify):
+            verify(store, path, reverify)
             monkeypatch.undo()
             damage(cluster, leader)
 

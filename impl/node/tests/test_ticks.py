@@ -85,8 +85,8 @@ async def test_an_event_finds_the_clock_of_the_core_right(autojump_clock):
         driver.post(Unreachable(2))
         await trio.sleep(0.01)
         nursery.cancel_scope.cancel()
-    ticks, news = events
-    assert (type(ticks), ticks.count, news) == (Tick, 2, Unreachable(2))
+    ticks, new_pins = events
+    assert (type(ticks), ticks.count, new_pins) == (Tick, 2, Unreachable(2))
 
 
 class Steps(trio.abc.Instrument):

@@ -24,9 +24,9 @@ from impl.node.membership import MembershipStatistics, role_in
 from impl.node.node import monotonic_ms
 from impl.node.peer_verification import AdmissionStatistics
 from impl.node.reads import ReadsStatistics
-from impl.node.request_routing import RequestsStatistics
+from impl.node.request_routing import RequestRouterStatistics
 from impl.node.service import ClusterView, MemberView, OutcomeUnknown
-from impl.node.snapshot_transfer import TransfersStatistics
+from impl.node.snapshot_transfer import SnapshotTransferStatistics
 from impl.node.snapshots import SnapshotStatistics
 from impl.node.tests.chatting import OFTEN, chatting
 from impl.node.writes import WritesStatistics
@@ -61,8 +61,8 @@ async def test_nothing_is_counted_before_it_happens(tmp_path, autojump_clock):
     now = node.statistics()
     assert now.driver == DriverStatistics(proposals=0, reads=0, leader_changes=0, inbox=0)
     assert now.snapshots == SnapshotStatistics(0, 0, 0, 0, 0, 0.0, 0)
-    assert now.transfers == TransfersStatistics(0, 0, 0, 0)
-    assert now.requests == RequestsStatistics(0, 0, 0, 0)
+    assert now.transfers == SnapshotTransferStatistics(0, 0, 0, 0)
+    assert now.requests == RequestRouterStatistics(0, 0, 0, 0)
     assert now.reads == ReadsStatistics(0, 0, 0, 0)
     assert now.writes == WritesStatistics(0, 0, 0, 0, 0, 0)
     assert now.membership == MembershipStatistics(0, 0, 0, 0)
@@ -174,7 +174,7 @@ async def test_all_that_nodes_of_another_group_say_and_make_names_their_group(tm
 async def test_requests_between_nodes_have_the_same_numbers_in_every_release(tmp_path, autojump_clock):
     async with MemoryCluster(tmp_path, 1, seed=1).running() as cluster:
         kinds = cluster.nodes[1].raft.requests._kinds
-        assert {number: (kind.carry_out.__name__, kind.has_effect) for number, kind in kinds.items()} == {
+        assert {number: (kind.execute.__name__, kind.has_effect) for number, kind in kinds.items()} == {
             0: ("write", True),
             1: ("view", False),
             2: ("change", True),

@@ -3,12 +3,12 @@
 import pytest
 import trio
 
-from impl.node.driver import SAMPLE_INTERVAL_S, SAMPLE_LIFETIME_S, WriteTime
+from impl.node.driver import SAMPLE_INTERVAL_S, SAMPLE_LIFETIME_S, WriteLatencySampler
 from impl.node.tests.chatting import chatting
 
 
 def test_a_write_that_hangs_shows_before_it_ends():
-    times = WriteTime()
+    times = WriteLatencySampler()
     assert times.latest_s(1.0) is None
     times.begin(7, since_s=1.0)
     times.end(now_s=1.5)

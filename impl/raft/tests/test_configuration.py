@@ -50,17 +50,17 @@ def test_every_change_between_groups_of_four_nodes() -> None:
 
 def test_any_two_quorums_of_adjacent_configurations_share_a_member() -> None:
     """Old and joint, joint and new: what one decided, the other cannot contradict (section 6)."""
-    everybody = subsets(NODES)
+    combined = subsets(NODES)
     for ids, voters in GROUPS:
         current = Configuration(members(*ids), voters)
         for wanted, new_voters in GROUPS:
             joint = changed(current, members(*wanted), new_voters)
             if not joint.joint:
                 continue
-            quorums = [set(q) for q in everybody if has_quorum(joint, q)]
+            quorums = [set(q) for q in combined if has_quorum(joint, q)]
             assert quorums
             for neighbour in (current, final(joint), joint):
-                assert all(set(q) & other for q in everybody if has_quorum(neighbour, q) for other in quorums)
+                assert all(set(q) & other for q in combined if has_quorum(neighbour, q) for other in quorums)
 
 
 def test_the_old_and_the_new_voters_alone_could_decide_apart() -> None:
@@ -82,7 +82,7 @@ def test_the_old_and_the_new_voters_alone_could_decide_apart() -> None:
         ((Member(0), Member(1)), (1,), "positive"),
         (members(1, 2), (), "needs a voter"),
         (members(1, 2), (1, 3), r"\[3\] are not"),
-        ((Member(1), Member(2, 9), Member(3)), (1, 3), "node 2 has a vote as incarnation 1"),
+        ((Member(1), Member(2, 9), Member(3)), (1, 3), "node 2 votes as incarnation 1"),
     ],
 )
 def test_wishes_that_make_no_sense(wanted: tuple[Member, ...], voters: tuple[int, ...], complaint: str) -> None:

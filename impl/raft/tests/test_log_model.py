@@ -74,19 +74,19 @@ class LogModel(RuleBasedStateMachine):
     @rule(
         back=st.integers(0, 4),
         sizes=st.lists(st.integers(0, 9), min_size=1, max_size=4),
-        news=st.integers(0, 2),
+        is_new=st.integers(0, 2),
         since=st.integers(0, 2),
         group=st.none() | st.sampled_from(GROUPS),
     )
-    def append(self, back: int, sizes: list[int], news: int, since: int, group: Configuration | None) -> None:
+    def append(self, back: int, sizes: list[int], is_new: int, since: int, group: Configuration | None) -> None:
         """Entries of a leader; the first ``since`` may be of an earlier term than the others."""
         first = max(self.last + 1 - back, self.kept + 1, self.base.index + 1)
         before = self.log.configuration
         at = self.log.configuration_index
         if first <= self.last:
             self.term += 1  # another leader
-        terms = [self.term + news * (i >= since) for i in range(len(sizes))]
-        self.term += news
+        terms = [self.term + is_new * (i >= since) for i in range(len(sizes))]
+        self.term += is_new
         entries = tuple(Entry(first + i, terms[i], b"x" * size) for i, size in enumerate(sizes))
         if group is not None:
             entries = (configuration_entry(first, terms[0], group), *entries[1:])
@@ -258,8 +258,8 @@ def test_windows_in_messages_and_bytes_against_a_recount(window: int, limit: int
             progress.sent(progress.next - 1)
         elif act == "success":
             index = min(number, progress.next - 1)
-            news = progress.succeeded(index)
-            assert news == (index > matched)
+            is_new = progress.succeeded(index)
+            assert is_new == (index > matched)
             matched = max(matched, index)
             flying = [out for out in flying if out[0] > index]
         elif act == "refusal":

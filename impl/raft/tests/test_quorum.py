@@ -77,18 +77,18 @@ def majorities(voters: tuple[int, ...]) -> list[frozenset[int]]:
 
 
 def joint_of(outgoing: tuple[int, ...], voters: tuple[int, ...]) -> Configuration:
-    everybody = sorted({*outgoing, *voters})
-    return Configuration(tuple(Member(node_id) for node_id in everybody), voters, outgoing)
+    combined = sorted({*outgoing, *voters})
+    return Configuration(tuple(Member(node_id) for node_id in combined), voters, outgoing)
 
 
 def test_joint_quorums_of_every_pair_of_groups_and_every_subset() -> None:
     checked = 0
     for outgoing, voters in pairs():
         joint = joint_of(outgoing, voters)
-        everybody = tuple(sorted({*outgoing, *voters}))
+        combined = tuple(sorted({*outgoing, *voters}))
         old, new = majorities(outgoing), majorities(voters)
-        for count in range(len(everybody) + 1):
-            for agreeing in combinations(everybody, count):
+        for count in range(len(combined) + 1):
+            for agreeing in combinations(combined, count):
                 said = set(agreeing)
                 naive = any(some <= said for some in old) and any(some <= said for some in new)
                 assert has_quorum(joint, [*agreeing, 98, 99]) == naive
@@ -103,17 +103,17 @@ def test_joint_quorum_index_of_every_pair_of_groups() -> None:
     checked = 0
     for outgoing, voters in pairs():
         joint = joint_of(outgoing, voters)
-        everybody = tuple(sorted({*outgoing, *voters}))
+        combined = tuple(sorted({*outgoing, *voters}))
         old, new = majorities(outgoing), majorities(voters)
         deciding = {
             said
-            for count in range(len(everybody) + 1)
-            for said in map(frozenset, combinations(everybody, count))
+            for count in range(len(combined) + 1)
+            for said in map(frozenset, combinations(combined, count))
             if any(some <= said for some in old) and any(some <= said for some in new)
         }
-        for reached in product(range(3), repeat=len(everybody)):
-            by_voter = dict(zip(everybody, reached, strict=True))
-            naive = max(n for n in range(3) if frozenset(v for v in everybody if by_voter[v] >= n) in deciding)
+        for reached in product(range(3), repeat=len(combined)):
+            by_voter = dict(zip(combined, reached, strict=True))
+            naive = max(n for n in range(3) if frozenset(v for v in combined if by_voter[v] >= n) in deciding)
             assert quorum_index(joint, by_voter) == naive
             checked += 1
     assert checked > 90_000

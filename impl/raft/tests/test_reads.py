@@ -116,13 +116,13 @@ def test_d6_4_every_read_of_a_follower_ends() -> None:
 
 def test_d6_4_a_leader_answers_questions_like_reads() -> None:
     core = committed(leader(started()), 2, 3)
-    question = ReadIndex(0, 2, 1, core.term, 5, 6)
-    effects = core.step(Receive(question))
+    request = ReadIndex(0, 2, 1, core.term, 5, 6)
+    effects = core.step(Receive(request))
     assert sent(effects, ReadIndexResponse) == []
     assert len(appends(effects)) == 2
     (reply,) = sent(acknowledge(core, 3), ReadIndexResponse)
     assert reply == ReadIndexResponse(0, 1, 2, core.term, 5, 6, True, 1)
-    core.step(Receive(question))
+    core.step(Receive(request))
     (gone,) = sent(core.step(Receive(append(9, (0, 0)))), ReadIndexResponse)
     assert gone == ReadIndexResponse(0, 1, 2, 9, 5, 6, False, 0), "it does not lead any more"
 

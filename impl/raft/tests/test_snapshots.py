@@ -302,9 +302,9 @@ def test_7_compaction_forgets_what_the_snapshot_holds() -> None:
     assert (core.log.base.index, core.log.last_index, core.snapshot) == (6, 10, snapshot)
     assert core.step(Compact(core.base_at(7), 6)).persist is None, "an older one changes nothing"
     assert core.snapshot == snapshot
-    with pytest.raises(ValueError, match="to forget the log up to 11"):
+    with pytest.raises(ValueError, match="cannot compact to 11"):
         core.step(Compact(base(11, 1), 11))
-    with pytest.raises(ValueError, match="to forget the log up to 9"):
+    with pytest.raises(ValueError, match="cannot compact to 9"):
         core.step(Compact(core.base_at(8), 9))
     with pytest.raises(ValueError, match="names no voters"):
         core.step(Compact(Base(8, 1), 8))
@@ -316,7 +316,7 @@ def test_7_a_snapshot_carries_the_configuration_in_force_at_its_end() -> None:
     assert core.base_at(1) == base(1, 1)
     assert core.base_at(2) == base(2, 1, joint, 2)
     assert core.base_at(3) == base(3, 1, joint, 2)
-    with pytest.raises(ValueError, match="has not been handed out"):
+    with pytest.raises(ValueError, match="has not been released"):
         core.base_at(4)
     core.step(Compact(core.base_at(3), 3))
     assert (core.configuration, core.configuration_index) == (joint, 2)

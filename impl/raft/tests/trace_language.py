@@ -294,10 +294,10 @@ class Command:
     options: Mapping[str, int]
     quiet: bool = False
 
-    def nodes(self, everybody: Sequence[int]) -> list[int]:
+    def nodes(self, combined: Sequence[int]) -> list[int]:
         """The nodes that are named, or everybody where none is."""
         named = self.words.get("nodes", "")
-        return list(everybody) if named in ("", "all") else [int(word) for word in named.split()]
+        return list(combined) if named in ("", "all") else [int(word) for word in named.split()]
 
     @property
     def node(self) -> int:

@@ -22,4 +22,4 @@ def test_slow_checksums_are_said_by_a_node_and_by_doctor(tmp_path, capsys, monke
             node_process.say_if_checksums_are_slow()
         assert [("1,000 times slower" in one["event"], one["log_level"]) for one in logged] == [(True, "error")] * times
         report.main(tmp_path)
-        assert capsys.readouterr().err.count("install google-crc32c with its compiled part") == times
+        assert capsys.readouterr().err.count("install google-crc32c with its C extension") == times

@@ -12,7 +12,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from impl.node.futures import Slots, Tokens
 from impl.runtime import event_loop
-from impl.runtime.event_loop import AT_ONCE, Alarm, Readable, Wakeup
+from impl.runtime.event_loop import MAX_EVENTS_PER_POLL, Alarm, Readable, Wakeup
 
 
 class Steps(trio.abc.Instrument):
@@ -206,7 +206,7 @@ async def test_other_tasks_have_their_turn_between_many_messages_and_nobody_is_l
         await Readable(ours.fileno()).wait()
         served[number] = steps.turns
 
-    pairs = [socket.socketpair() for _ in range(3 * AT_ONCE)]
+    pairs = [socket.socketpair() for _ in range(3 * MAX_EVENTS_PER_POLL)]
     for number, (ours, _) in enumerate(pairs):
         nursery.start_soon(client, number, ours)
     await wait_all_tasks_blocked()
@@ -219,7 +219,7 @@ async def test_other_tasks_have_their_turn_between_many_messages_and_nobody_is_l
         for end in pair:
             end.close()
     assert sorted(served) == list(range(len(pairs)))
-    assert set(Counter(served.values()).values()) == {AT_ONCE}
+    assert set(Counter(served.values()).values()) == {MAX_EVENTS_PER_POLL}
 
 
 async def test_a_file_that_is_closed_wakes_its_task_and_its_number_serves_the_next_one(either_loop, nursery):
@@ -283,7 +283,7 @@ async def test_a_bell_rings_once_for_all_that_happened_before_its_task_looked(ei
 async def test_an_answer_is_not_held_up_by_requests_that_are_read_together(quick, nursery):
     """More than the kernel reports together: the answer goes out before the rest is read, and the wakeup rings last."""
     wakeup, slots, seen = Wakeup(), Slots(Tokens()), []
-    pipes = [os.pipe() for _ in range(AT_ONCE + 1)]
+    pipes = [os.pipe() for _ in range(MAX_EVENTS_PER_POLL + 1)]
 
     async def request(number, file):
         await Readable(file).wait()
@@ -312,7 +312,7 @@ async def test_an_answer_is_not_held_up_by_requests_that_are_read_together(quick
         for end in pipe:
             os.close(end)
     assert len(seen) == len(pipes) + 2
-    assert seen[AT_ONCE] == "answer"
+    assert seen[MAX_EVENTS_PER_POLL] == "answer"
     assert seen[-1] == "batch"
 
 

@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 
 from impl.runtime import ports
-from impl.runtime.ports import ENDED_CONNECTION, holder, outgoing_ports, taken_by
+from impl.runtime.ports import TIME_WAIT_MESSAGE, holder, outgoing_ports, taken_by
 
 HEAD = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n"
 
@@ -14,7 +14,7 @@ HEAD = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrn
 @pytest.mark.parametrize(
     ("states", "words"),
     [
-        (["06"], ENDED_CONNECTION),
+        (["06"], TIME_WAIT_MESSAGE),
         (["01", "06"], "in use by a connection of another process: end it"),
         (["01", "0A"], "in use by another process: stop it"),
         ([], "in use by another process: stop it"),  # it has bound the port, and does not listen yet

@@ -177,7 +177,7 @@ class Process:
             recovered = self.open()
         except StorageError as error:
             raise Violation(f"{story}: went on, stopped cleanly, and then: {error}") from error
-        if state_of(recovered) != self.states[-1] or recovered.cut_bytes:
+        if state_of(recovered) != self.states[-1] or recovered.torn_bytes:
             raise Violation(f"{story}: went on, stopped cleanly, and then held {recovered}")
         self.wal.close()
 

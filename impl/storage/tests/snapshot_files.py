@@ -10,7 +10,8 @@ from harness.simulation.disk import SimulatedDisk
 from impl.raft.messages import Base, Configuration, Member
 from impl.storage import snapshot_file, snapshots
 from impl.storage.identity import Identity
-from impl.storage.snapshots import ReceivedSoFar, SnapshotStore, read_header
+from impl.storage.snapshot_file import read_header
+from impl.storage.snapshots import ReceiveProgress, SnapshotStore
 
 DATA = Path("/d")
 DIRECTORY = DATA / "snapshots"
@@ -75,7 +76,7 @@ def placed(disk: SimulatedDisk, name: str, file: bytes) -> Path:
     return DIRECTORY / name
 
 
-def receive(store: SnapshotStore, base: Base = BASE, whole: bytes = WHOLE, piece_bytes: int = 50) -> ReceivedSoFar:
+def receive(store: SnapshotStore, base: Base = BASE, whole: bytes = WHOLE, piece_bytes: int = 50) -> ReceiveProgress:
     """All of it, from where it stands, as a leader would send it."""
     so_far = store.store(base, 0, whole[:piece_bytes], len(whole))
     for _ in range(100):

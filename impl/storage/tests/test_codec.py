@@ -11,7 +11,7 @@ from impl.storage.codec import (
     MAX_BODY_BYTES,
     MAX_SEGMENT_BODY_BYTES,
     SEGMENT_PREAMBLE_BYTES,
-    NotRecognised,
+    InvalidEncoding,
     RecordTooLarge,
     SegmentHeader,
     decode_frame,
@@ -58,7 +58,7 @@ def test_golden_segment_header() -> None:
 def test_a_header_with_something_in_its_reserved_bytes_is_not_read() -> None:
     """No checksum covers them: a later release may use them."""
     header, _ = encode_segment_header(GOLDEN_HEADER)
-    with pytest.raises(NotRecognised, match="the reserved bytes of the header are not zero"):
+    with pytest.raises(InvalidEncoding, match="the reserved bytes of the header are not zero"):
         decode_segment_header(header[:20] + b"\1" + header[21:])
 
 
@@ -76,7 +76,7 @@ def test_a_header_of_an_earlier_release_says_no_size() -> None:
 )
 def test_frames_of_another_log_are_not_recognised(other: Identity) -> None:
     frame, _ = encode_frame(frame_seed(other), 1, 0, b"body")
-    with pytest.raises(NotRecognised, match="checksum"):
+    with pytest.raises(InvalidEncoding, match="checksum"):
         decode_frame(SEED, frame, 0)
 
 

@@ -42,7 +42,7 @@ def test_a_full_disk_loses_nothing_and_the_log_goes_on_once_there_is_space():
 
 def test_a_full_disk_that_copies_on_write_does_neither(monkeypatch: pytest.MonkeyPatch):
     """Writing into a segment that was allocated needs room there; for votes the log keeps some in files of its own."""
-    monkeypatch.setattr(reserved_space, "files_beside", lambda _: 2)
+    monkeypatch.setattr(reserved_space, "reserve_file_count", lambda _: 2)
     monkeypatch.setattr(reserved_space, "FILE_BYTES", 800)
     check_full_disk(BASE_SCRIPT, stride=97, copies_on_write=True)
 
@@ -64,7 +64,7 @@ def test_the_crashes_reach_what_they_are_for():
         process.disk.observe = lambda _number, name, path, shown=shown: shown.append(f"{name} {path.name}")
         recovered = process.open()
         state, states = state_of(recovered), process.states
-        seen["torn tail cut"] += recovered.cut_bytes > 0
+        seen["torn tail cut"] += recovered.torn_bytes > 0
         if states[process.attempted] != states[process.acknowledged]:
             seen["last frame survived"] += state == states[process.attempted]
             seen["last frame lost"] += state == states[process.acknowledged]

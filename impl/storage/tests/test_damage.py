@@ -14,7 +14,7 @@ from impl.raft.messages import Entry
 from impl.storage.codec import (
     MAX_FRAME_BYTES,
     Frame,
-    NotRecognised,
+    InvalidEncoding,
     decode_frame,
     decode_segment_header,
     encode_frame,
@@ -74,7 +74,7 @@ def frames_of(segment: bytes) -> Iterator[Frame]:
     while offset < len(segment):
         try:
             frame = decode_frame(frame_seed(IDENTITY), segment, offset)
-        except NotRecognised:
+        except InvalidEncoding:
             return
         yield frame
         offset = frame.end
@@ -95,8 +95,8 @@ def outcome(damaged: Image) -> str:
         return "refused" if str(DIRECTORY) in str(error) else f"refused without a path: {error}"
     state = (found.hard_state, found.base, tuple(found.entries))
     if state == STATES[-1]:
-        return "rubbish" if found.cut_bytes else "whole"
-    return "cut" if state == STATES[-2] and found.cut_bytes else f"read as {state}"
+        return "rubbish" if found.torn_bytes else "whole"
+    return "cut" if state == STATES[-2] and found.torn_bytes else f"read as {state}"
 
 
 IMAGE = closed_image()
@@ -166,7 +166,7 @@ def test_a_torn_tail_is_cut_wherever_it_tore() -> None:
     for size in range(IMAGE.last_frame_offset + 1, IMAGE.end):
         found = read_image(IMAGE.with_file(NEWEST, whole[:size] + bytes(len(whole) - size)))
         assert (found.hard_state, found.base, tuple(found.entries)) == STATES[-2]
-        assert found.cut_bytes == len(whole[:size].rstrip(b"\0")) - IMAGE.last_frame_offset
+        assert found.torn_bytes == len(whole[:size].rstrip(b"\0")) - IMAGE.last_frame_offset
 
 
 def test_a_file_that_was_cut_short_is_damaged_wherever_it_ends() -> None:
@@ -176,7 +176,7 @@ def test_a_file_that_was_cut_short_is_damaged_wherever_it_ends() -> None:
     header_end = decode_segment_header(whole)[1]
     assert IMAGE.end < len(whole)
     for size in (*range(header_end, IMAGE.end + 1), len(whole) - 1):
-        with pytest.raises(LogDamaged, match=rf"at byte {size}: .* made with {len(whole)} bytes: it was cut short"):
+        with pytest.raises(LogDamaged, match=rf"at byte {size}: .* made with {len(whole)} bytes: it was truncated"):
             read_image(IMAGE.with_file(NEWEST, whole[:size]))
 
 
@@ -185,7 +185,7 @@ def test_zeros_are_the_end_of_the_log_and_not_a_torn_tail() -> None:
     for rest in (allocated, allocated + 1, allocated + 8, allocated + 200_000):
         found = read_image(IMAGE.with_file(NEWEST, IMAGE.files[NEWEST][: IMAGE.end] + bytes(rest)))
         assert (found.hard_state, found.base, tuple(found.entries)) == STATES[-1]
-        assert found.cut_bytes == 0
+        assert found.torn_bytes == 0
 
 
 def test_zeros_where_frames_were_are_damage() -> None:
@@ -210,7 +210,7 @@ def test_a_segment_without_a_frame_is_the_end_and_one_without_a_header_is_damage
     assert (tuple(empty.entries), empty.tail.last_frame) == (STATES[-1][2], b"")
     assert len(read_image(IMAGE.with_file(name, header + frame + bytes(100))).entries) == 13
     torn = read_image(IMAGE.with_file(name, header + frame[:-4] + bytes(100)))
-    assert (tuple(torn.entries), torn.cut_bytes > 0) == (STATES[-1][2], True)
+    assert (tuple(torn.entries), torn.torn_bytes > 0) == (STATES[-1][2], True)
     for broken in (b"", header[:30], bytes(len(header)), bytes(len(header)) + frame):
         with pytest.raises(LogDamaged):
             read_image(IMAGE.with_file(name, broken))
@@ -232,7 +232,7 @@ def test_a_broken_last_frame_is_damage_if_a_newer_segment_was_begun() -> None:
 def test_a_tail_longer_than_any_frame_is_damage() -> None:
     """One write was in flight, so more rubbish than one frame was not left by it."""
     rubbish = b"\1" * MAX_FRAME_BYTES
-    assert read_image(IMAGE.behind_the_end(rubbish)).cut_bytes == MAX_FRAME_BYTES
+    assert read_image(IMAGE.behind_the_end(rubbish)).torn_bytes == MAX_FRAME_BYTES
     with pytest.raises(LogDamaged, match="more follows than one torn write could leave"):
         read_image(IMAGE.behind_the_end(rubbish + b"\1"))
 
@@ -246,7 +246,7 @@ def test_old_frames_quoted_in_a_torn_payload_are_not_taken_for_later_ones() -> N
         frame_seed(IDENTITY), whole.next_sequence, whole.chain_crc, encode_record(None, [entry(13, 8)]) + payload * 3
     )
     found = read_image(IMAGE.behind_the_end(frame[:-9] + b"\1"))
-    assert found.cut_bytes == len(frame) - 8
+    assert found.torn_bytes == len(frame) - 8
 
 
 @pytest.mark.parametrize(
@@ -270,7 +270,7 @@ def test_a_whole_frame_that_cannot_follow_is_damage(record: bytes, problem: str)
 def test_a_frame_of_an_unknown_kind_is_refused() -> None:
     whole = read_image(IMAGE)
     frame, _ = encode_frame(frame_seed(IDENTITY), whole.next_sequence, whole.chain_crc, b"", kind=7)
-    with pytest.raises(LogDamaged, match="of kind 7, unknown here"):
+    with pytest.raises(LogDamaged, match="has unknown kind 7"):
         read_image(IMAGE.behind_the_end(frame))
 
 

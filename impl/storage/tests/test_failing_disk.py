@@ -14,7 +14,7 @@ import pytest
 from harness.simulation.disk import SimulatedDisk, SimulatedFile
 from impl.raft.messages import Base, HardState
 from impl.storage.errors import AlreadyFormatted, DiskFull, SnapshotDamaged, SnapshotMissing, StorageFailed
-from impl.storage.identity import encode_identity, settled_directory_id
+from impl.storage.identity import encode_identity, ensure_directory_id
 from impl.storage.initialization import format_directory
 from impl.storage.peer_pins import Pin, Pins
 from impl.storage.quarantine import set_aside
@@ -104,7 +104,7 @@ def of_format_2(disk: SimulatedDisk) -> None:
 
 
 def give_it_an_id(disk: SimulatedDisk) -> None:
-    assert settled_directory_id(disk, DIRECTORY) == settled_directory_id(disk, DIRECTORY)
+    assert ensure_directory_id(disk, DIRECTORY) == ensure_directory_id(disk, DIRECTORY)
 
 
 def meet_a_peer(disk: SimulatedDisk) -> None:
@@ -205,7 +205,7 @@ def test_each_operation_fails_once(
             assert not open_files
         if isinstance(failed, DiskFull):
             assert number == errno.ENOSPC
-            assert f"no room for {failed.needed_bytes} bytes in {failed.file}" in str(failed)
+            assert f"no space for {failed.needed_bytes} bytes in {failed.file}" in str(failed)
         assert failed is None or failed.error.errno == number
         work(disk)
     raise AssertionError("the work does not end")

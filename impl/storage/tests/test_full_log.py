@@ -11,7 +11,7 @@ import pytest
 from harness.simulation.disk import SimulatedDisk
 from impl.raft.messages import HardState
 from impl.storage.codec import segment_name
-from impl.storage.errors import DiskFull, StorageFailed, lacks_room
+from impl.storage.errors import DiskFull, StorageFailed, is_out_of_space
 from impl.storage.tests.crash_checks import IDENTITY, SEGMENT_BYTES, base, entry
 from impl.storage.wal import Wal
 
@@ -162,6 +162,6 @@ def test_the_reserve_is_made_once_and_again_when_it_was_used():
 
 
 def test_only_the_system_says_that_there_is_no_room():
-    assert lacks_room(OSError(errno.EDQUOT, "Disk quota exceeded"))
-    assert not lacks_room(OSError(errno.EIO, "Input/output error"))
-    assert not lacks_room(ValueError("no room"))
+    assert is_out_of_space(OSError(errno.EDQUOT, "Disk quota exceeded"))
+    assert not is_out_of_space(OSError(errno.EIO, "Input/output error"))
+    assert not is_out_of_space(ValueError("no room"))

@@ -21,9 +21,9 @@ from impl.storage.identity import (
     check_identity,
     decode_identity,
     encode_identity,
+    ensure_directory_id,
     new_incarnation,
     read_identity_file,
-    settled_directory_id,
 )
 from impl.storage.initialization import format_directory
 
@@ -79,12 +79,12 @@ def test_a_directory_of_the_format_before_is_given_its_id_once() -> None:
     disk.remove(FILE)
     disk.open_file(FILE, create=True).write(0, OF_FORMAT_2)
     assert read_identity_file(disk, Path("/d")) == IdentityFile(Identity("town", 1), "", 2)
-    drawn = settled_directory_id(disk, Path("/d"))
+    drawn = ensure_directory_id(disk, Path("/d"))
     assert len(drawn) == 32
     for seed in range(20):
         after = disk.crash(Random(seed))
         assert read_identity_file(after, Path("/d")) == IdentityFile(Identity("town", 1), drawn)
-        assert settled_directory_id(after, Path("/d")) == drawn
+        assert ensure_directory_id(after, Path("/d")) == drawn
     assert disk.list_directory(Path("/d")) == ["identity", "lock", "log-00000000000000000001.segment"]
 
 
@@ -97,7 +97,7 @@ def test_each_directory_that_is_formatted_has_an_id_of_its_own() -> None:
     disk, ids = SimulatedDisk(), set()
     for number in range(3):
         format_directory(disk, Path(f"/d{number}"), Identity("town", 1), None)
-        ids.add(settled_directory_id(disk, Path(f"/d{number}")))
+        ids.add(ensure_directory_id(disk, Path(f"/d{number}")))
     assert len(ids) == 3
 
 

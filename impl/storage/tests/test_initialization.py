@@ -91,9 +91,9 @@ def test_a_log_without_its_identity_file_is_refused(place: tuple[Disk, Path]) ->
     disk, directory = place
     write(disk, directory)
     disk.remove(directory / "identity")
-    with pytest.raises(LogDamaged, match="the file that says whose is missing"):
+    with pytest.raises(LogDamaged, match="its identity file is missing"):
         format_directory(disk, directory, IDENTITY, None)
-    with pytest.raises(LogDamaged, match="the file that says whose is missing"):
+    with pytest.raises(LogDamaged, match="its identity file is missing"):
         Wal.open(disk, directory, IDENTITY, format_new=True)
 
 

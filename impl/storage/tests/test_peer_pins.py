@@ -10,7 +10,7 @@ import pytest
 from harness.simulation.disk import SimulatedDisk
 from impl.storage.checksummed_file import encode_line
 from impl.storage.errors import DiskFull, FormatTooNew, LogDamaged
-from impl.storage.peer_pins import MAX_PINS_OF_A_NODE, PINS_FILE, Pin, Pins, _PinsLine
+from impl.storage.peer_pins import MAX_PINS_PER_NODE, PINS_FILE, Pin, Pins, _PinsLine
 
 DIRECTORY = Path("/d")
 
@@ -24,7 +24,7 @@ def disk() -> SimulatedDisk:
 
 
 def remember(pins: Pins, met: Pin, *told: Pin) -> None:
-    pins.add(pins.news(met, told))
+    pins.add(pins.new_pins(met, told))
 
 
 def test_golden_file(disk: SimulatedDisk) -> None:
@@ -35,7 +35,7 @@ def test_golden_file(disk: SimulatedDisk) -> None:
 def test_the_first_directory_is_kept_whatever_is_met_or_told_later(disk: SimulatedDisk) -> None:
     pins = Pins(disk, DIRECTORY)
     remember(pins, Pin(1, 1, "first"), Pin(1, 1, "second"), Pin(3, 1, "of 3"), Pin(3, 1, "not of 3"))
-    assert pins.news(Pin(1, 1, "third"), [Pin(3, 1, "fourth")]) == []
+    assert pins.new_pins(Pin(1, 1, "third"), [Pin(3, 1, "fourth")]) == []
     assert (pins.directory_of(1, 1), pins.directory_of(3, 1)) == ("first", "of 3")
     assert pins.directory_of(1, 2) == pins.directory_of(2, 1) == ""
 
@@ -60,9 +60,9 @@ def test_a_full_disk_leaves_what_was_known(disk: SimulatedDisk) -> None:
 def test_only_who_is_met_pushes_out_an_earlier_incarnation_of_the_same_node(disk: SimulatedDisk) -> None:
     pins = Pins(disk, DIRECTORY)
     remember(pins, Pin(2, 1, "other"))
-    for incarnation in range(1, MAX_PINS_OF_A_NODE + 1):
+    for incarnation in range(1, MAX_PINS_PER_NODE + 1):
         remember(pins, Pin(1, incarnation, f"d{incarnation}"))
-    assert pins.news(Pin(2, 1, "other"), [Pin(1, 99, "told")]) == []
+    assert pins.new_pins(Pin(2, 1, "other"), [Pin(1, 99, "told")]) == []
     assert pins.directory_of(1, 1) == "d1"
     remember(pins, Pin(1, 99, "met"))
     assert pins.directory_of(1, 1) == ""

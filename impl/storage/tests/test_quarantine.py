@@ -9,7 +9,7 @@ import pytest
 
 from harness.simulation.disk import PowerLost, SimulatedDisk
 from impl.raft.messages import Base, HardState
-from impl.storage.errors import LogDamaged, NotFormatted, SetAsideCutShort, WrongIdentity
+from impl.storage.errors import LogDamaged, NotFormatted, QuarantineInterrupted, WrongIdentity
 from impl.storage.identity import Identity, read_identity
 from impl.storage.initialization import format_directory
 from impl.storage.quarantine import set_aside
@@ -70,7 +70,7 @@ def test_any_segment_that_can_be_read_says_whose_directory_it_is() -> None:
     for name in segments:
         disk.flip_bit(DIRECTORY / name, 0, 0)
     before = disk.list_directory(DIRECTORY)
-    with pytest.raises(LogDamaged, match="neither it nor a segment says whose directory it is"):
+    with pytest.raises(LogDamaged, match="neither it nor any segment identifies the owner"):
         set_aside(disk, DIRECTORY)
     assert disk.list_directory(DIRECTORY) == before
     disk.flip_bit(DIRECTORY / segments[-1], 0, 0)
@@ -104,7 +104,7 @@ def test_cut_short_anywhere_the_old_log_is_never_used_and_it_can_be_done_again()
             found = read_identity(after, DIRECTORY)
             if found is None:
                 assert not done
-                with pytest.raises(SetAsideCutShort):
+                with pytest.raises(QuarantineInterrupted):
                     format_directory(after, DIRECTORY, IDENTITY, Base())
                 if seed % 2:
                     assert set_aside(after, DIRECTORY, segment_bytes=SEGMENT_BYTES).before.node_id == IDENTITY.node_id

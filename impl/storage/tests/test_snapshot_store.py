@@ -11,7 +11,7 @@ from harness.simulation.disk import SimulatedDisk
 from impl.runtime.checksum import crc32c
 from impl.storage import snapshot_file, snapshots
 from impl.storage.errors import DiskFull, FormatTooNew, SnapshotDamaged, SnapshotMissing
-from impl.storage.snapshots import ReceivedSoFar, SnapshotStoreStatistics
+from impl.storage.snapshots import ReceiveProgress, SnapshotStoreStatistics
 from impl.storage.tests.snapshot_files import (
     BASE,
     BLOCK_BYTES,
@@ -57,7 +57,7 @@ def test_a_snapshot_is_checked_before_its_first_piece_and_then_only_afresh(monke
     sizes.clear()
     store.read(BASE, 10, 10)
     assert sizes == [10]
-    store.read(BASE, 0, 10, afresh=True)
+    store.read(BASE, 0, 10, reverify=True)
     assert sum(sizes) > len(WHOLE)
 
 
@@ -83,7 +83,7 @@ def test_a_snapshot_that_rots_during_a_transfer_is_set_aside_when_the_next_one_b
     disk.flip_bit(DIRECTORY / NAME, len(WHOLE) - 1, 0)
     assert store.read(BASE, 10, 10)[0] == WHOLE[10:20]
     with pytest.raises(SnapshotMissing):
-        store.read(BASE, 0, 10, afresh=True)
+        store.read(BASE, 0, 10, reverify=True)
     for _ in range(2):
         with pytest.raises(SnapshotMissing):
             store.read(BASE, 0, 10)
@@ -103,12 +103,12 @@ def test_what_was_received_and_then_removed_is_received_again() -> None:
 
 def test_an_empty_piece_changes_nothing() -> None:
     store = opened(disk := new_disk())
-    assert store.store(BASE, 0, b"", len(WHOLE)) == ReceivedSoFar(0, complete=False)
+    assert store.store(BASE, 0, b"", len(WHOLE)) == ReceiveProgress(0, complete=False)
     assert "snapshots" not in disk.list_directory(DATA)
 
 
 def test_pieces_have_a_greatest_size(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(snapshots, "MAX_PIECE_BYTES", 50)
+    monkeypatch.setattr(snapshots, "MAX_CHUNK_BYTES", 50)
     store = opened(new_disk())
     write(store)
     assert store.read(BASE, 0, 1000) == (WHOLE[:50], len(WHOLE))
@@ -148,7 +148,7 @@ def test_the_name_of_a_snapshot_is_durable_before_anything_relies_on_it() -> Non
 def test_a_file_under_the_name_of_another_snapshot_is_not_used() -> None:
     disk = new_disk()
     placed(disk, "snapshot-00000000000000000020-00000000000000000003", WHOLE)
-    with pytest.raises(SnapshotDamaged, match="it says that it ends somewhere else"):
+    with pytest.raises(SnapshotDamaged, match="its header names a different last entry"):
         payload_of(opened(disk), NEWER)
 
 

@@ -15,7 +15,7 @@ from impl.storage import snapshot_file, snapshots
 from impl.storage.disk import RealDisk
 from impl.storage.errors import DiskFull, SnapshotDamaged, SnapshotMissing, StorageFailed
 from impl.storage.identity import Identity
-from impl.storage.snapshots import FOOTER_BYTES, MAX_PIECE_BYTES, PREFIX_BYTES, ReceivedSoFar, SnapshotStore
+from impl.storage.snapshots import FOOTER_BYTES, MAX_CHUNK_BYTES, PREFIX_BYTES, ReceiveProgress, SnapshotStore
 from impl.storage.tests.snapshot_files import (
     BASE,
     BLOCK_BYTES,
@@ -84,7 +84,7 @@ def test_a_snapshot_that_is_given_up_leaves_nothing() -> None:
     writer.abort()
     writer.abort()
     assert disk.list_directory(DIRECTORY) == []
-    with pytest.raises(SnapshotMissing, match="there is no snapshot"):
+    with pytest.raises(SnapshotMissing, match=r"snapshot .* does not exist"):
         store.open(BASE)
     with pytest.raises(SnapshotMissing):
         store.read(BASE, 0, 10)
@@ -251,7 +251,7 @@ def test_every_byte_flipped_on_the_way_starts_reception_over() -> None:
         store = opened(new_disk())
         damaged = bytearray(WHOLE)
         damaged[offset] ^= 1 << offset % 8
-        assert store.store(BASE, 0, bytes(damaged), len(WHOLE)) == ReceivedSoFar(0, complete=False)
+        assert store.store(BASE, 0, bytes(damaged), len(WHOLE)) == ReceiveProgress(0, complete=False)
         assert store.newest() is None
         assert store.statistics().started_over == 1
         assert receive(store).complete
@@ -264,7 +264,7 @@ def test_a_snapshot_cut_anywhere_or_with_something_behind_is_not_whole() -> None
         placed(disk, NAME, WHOLE[:size])
         with pytest.raises(SnapshotDamaged):
             payload_of(opened(disk))
-    assert opened(new_disk()).store(BASE, 0, WHOLE + b"\0", len(WHOLE) + 1) == ReceivedSoFar(0, complete=False)
+    assert opened(new_disk()).store(BASE, 0, WHOLE + b"\0", len(WHOLE) + 1) == ReceiveProgress(0, complete=False)
 
 
 def test_blocks_of_two_snapshots_do_not_pass_for_one() -> None:
@@ -276,7 +276,7 @@ def test_blocks_of_two_snapshots_do_not_pass_for_one() -> None:
         cut = begin + blocks * stride
         store = opened(new_disk())
         store.store(BASE, 0, WHOLE[:cut], len(WHOLE))
-        assert store.store(BASE, cut, other[cut:], len(other)) == ReceivedSoFar(0, complete=False)
+        assert store.store(BASE, cut, other[cut:], len(other)) == ReceiveProgress(0, complete=False)
         assert receive(store, BASE, other).complete
         assert payload_of(store) == PAYLOAD[::-1]
 
@@ -286,7 +286,7 @@ def test_the_snapshot_of_another_group_is_refused(identity: Identity) -> None:
     assert not opened(new_disk(), identity).store(BASE, 0, WHOLE, len(WHOLE)).complete
     store = opened(disk := new_disk())
     write(store)
-    with pytest.raises(SnapshotDamaged, match="it is that of group 0 of cluster 'town'"):
+    with pytest.raises(SnapshotDamaged, match="it belongs to group 0 of cluster 'town'"):
         opened(disk, identity).newest()
 
 
@@ -300,13 +300,13 @@ def test_a_base_that_is_not_that_of_the_header_is_refused() -> None:
 
 def test_pieces_that_do_not_go_on_change_nothing_and_are_told_where_to() -> None:
     store = opened(new_disk())
-    assert store.store(BASE, 30, WHOLE[30:60], len(WHOLE)) == ReceivedSoFar(0, complete=False)
-    assert store.store(BASE, 0, WHOLE[:30], len(WHOLE)) == ReceivedSoFar(30, complete=False)
-    assert store.store(BASE, 0, WHOLE[:30], len(WHOLE)) == ReceivedSoFar(30, complete=False)
-    assert store.store(BASE, 40, WHOLE[40:50], len(WHOLE)) == ReceivedSoFar(30, complete=False)
-    assert store.store(BASE, 20, WHOLE[20:50], len(WHOLE)) == ReceivedSoFar(30, complete=False)
-    assert store.store(BASE, 30, WHOLE[30:], len(WHOLE)) == ReceivedSoFar(len(WHOLE), complete=True)
-    assert store.store(BASE, 0, WHOLE[:30], len(WHOLE)) == ReceivedSoFar(len(WHOLE), complete=True), "a late one"
+    assert store.store(BASE, 30, WHOLE[30:60], len(WHOLE)) == ReceiveProgress(0, complete=False)
+    assert store.store(BASE, 0, WHOLE[:30], len(WHOLE)) == ReceiveProgress(30, complete=False)
+    assert store.store(BASE, 0, WHOLE[:30], len(WHOLE)) == ReceiveProgress(30, complete=False)
+    assert store.store(BASE, 40, WHOLE[40:50], len(WHOLE)) == ReceiveProgress(30, complete=False)
+    assert store.store(BASE, 20, WHOLE[20:50], len(WHOLE)) == ReceiveProgress(30, complete=False)
+    assert store.store(BASE, 30, WHOLE[30:], len(WHOLE)) == ReceiveProgress(len(WHOLE), complete=True)
+    assert store.store(BASE, 0, WHOLE[:30], len(WHOLE)) == ReceiveProgress(len(WHOLE), complete=True), "a late one"
 
 
 def test_a_reception_that_was_complete_but_not_renamed_is_completed_by_any_piece() -> None:
@@ -329,8 +329,8 @@ def test_another_snapshot_replaces_the_one_that_is_being_received() -> None:
 
 
 def test_a_piece_that_is_too_large_is_refused() -> None:
-    with pytest.raises(ValueError, match="at most"):
-        opened(new_disk()).store(BASE, 0, bytes(MAX_PIECE_BYTES + 1), MAX_PIECE_BYTES + 1)
+    with pytest.raises(ValueError, match="exceeds the limit"):
+        opened(new_disk()).store(BASE, 0, bytes(MAX_CHUNK_BYTES + 1), MAX_CHUNK_BYTES + 1)
 
 
 def test_no_damage_makes_it_read_more_than_a_block_at_once(monkeypatch):
@@ -340,6 +340,6 @@ def test_no_damage_makes_it_read_more_than_a_block_at_once(monkeypatch):
     asked = []
     read_at = disk.read_at
     monkeypatch.setattr(disk, "read_at", lambda path, offset, size: asked.append(size) or read_at(path, offset, size))
-    with pytest.raises(SnapshotDamaged, match="block 1 is cut off or has no possible length"):
+    with pytest.raises(SnapshotDamaged, match="block 1 is truncated or has an invalid length"):
         list(snapshot_file.payload(disk, path))
     assert max(asked) <= max(BLOCK_BYTES, begin)

@@ -38,7 +38,7 @@ from impl.storage.wal import DEFAULT_SEGMENT_BYTES, Wal
 def test_a_new_directory_is_empty_and_stays_so(place: tuple[Disk, Path]) -> None:
     for _ in range(2):
         wal, recovered = Wal.open(*place, IDENTITY, format_new=True)
-        assert (state_of(recovered), recovered.cut_bytes) == (EMPTY, 0)
+        assert (state_of(recovered), recovered.torn_bytes) == (EMPTY, 0)
         found = wal.statistics()
         assert (found.frames, found.segments, found.syncs, found.last_index) == (1, 1, 0, 0)
         assert found.allocated_bytes == DEFAULT_SEGMENT_BYTES
@@ -48,7 +48,7 @@ def test_a_new_directory_is_empty_and_stays_so(place: tuple[Disk, Path]) -> None
 def test_what_was_written_comes_back(place: tuple[Disk, Path]) -> None:
     written = write(*place)
     wal, recovered = Wal.open(*place, IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
-    assert (state_of(recovered), recovered.cut_bytes) == (STATES[-1], 0)
+    assert (state_of(recovered), recovered.torn_bytes) == (STATES[-1], 0)
     found = wal.statistics()
     assert written.syncs == written.frames - 1 == len(SCRIPT)
     assert found == replace(written, syncs=0)
@@ -129,7 +129,7 @@ def test_a_segment_whose_first_frame_was_torn_makes_room_for_a_larger_one() -> N
     torn.close()
     wal, recovered = Wal.open(before, directory, IDENTITY, segment_bytes=1000)
     assert [one.index for one in recovered.entries] == [1]
-    assert recovered.cut_bytes
+    assert recovered.torn_bytes
     wal.append(None, [entry(2, 1, 3000)])
     wal.append(None, [entry(3, 1, 700)])
     wal.append(None, [], base(1, 1, 1))
@@ -167,8 +167,8 @@ def test_each_segment_is_read_once_and_the_next_one_ahead(tmp_path: Path):
         (errno.ENOSPC, "Free some space"),
         (errno.EDQUOT, "raise the disk quota"),
         (errno.EFBIG, "limit on the size of a file"),
-        (errno.EROFS, "the right to write"),
-        (errno.EIO, "Look at the disk"),
+        (errno.EROFS, "write permission"),
+        (errno.EIO, "Check the disk"),
     ],
 )
 def test_a_failure_names_operation_file_and_advice(number: int, advice: str) -> None:
@@ -197,12 +197,12 @@ def test_a_base_that_breaks_the_rules_is_refused() -> None:
     for wrong, problem in [
         (base(1, 3), "the base goes back from 2 to 1"),
         (base(3, 2), "the term of the base goes back from 3 to 2"),
-        (base(2, 4), "the base at 2 is of term 3 and of term 4"),
+        (base(2, 4), "the base at 2 has conflicting terms 3 and 4"),
         (Base(4, 4, configuration_index=5), "the configuration of the base at 4 is from 5"),
     ]:
         with pytest.raises(Discontinuity, match=problem):
             wal.append(None, [], wrong)
-    with pytest.raises(Discontinuity, match="entry 2 is not behind the base at 2"):
+    with pytest.raises(Discontinuity, match="entry 2 is not after the base at 2"):
         wal.append(None, [entry(2, 4)])
     with pytest.raises(Discontinuity, match="entry 5 cannot follow entry 3"):
         wal.append(None, [entry(5, 4)], base(3, 4))
@@ -289,7 +289,7 @@ def test_any_history_survives_any_reopening(script: list[Write], segment_bytes: 
         if data.draw(st.booleans()):
             wal.close()
             wal, recovered = Wal.open(disk, directory, IDENTITY, segment_bytes=segment_bytes, format_new=True)
-            assert (state_of(recovered), recovered.cut_bytes) == (state, 0)
+            assert (state_of(recovered), recovered.torn_bytes) == (state, 0)
 
 
 @given(scripts(), st.integers(0, 80), st.randoms(use_true_random=False), st.booleans())
