@@ -1,4 +1,4 @@
-"""Defines the commands ``telegraft demo`` and ``telegraft harness``.
+"""Defines the commands ``telegraft demo``, ``telegraft verify`` and ``telegraft harness``.
 
 Exit codes: 0 valid, 1 invalid, 2 usage error, 3 unknown, 130 interrupted.
 """
@@ -6,10 +6,12 @@ Exit codes: 0 valid, 1 invalid, 2 usage error, 3 unknown, 130 interrupted.
 from __future__ import annotations
 
 import difflib
+import os
 import random
 import sys
 import time
 from contextlib import suppress
+from importlib.util import find_spec
 from pathlib import Path
 from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Annotated, Any
@@ -18,23 +20,22 @@ import msgspec
 import typer
 
 from harness.faults.registry import FAMILIES
-from harness.options import RUNS, Junit, Markdown, Out
 from harness.run.params import (
     ALL_FAULTS,
-    FAMILY_NAMES,
+    DEFAULT_FAULTS,
     MAX_CLIENTS,
     MAX_DURATION_S,
     MAX_NODES,
     MIN_DURATION_S,
-    ON_REQUEST,
+    OPTIONAL_FAULTS,
+    RUNS,
     CustomParams,
     RunParams,
 )
-from harness.verify.cli import verify
 from impl.cli.options import JsonOption
 from impl.cli.plain_help import PlainGroup
 from impl.runtime.output import EXIT_INTERRUPTED, EXIT_USAGE
-from linearizability.ci_report import CheckResult, write_ci_reports
+from linearizability.ci_report import JUNIT_HELP, MARKDOWN_HELP, CheckResult, write_ci_reports
 from linearizability.verdict import Verdict
 from model_checks.mutants.demo_bugs import DEMONSTRATED, IN_SESSIONS
 
@@ -44,6 +45,30 @@ if TYPE_CHECKING:
 
 SEEDS = 1_000_000
 """Upper bound of randomly chosen seeds, which keeps them easy to type."""
+
+
+def _reset_report(context: typer.Context, option: typer.CallbackParam, path: Path | None) -> Path | None:
+    """Write an ``unknown`` report before the other options are parsed. A bad path then fails early, and a usage error
+    or a kill cannot leave the report of an earlier run in place."""
+    if path is not None:
+        command = context.command_path
+        result = CheckResult(
+            command, Verdict.UNKNOWN, 0.0, command, "the command ended without a verdict; see its output"
+        )
+        junit, markdown = (path, None) if option.name == "junit" else (None, path)
+        if errors := write_ci_reports(command, [result], junit=junit, markdown=markdown):
+            raise typer.BadParameter(errors[0])
+    return path
+
+
+Junit = Annotated[
+    Path | None, typer.Option("--junit", metavar="FILE", callback=_reset_report, is_eager=True, help=JUNIT_HELP)
+]
+Markdown = Annotated[
+    Path | None, typer.Option("--markdown", metavar="FILE", callback=_reset_report, is_eager=True, help=MARKDOWN_HELP)
+]
+Out = Annotated[Path, typer.Option("--out", help="The parent folder of run folders.")]
+
 
 Seed = Annotated[int | None, typer.Option("--seed", min=0, help="Seed of the fault schedule; random by default.")]
 Bug = Annotated[str, typer.Option("--bug", help=f"Run nodes with an injected bug: {', '.join(DEMONSTRATED)}.")]
@@ -63,9 +88,7 @@ Trace = Annotated[
 NoReport = Annotated[bool, typer.Option("--no-report", help="Do not write report.html.")]
 RunDir = Annotated[Path, typer.Argument(help="The folder of a run, for example runs/latest.")]
 
-harness_app = typer.Typer(
-    cls=PlainGroup, help="Break real clusters, and judge what they said meanwhile.", no_args_is_help=True
-)
+harness_app = typer.Typer(cls=PlainGroup, help="Run fault-injection tests on real clusters.", no_args_is_help=True)
 
 
 def register(app: typer.Typer) -> None:
@@ -85,11 +108,16 @@ def demo(
     no_report: NoReport = False,
     trace: Trace = False,
 ) -> None:
-    """Real nodes, clients that chat, random faults, and a verdict on everything the clients were told."""
+    """Run a chat workload on a local cluster under random faults, and check its history."""
     params = RunParams(
-        seed=chosen(seed), bug=known(bug), duration_s=duration, nodes=nodes, trace=trace, sessions=bug in IN_SESSIONS
+        seed=choose_seed(seed),
+        bug=validate_bug(bug),
+        duration_s=duration,
+        nodes=nodes,
+        trace=trace,
+        sessions=bug in IN_SESSIONS,
     )
-    status = carry_out(params, out, json=json, report=not no_report)
+    status = execute_run(params, out, json=json, report=not no_report)
     if sys.stdout.isatty() and not json and not bug and status != EXIT_INTERRUPTED:
         _restart_for_guests(out / "latest" / "nodes")
     raise typer.Exit(status)
@@ -105,6 +133,36 @@ def _restart_for_guests(nodes: Path) -> None:
         trio.run(restart_for_guests, nodes, typer.echo)
     except* KeyboardInterrupt:  # trio wraps it if a nursery was open
         pass
+
+
+def verify(
+    full: Annotated[
+        bool, typer.Option("--full", help="Check every model profile, and clusters of 4 and 5 nodes too.")
+    ] = False,
+    seed: Annotated[int, typer.Option(min=0, help="The seed of the fault run and of the random campaigns.")] = 1,
+    jobs: Annotated[int, typer.Option(min=1, help="Checks to run in parallel.", show_default="all cores")] = (
+        os.cpu_count() or 1
+    ),
+    out: Out = RUNS,
+    json: JsonOption = False,
+    junit: Junit = None,
+    markdown: Markdown = None,
+) -> None:
+    """Check that the code conforms to the specification. Exit code: 0 valid, 1 invalid, 3 unknown."""
+    from harness.verify.checks import stages
+    from harness.verify.runner import Results
+
+    try:
+        results = Results("telegraft verify", out / "verify", junit=junit, markdown=markdown)
+    except OSError as error:
+        raise typer.BadParameter(f"{out} cannot be written: {error.strerror}", param_hint="--out") from None
+    plan = stages(full=full, seed=seed, folder=results.folder)
+    for stage in plan:
+        for check in stage:
+            results.expect(check)
+    results.progress(f"running {len(results.checks)} checks on the code in {Path(__file__).parents[1]}")
+    results.collect(lambda: results.run_stages(plan, jobs))
+    raise typer.Exit(results.report(as_json=json))
 
 
 @harness_app.command("run")
@@ -138,8 +196,8 @@ def run_command(
         str,
         typer.Option(
             "--faults",
-            help=f"Comma-separated fault families, or none. `all` is {', '.join(FAMILY_NAMES)}; with --system, "
-            f"without disk faults. On request: {', '.join(ON_REQUEST)}. If a family that you name does not fire, the "
+            help=f"Comma-separated fault families, or none. `all` is {', '.join(DEFAULT_FAULTS)}; with --system, "
+            f"without disk faults. Optional: {', '.join(OPTIONAL_FAULTS)}. If a named family does not fire, the "
             "verdict is unknown.",
         ),
     ] = ALL_FAULTS,
@@ -168,9 +226,9 @@ def run_command(
 ) -> None:
     """Run a fault-injection test. Exit code: 0 valid, 1 invalid, 2 usage error, 3 unknown."""
     if list_systems:
-        from harness.systems.registry import listed
+        from harness.systems.registry import describe_systems
 
-        typer.echo(listed())
+        typer.echo(describe_systems())
         return
     if state_machine is not None and model not in ("", "kv"):
         raise typer.BadParameter(f"invalid model {model!r}; --state-machine supports only kv", param_hint="--model")
@@ -184,21 +242,24 @@ def run_command(
             "sessions require the chat workload and cannot be used with --state-machine",
             param_hint="--sessions" if sessions else "--bug",
         )
-    if secured:
-        check_secured(alone=not system and state_machine is None)
+    if secured and (system or state_machine is not None):
+        raise typer.BadParameter("--secured requires the chat workload", param_hint="--secured")
+    if secured and find_spec("cryptography") is None:
+        message = "generating certificates requires an optional package: pip install cryptography"
+        raise typer.BadParameter(message, param_hint="--secured")
     if not system and option:
         raise typer.BadParameter("--option requires --system", param_hint="--option")
-    wanted = families(faults)
+    wanted = parse_faults(faults)
     if lose_unsynced and wanted and "kill" not in wanted:
         raise typer.BadParameter(
-            f"unsynced writes are lost at a kill, and there is none: --faults has {', '.join(wanted)}",
+            f"--lose-unsynced requires the kill fault, but --faults has only {', '.join(wanted)}",
             param_hint="--lose-unsynced",
         )
     try:
         params = RunParams(
             name=name,
-            seed=chosen(seed),
-            bug=known(bug),
+            seed=choose_seed(seed),
+            bug=validate_bug(bug),
             duration_s=duration,
             nodes=nodes,
             clients=clients,
@@ -226,11 +287,11 @@ def run_command(
                 param_hint="--system",
             )
         try:
-            chose_faults = not set(wanted).issuperset(FAMILY_NAMES)
+            chose_faults = not set(wanted).issuperset(DEFAULT_FAULTS)
             params = params_for(params, system, model, option or [], chose_faults=chose_faults)
         except SystemUnusable as error:
             raise typer.BadParameter(str(error), param_hint=error.option) from None
-    raise typer.Exit(carry_out(params, out, json=json, report=not no_report, junit=junit, markdown=markdown))
+    raise typer.Exit(execute_run(params, out, json=json, report=not no_report, junit=junit, markdown=markdown))
 
 
 @harness_app.command("new-system")
@@ -246,13 +307,13 @@ def new_system_command(
         with path.open("x", encoding="utf-8") as file:
             file.write((files("harness.systems") / "template.txt").read_text(encoding="utf-8"))
     except FileExistsError:
-        raise typer.BadParameter(f"{path} exists: name another file", param_hint="PATH") from None
+        raise typer.BadParameter(f"{path} already exists; choose another path", param_hint="PATH") from None
     except OSError as error:
         raise typer.BadParameter(f"{path} cannot be written: {error.strerror}", param_hint="PATH") from None
     run = f"telegraft harness run --system {path}"
     typer.echo(
-        f"Fill in the five functions of {path}. Whether they work: {run} --duration 5 --faults none\n"
-        f"Then, with all faults: {run}"
+        f"Implement the five methods in {path}, then test the adapter: {run} --duration 5 --faults none\n"
+        f"Then run with all faults: {run}"
     )
 
 
@@ -266,7 +327,7 @@ def replay_command(run_dir: RunDir, json: JsonOption = False, out: Out = RUNS, n
         schedule = load_schedule(run_dir, params)
     except NotARunFolder as error:
         raise typer.BadParameter(str(error), param_hint="RUN_DIR") from None
-    raise typer.Exit(carry_out(params, out, json=json, report=not no_report, schedule=schedule))
+    raise typer.Exit(execute_run(params, out, json=json, report=not no_report, schedule=schedule))
 
 
 @harness_app.command("report")
@@ -296,11 +357,11 @@ def day_command(
     """Run a scripted day under load: membership changes, restarts, full and slow disks, a 200 MB snapshot."""
     from harness.chat.day.params import DayParams
 
-    params = DayParams(seed=chosen(seed), duration_scale=duration_scale)
-    raise typer.Exit(carry_out(params, out, json=json, report=not no_report))
+    params = DayParams(seed=choose_seed(seed), duration_scale=duration_scale)
+    raise typer.Exit(execute_run(params, out, json=json, report=not no_report))
 
 
-def kind_of(params: RunParams) -> type[Run[Any]]:
+def run_class(params: RunParams) -> type[Run[Any]]:
     """Return the class that executes this run: the system's own, or the generic one."""
     from harness.systems import registry
 
@@ -309,7 +370,7 @@ def kind_of(params: RunParams) -> type[Run[Any]]:
     return run
 
 
-def carry_out(
+def execute_run(
     params: RunParams,
     out: Path,
     *,
@@ -326,21 +387,21 @@ def carry_out(
     from harness.run.display import LiveDisplay, PlainLines
     from harness.run.runner import run
     from harness.run.summary import headline_text, show
-    from harness.systems.registry import SystemUnknown
+    from harness.systems.registry import SystemUnusable
     from linearizability.output import OutputLost, writing_to
 
     started = time.monotonic()
-    words = Console(stderr=True)
-    display = LiveDisplay(words) if words.is_terminal and not words.is_dumb_terminal else PlainLines(words)
+    console = Console(stderr=True)
+    display = LiveDisplay(console) if console.is_terminal and not console.is_dumb_terminal else PlainLines(console)
     try:
-        outcome = trio.run(lambda: run(params, out, display, kind_of(params), report=report, schedule=schedule))
+        outcome = trio.run(lambda: run(params, out, display, run_class(params), report=report, schedule=schedule))
     except KeyboardInterrupt:
         typer.echo("telegraft: interrupted before the run's verdict was written", err=True)
         return EXIT_INTERRUPTED
-    except SystemUnknown as error:  # a replay whose adapter is gone
+    except SystemUnusable as error:  # a replay whose adapter is gone
         raise typer.BadParameter(str(error), param_hint="RUN_DIR") from None
     except OSError as error:
-        typer.echo(f"telegraft: the run cannot be recorded: {error}. Name another folder with --out", err=True)
+        typer.echo(f"telegraft: the run cannot be recorded: {error}. Choose another folder with --out", err=True)
         return EXIT_USAGE
     finally:
         display.close()
@@ -362,15 +423,15 @@ def carry_out(
             typer.echo(f"telegraft: the verdict cannot be written to standard output ({lost}): ", err=True, nl=False)
             typer.echo(f"it is in {outcome.folder.verdict}", err=True)
         return EXIT_USAGE
-    return 2 if errors else outcome.exit_code
+    return EXIT_USAGE if errors else outcome.exit_code
 
 
-def chosen(seed: int | None) -> int:
+def choose_seed(seed: int | None) -> int:
     """Return the given seed, or a random one."""
     return random.SystemRandom().randrange(SEEDS) if seed is None else seed
 
 
-def known(bug: str) -> str:
+def validate_bug(bug: str) -> str:
     """Return the name of the injected bug, which may be empty. Raise ``BadParameter`` if it is unknown."""
     if bug and bug not in DEMONSTRATED:
         near = difflib.get_close_matches(bug, DEMONSTRATED, n=1)
@@ -380,30 +441,15 @@ def known(bug: str) -> str:
     return bug
 
 
-def check_secured(*, alone: bool) -> None:
-    """Raise ``BadParameter`` if ``--secured`` cannot be used. ``alone`` is true for the chat workload."""
-    from importlib.util import find_spec
-
-    if not alone:
-        raise typer.BadParameter("--secured requires the chat workload", param_hint="--secured")
-    if find_spec("cryptography") is None:
-        words = "generating certificates requires an optional package: pip install cryptography"
-        raise typer.BadParameter(words, param_hint="--secured")
-
-
-def families(text: str) -> tuple[str, ...]:
+def parse_faults(text: str) -> tuple[str, ...]:
     """Parse a comma-separated list of fault families. Raise ``BadParameter`` for an unknown one."""
-    known = tuple(FAMILIES)
     names = [name.strip() for name in text.split(",") if name.strip() not in {"", "none"}]
     if ALL_FAULTS in names:
-        names = [*FAMILY_NAMES, *(name for name in names if name != ALL_FAULTS)]
-    strange = [name for name in names if name not in known]
-    if strange:
-        raise typer.BadParameter(
-            f"unknown fault family {strange[0]!r}; expected one of {', '.join(known)}, all, none",
-            param_hint="--faults",
-        )
-    return tuple(name for name in known if name in names)
+        names = [*DEFAULT_FAULTS, *(name for name in names if name != ALL_FAULTS)]
+    if unknown := [name for name in names if name not in FAMILIES]:
+        message = f"unknown fault family {unknown[0]!r}; expected one of {', '.join(FAMILIES)}, all, none"
+        raise typer.BadParameter(message, param_hint="--faults")
+    return tuple(name for name in FAMILIES if name in names)
 
 
 def to_json(value: dict[str, Any]) -> str:

@@ -33,7 +33,7 @@ RESERVED_INDICES = 100
 """Number of leading indices left free, so that a workload can prepend operations that it discovers later."""
 
 
-class Misrecorded(RuntimeError):
+class MalformedHistory(RuntimeError):
     """A call would make the history malformed. This is a bug in the harness, not in the system under test."""
 
 
@@ -90,16 +90,16 @@ class Recorder:
         return sum(tally.ok for tally in self.tallies.values())
 
     @property
-    def under_way(self) -> int:
+    def in_flight(self) -> int:
         """The number of operations in flight."""
         return len(self._open)
 
     def invoke(self, process: int, f: str, request: Value) -> int:
         """Record that ``process`` is about to call ``f``; returns the record's index."""
         if process in self._open:
-            raise Misrecorded(f"process {process} invoked {f} while its {self._open[process]} is under way")
+            raise MalformedHistory(f"process {process} invoked {f} while its {self._open[process]} is pending")
         if process in self._retired:
-            raise Misrecorded(f"process {process} went on after an unknown outcome; it is {process + self._lanes} now")
+            raise MalformedHistory(f"process {process} continued after an unknown outcome; use {process + self._lanes}")
         self._open[process] = f
         self.tallies.setdefault(f, Tally()).pending += 1
         return self._write(process, "invoke", f, request)
@@ -108,7 +108,7 @@ class Recorder:
         """Record the outcome of the pending operation, and return the process number to continue with."""
         f = self._open.pop(process, None)
         if f is None:
-            raise Misrecorded(f"process {process} completed an operation that it never invoked")
+            raise MalformedHistory(f"process {process} completed an operation that it never invoked")
         tally = self.tallies[f]
         tally.pending -= 1
         if outcome == "ok":
@@ -128,7 +128,7 @@ class Recorder:
     def abandon(self, process: int) -> int:
         """Leave the operation pending permanently, and return the process number to continue with."""
         if self._open.pop(process, None) is None:
-            raise Misrecorded(f"process {process} abandoned an operation that it never invoked")
+            raise MalformedHistory(f"process {process} abandoned an operation that it never invoked")
         self._retired.add(process)
         return process + self._lanes
 

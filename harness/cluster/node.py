@@ -1,8 +1,8 @@
 """Supervises the nodes of a cluster under test: starts, pauses, kills and stops their processes.
 
 A node is ``down``, ``up`` or ``paused``. If it exits by itself, or fails to shut down cleanly after SIGTERM, that is a
-*disorder*, and the verdict cannot be ``valid``. The crash watcher, a fault or the end of the run may notice it first,
-so the node keeps each disorder until ``take_failures`` collects it.
+*failure*, and the verdict cannot be ``valid``. The crash watcher, a fault or the end of the run may notice it first,
+so the node keeps each failure until ``take_failures`` collects it.
 
 A node may consist of several processes. All are killed together, but only the first, the server, is paused. Their
 output goes to one log file: unlike a pipe, a file never blocks the writer.
@@ -23,7 +23,7 @@ import trio
 from harness.cluster.disk_control import DiskControl
 from harness.cluster.interface import NodeFailed
 from harness.cluster.links import Links
-from harness.cluster.preload import NotPossible, SteppedClock, joined
+from harness.cluster.preload import FaultUnsupported, SteppedClock, merge_environments
 from harness.cluster.unsynced_writes import Journal
 from impl.runtime.supervisor import (
     POLL_S,
@@ -127,9 +127,9 @@ class SupervisedNode:
         self.processes, self.crashed = [], ""
         commands, environment = self.commands(), node_environment()
         if self.journal is not None:
-            environment = joined(environment, await trio.to_thread.run_sync(self.journal.begin))
+            environment = merge_environments(environment, await trio.to_thread.run_sync(self.journal.begin))
         if self.clock is not None:
-            environment = joined(environment, self.clock.environment)
+            environment = merge_environments(environment, self.clock.environment)
         for command in commands:
             try:
                 process = spawn(
@@ -161,8 +161,8 @@ class SupervisedNode:
             if was_up and self.journal is not None:
                 try:
                     self.writes_lost += await trio.to_thread.run_sync(self.journal.undo)
-                except NotPossible as error:
-                    self.failures.append(f"node {self.node_id} could not lose its unsynced writes: {error}")
+                except FaultUnsupported as error:
+                    self.failures.append(f"node {self.node_id} could not discard its unsynced writes: {error}")
 
     async def _kill(self) -> None:
         self.note_crash()
@@ -172,7 +172,7 @@ class SupervisedNode:
         self._signal(signal.SIGKILL)
         await self._reap()
         if self._returncode not in (None, -signal.SIGKILL):  # it exited before the signal
-            self._note("ended by itself")
+            self._note("exited unexpectedly")
 
     async def stop(self) -> bool:
         """Stop the node at the end of a run. Return False if it crashed or did not shut down cleanly."""
@@ -186,12 +186,11 @@ class SupervisedNode:
         self.resume()
         self.state = "down"
         if not await terminate(self.processes, STOP_TIMEOUT_S, self.move_on_after):
-            self._note(f"did not end within {STOP_TIMEOUT_S:g} s of SIGTERM")
+            self._note(f"did not exit within {STOP_TIMEOUT_S:g} s of SIGTERM")
             return False
         if self._returncode != 0:
-            self._note("did not end in order after SIGTERM")
-            return False
-        return True
+            self._note("did not exit cleanly after SIGTERM")
+        return self._returncode == 0
 
     def kill_now(self) -> None:
         """Send SIGKILL and block for up to a second per process. Use only as a last resort."""
@@ -220,7 +219,7 @@ class SupervisedNode:
         if self.state == "down" or self._returncode is None:
             return False
         self.state = "down"
-        self.crashed = self._note("ended by itself")
+        self.crashed = self._note("exited unexpectedly")
         self._signal(signal.SIGKILL)
         return True
 
@@ -229,11 +228,11 @@ class SupervisedNode:
         """The exit code of the first process that has exited, or None."""
         return next((code for process in self.processes if (code := process.poll()) is not None), None)
 
-    def _note(self, disorder: str) -> str:
+    def _note(self, failure: str) -> str:
         how = "" if self._returncode is None else f" ({exit_words(self._returncode)})"
-        words = f"node {self.node_id} {disorder}{how}; its log ends:\n{self.log_tail()}"
-        self.failures.append(words)
-        return words
+        message = f"node {self.node_id} {failure}{how}; its log ends:\n{self.log_tail()}"
+        self.failures.append(message)
+        return message
 
     def log_tail(self) -> str:
         """Return the last lines that were logged since the last start, for an error message."""
@@ -308,12 +307,12 @@ class SupervisedCluster(Generic[N]):
                     preload.remove()
 
     async def check_preloads(self) -> None:
-        """Raise ``NotPossible`` if a process of a node bypasses a library that the faults depend on."""
+        """Raise ``FaultUnsupported`` if a process of a node bypasses a library that the faults depend on."""
         for number, node in self.nodes.items():
             for option, preload in (("--lose-unsynced", node.journal), ("--faults clock-step", node.clock)):
                 processes = family_of(process.pid for process in node.processes)
-                if preload is not None and (gap := await trio.to_thread.run_sync(preload.gap, processes)):
-                    raise NotPossible(f"{option} is not possible for this program: node {number}: {gap}")
+                if preload is not None and (reason := await trio.to_thread.run_sync(preload.bypass_reason, processes)):
+                    raise FaultUnsupported(f"{option} is not supported for this program: node {number}: {reason}")
 
     def kill_now(self) -> None:
         """Send SIGKILL to all nodes. Use only as a last resort."""
@@ -325,13 +324,13 @@ class SupervisedCluster(Generic[N]):
         while True:
             for node in self.nodes.values():
                 node.note_crash()
-            for disorder in self.take_failures():
-                note(disorder)
+            for failure in self.take_failures():
+                note(failure)
             await trio.sleep(CRASH_POLL_S)
 
     def take_failures(self) -> list[str]:
         """Return and clear the descriptions of crashes and unclean shutdowns."""
-        taken = [disorder for node in self.nodes.values() for disorder in node.failures]
+        taken = [failure for node in self.nodes.values() for failure in node.failures]
         for node in self.nodes.values():
             node.failures.clear()
         return taken

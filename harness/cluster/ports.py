@@ -27,14 +27,12 @@ def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
     highest = ephemeral_start() - 1
     found: list[int] = []
     for _ in range(ATTEMPTS):
-        if len(found) == count:
-            return found
         port = chooser.randint(LOWEST_PORT, highest)
         if port not in found and is_free(port, host):
             found.append(port)
-    if len(found) == count:
-        return found
-    raise NoFreePort(f"found no {count} free ports on {host} between {LOWEST_PORT} and {highest}: end other programs")
+        if len(found) >= count:
+            return found[:count]
+    raise NoFreePort(f"fewer than {count} ports are free on {host} between {LOWEST_PORT} and {highest}")
 
 
 def is_free(port: int, host: str) -> bool:

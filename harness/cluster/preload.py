@@ -24,26 +24,26 @@ GO_MARK = b"\xff Go buildinf:"
 SECONDS = struct.Struct("=q")
 
 
-class NotPossible(RuntimeError):
+class FaultUnsupported(RuntimeError):
     """A fault cannot be injected in this environment. The message gives the cause and the remedy."""
 
 
-def compiled(source: str, folder: Path, purpose: str) -> Path:
-    """Compile a C file of this package into a shared library in ``folder``. Raises ``NotPossible``, with the verb
+def compile_shared_library(source: str, folder: Path, purpose: str) -> Path:
+    """Compile a C file of this package into a shared library in ``folder``. Raises ``FaultUnsupported``, with the verb
     phrase ``purpose`` in its message."""
     compiler = shutil.which("gcc") or shutil.which("cc")
     if compiler is None:
-        raise NotPossible(f"to {purpose}, the harness compiles a small library: install gcc")
+        raise FaultUnsupported(f"to {purpose}, the harness compiles a small library: install gcc")
     library = folder / Path(source).with_suffix(".so")
     with as_file(files("harness.cluster") / source) as path:
         command = [compiler, "-O2", "-shared", "-fPIC", "-o", str(library), str(path)]
         done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode != 0:
-        raise NotPossible(f"{compiler} cannot compile the library to {purpose}: {done.stderr.strip()}")
+        raise FaultUnsupported(f"{compiler} cannot compile the library to {purpose}: {done.stderr.strip()}")
     return library
 
 
-def joined(environment: Mapping[str, str], more: Mapping[str, str]) -> dict[str, str]:
+def merge_environments(environment: Mapping[str, str], more: Mapping[str, str]) -> dict[str, str]:
     """Merge two environments, concatenating their ``LD_PRELOAD`` lists."""
     libraries = [one[PRELOAD] for one in (more, environment) if one.get(PRELOAD)]
     return {**environment, **more} | ({PRELOAD: ":".join(libraries)} if libraries else {})
@@ -59,7 +59,7 @@ def bypassed_by(process: int, mapped: Path) -> str:
                 return f"{name} is written in Go"
         maps = (folder / "maps").read_text()
         if maps and str(mapped) not in maps:  # empty while it exits
-            return f"{name} takes no preloaded library (it is linked statically, or drops LD_PRELOAD)"
+            return f"{name} did not load the preloaded library (it is statically linked, or unsets LD_PRELOAD)"
     return ""
 
 
@@ -72,8 +72,8 @@ class SteppedClock:
 
     @staticmethod
     def compile_library(folder: Path) -> Path:
-        """Compile the library into the folder and return its path. Raises ``NotPossible``."""
-        return compiled("stepped_clock.c", folder, "step clocks")
+        """Compile the library into the folder and return its path. Raises ``FaultUnsupported``."""
+        return compile_shared_library("stepped_clock.c", folder, "step clocks")
 
     def __init__(self, path: Path, library: Path) -> None:
         self._path = path.resolve()
@@ -93,11 +93,11 @@ class SteppedClock:
         with self._path.open("r+b", buffering=0) as file:  # in place, because the processes have mapped the file
             file.write(SECONDS.pack(self._ahead_s))
 
-    def gap(self, processes: Iterable[int]) -> str:
+    def bypass_reason(self, processes: Iterable[int]) -> str:
         """Return why one of these processes is unaffected by clock steps, or "" if all are affected."""
         for process in processes:
             if why := bypassed_by(process, self._path):
-                return f"{why}, so it asks the kernel for the time, not the C library"
+                return f"{why}, so it reads the time without the C library"
         return ""
 
     def remove(self) -> None:

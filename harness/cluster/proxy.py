@@ -7,7 +7,7 @@ sender blocks. New connections are accepted, but the target is dialed only when 
 A valve opens when the last fault releases it. Held connections then either resume, delivering old bytes late, or are
 reset, as after a TCP timeout. A half-close is passed on, and a broken connection becomes a reset on the other side.
 
-A link can answer some requests in place of its target (``answer_to``), even while the target is unreachable. The
+A link can answer some requests in place of its target (``interceptor``), even while the target is unreachable. The
 callback sees each chunk; clients wait for a response before their next request, so every request begins a chunk.
 """
 
@@ -18,7 +18,7 @@ import enum
 import socket
 import struct
 from collections.abc import Callable, Hashable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TypeAlias
 
 import trio
@@ -71,9 +71,9 @@ class PrefixedStream(trio.abc.HalfCloseableStream):
 class ForwardedRequests(trio.abc.ReceiveStream):
     """A client's request stream with the intercepted requests answered and filtered out."""
 
-    def __init__(self, client: trio.abc.HalfCloseableStream, answer_to: Interceptor) -> None:
+    def __init__(self, client: trio.abc.HalfCloseableStream, interceptor: Interceptor) -> None:
         self._client = client
-        self._answer_to = answer_to
+        self._interceptor = interceptor
 
     async def wait(self) -> None:
         """Wait for data to forward, without consuming it. Raises the same errors as ``receive_some``."""
@@ -82,10 +82,10 @@ class ForwardedRequests(trio.abc.ReceiveStream):
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         while True:
             chunk = bytes(await self._client.receive_some(max_bytes))
-            answer = self._answer_to(chunk)
-            if answer is None:
+            response = self._interceptor(chunk)
+            if response is None:
                 return chunk
-            await self._client.send_all(answer)
+            await self._client.send_all(response)
 
     async def aclose(self) -> None:
         await self._client.aclose()
@@ -104,8 +104,8 @@ class Valve:
 
     def __init__(self) -> None:
         self._holders: set[Hashable] = set()
-        self._opened = trio.Event()
-        self._opened.set()
+        self._open_client = trio.Event()
+        self._open_client.set()
 
     @property
     def is_open(self) -> bool:
@@ -116,30 +116,30 @@ class Valve:
 
     def close(self, holder: Hashable) -> None:
         if not self._holders:
-            self._opened = trio.Event()
+            self._open_client = trio.Event()
         self._holders.add(holder)
 
     def release(self, holder: Hashable) -> None:
         self._holders.discard(holder)
         if not self._holders:
-            self._opened.set()
+            self._open_client.set()
 
     async def wait_open(self) -> None:
         while self._holders:
-            await self._opened.wait()
+            await self._open_client.wait()
 
 
-@dataclass(frozen=True)
+@dataclass
 class LinkStatistics:
     """Cumulative traffic counters of a link."""
 
-    connections_accepted: int
-    connections_open: int
-    connections_reset: int
-    connections_refused: int
-    forward_bytes: int
-    backward_bytes: int
-    chunks_held: int  # chunks that had to wait at a closed valve
+    connections_accepted: int = 0
+    connections_open: int = 0
+    connections_reset: int = 0
+    connections_refused: int = 0
+    forward_bytes: int = 0
+    backward_bytes: int = 0
+    chunks_held: int = 0  # chunks that had to wait at a closed valve
     connections_held: int = 0  # connections that waited at a closed valve before dialing
 
 
@@ -169,8 +169,7 @@ class Link:
         self.valves = {direction: Valve() for direction in BOTH}
         self._connections: set[Connection] = set()
         self._listeners: list[trio.SocketListener] = []
-        self._accepted = self._reset = self._refused = self._held = self._waited = 0
-        self._carried_bytes = dict.fromkeys(BOTH, 0)
+        self._counts = LinkStatistics()
 
     async def open(self, address: Address = ("127.0.0.1", 0)) -> Address:
         """Bind to ``address``, by default a free loopback port, and return the bound address."""
@@ -205,32 +204,23 @@ class Link:
         return len(self._connections)
 
     def statistics(self) -> LinkStatistics:
-        return LinkStatistics(
-            connections_accepted=self._accepted,
-            connections_open=len(self._connections),
-            connections_reset=self._reset,
-            connections_refused=self._refused,
-            forward_bytes=self._carried_bytes[Direction.FORWARD],
-            backward_bytes=self._carried_bytes[Direction.BACKWARD],
-            chunks_held=self._held,
-            connections_held=self._waited,
-        )
+        return replace(self._counts, connections_open=len(self._connections))
 
     async def handle_connection(self, near: trio.abc.HalfCloseableStream) -> None:
         """Forward a connection until both directions end. Peer errors are not raised."""
         if len(self._connections) >= MAX_CONNECTIONS:
-            self._refused += 1
+            self._counts.connections_refused += 1
             await close_with_reset(near)
             return
         connection = Connection(near)
         self._connections.add(connection)
-        self._accepted += 1
+        self._counts.connections_accepted += 1
         try:
             with connection.scope:
                 await self._connect_and_pump(connection)
         finally:
             self._connections.discard(connection)
-            self._reset += connection.reset
+            self._counts.connections_reset += connection.reset
             with trio.CancelScope(shield=True):  # never blocks; cancellation would leak the second stream
                 for stream in filter(None, (connection.near, connection.far)):
                     if connection.reset:
@@ -246,7 +236,7 @@ class Link:
                 await others.wait()
             except (trio.BrokenResourceError, trio.ClosedResourceError):
                 return
-        self._waited += not all(valve.is_open for valve in self.valves.values())
+        self._counts.connections_held += not all(valve.is_open for valve in self.valves.values())
         while not all(valve.is_open for valve in self.valves.values()):
             for valve in self.valves.values():
                 await valve.wait_open()
@@ -276,7 +266,7 @@ class Link:
             while True:
                 chunk = await source.receive_some(CHUNK_BYTES)
                 if not valve.is_open:
-                    self._held += 1
+                    self._counts.chunks_held += 1
                     await valve.wait_open()
                 if self.delay_s:
                     await trio.sleep(self.delay_s)
@@ -284,7 +274,10 @@ class Link:
                     await sink.send_eof()
                     return
                 await sink.send_all(chunk)
-                self._carried_bytes[direction] += len(chunk)
+                if direction is Direction.FORWARD:
+                    self._counts.forward_bytes += len(chunk)
+                else:
+                    self._counts.backward_bytes += len(chunk)
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError):
             connection.abort()  # busy: a pipelining client caused two concurrent sends
 

@@ -17,13 +17,13 @@ extends nor ends a wait in progress. */
 #include <time.h>
 #include <unistd.h>
 
-/* Times of day are later than this number of seconds, and times since the machine has started are earlier. */
+/* Distinguishes wall-clock deadlines (later than this) from monotonic ones (earlier). */
 enum { YEAR_2001_S = 1000000000 };
 
 static const volatile int64_t *ahead_s;
 static int (*real_gettime)(clockid_t, struct timespec *);
 
-__attribute__((constructor)) static void begin(void) {
+__attribute__((constructor)) static void init(void) {
     const char *path = getenv("STEPPED_CLOCK");
     int fd = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
     if (fd < 0)
@@ -35,7 +35,7 @@ __attribute__((constructor)) static void begin(void) {
         ahead_s = page;
 }
 
-/* Memory allocators ask for the time before the constructor has run. */
+/* Memory allocators call this before the constructor has run. */
 int clock_gettime(clockid_t clock, struct timespec *now) {
     int failed = real_gettime ? real_gettime(clock, now) : (int)syscall(SYS_clock_gettime, clock, now);
     if (!failed && ahead_s && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE || clock == CLOCK_TAI))
@@ -48,15 +48,15 @@ int gettimeofday(struct timeval *restrict now, void *restrict zone) {
     clock_gettime(CLOCK_REALTIME, &exact);
     *now = (struct timeval){exact.tv_sec, exact.tv_nsec / 1000};
     if (zone)
-        *(struct timezone *)zone = (struct timezone){0, 0}; /* the kernel's, which nobody sets */
+        *(struct timezone *)zone = (struct timezone){0, 0}; /* the kernel time zone is obsolete */
     return 0;
 }
 
-time_t time(time_t *also) {
+time_t time(time_t *result) {
     struct timespec exact;
     clock_gettime(CLOCK_REALTIME, &exact);
-    if (also)
-        *also = exact.tv_sec;
+    if (result)
+        *result = exact.tv_sec;
     return exact.tv_sec;
 }
 
@@ -64,7 +64,7 @@ int timespec_get(struct timespec *now, int base) {
     return base == TIME_UTC && clock_gettime(CLOCK_REALTIME, now) == 0 ? base : 0;
 }
 
-/* Wait until the kernel's clock shows what the stepped one would show at "until". */
+/* Wrap a timed wait, translating the deadline "until" from the stepped clock to the real one. */
 #define WAIT(call, parameters, ...)                                                                                    \
     int call parameters {                                                                                              \
         static int(*real) parameters;                                                                                  \

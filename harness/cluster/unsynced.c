@@ -3,12 +3,12 @@
 It wraps libc's write and sync functions. Before each write it appends the old bytes to a journal, and after each sync
 it records which part of the journal is durable. harness/cluster/unsynced_writes.py rolls back the rest.
 
-A write that is not seen here (by mmap, or within the C library's own buffered files) cannot be lost, so writable shared
-mappings are recorded and the harness gives no verdict. A sync that is not seen would lose synced bytes, so every function
-that syncs is here; io_uring is ruled out by the harness.
+Writes that bypass these wrappers (mmap, stdio) cannot be undone, so writable shared mappings are recorded and make the
+verdict unknown. A missed sync would discard durable data, so every sync function is wrapped; the harness rejects
+io_uring.
 
-All processes of a node share the journal and a lock, which is a word in a mapped file. System calls are made directly:
-nothing here can call itself. */
+All processes of a node share the journal and a spinlock in a mapped file. The wrappers make raw system calls to avoid
+recursion. */
 
 #define _GNU_SOURCE
 #include <errno.h>
@@ -26,22 +26,22 @@ nothing here can call itself. */
 
 enum { WRITTEN = 1, SYNCED = 2, ALL_SYNCED = 3, MAPPED = 4 };
 
-/* A record of the journal. "old" bytes follow a WRITTEN one. harness/cluster/unsynced_writes.py has the same. */
+/* A journal record; "old" bytes follow a WRITTEN record. Must match RECORD in unsynced_writes.py. */
 struct record {
     uint64_t kind;
-    uint64_t inode, born_ns; /* together they name a file: numbers of inodes are used again */
-    uint64_t offset, old;    /* what was overwritten */
-    uint64_t size;           /* of the file before the write; of the journal before the sync */
+    uint64_t inode, born_ns; /* identify a file together, since inode numbers are reused */
+    uint64_t offset, old;    /* the overwritten range */
+    uint64_t size;           /* file size before a write; journal size before a sync */
 };
 
 static const char *journal;
 
-/* What the processes of a node share: a lock, and whether the journal lacks a record. */
+/* State shared by the processes of a node: the lock, and a flag that marks a lost record. */
 static volatile struct {
     int lock, damaged;
 } *shared;
 
-__attribute__((constructor)) static void begin(void) {
+__attribute__((constructor)) static void init(void) {
     const char *path = getenv("UNSYNCED_LOCK");
     int fd = path ? open(path, O_RDWR | O_CLOEXEC) : -1;
     if (fd < 0)
@@ -56,7 +56,7 @@ __attribute__((constructor)) static void begin(void) {
 }
 
 /* A signal handler that writes while its thread has the lock would deadlock, so signals are blocked. */
-static void take(sigset_t *before) {
+static void acquire(sigset_t *before) {
     sigset_t all;
     sigfillset(&all);
     pthread_sigmask(SIG_BLOCK, &all, before);
@@ -69,13 +69,13 @@ static void release(const sigset_t *before) {
     pthread_sigmask(SIG_SETMASK, before, NULL);
 }
 
-/* Whether this is a file whose writes are remembered. Standard output and error are the node's log. */
+/* Return whether writes to this descriptor are journaled. Standard output and error are the node's log. */
 static int is_file(int fd, struct statx *found) {
     return journal && fd > STDERR_FILENO && syscall(SYS_statx, fd, "", AT_EMPTY_PATH, STATX_BASIC_STATS | STATX_BTIME, found) == 0 &&
            S_ISREG(found->stx_mode);
 }
 
-/* The journal is opened for each record: programs close descriptors that they do not know. */
+/* Append a record. The journal is reopened each time, because programs close unknown descriptors. */
 static void append(struct record *record, const void *old) {
     int fd = syscall(SYS_openat, AT_FDCWD, journal, O_WRONLY | O_APPEND | O_CLOEXEC, 0);
     struct iovec parts[] = {{record, sizeof *record}, {(void *)old, record->old}};
@@ -85,15 +85,15 @@ static void append(struct record *record, const void *old) {
         syscall(SYS_close, fd);
 }
 
-static struct record about(uint64_t kind, const struct statx *file) {
+static struct record new_record(uint64_t kind, const struct statx *file) {
     struct record record = {.kind = kind, .inode = file->stx_ino};
     record.born_ns = file->stx_btime.tv_sec * 1000000000ull + file->stx_btime.tv_nsec;
     return record;
 }
 
-/* Remember "count" bytes at "offset", which are about to be overwritten; -1: where the descriptor stands. */
-static void remember(int fd, const struct statx *file, off_t offset, size_t count) {
-    struct record record = about(WRITTEN, file);
+/* Journal the "count" bytes at "offset" before they are overwritten. An offset of -1 means the file position. */
+static void save_old_bytes(int fd, const struct statx *file, off_t offset, size_t count) {
+    struct record record = new_record(WRITTEN, file);
     if (syscall(SYS_fcntl, fd, F_GETFL) & O_APPEND)
         offset = file->stx_size;
     else if (offset < 0)
@@ -102,7 +102,7 @@ static void remember(int fd, const struct statx *file, off_t offset, size_t coun
     record.size = file->stx_size;
     void *old = NULL;
     if ((uint64_t)offset < file->stx_size && (old = malloc(count))) {
-        /* The descriptor may be for writing only: the file is opened anew. */
+        /* Reopen the file, because the descriptor may be write-only. */
         char path[40] = "/proc/self/fd/", *end = path + 14, digits[12];
         int length = 0, number = fd;
         do
@@ -130,40 +130,40 @@ static size_t length_of(const struct iovec *parts, int count) {
 
 /* Append a record that has no old bytes. */
 static void note(uint64_t kind, const struct statx *file, uint64_t size) {
-    struct record record = about(kind, file);
+    struct record record = new_record(kind, file);
     sigset_t signals;
     record.size = size;
     int error = errno;
-    take(&signals);
+    acquire(&signals);
     append(&record, NULL);
     release(&signals);
     errno = error;
 }
 
-/* The length of the journal now: all writes that it has were done before the sync that follows. */
-static uint64_t so_far(void) {
+/* Return the current journal size. A sync that starts later covers all writes recorded so far. */
+static uint64_t journal_size(void) {
     struct statx found = {0};
     sigset_t signals;
-    take(&signals);
+    acquire(&signals);
     syscall(SYS_statx, AT_FDCWD, journal, 0, STATX_SIZE, &found);
     release(&signals);
     return found.stx_size;
 }
 
-/* Do a write under the lock, so that writes and records have one order. */
+/* Write under the lock, so that writes and their records are in the same order. */
 #define WRITE(offset, count, flags, call)                                                                              \
     struct statx file;                                                                                                 \
     if (!is_file(fd, &file))                                                                                           \
         return call;                                                                                                   \
     sigset_t signals;                                                                                                  \
-    take(&signals);                                                                                                    \
+    acquire(&signals);                                                                                                 \
     is_file(fd, &file); /* its size may have changed meanwhile */                                                      \
-    remember(fd, &file, offset, count);                                                                                \
+    save_old_bytes(fd, &file, offset, count);                                                                          \
     ssize_t done = call;                                                                                               \
     int error = errno;                                                                                                 \
     release(&signals);                                                                                                 \
     if (done >= 0 && ((flags) & (RWF_SYNC | RWF_DSYNC) || syscall(SYS_fcntl, fd, F_GETFL) & O_DSYNC))                  \
-        note(SYNCED, &file, so_far());                                                                               \
+        note(SYNCED, &file, journal_size());                                                                           \
     errno = error;                                                                                                     \
     return done;
 
@@ -193,46 +193,46 @@ ssize_t pwritev64(int fd, const struct iovec *parts, int count, off64_t at) {
 
 ssize_t pwritev(int fd, const struct iovec *parts, int count, off_t at) { return pwritev64(fd, parts, count, at); }
 
-static int synced(int fd, long call) {
+static int sync_file(int fd, long call) {
     struct statx file;
     int is_known = is_file(fd, &file);
-    uint64_t size = is_known ? so_far() : 0;
+    uint64_t size = is_known ? journal_size() : 0;
     int done = syscall(call, fd);
     if (is_known && done == 0)
         note(SYNCED, &file, size);
     return done;
 }
 
-int fsync(int fd) { return synced(fd, SYS_fsync); }
+int fsync(int fd) { return sync_file(fd, SYS_fsync); }
 
-int fdatasync(int fd) { return synced(fd, SYS_fdatasync); }
+int fdatasync(int fd) { return sync_file(fd, SYS_fdatasync); }
 
 /* The files that these calls sync are unknown, so all count as synced. */
-static void all_settled(uint64_t size) {
+static void note_all_synced(uint64_t size) {
     struct statx none = {0};
     note(ALL_SYNCED, &none, size);
 }
 
 void sync(void) {
-    uint64_t size = journal ? so_far() : 0;
+    uint64_t size = journal ? journal_size() : 0;
     syscall(SYS_sync);
     if (journal)
-        all_settled(size);
+        note_all_synced(size);
 }
 
 int syncfs(int fd) {
-    uint64_t size = journal ? so_far() : 0;
+    uint64_t size = journal ? journal_size() : 0;
     int done = syscall(SYS_syncfs, fd);
     if (journal && done == 0)
-        all_settled(size);
+        note_all_synced(size);
     return done;
 }
 
 int msync(void *from, size_t count, int flags) {
-    uint64_t size = journal ? so_far() : 0;
+    uint64_t size = journal ? journal_size() : 0;
     int done = syscall(SYS_msync, from, count, flags);
     if (journal && done == 0 && flags & MS_SYNC)
-        all_settled(size);
+        note_all_synced(size);
     return done;
 }
 

@@ -2,7 +2,8 @@
 
 The preloaded library ``unsynced.c`` keeps a journal of what the node's processes overwrite and sync. After a kill,
 ``Journal.undo`` rolls back every unsynced write, the last one first. Writes through a shared mapping, stdio, io_uring
-or direct system calls (Go, static linking) leave no record; ``Journal.gap`` detects them, and the run is ``unknown``.
+or direct system calls (Go, static linking) leave no record; ``Journal.bypass_reason`` detects them, and the run is
+``unknown``.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from harness.cluster import preload
-from harness.cluster.preload import NotPossible as NotPossible
+from harness.cluster.preload import FaultUnsupported as FaultUnsupported
 
 WRITTEN, SYNCED, ALL_SYNCED, MAPPED = 1, 2, 3, 4
 
@@ -40,12 +41,12 @@ STATX_INODE = struct.Struct("=I28xQ")  # stx_mask and stx_ino
 STATX_BIRTH = struct.Struct("=80xqI")
 
 
-def compiled(folder: Path) -> Path:
-    """Compile the library into ``folder`` and return its path. Raises ``NotPossible``."""
-    library = preload.compiled("unsynced.c", folder, "lose unsynced writes")
+def compile_library(folder: Path) -> Path:
+    """Compile the library into ``folder`` and return its path. Raises ``FaultUnsupported``."""
+    library = preload.compile_shared_library("unsynced.c", folder, "lose unsynced writes")
     if not file_id(library)[1]:
         library.unlink()
-        raise NotPossible(f"unsynced writes cannot be lost in {folder}: its file system keeps no times of creation")
+        raise FaultUnsupported(f"cannot track unsynced writes in {folder}: its file system has no birth times")
     return library
 
 
@@ -67,7 +68,7 @@ class Journal:
         self._journal = directory.with_suffix(".journal")
         self._shared = directory.with_suffix(".lock")
         self._before: dict[FileId, int] = {}  # file sizes when the node started
-        self._checked: dict[FileId, int] = {}  # file sizes at the last call of ``gap``
+        self._checked: dict[FileId, int] = {}  # file sizes at the last call of ``bypass_reason``
         self._logs: set[Path] = set()  # files to which standard output or error is redirected
         self.has_seen_writes = False
         """Whether any check has found a recorded write to a file below the directory."""
@@ -85,12 +86,12 @@ class Journal:
             "UNSYNCED_LOCK": str(self._shared.resolve()),
         }
 
-    def gap(self, processes: Iterable[int]) -> str:
+    def bypass_reason(self, processes: Iterable[int]) -> str:
         """Return why the journal misses some of the node's writes, or "" if it is complete."""
         for process in processes:
             with suppress(OSError):  # the process has exited
-                if gap := self._gap_of(process):
-                    return gap
+                if reason := self._process_bypass_reason(process):
+                    return reason
         if self._is_damaged():
             return "a record of its writes is missing"
         files = {
@@ -114,7 +115,7 @@ class Journal:
                 return f"it does not write through the C library's write calls (Go, static linking, stdio): {name}"
         return ""
 
-    def _gap_of(self, process: int) -> str:
+    def _process_bypass_reason(self, process: int) -> str:
         """Return why the library misses the writes of a running process, or ""."""
         targets = {}
         for descriptor in Path(f"/proc/{process}/fd").iterdir():
@@ -129,17 +130,17 @@ class Journal:
         return ""
 
     def undo(self) -> int:
-        """Roll back the unsynced writes of a stopped node and return their number. Raise ``NotPossible`` if the journal
-        is incomplete."""
-        if gap := self.gap(()):
-            raise NotPossible(f"{gap}; nothing was taken back")
+        """Roll back the unsynced writes of a stopped node and return their number. Raise ``FaultUnsupported`` if the
+        journal is incomplete."""
+        if reason := self.bypass_reason(()):
+            raise FaultUnsupported(f"{reason}; nothing was rolled back")
         content = self._journal.read_bytes()
-        settled = _settled(content)
+        synced = _synced_offsets(content)
         known = self._files()
         undone = 0
         for start, write in reversed(list(_writes(content))):
             path = known.get(write.file)
-            if path is None or start < max(settled.get(write.file, 0), settled.get((0, 0), 0)):
+            if path is None or start < max(synced.get(write.file, 0), synced.get((0, 0), 0)):
                 continue
             with path.open("r+b") as file:
                 # Do not restore data that an unrecorded truncation removed.
@@ -189,7 +190,7 @@ def _writes(content: bytes) -> Iterator[tuple[int, Write]]:
             yield at, Write((inode, birth), offset, old, size)
 
 
-def _settled(content: bytes) -> dict[FileId, int]:
+def _synced_offsets(content: bytes) -> dict[FileId, int]:
     """Return, by file, the journal offset up to which writes are synced. The key (0, 0) means all files."""
     found: dict[FileId, int] = {}
     for _, (kind, inode, birth, _, _, size), _ in _records(content):

@@ -11,7 +11,7 @@ import random
 import trio
 
 from harness.cluster.proxy import BOTH, Direction
-from harness.faults.family import Draw, FaultPlan, LinkFamily, Target, Track, words
+from harness.faults.family import Draw, FaultPlan, LinkFamily, Target, Track, format_nodes
 
 KINDS = ("lose-replies", "silence", "reset")
 
@@ -36,10 +36,10 @@ class ClientLink(LinkFamily):
         return Draw("lose-replies", "leader", 1, reset=True)
 
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
-        who = words(hit, target)
+        who = format_nodes(hit, target)
         return {
-            "lose-replies": f"replies of {who} to clients are lost",
-            "silence": f"clients and {who} hear nothing of each other",
+            "lose-replies": f"responses from {who} to clients are dropped",
+            "silence": f"traffic between clients and {who} is blocked",
             "reset": f"client connections to {who} are reset",
         }[plan.kind]
 

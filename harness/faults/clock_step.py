@@ -5,7 +5,7 @@ This exposes leases, locks and TTLs that depend on wall time, and last-write-win
 
 from __future__ import annotations
 
-from harness.faults.family import FaultPlan, NodeFamily, Target, Track, words
+from harness.faults.family import FaultPlan, NodeFamily, Target, Track, format_nodes
 
 STEPS_S = (60, -60, 2, -2, 3600, -3600)
 """Longer than most leases, shorter than most, and a wrong time zone. The plan's index selects one."""
@@ -25,7 +25,7 @@ class ClockStep(NodeFamily):
         step_s = self.step_s(plan)
         clocks = "the clock" if len(hit) == 1 else "the clocks"
         jump = "jumps" if len(hit) == 1 else "jump"
-        return f"{clocks} of {words(hit, target)} {jump} {abs(step_s)} s {'ahead' if step_s > 0 else 'back'}"
+        return f"{clocks} of {format_nodes(hit, target)} {jump} {abs(step_s)} s {'ahead' if step_s > 0 else 'back'}"
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         for node in hit:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from abc import abstractmethod
 
 from harness.cluster.disk_control import DiskState
-from harness.faults.family import FaultPlan, NodeFamily, Target, Track, words
+from harness.faults.family import FaultPlan, NodeFamily, Target, Track, format_nodes
 
 SLOW_MS = (40, 150, 400)
 """Sync delays: a busy disk, a bad disk, and more than the minimum election timeout. The plan's index selects one."""
@@ -46,7 +46,7 @@ class DiskFull(DiskFamily):
         return DiskState(full=True)
 
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
-        return f"no room on the disk of {words(hit, target)}"
+        return f"disk full on {format_nodes(hit, target)}"
 
 
 class DiskSlow(DiskFamily):
@@ -60,7 +60,7 @@ class DiskSlow(DiskFamily):
         return DiskState(slow_ms=SLOW_MS[plan.index % len(SLOW_MS)])
 
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
-        return f"syncs of {words(hit, target)} take {self.state(plan).slow_ms} ms longer"
+        return f"syncs of {format_nodes(hit, target)} take {self.state(plan).slow_ms} ms longer"
 
 
 class DiskHung(DiskFamily):
@@ -74,4 +74,4 @@ class DiskHung(DiskFamily):
         return DiskState(hung=True)
 
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
-        return f"the disk of {words(hit, target)} hangs"
+        return f"the disk of {format_nodes(hit, target)} hangs"

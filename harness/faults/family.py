@@ -79,7 +79,7 @@ def victims(plan: FaultPlan, target: Target) -> tuple[int, ...]:
     return ((leader, *others) if plan.aim == "leader" else (*others, leader))[: plan.count]
 
 
-def words(nodes: tuple[int, ...], target: Target) -> str:
+def format_nodes(nodes: tuple[int, ...], target: Target) -> str:
     """Format nodes as ``node 2 (leader)`` or ``nodes 1 and 3``."""
     leader = target.leader()
     names = [f"{node} (leader)" if node == leader else str(node) for node in nodes]

@@ -11,7 +11,7 @@ from contextlib import suppress
 
 import trio
 
-from harness.faults.family import FaultPlan, NodeFamily, Target, words
+from harness.faults.family import FaultPlan, NodeFamily, Target, format_nodes
 
 
 class Kill(NodeFamily):
@@ -21,7 +21,7 @@ class Kill(NodeFamily):
     leader_share = 0.5  # without it two of three kills hit a follower
 
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
-        return f"kill -9 of {words(hit, target)}"
+        return f"kill -9 of {format_nodes(hit, target)}"
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         async with trio.open_nursery() as nursery:

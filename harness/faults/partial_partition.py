@@ -9,10 +9,10 @@ from __future__ import annotations
 import random
 from itertools import combinations, product
 
-from harness.faults.family import Aim, Draw, FaultPlan, LinkFamily, Target, words
+from harness.faults.family import Aim, Draw, FaultPlan, LinkFamily, Target, format_nodes
 from harness.faults.partition import LEADER_SHARE, RESET_SHARE
 
-RING_FROM = 5
+MIN_RING_NODES = 5
 """With fewer nodes, a ring cuts no link or only two separate links."""
 
 
@@ -21,7 +21,7 @@ class PartialPartition(LinkFamily):
     min_nodes = 2
 
     def draw(self, rng: random.Random, nodes: int) -> Draw:
-        kind = rng.choice(("one-link", "bridge", "ring") if nodes >= RING_FROM else ("one-link", "bridge"))
+        kind = rng.choice(("one-link", "bridge", "ring") if nodes >= MIN_RING_NODES else ("one-link", "bridge"))
         count = {"one-link": 2, "bridge": max(2, nodes - 1), "ring": nodes}[kind]
         aim: Aim = "leader" if rng.random() < LEADER_SHARE else "anyone"
         return Draw(kind, aim, min(count, nodes), reset=rng.random() < RESET_SHARE)
@@ -31,12 +31,12 @@ class PartialPartition(LinkFamily):
 
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
         if plan.kind == "ring":
-            return f"{words(hit, target)} form a ring: each reaches only those next to it"
+            return f"{format_nodes(hit, target)} form a ring: each reaches only its neighbors"
         one, other = _halves(hit)
-        return f"{words(one, target)} cut off from {words(other, target) if other else 'nobody'} alone"
+        return f"{format_nodes(one, target)} cut off from {format_nodes(other, target) if other else 'no node'} only"
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
-        pairs = _far_apart(hit) if plan.kind == "ring" else list(product(*_halves(hit)))
+        pairs = _ring_cuts(hit) if plan.kind == "ring" else list(product(*_halves(hit)))
         target.cluster.links.cut(self.holder(plan), [*pairs, *((j, i) for i, j in pairs)])
 
 
@@ -45,7 +45,7 @@ def _halves(hit: tuple[int, ...]) -> tuple[tuple[int, ...], tuple[int, ...]]:
     return hit[:middle], hit[middle:]
 
 
-def _far_apart(ring: tuple[int, ...]) -> list[tuple[int, int]]:
+def _ring_cuts(ring: tuple[int, ...]) -> list[tuple[int, int]]:
     """Return the pairs to cut so that each node and its remaining neighbors form a majority."""
     size = len(ring)
     reach = (size // 2 + 1) // 2

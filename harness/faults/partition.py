@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import random
 
-from harness.faults.family import Aim, Draw, FaultPlan, LinkFamily, Target, words
+from harness.faults.family import Aim, Draw, FaultPlan, LinkFamily, Target, format_nodes
 
 KINDS = ("isolate-one", "halves", "one-way-out", "one-way-in")
 
@@ -36,12 +36,12 @@ class Partition(LinkFamily):
 
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
         rest = others(hit, target)
-        who, whom = words(hit, target), words(rest, target) if rest else "nobody"
+        who, whom = format_nodes(hit, target), format_nodes(rest, target) if rest else "no node"
         return {
             "isolate-one": f"{who} cut off from all others",
             "halves": f"{who} cut off from {whom}",
-            "one-way-out": f"nobody hears {who}, which hears everybody",
-            "one-way-in": f"{who} hears nobody, and is heard by everybody",
+            "one-way-out": f"outgoing traffic of {who} is blocked",
+            "one-way-in": f"incoming traffic of {who} is blocked",
         }[plan.kind]
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:

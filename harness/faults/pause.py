@@ -5,7 +5,7 @@ This exposes clock-based leases: a leader that was paused for seconds still acts
 
 from __future__ import annotations
 
-from harness.faults.family import FaultPlan, NodeFamily, Target, words
+from harness.faults.family import FaultPlan, NodeFamily, Target, format_nodes
 
 
 class Pause(NodeFamily):
@@ -15,7 +15,7 @@ class Pause(NodeFamily):
     leader_share = 0.6  # a paused follower disturbs little
 
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
-        return f"SIGSTOP of {words(hit, target)}"
+        return f"SIGSTOP of {format_nodes(hit, target)}"
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         for node in hit:

@@ -9,7 +9,7 @@ import random
 
 import trio
 
-from harness.faults.family import Draw, Family, FaultPlan, Target, words
+from harness.faults.family import Draw, Family, FaultPlan, Target, format_nodes
 
 DOWN_SHARE = 1 / 3
 
@@ -24,7 +24,7 @@ class RollingRestart(Family):
         return Draw("one", "leader", 1)
 
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
-        return f"kill -9 and restart of {words(hit, target)}, one after the other"
+        return f"kill -9 and restart of {format_nodes(hit, target)}, one after the other"
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         turn_s = plan.duration_ms / 1000 / len(hit)

@@ -54,7 +54,7 @@ class ScheduleParams(Protocol):
     def quorum_fault_s(self) -> tuple[float, float]: ...
 
     @property
-    def cuts_off_a_follower(self) -> bool: ...
+    def isolates_follower(self) -> bool: ...
 
 
 class Schedule(msgspec.Struct, frozen=True):
@@ -91,12 +91,12 @@ def draw_schedule(params: ScheduleParams) -> Schedule:
     removing = [name for name in params.faults if FAMILIES[name].removes_nodes]
     placed: list[Placed] = []
     if removing:
-        cuts_follower = params.cuts_off_a_follower and "partition" in removing
+        cuts_follower = params.isolates_follower and "partition" in removing
         slots = draw_slots(slot_rng, params.duration_s, params.quorum_fault_s, len(removing) + cuts_follower)
         if cuts_follower and (len(slots) > len(removing) or (len(slots) == 2 and "kill" in removing)):
             # Goes first, while every node has clients: after another fault, some clients are slow to return.
             placed.append(Placed(slots.pop(0), "partition", Draw("isolate-one", "follower", 1)))
-        placed += fill_slots(slot_rng, slots, removing, params.nodes, by_rank=params.cuts_off_a_follower)
+        placed += fill_slots(slot_rng, slots, removing, params.nodes, by_rank=params.isolates_follower)
     tracks: dict[Track, list[str]] = {}
     for name, family in FAMILIES.items():
         if family.track is not None and name in params.faults:
@@ -126,9 +126,7 @@ def fault_interval(duration_s: float) -> tuple[float, float]:
     return min(LEAD_IN_S, duration_s / 10), duration_s - min(LEAD_OUT_S, duration_s / 20)
 
 
-def draw_slots(
-    rng: random.Random, duration_s: float, fault_s: tuple[float, float] = FAULT_S, wanted: int = 1
-) -> list[Slot]:
+def draw_slots(rng: random.Random, duration_s: float, fault_s: tuple[float, float], wanted: int) -> list[Slot]:
     """Draw non-overlapping slots: at least ``wanted`` if they fit, and always at least one."""
     begin_s, end_s = fault_interval(duration_s)
     slots: list[Slot] = []
@@ -201,7 +199,7 @@ def fill_track(track: Track, names: list[str], params: ScheduleParams) -> list[P
 
 
 def one_per_window(
-    rng: random.Random, duration_s: float, window_s: float, length_s: tuple[float, float], wanted: int = 1
+    rng: random.Random, duration_s: float, window_s: float, length_s: tuple[float, float], wanted: int
 ) -> Iterator[Slot]:
     """Split the fault interval into equal windows of about ``window_s`` and yield a random slot in each. Use at least
     ``wanted`` windows if each is then still twice as long as the shortest fault."""

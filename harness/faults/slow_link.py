@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from harness.faults.family import FaultPlan, NodeFamily, Target, Track, words
+from harness.faults.family import FaultPlan, NodeFamily, Target, Track, format_nodes
 
 DELAYS_MS = (200, 40, 800)
 """Intercontinental, continental, and about an election timeout. The plan's index selects one."""
@@ -19,7 +19,7 @@ class SlowLink(NodeFamily):
         return DELAYS_MS[plan.index % len(DELAYS_MS)]
 
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
-        return f"the links of {words(hit, target)} to other nodes take {self.delay_ms(plan)} ms"
+        return f"the links of {format_nodes(hit, target)} to other nodes are delayed by {self.delay_ms(plan)} ms"
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         target.cluster.links.delay(hit, self.delay_ms(plan) / 1000)

@@ -93,17 +93,14 @@ def _within(node: ast.AST) -> Iterator[list[ast.stmt]]:
         if body and not elif_branch and not isinstance(node, ast.ClassDef):
             yield body
         for statement in body:
-            if not isinstance(
-                statement, ast.FunctionDef | ast.AsyncFunctionDef
-            ):  # nested functions are visited separately
+            if not isinstance(statement, ast.FunctionDef | ast.AsyncFunctionDef):  # those are visited separately
                 yield from _within(statement)
     for branch in chain(getattr(node, "handlers", ()), getattr(node, "cases", ())):
         yield from _within(branch)
 
 
 def _first_line(statement: ast.stmt) -> int:
-    decorators = getattr(statement, "decorator_list", ())
-    return min(statement.lineno, *(decorator.lineno for decorator in decorators)) if decorators else statement.lineno
+    return min(node.lineno for node in (statement, *getattr(statement, "decorator_list", ())))
 
 
 def _last_line(statement: ast.stmt) -> int:

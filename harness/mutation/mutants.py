@@ -18,6 +18,7 @@ import hashlib
 import re
 from collections import Counter
 from dataclasses import dataclass, field
+from itertools import accumulate
 
 COMPARISONS = {
     ast.Lt: ("<", "<="),
@@ -71,9 +72,7 @@ class _Finder(ast.NodeVisitor):
     def __init__(self, path: str, source: bytes) -> None:
         self.found: list[Mutant] = []
         self._path, self._source = path, source
-        self._lines = [0]
-        for line in source.splitlines(keepends=True):
-            self._lines.append(self._lines[-1] + len(line))
+        self._lines = list(accumulate(map(len, source.splitlines(keepends=True)), initial=0))
         self._inside: list[str] = []
         self._same: Counter[str] = Counter()
 

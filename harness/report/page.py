@@ -88,7 +88,7 @@ def banner(run: RecordedRun) -> str:
         if verdict.system.uncut:
             facts.append(("ports never cut", ", ".join(verdict.system.uncut)))
     if verdict.bug:
-        facts.append(("planted bug", verdict.bug))
+        facts.append(("injected bug", verdict.bug))
     replay = sections.copyable("replay", "replay", verdict.replay) if verdict.replay else ""
     if verdict.adapter.go_on:
         go_on = sections.copyable("", "go-on", verdict.adapter.go_on)  # on a phone captions are hidden

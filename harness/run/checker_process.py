@@ -8,7 +8,7 @@ from __future__ import annotations
 import subprocess
 import sys
 from pathlib import Path
-from typing import Any, Literal
+from typing import Literal
 
 import msgspec
 import trio
@@ -18,10 +18,10 @@ from impl.runtime.supervisor import TimeLimit
 GRACE_S = 30.0
 """Time allowed beyond the check's deadline for startup, reading the history and minimizing a violation."""
 
-COUNTING_S = 10.0
+COUNT_DEADLINE_S = 10.0
 """The part of ``GRACE_S`` for counting the violations in an invalid history."""
 
-ERROR_CHARACTERS = 400
+MAX_ERROR_CHARS = 400
 
 
 class Judgement(msgspec.Struct):
@@ -55,22 +55,14 @@ async def check_in_subprocess(
     ``partition_by``: the field of requests that names independent objects; empty if the model needs none.
     ``move_on_after`` applies the time limit of the process, which is longer than the deadline of the check.
     """
-    command = [
-        sys.executable,
-        "-P",
-        "-m",
-        "harness.run.checker_process",
-        str(history),
-        str(deadline_s),
-        model,
-        partition_by,
-    ]
+    arguments = [str(history), str(deadline_s), model, partition_by]
+    command = [sys.executable, "-P", "-m", "harness.run.checker_process", *arguments]
     started = trio.current_time()
     with move_on_after(deadline_s + GRACE_S):
         done = await trio.run_process(command, capture_stdout=True, capture_stderr=True, check=False)
         return parse_checker_output(done, trio.current_time() - started)
     seconds = trio.current_time() - started
-    return Judgement("unknown", f"the checker did not end within {seconds:.0f} s and was stopped", check_s=seconds)
+    return Judgement("unknown", f"the checker did not finish within {seconds:.0f} s and was stopped", check_s=seconds)
 
 
 def parse_checker_output(done: subprocess.CompletedProcess[bytes], seconds: float) -> Judgement:
@@ -78,8 +70,8 @@ def parse_checker_output(done: subprocess.CompletedProcess[bytes], seconds: floa
     try:
         return msgspec.json.decode(done.stdout, type=Judgement)
     except msgspec.DecodeError:
-        said = done.stderr.decode(errors="replace").strip()[-ERROR_CHARACTERS:]
-        return Judgement("unknown", f"the checker crashed (exit code {done.returncode}): {said}", check_s=seconds)
+        message = done.stderr.decode(errors="replace").strip()[-MAX_ERROR_CHARS:]
+        return Judgement("unknown", f"the checker crashed (exit code {done.returncode}): {message}", check_s=seconds)
 
 
 def check_history(history: Path, deadline_s: float, model: str = "chat", partition_by: str = "") -> Judgement:
@@ -90,10 +82,10 @@ def check_history(history: Path, deadline_s: float, model: str = "chat", partiti
 
     try:
         recorded = jsonl.read(history)
-        judged_by = models.find(model)
+        specification = models.find(model)
         if partition_by:
-            judged_by = Keyed(judged_by, partition_by)
-        result = check(judged_by, recorded.operations, deadline_s=deadline_s)
+            specification = Keyed(specification, partition_by)
+        result = check(specification, recorded.operations, deadline_s=deadline_s)
     except HistoryError as error:
         return Judgement("unknown", f"the history cannot be read: {error}")
     judgement = Judgement(
@@ -110,7 +102,7 @@ def check_history(history: Path, deadline_s: float, model: str = "chat", partiti
         from linearizability.report.history_view import HistoryView
         from linearizability.report.violation_counts import count_by_class
 
-        judgement.violations = count_by_class(judged_by, recorded.operations, result, COUNTING_S)
+        judgement.violations = count_by_class(specification, recorded.operations, result, COUNT_DEADLINE_S)
         if result.core:
             recording = HistoryView(recorded)
             context = faults_at(recording.faults, result.core, recording.origin)
@@ -120,8 +112,8 @@ def check_history(history: Path, deadline_s: float, model: str = "chat", partiti
 
 def main(arguments: list[str]) -> None:
     history, deadline_s, model, partition_by = arguments
-    answer: Any = check_history(Path(history), float(deadline_s), model, partition_by)
-    sys.stdout.buffer.write(msgspec.json.encode(answer))
+    result = check_history(Path(history), float(deadline_s), model, partition_by)
+    sys.stdout.buffer.write(msgspec.json.encode(result))
 
 
 if __name__ == "__main__":

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import deque
 from dataclasses import dataclass, field
-from typing import Any, Protocol
+from typing import Any
 
 import trio
 from rich.console import Console, Group
@@ -47,7 +47,7 @@ class View:
     nemesis: Nemesis | None = None
     recorder: Recorder | None = None
     invitation: str = ""  # instructions for joining the chat, once it is open
-    status_page: str = ""  # text with the address of the node status page, once the nodes respond
+    status_page: str = ""  # text with the URL of the node status page, once the nodes respond
     events: deque[tuple[float, str, str]] = field(default_factory=lambda: deque(maxlen=EVENTS_SHOWN))
     _counts: deque[tuple[float, int]] = field(default_factory=deque)
 
@@ -96,106 +96,85 @@ class View:
         state = self.cluster.nodes[node].state
         seen = None if self.observer is None else self.observer.views[node]
         if seen is None or state != "up" or not seen.responsive:
-            return ("no answer" if state == "up" else state, "", "", "")
+            return ("no response" if state == "up" else state, "", "", "")
         return ("up", seen.role, str(seen.term), str(seen.applied_index))
 
 
-class Invitation:
-    """Prints the addresses of the status page and the chat, once."""
+class Display:
+    """Base class of displays. It prints nothing itself."""
 
-    def __init__(self) -> None:
-        self._is_printed = False
+    _has_printed_addresses = False
 
-    def print(self, console: Console, view: View) -> None:
-        """Print the addresses when they become available, unwrapped so that they can be copied."""
-        if self._is_printed or not view.status_page:
+    def phase(self, view: View) -> None:
+        """Show the start of a phase."""
+
+    def event(self, view: View, text: str, color: str) -> None:
+        """Show an event. ``color`` is a terminal color name, or empty."""
+
+    def refresh(self, view: View) -> None:
+        """Update the display. Called every ``REFRESH_S``."""
+
+    def close(self) -> None:
+        """Restore the terminal."""
+
+    def _print_addresses(self, console: Console, view: View) -> None:
+        """Print the addresses of the chat and the status page once, unwrapped so that they can be copied."""
+        if self._has_printed_addresses or not view.status_page:
             return
-        self._is_printed = True
-        lines = [f"You can chat at these nodes meanwhile. {view.invitation}"] if view.invitation else []
+        self._has_printed_addresses = True
+        lines = [f"You can join the chat during the run. {view.invitation}"] if view.invitation else []
         console.print("\n".join([*lines, view.status_page]), markup=False, highlight=False, soft_wrap=True)
 
 
-class Display(Protocol):
-    def phase(self, view: View) -> None:
-        """Show the start of a phase."""
-        ...
-
-    def event(self, view: View, text: str, colour: str) -> None:
-        """Show an event. ``colour`` is a terminal color name, or empty."""
-        ...
-
-    def refresh(self, view: View) -> None:
-        """Called every ``REFRESH_S``."""
-        ...
-
-    def close(self) -> None: ...
-
-
-class NullDisplay:
-    """A display that prints nothing."""
-
-    def phase(self, view: View) -> None: ...
-
-    def event(self, view: View, text: str, colour: str) -> None: ...
-
-    def refresh(self, view: View) -> None: ...
-
-    def close(self) -> None: ...
-
-
-class PlainLines:
+class PlainLines(Display):
     """Prints one line per phase and event, and a progress line every few seconds."""
 
     def __init__(self, console: Console) -> None:
         self._console = console
         self._next_line_s = 0.0
-        self._invitation = Invitation()
 
     def phase(self, view: View) -> None:
-        self._say(view, view.phase)
-        self._invitation.print(self._console, view)
+        self._print_line(view, view.phase)
+        self._print_addresses(self._console, view)
 
-    def event(self, view: View, text: str, colour: str) -> None:
-        self._say(view, text)
+    def event(self, view: View, text: str, color: str) -> None:
+        self._print_line(view, text)
 
     def refresh(self, view: View) -> None:
         if view.workload_began is None or view.elapsed_s < self._next_line_s:
             return
         self._next_line_s = view.elapsed_s + PLAIN_LINE_EVERY_S
         leader = view.observer.leader() if view.observer is not None else None
-        self._say(view, f"{view.operations} operations, {view.rate:.0f}/s, leader: node {leader or 'unknown'}")
+        self._print_line(view, f"{view.operations} operations, {view.rate:.0f}/s, leader: node {leader or 'unknown'}")
 
-    def close(self) -> None: ...
-
-    def _say(self, view: View, text: str) -> None:
+    def _print_line(self, view: View, text: str) -> None:
         self._console.print(f"{view.now_s:6.1f} s  {text}", markup=False, highlight=False, soft_wrap=True)
 
 
-class LiveDisplay:
+class LiveDisplay(Display):
     """A live terminal view of the nodes, the operation counts and the latest faults."""
 
     def __init__(self, console: Console) -> None:
         self._live = Live(console=console, auto_refresh=False, transient=True)
         self._live.start()
-        self._invitation = Invitation()
 
     def phase(self, view: View) -> None:
-        self._invitation.print(self._live.console, view)  # stays above the live view
+        self._print_addresses(self._live.console, view)  # stays above the live view
         self.refresh(view)
 
-    def event(self, view: View, text: str, colour: str) -> None:
+    def event(self, view: View, text: str, color: str) -> None:
         self.refresh(view)
 
     def refresh(self, view: View) -> None:
-        self._live.update(self.picture(view), refresh=True)
+        self._live.update(self.render(view), refresh=True)
 
     def close(self) -> None:
         self._live.stop()
 
-    def picture(self, view: View) -> Group:
+    def render(self, view: View) -> Group:
         """Render the current state."""
         params = view.params
-        bug = f", planted bug: {params.bug}" if params.bug else ""
+        bug = f", injected bug: {params.bug}" if params.bug else ""
         head = Text.assemble(
             ("telegraft ", "bold"), (params.name, "bold"), f"  seed {params.seed}{bug}\n", (view.phase, "cyan")
         )
@@ -205,13 +184,13 @@ class LiveDisplay:
         if view.recorder is not None:
             tallies = view.recorder.tallies.values()
             ok, fail = sum(t.ok for t in tallies), sum(t.fail for t in tallies)
-            counts.append(f"   ok {ok}  not done {fail}  unknown {view.operations - ok - fail}")
+            counts.append(f"   ok {ok}  failed {fail}  unknown {view.operations - ok - fail}")
         if view.observer is not None:
             counts.append(f"   leader changes {view.observer.leader_changes}")
         events = Text()
-        for at_s, text, colour in view.events:
+        for at_s, text, color in view.events:
             events.append(f"{at_s:6.1f} s  ", "dim")
-            events.append(f"{text}\n", colour or "")
+            events.append(f"{text}\n", color or "")
         return Group(head, self._nodes(view), counts, events)
 
     def _nodes(self, view: View) -> Table:

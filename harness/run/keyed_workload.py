@@ -33,7 +33,7 @@ from impl.runtime.supervisor import TimeLimit
 KEYS = 4
 """The number of keys in use at a time."""
 
-OPERATIONS_ON_KEYS = 40
+OPERATIONS_PER_KEY_SET = 40
 """Operations per client before all clients move to new keys."""
 
 PROGRESS_KEY = "progress"
@@ -41,7 +41,7 @@ PROGRESS_KEY = "progress"
 MAX_FAILED_READS = 2
 """The first read through a node may fail only because its connection predates a restart."""
 
-VALUES_OF_CLIENT = 1_000_000
+VALUES_PER_CLIENT = 1_000_000
 """Size of each client's range of unique values, enough for more than an hour."""
 
 
@@ -50,9 +50,9 @@ class Mix:
     """The operation mix for one model."""
 
     weights: Mapping[str, int]  # percentages, in this order: read, update, optional cas
-    texts: bool = False  # values are strings, initially empty
-    grows: bool = False  # an object accumulates values, so clients never change keys
-    takes: bool = False  # a read removes the value, and returns None if the object is empty
+    string_values: bool = False  # values are strings, initially empty
+    accumulates: bool = False  # an object accumulates values, so clients never change keys
+    read_removes: bool = False  # a read removes the value, and returns None if the object is empty
 
     @property
     def read(self) -> str:
@@ -66,14 +66,14 @@ class Mix:
 MIXES: Mapping[str, Mix] = {
     "register": Mix({"read": 50, "write": 50}),
     "cas-register": Mix({"read": 45, "write": 30, "cas": 25}),
-    "kv": Mix({"get": 45, "put": 30, "cas": 25}, texts=True),
-    "set": Mix({"read": 5, "add": 95}, grows=True),
-    "unordered-queue": Mix({"dequeue": 50, "enqueue": 50}, grows=True, takes=True),
+    "kv": Mix({"get": 45, "put": 30, "cas": 25}, string_values=True),
+    "set": Mix({"read": 5, "add": 95}, accumulates=True),
+    "unordered-queue": Mix({"dequeue": 50, "enqueue": 50}, accumulates=True, read_removes=True),
 }
 
 
 @dataclass
-class Lane:
+class ClientState:
     """A client's state, including the last value that it saw for each key."""
 
     rng: random.Random
@@ -99,11 +99,13 @@ class KeyedWorkload:
         self._mix = mix
         self._move_on_after = move_on_after
         self._lanes = [
-            Lane(substream(params.seed, "key-value", lane), RecordedCaller(caller_of(lane), recorder, lane), lane)
+            ClientState(
+                substream(params.seed, "key-value", lane), RecordedCaller(caller_of(lane), recorder, lane), lane
+            )
             for lane in range(params.clients)
         ]
         # One read-only client per node, except for growing objects, which are too expensive to read constantly.
-        self._readers = 0 if mix.grows else min(params.nodes, params.clients // 2)
+        self._readers = 0 if mix.accumulates else min(params.nodes, params.clients // 2)
         self._keys: set[str] = set()
         self._operations = 0
         self._stopping = False
@@ -117,7 +119,7 @@ class KeyedWorkload:
     def stop(self) -> None:
         self._stopping = True
 
-    async def _work(self, lane: Lane) -> None:
+    async def _work(self, lane: ClientState) -> None:
         mean_s = 1 / self._params.rate_per_client
         next_at = trio.current_time() + lane.rng.uniform(0, mean_s)
         kinds, weights = list(self._mix.weights), list(self._mix.weights.values())
@@ -126,23 +128,25 @@ class KeyedWorkload:
             if self._stopping:
                 return
             next_at = trio.current_time() + min(lane.rng.expovariate(1 / mean_s), PAUSE_CAP * mean_s)
-            period = 0 if self._mix.grows else self._operations // (OPERATIONS_ON_KEYS * len(self._lanes))
+            period = 0 if self._mix.accumulates else self._operations // (OPERATIONS_PER_KEY_SET * len(self._lanes))
             key = f"{period}-{lane.rng.randrange(KEYS)}"
             if lane.number < self._readers:
                 await self._call(lane, self._mix.read, key, node=1 + lane.number)
             else:
                 await self._call(lane, lane.rng.choices(kinds, weights)[0], key)
 
-    async def _call(self, lane: Lane, f: str, key: str, node: int | None = None) -> bool:
+    async def _call(self, lane: ClientState, f: str, key: str, node: int | None = None) -> bool:
         """Execute one operation and return whether it succeeded."""
         lane.operations += 1
         self._operations += 1
         self._keys.add(key)
-        old = lane.seen.get(key, "" if self._mix.texts else None)
+        old = lane.seen.get(key, "" if self._mix.string_values else None)
         if f == "cas" and old is None:  # nothing to compare with yet
             f = self._mix.update
-        texts = self._mix.texts
-        new: Any = f"{lane.number}-{lane.operations}" if texts else lane.number * VALUES_OF_CLIENT + lane.operations
+        string_values = self._mix.string_values
+        new: Any = (
+            f"{lane.number}-{lane.operations}" if string_values else lane.number * VALUES_PER_CLIENT + lane.operations
+        )
         request: Value = {"key": key}
         if f != self._mix.read:
             request["value"] = [old, new] if f == "cas" else new
@@ -185,7 +189,7 @@ class KeyedWorkload:
                 key, node = unread[-1]
                 if not await self._call(self._lanes[0], self._mix.read, key, node):
                     await trio.sleep(RETRY_PAUSE_S)
-                elif not self._mix.takes or self._lanes[0].seen[key] is None:
+                elif not self._mix.read_removes or self._lanes[0].seen[key] is None:
                     unread.pop()
         keys = {key for key, _ in unread}
         return f"{len(keys)} keys could not be read through every node at the end" if keys else ""
@@ -200,5 +204,5 @@ class KeyedWorkload:
                 while unread and failures < MAX_FAILED_READS:
                     succeeded = await self._call(lane, self._mix.read, unread[-1], node)
                     failures = 0 if succeeded else failures + 1
-                    if not succeeded or not self._mix.takes or lane.seen[unread[-1]] is None:
+                    if not succeeded or not self._mix.read_removes or lane.seen[unread[-1]] is None:
                         unread.pop()

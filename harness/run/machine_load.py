@@ -3,7 +3,7 @@
 The *slowdown* is (CPU time + run-queue wait) / CPU time over the run's processes. Where the OS does not report the wait
 (macOS), the load average per CPU is used. Steal time and the harness's own wake-up latency are recorded too.
 
-Timeouts are specified for an idle machine. ``Machine.move_on_after`` extends the deadline by the slowdown.
+Timeouts are specified for an idle machine. ``LoadMonitor.move_on_after`` extends the deadline by the slowdown.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ SAMPLE_S = 0.25
 WINDOW_S = 10.0
 """Averaging window of the current slowdown, long enough to include work by every process."""
 
-BUSY_FROM = 1.5
+BUSY_SLOWDOWN = 1.5
 """Slowdown at which the machine counts as busy. A single run on two idle cores stays below it."""
 
 MAX_SLOWDOWN = 10.0
@@ -33,27 +33,27 @@ PROC = Path("/proc")
 
 
 @dataclass(frozen=True)
-class Share:
+class CpuTimes:
     """CPU time and run-queue wait time, in seconds."""
 
     ran_s: float = 0.0
     waited_s: float = 0.0
 
-    def __add__(self, other: Share) -> Share:
-        return Share(self.ran_s + other.ran_s, self.waited_s + other.waited_s)
+    def __add__(self, other: CpuTimes) -> CpuTimes:
+        return CpuTimes(self.ran_s + other.ran_s, self.waited_s + other.waited_s)
 
-    def __sub__(self, other: Share) -> Share:
-        return Share(self.ran_s - other.ran_s, self.waited_s - other.waited_s)
+    def __sub__(self, other: CpuTimes) -> CpuTimes:
+        return CpuTimes(self.ran_s - other.ran_s, self.waited_s - other.waited_s)
 
 
-class Machine:
+class LoadMonitor:
     """Measures load from its creation on. ``processes`` returns the run's current PIDs."""
 
     def __init__(self, processes: Callable[[], Iterable[int]], proc: Path = PROC) -> None:
         self._processes = processes
         self._proc = proc
-        self._last: dict[int, Share] = {}  # last reading by PID
-        self._sums: deque[tuple[float, Share]] = deque([(0.0, Share())])  # (time, cumulative total)
+        self._last: dict[int, CpuTimes] = {}  # last reading by PID
+        self._sums: deque[tuple[float, CpuTimes]] = deque([(0.0, CpuTimes())])  # (time, cumulative total)
         self._ticks_at_start = self._ticks()
         self._limits: list[trio.CancelScope] = []
         self.late_s = 0.0  # maximum wake-up latency of the harness
@@ -86,7 +86,7 @@ class Machine:
         for process in self._processes():
             share = cpu_times_of(process, self._proc)
             if share is not None:
-                total += share - self._last.get(process, Share())
+                total += share - self._last.get(process, CpuTimes())
                 self._last[process] = share
         self._sums.append((now_s, total))
         while len(self._sums) > 2 and self._sums[1][0] < now_s - WINDOW_S:
@@ -110,7 +110,7 @@ class Machine:
             "steal": round(stolen / passed, 3) if passed else 0.0,
             "latest_wake_up_s": round(self.late_s, 3),
         }
-        return found | {"busy": describe_load(found) if slowdown(total) >= BUSY_FROM else ""}
+        return found | {"busy": describe_load(found) if slowdown(total) >= BUSY_SLOWDOWN else ""}
 
     def _ticks(self) -> tuple[int, int]:
         """Return the total and the stolen ticks, summed over all CPUs."""
@@ -122,16 +122,16 @@ class Machine:
         return sum(ticks), ticks[7]
 
 
-def cpu_times_of(process: int | str, proc: Path = PROC) -> Share | None:
+def cpu_times_of(process: int | str, proc: Path = PROC) -> CpuTimes | None:
     """Return a process's cumulative times, or None if it has exited or the OS does not report them."""
     try:
         ran_ns, waited_ns, _ = (proc / str(process) / "schedstat").read_text().split()
     except (OSError, ValueError):
         return None
-    return Share(int(ran_ns) / 1e9, int(waited_ns) / 1e9)
+    return CpuTimes(int(ran_ns) / 1e9, int(waited_ns) / 1e9)
 
 
-def slowdown(share: Share) -> float:
+def slowdown(share: CpuTimes) -> float:
     """Return the slowdown for these times, or the load per CPU if no times are available."""
     load_per_processor = os.getloadavg()[0] / (os.cpu_count() or 1)
     factor = (share.ran_s + share.waited_s) / share.ran_s if share.ran_s else load_per_processor
@@ -142,6 +142,6 @@ def describe_load(found: dict[str, Any]) -> str:
     """Describe the load of a busy machine in one sentence."""
     return (
         f"the machine was busy: the run's work took {found['slowdown']:.1f} times as long as on an idle one "
-        f"(load {found['load']:g} on {found['processors']} processors, {found['steal']:.0%} of them taken by the "
+        f"(load {found['load']:g} on {found['processors']} CPUs, {found['steal']:.0%} stolen by the "
         f"hypervisor, wake-ups up to {found['latest_wake_up_s']:.1f} s late)"
     )

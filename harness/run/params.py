@@ -11,17 +11,20 @@ from pydantic import BaseModel, ConfigDict, Field, model_validator
 from harness.faults.registry import FAMILIES
 from harness.faults.schedule import FAULT_S
 
-FAMILY_NAMES = tuple(name for name, family in FAMILIES.items() if family.by_default)
+DEFAULT_FAULTS = tuple(name for name, family in FAMILIES.items() if family.by_default)
 """The default fault families of a run with Telegraft's own workloads."""
 
-SYSTEM_FAULTS = tuple(name for name in FAMILY_NAMES if not FAMILIES[name].requires)
+SYSTEM_FAULTS = tuple(name for name in DEFAULT_FAULTS if not FAMILIES[name].requires)
 """The default fault families with ``--system``: those that work with any program."""
 
-ON_REQUEST = tuple(name for name in FAMILIES if name not in FAMILY_NAMES)
+OPTIONAL_FAULTS = tuple(name for name in FAMILIES if name not in DEFAULT_FAULTS)
 """Opt-in families: some programs do not support clock steps, and a short run has room for few faults."""
 
 ALL_FAULTS = "all"
 """In ``--faults``: every family that the system under test has by default."""
+
+RUNS = Path("runs")
+"""The default of ``--out``."""
 
 MIN_DURATION_S = 2.0
 """Shorter runs end before the first fault does."""
@@ -36,7 +39,7 @@ MAX_CLIENTS = 64
 """Each client keeps a connection per node; more clients would starve the nodes on one machine."""
 
 
-LEADER_CHANGE_FROM_S = 20.0
+MIN_LEADER_CHANGE_S = 20.0
 """Minimum duration at which a chat run has enough faults on the leader to require a leader change. Other systems need
 one in every run, as the only evidence that their faults last long enough."""
 
@@ -56,7 +59,7 @@ class RunParams(BaseModel):
     clients: int = Field(default=8, ge=1, le=MAX_CLIENTS)
     chats: int = Field(default=4, ge=1, le=64)
     rate_per_client: float = Field(default=25.0, gt=0, le=1000)
-    faults: tuple[str, ...] = FAMILY_NAMES
+    faults: tuple[str, ...] = DEFAULT_FAULTS
     named_faults: tuple[str, ...] = ()  # those that --faults spelled out; see ``required_faults``
     lose_unsynced: bool = False  # a killed node loses the writes that it has not synced
     trace: bool = False  # nodes record their steps in traces/ of the run folder
@@ -71,7 +74,7 @@ class RunParams(BaseModel):
         if unknown := [name for name in (*self.faults, *self.named_faults) if name not in FAMILIES]:
             raise ValueError(f"unknown fault family {unknown[0]!r}; expected one of {', '.join(FAMILIES)}")
         if self.secured and not self.sessions:
-            raise ValueError("nodes that take no request without a token need clients that log in: set sessions, too")
+            raise ValueError("secured requires sessions, because the nodes reject requests without a token")
         return self
 
     @property
@@ -117,17 +120,17 @@ class RunParams(BaseModel):
         return FAULT_S
 
     @property
-    def cuts_off_a_follower(self) -> bool:
+    def isolates_follower(self) -> bool:
         """Whether the schedule should isolate a follower, which exposes stale reads."""
         return False
 
     @property
     def expects_leader_changes(self) -> bool:
         """Whether faults on the leader must cause a leader change."""
-        return self.nodes > 1 and self.duration_s >= LEADER_CHANGE_FROM_S
+        return self.nodes > 1 and self.duration_s >= MIN_LEADER_CHANGE_S
 
     @property
-    def is_first_look(self) -> bool:
+    def is_smoke_test(self) -> bool:
         """Whether the run is only a smoke test of an adapter, which needs few operations."""
         return False
 
@@ -154,7 +157,7 @@ class RunParams(BaseModel):
             parts += ["--sessions"]
         if self.bug:
             parts += ["--bug", self.bug]
-        if out != Path("runs"):
+        if out != RUNS:
             parts += ["--out", str(out)]
         return shlex.join(parts)
 
@@ -213,7 +216,7 @@ class SystemParams(RunParams):
         return self.fault_s
 
     @property
-    def cuts_off_a_follower(self) -> bool:
+    def isolates_follower(self) -> bool:
         return self.nodes > 2 and not self.lose_unsynced  # --lose-unsynced needs the slots for kills
 
     @property
@@ -221,7 +224,7 @@ class SystemParams(RunParams):
         return self.has_leader and self.nodes > 1
 
     @property
-    def is_first_look(self) -> bool:
+    def is_smoke_test(self) -> bool:
         return not self.faults
 
     def replay_command(self, out: Path) -> str:

@@ -44,7 +44,7 @@ KINDS = {
 }
 """The parameter class of each ``kind`` in params.json, imported on demand."""
 
-MAX_SAME_SECOND = 100
+MAX_RUNS_PER_SECOND = 100
 """Maximum number of runs with the same seed that may start within one second."""
 
 
@@ -107,14 +107,14 @@ def create(out: Path, params: RunParams, schedule: Schedule, now: datetime | Non
     replay = replay_command(folder, params, schedule)
     (path / "replay.txt").write_text(
         f"{replay}\n\n"
-        f"Runs it again: the same faults at the same instants, the same draws of each client; the machine's own\n"
+        f"This command repeats the run with the same fault schedule and client choices; process\n"
         f"timing differs. To check the recorded history again: telegraft check {folder.history} "
         f"--model {params.checked_by}{f' --partition {params.partition_by}' if params.partition_by else ''}\n"
     )
     folder.write_json(folder.params, {"kind": params.kind, **params.model_dump(mode="json"), **versions()})
     folder.schedule.write_bytes(schedule.encode())
-    point(home / "latest", path.name)
-    point(out / "latest", f"{params.name}/{path.name}")
+    update_symlink(home / "latest", path.name)
+    update_symlink(out / "latest", f"{params.name}/{path.name}")
     return folder
 
 
@@ -127,15 +127,15 @@ def replay_command(folder: RunFolder, params: RunParams, schedule: Schedule) -> 
 
 def make_unique(home: Path, name: str) -> Path:
     """Create the folder ``name`` in ``home``, with a numeric suffix if it already exists."""
-    for number in range(1, MAX_SAME_SECOND + 1):
+    for number in range(1, MAX_RUNS_PER_SECOND + 1):
         path = home / (name if number == 1 else f"{name}.{number}")
         with contextlib.suppress(FileExistsError):
             path.mkdir()
             return path
-    raise FileExistsError(f"{home / name} and {MAX_SAME_SECOND} more exist: choose another folder with --out")
+    raise FileExistsError(f"{home / name} and {MAX_RUNS_PER_SECOND} more exist: choose another folder with --out")
 
 
-def point(link: Path, target: str) -> None:
+def update_symlink(link: Path, target: str) -> None:
     """Atomically point a symlink at ``target``. Do nothing where symlinks are unsupported."""
     with contextlib.suppress(OSError, NotImplementedError):
         fresh = link.with_name(f".{link.name}.{os.getpid()}")
@@ -157,7 +157,7 @@ def load_params(path: Path) -> RunParams:
         return kind.model_validate({key: values[key] for key in kind.model_fields if key in values})
     except (FileNotFoundError, NotADirectoryError):
         what = "has no params.json" if path.is_dir() else "is a file" if path.exists() else "does not exist"
-        raise NotARunFolder(f"{path} {what}: name the folder of a run, for example runs/latest") from None
+        raise NotARunFolder(f"{path} {what}: expected a run folder, for example runs/latest") from None
     except (OSError, ValueError) as error:
         raise NotARunFolder(f"{file} cannot be read: {error}") from None
 

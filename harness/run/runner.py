@@ -34,7 +34,7 @@ import trio
 from harness.cluster import log_timestamps
 from harness.cluster.interface import NodeFailed
 from harness.cluster.node import CRASH_POLL_S, SupervisedCluster
-from harness.cluster.preload import NotPossible
+from harness.cluster.preload import FaultUnsupported
 from harness.faults.family import FaultPlan, Target
 from harness.faults.nemesis import Nemesis
 from harness.faults.registry import FAMILIES
@@ -42,7 +42,7 @@ from harness.faults.schedule import Schedule, draw_schedule
 from harness.recorder import RESERVED_INDICES, Recorder
 from harness.run.checker_process import Judgement, check_in_subprocess
 from harness.run.display import CRASH_COLOR, FAULT_COLOR, HEALED_COLOR, REFRESH_S, Display, View
-from harness.run.machine_load import BUSY_FROM, Machine
+from harness.run.machine_load import BUSY_SLOWDOWN, LoadMonitor
 from harness.run.node_status import StatusObserver
 from harness.run.params import RunParams
 from harness.run.recorded_calls import SetUpFailed
@@ -65,7 +65,7 @@ together, so a fault spans as many election timeouts as on an idle machine."""
 MAX_WAITING = 2.0
 """The total time that the schedule may wait for a cluster that recovers slowly, in units of the run's duration."""
 
-LAST_OPERATIONS_S = 1.0
+STOP_GRACE_S = 1.0
 """Grace period beyond the operation timeout before stopping clients are canceled."""
 
 
@@ -103,22 +103,17 @@ async def run(
     with folder.history.open("wb") as stream:
         recorder = Recorder(stream, lanes=params.clients, first_index=RESERVED_INDICES)
         running = kind(params, schedule, folder, recorder, display)
-        async with trio.open_nursery() as beside:
-            beside.start_soon(running.refresh_display)
-            beside.start_soon(running.handle_signals)
-            beside.start_soon(running.machine.watch)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(running.refresh_display)
+            nursery.start_soon(running.handle_signals)
+            nursery.start_soon(running.machine.watch)
             await running.run_phases()
             recorder.end()
             judgement = await running.check()
-            beside.cancel_scope.cancel()
+            nursery.cancel_scope.cancel()
     findings = running.findings(judgement)
-    record = verdict_record(
-        params,
-        findings,
-        run_dir=str(folder.path),
-        replay=replay_command(folder, params, schedule),
-        duration_s=running.duration_s,
-    )
+    replay = replay_command(folder, params, schedule)
+    record = verdict_record(params, findings, run_dir=str(folder.path), replay=replay, duration_s=running.duration_s)
     record |= running.verdict_extras()
     record["headline"] = headline(record)
     folder.write_json(folder.verdict, record)
@@ -163,7 +158,7 @@ class Run(ABC, Generic[C]):
         self.succeeded_under_faults = 0
         self.interrupted = False
         self.duration_s = 0.0
-        self.machine = Machine(self.processes)
+        self.machine = LoadMonitor(self.processes)
         self.time_scale = min(self.machine.slowdown, MAX_TIME_SCALE)
         planned_s = None if params.planned_s is None else params.planned_s * self.time_scale
         self.view = View(params, planned_s=planned_s, recorder=recorder)
@@ -227,16 +222,16 @@ class Run(ABC, Generic[C]):
         finally:
             if self.cluster is not None:
                 self.cluster.kill_now()  # in case an exception skipped the graceful shutdown
-                for disorder in self.cluster.take_failures():  # those since the crash watcher stopped
-                    self._note_crash(disorder)
+                for failure in self.cluster.take_failures():  # those since the crash watcher stopped
+                    self._note_crash(failure)
 
     def _note_failure(self, error: BaseException) -> None:
-        if isinstance(error, NodeFailed | NotPossible | SetUpFailed):
+        if isinstance(error, NodeFailed | FaultUnsupported | SetUpFailed):
             self.problems.append(str(error))
             return
         # A bug in the harness or the client makes the verdict unknown, but the history is still checked.
-        said = f"{type(error).__name__}: {error}".splitlines()[0]
-        self.problems.append(f"the harness failed ({said}): see {self.folder.error.name} in the run folder")
+        message = f"{type(error).__name__}: {error}".splitlines()[0]
+        self.problems.append(f"the harness failed ({message}): see {self.folder.error.name} in the run folder")
         with self.folder.error.open("a") as file:
             file.writelines(traceback.format_exception(error))
 
@@ -255,8 +250,8 @@ class Run(ABC, Generic[C]):
         return Judgement("unknown", "the check was interrupted")
 
     async def _with_cluster(self) -> None:
-        if self.time_scale >= BUSY_FROM:
-            self._note(f"the machine is busy: the run and its faults take {self.time_scale:.1f} times as long", "")
+        if self.time_scale >= BUSY_SLOWDOWN:
+            self._note(f"the machine is busy: the run and its faults take {self.time_scale:.1f} times as long")
         self.enter("starting the nodes")
         for attempt in range(1, START_ATTEMPTS + 1):
             cluster = await self.prepare_cluster()
@@ -271,7 +266,7 @@ class Run(ABC, Generic[C]):
                 except NodeFailed as failure:
                     if attempt == START_ATTEMPTS or PORT_TAKEN not in str(failure):
                         raise
-                    self._note("another program took a port of the nodes: they start again, on other ports", "")
+                    self._note("a port is in use; restarting the nodes on other ports")
                 else:
                     await self._with_nodes(cluster)
                     return
@@ -301,7 +296,7 @@ class Run(ABC, Generic[C]):
                 self._faults_scope.cancel()
             elif cluster.all_exited:
                 first = cluster.nodes[min(cluster.members)].crashed
-                self.all_exited = f"every node has exited, so the run was ended early: {first}"
+                self.all_exited = f"all nodes exited, so the run ended early: {first}"
                 raise NodeFailed(self.all_exited)
 
     async def work(self, workload: Workload, cluster: C) -> None:
@@ -318,7 +313,7 @@ class Run(ABC, Generic[C]):
                 workload.stop()
                 # Operations still in flight at this deadline are canceled and stay pending.
                 clients.cancel_scope.deadline = (
-                    trio.current_time() + self.params.operation_timeout_s * self.time_scale + LAST_OPERATIONS_S
+                    trio.current_time() + self.params.operation_timeout_s * self.time_scale + STOP_GRACE_S
                 )
         finally:
             self.duration_s = trio.current_time() - began
@@ -338,6 +333,7 @@ class Run(ABC, Generic[C]):
         """Collect the evidence for the verdict."""
         fired = dict.fromkeys(self.params.faults, 0) | (dict(self.nemesis.fired) if self.nemesis is not None else {})
         effective = self.nemesis.effective if self.nemesis is not None else set()
+        nemesis_problems = self.nemesis.problems if self.nemesis is not None else []
         return Findings(
             judgement=judgement,
             operations=self.recorder.tallies,
@@ -348,12 +344,10 @@ class Run(ABC, Generic[C]):
             split_terms=self.observer.split_terms if self.observer is not None else [],
             all_exited=self.all_exited,
             crashes=self.crashes,
-            problems=self.problems
-            + (self.nemesis.problems if self.nemesis is not None else [])
-            + self._unused_journals(),
+            problems=self.problems + nemesis_problems + self._unused_journals(),
             liveness=self.liveness,
             interrupted=self.interrupted,
-            faults_struck=self.nemesis.struck if self.nemesis is not None else 0,
+            faults_under_load=self.nemesis.faults_under_load if self.nemesis is not None else 0,
             succeeded_under_faults=self.succeeded_under_faults,
             machine=self.machine.record(),
         )
@@ -388,7 +382,7 @@ class Run(ABC, Generic[C]):
                 if self.interrupted and self.cluster is not None:
                     self.cluster.kill_now()
                 self.interrupted = True
-                self._note("interrupted: stopping", "")
+                self._note("interrupted: stopping")
                 self._scope.cancel()
 
     def _announce(self, plan: FaultPlan, description: str, started: bool) -> None:
@@ -401,9 +395,9 @@ class Run(ABC, Generic[C]):
         self.crashes.append(crash)
         self._note(crash.splitlines()[0].removesuffix("; its log ends:"), CRASH_COLOR)
 
-    def _note(self, text: str, colour: str) -> None:
-        self.view.events.append((self.view.now_s, text, colour))
-        self.display.event(self.view, text, colour)
+    def _note(self, text: str, color: str = "") -> None:
+        self.view.events.append((self.view.now_s, text, color))
+        self.display.event(self.view, text, color)
 
 
 def write_report(folder: RunFolder, record: dict[str, Any], enter: Callable[[str], None]) -> bool:

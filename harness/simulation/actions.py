@@ -17,6 +17,7 @@ import random
 from collections import deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
+from itertools import product
 
 from harness.simulation.invariants import InvariantChecker, Violation
 from harness.simulation.member import STATE_BYTES, Member, Partial, Snapshot, content_of, state_of
@@ -127,6 +128,10 @@ class Actions(InvariantChecker):
             snapshot_chunk_bytes=self.snapshot_chunk_bytes,
         )
 
+    def _new_tokens(self, count: int) -> list[Token]:
+        self._next_token += count
+        return list(range(self._next_token - count, self._next_token))
+
     # --- Node actions ---
 
     def core(self, node_id: NodeId) -> Core:
@@ -154,15 +159,13 @@ class Actions(InvariantChecker):
 
     def propose(self, node_id: NodeId, count: int = 1, size_bytes: int = 0) -> list[Token]:
         """Propose ``count`` payloads that contain their tokens, padded to ``size_bytes``."""
-        tokens = [self._next_token + i for i in range(count)]
-        self._next_token += count
+        tokens = self._new_tokens(count)
         self.journal.append(("propose", node_id, tokens))
         self._step(self.members[node_id], Propose(tuple((token, _payload(token, size_bytes)) for token in tokens)))
         return tokens
 
     def read(self, node_id: NodeId, count: int = 1, *, lease: bool = False) -> list[Token]:
-        tokens = [self._next_token + i for i in range(count)]
-        self._next_token += count
+        tokens = self._new_tokens(count)
         self.journal.append(("read", node_id, tokens, lease))
         member = self.members[node_id]
         member.reads.update(dict.fromkeys(tokens, (len(self.committed), self.clock + 1)))
@@ -178,8 +181,7 @@ class Actions(InvariantChecker):
     # --- Membership actions ---
 
     def _ask(self, node_id: NodeId) -> Token:
-        token = self._next_token
-        self._next_token += 1
+        (token,) = self._new_tokens(1)
         self.members[node_id].asked.add(token)
         return token
 
@@ -209,25 +211,25 @@ class Actions(InvariantChecker):
         return token
 
     def add_learner(self, node_id: NodeId, who: NodeId) -> Token:
-        group = self.core(node_id).configuration
-        return self.reconfigure(node_id, group.voters, {*group.learners, who})
+        config = self.core(node_id).configuration
+        return self.reconfigure(node_id, config.voters, {*config.learners, who})
 
     def promote(self, node_id: NodeId, who: NodeId) -> Token:
-        group = self.core(node_id).configuration
-        return self.reconfigure(node_id, {*group.voters, who}, set(group.learners) - {who})
+        config = self.core(node_id).configuration
+        return self.reconfigure(node_id, {*config.voters, who}, set(config.learners) - {who})
 
     def demote(self, node_id: NodeId, who: NodeId) -> Token:
-        group = self.core(node_id).configuration
-        return self.reconfigure(node_id, set(group.voters) - {who}, {*group.learners, who})
+        config = self.core(node_id).configuration
+        return self.reconfigure(node_id, set(config.voters) - {who}, {*config.learners, who})
 
     def remove(self, node_id: NodeId, who: NodeId) -> Token:
-        group = self.core(node_id).configuration
-        return self.reconfigure(node_id, set(group.voters) - {who}, set(group.learners) - {who})
+        config = self.core(node_id).configuration
+        return self.reconfigure(node_id, set(config.voters) - {who}, set(config.learners) - {who})
 
     def replace(self, node_id: NodeId, old: NodeId, new: NodeId) -> Token:
         """Replace a voter with a learner in a single change."""
-        group = self.core(node_id).configuration
-        return self.reconfigure(node_id, (set(group.voters) - {old}) | {new}, set(group.learners) - {new, old})
+        config = self.core(node_id).configuration
+        return self.reconfigure(node_id, (set(config.voters) - {old}) | {new}, set(config.learners) - {new, old})
 
     def transfer(self, node_id: NodeId, target: NodeId = NOBODY) -> Token:
         token = self._ask(node_id)
@@ -259,11 +261,11 @@ class Actions(InvariantChecker):
 
     def lost_members(self) -> set[NodeId]:
         """Return the nodes that some configuration still lists with a wiped incarnation."""
-        groups = [self.configuration_at(len(self.committed)), *(m.core.configuration for m in self.members.values())]
+        configs = [self.configuration_at(len(self.committed)), *(m.core.configuration for m in self.members.values())]
         return {
             named.node_id
-            for group in groups
-            for named in group.members
+            for config in configs
+            for named in config.members
             if self.members[named.node_id].incarnation != named.incarnation
         }
 
@@ -293,11 +295,11 @@ class Actions(InvariantChecker):
         if not member.to_store:
             return
         self.journal.append(("store", node_id, report))
-        stored = self._put_away(member, member.to_store.popleft())
+        stored = self._store_chunk(member, member.to_store.popleft())
         if report:
             self._step(member, stored)
 
-    def _put_away(self, member: Member, chunk: StoreChunk) -> ChunkStored:
+    def _store_chunk(self, member: Member, chunk: StoreChunk) -> ChunkStored:
         there = member.snapshots.get(chunk.base.index)
         if there is not None and there.base == chunk.base:
             return ChunkStored(chunk.base, chunk.total_bytes, complete=True)
@@ -324,25 +326,15 @@ class Actions(InvariantChecker):
             self.journal.append(("damage", node_id))
             partial.data = bytes([partial.data[0] ^ 1]) + partial.data[1:]
 
-    def _send_chunk(self, member: Member, asked: SendChunk) -> None:
-        snapshot = member.snapshots.get(asked.base.index)
-        if snapshot is None or snapshot.base != asked.base:
-            self._step(member, Unreachable(asked.target))
+    def _send_chunk(self, member: Member, request: SendChunk) -> None:
+        snapshot = member.snapshots.get(request.base.index)
+        if snapshot is None or snapshot.base != request.base:
+            self._step(member, Unreachable(request.target))
             return
-        piece = snapshot.content[asked.offset : asked.offset + asked.limit_bytes]
-        self._send(
-            InstallSnapshot(
-                0,
-                member.node_id,
-                asked.target,
-                asked.term,
-                asked.base,
-                asked.offset,
-                piece,
-                len(snapshot.content),
-                asked.round,
-            )
-        )
+        piece = snapshot.content[request.offset : request.offset + request.limit_bytes]
+        size = len(snapshot.content)
+        header = (0, member.node_id, request.target, request.term)
+        self._send(InstallSnapshot(*header, request.base, request.offset, piece, size, request.round))
 
     # --- Disk actions ---
 
@@ -413,7 +405,7 @@ class Actions(InvariantChecker):
             terms = {entry.index: entry.term for entry in member.disk_entries[base.index :]} | {base.index: base.term}
             fitting = [i for i, snapshot in member.snapshots.items() if terms.get(i) == snapshot.base.term]
             if not fitting:
-                raise Violation("snapshot_holds_the_prefix", f"node {node_id} begins at {base}, and has no snapshot")
+                raise Violation("snapshot_holds_the_prefix", f"node {node_id} starts at {base}, but has no snapshot")
             member.applied = max(fitting)
             snapshot = member.snapshots[member.applied]
             member.state = state_of(snapshot.base, snapshot.content) or b""
@@ -485,11 +477,9 @@ class Actions(InvariantChecker):
 
     def cut_between(self, one: Iterable[NodeId], other: Iterable[NodeId]) -> None:
         """Cut both directions of every link between two groups."""
-        others = list(other)
-        for a in one:
-            for b in others:
-                self.cut(a, b)
-                self.cut(b, a)
+        for a, b in product(one, other):
+            self.cut(a, b)
+            self.cut(b, a)
 
     def isolate(self, *node_ids: NodeId) -> None:
         self.cut_between(node_ids, [i for i in self.members if i not in node_ids])
@@ -521,14 +511,14 @@ class Actions(InvariantChecker):
         self._check_role(member, before)
         self._check_sends(member, effects)
         if isinstance(event, Receive):
-            self._check_heard(member, before, event.message)
+            self._check_received(member, before, event.message)
         self._check_commit(member, before)
         self._check_configuration(member, effects)
         self._check_outcomes(member, event, effects)
         self._check_changes(member, effects)
         if isinstance(event, Reconfigure):
-            self._check_guard(member, before, event)
-        self._check_accusations(member)
+            self._check_expected_configuration(member, before, event)
+        self._check_no_loss_reported(member)
         if effects.restore is not None:
             self._restore(member, effects.restore)
         self._check_apply(member, effects)
@@ -536,8 +526,8 @@ class Actions(InvariantChecker):
         for message in effects.send:
             self._send(message)
         member.to_store.extend(effects.store)
-        for asked in effects.chunks:
-            self._send_chunk(member, asked)
+        for request in effects.chunks:
+            self._send_chunk(member, request)
 
     def _send(self, message: Message) -> None:
         self.history.append(message)
@@ -561,7 +551,7 @@ class Actions(InvariantChecker):
                 f"{node_id} {'' if member.up else 'DOWN '}{core.role} term {core.term} voted {core.voted_for} leader "
                 f"{core.leader_id} commit {core.commit_index} applied {member.applied} disk {len(member.disk_entries)} "
                 f"log {core.log.base.index}-{len(member.written_entries)} [..{terms}] "
-                f"{'full ' if member.full else ''}{'hung ' if member.hung else ''}{_group(core, member)}"
+                f"{'full ' if member.full else ''}{'hung ' if member.hung else ''}{_format_config(core, member)}"
             )
         return "\n    " + "\n    ".join(lines)
 
@@ -570,10 +560,10 @@ def _payload(token: Token, size_bytes: int) -> bytes:
     return (b"%d" % token).ljust(size_bytes, b".")
 
 
-def _group(core: Core, member: Member) -> str:
-    group = core.configuration
-    said = ",".join(map(str, group.voters))
-    if group.outgoing:
-        said += f"<-{','.join(map(str, group.outgoing))}"
-    learners = "".join(f"+{i}" for i in group.learners)
-    return f"{{{said}{learners}}}@{core.configuration_index} incarnation {member.incarnation}"
+def _format_config(core: Core, member: Member) -> str:
+    config = core.configuration
+    text = ",".join(map(str, config.voters))
+    if config.outgoing:
+        text += f"<-{','.join(map(str, config.outgoing))}"
+    learners = "".join(f"+{i}" for i in config.learners)
+    return f"{{{text}{learners}}}@{core.configuration_index} incarnation {member.incarnation}"

@@ -19,8 +19,8 @@ invariants of single members (``impl.raft.invariants``) are checked, too.
     all_is_written             the state in memory is on the disk or in a pending batch (figure 2, persistent state)
     acknowledged_matches       a member that acknowledges an index has the leader's entry there (5.3)
     match_is_true              a follower's disk holds the entries up to its match index
-    linearizable_reads         a read is released at no less than the commit index when it was asked (dissertation 6.4)
-    confirmed_reads            before that, a majority has heard the leader in a round begun after it was asked (6.4)
+    linearizable_reads         a read's index is at least the commit index at the time of the request (dissertation 6.4)
+    confirmed_reads            before that, a majority has received a round that began after the request (6.4)
     leases_are_true            lease reads are linearizable, too, as long as clocks stay within the drift bound
     configuration_in_force     every member uses the latest configuration in its log, also after a truncation (6)
     joint_consensus            voters change only through a joint configuration of the old and the new ones (6)
@@ -32,7 +32,7 @@ invariants of single members (``impl.raft.invariants``) are checked, too.
     quiescence                 when all messages arrive, the members stop sending
     caught_up_before_it_votes  a new voter has nearly all of the log (4.2.1)
     handed_over_whole          the target of a transfer has all of the leader's log, durable (3.10)
-    told_to_stand              and stands for election at once, without a pre-vote (3.10)
+    told_to_stand              and starts an election at once, without a pre-vote (3.10)
     removed_do_not_lead        a leader without a vote steps down once that configuration is committed (4.2.2)
     removed_do_not_disturb     after healing, removed members do not make the leader change (4.2.3)
     liveness_*                 after healing: a leader, then progress, changes completed, equal logs and states, and no
@@ -52,13 +52,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 
-from harness.simulation.member import (
-    STATE_BYTES,
-    Member,
-    after_entry,
-    state_of,
-    token_of,
-)
+from harness.simulation.member import STATE_BYTES, Member, after_entry, state_of, token_of
 from impl.raft.configuration import configuration_of
 from impl.raft.events import ANY_COMMITTED, Effects, Event, Propose, Reconfigure, Token
 from impl.raft.invariants import View
@@ -93,7 +87,7 @@ def majority_of(voters: Collection[NodeId], agreeing: Collection[NodeId]) -> boo
     return 2 * sum(voter in agreeing for voter in voters) > len(voters)
 
 
-def decides(configuration: Configuration, agreeing: Iterable[NodeId]) -> bool:
+def is_quorum(configuration: Configuration, agreeing: Iterable[NodeId]) -> bool:
     """Return whether ``agreeing`` is a quorum: a majority of the voters and of any outgoing voters (section 6)."""
     agreed = set(agreeing)
     if configuration.outgoing and not majority_of(configuration.outgoing, agreed):
@@ -136,6 +130,13 @@ class InvariantChecker:
 
     def describe(self) -> str:
         raise NotImplementedError
+
+    def _disk_of(self, node_id: NodeId, incarnation: int) -> list[Entry]:
+        """Return the durable entries of a node's current or former incarnation."""
+        member = self.members[node_id]
+        if member.incarnation == incarnation:
+            return member.disk_entries
+        return self.lost_disks.get((node_id, incarnation), [])
 
     # --- Writes ---
 
@@ -221,7 +222,7 @@ class InvariantChecker:
         if (core.configuration, core.configuration_index) != (expected, at):
             raise Violation("configuration_in_force", f"node {member.node_id}: {core.configuration}, not {expected}")
         if member.written_base != core.log.base:
-            raise Violation("all_is_written", f"node {member.node_id}: {core.log.base} is not on its way to the disk")
+            raise Violation("all_is_written", f"node {member.node_id}: {core.log.base} was not submitted to the disk")
         if core.configuration != self._before and (effects.configuration != core.configuration):
             raise Violation("configuration_in_force", f"node {member.node_id} does not report the configuration change")
         if core.role != "leader":
@@ -254,10 +255,7 @@ class InvariantChecker:
         for named in new.members:
             if named.node_id in old.voters or named.node_id not in new.voters:
                 continue
-            there = self.members[named.node_id]
-            disk = there.disk_entries
-            if there.incarnation != named.incarnation:
-                disk = self.lost_disks.get((named.node_id, named.incarnation), [])
+            disk = self._disk_of(named.node_id, named.incarnation)
             if needed > 0 and disk[needed - 1 : needed] != leader.written_entries[needed - 1 : needed]:
                 raise Violation("caught_up_before_it_votes", f"node {named.node_id} has {len(disk)} of {needed}")
 
@@ -273,16 +271,16 @@ class InvariantChecker:
             )
         if before.role != "leader" or before.term != core.term:
             self.reached["leader"] += 1
-            group = self._before
+            config = self._before
             voters = [
                 named.node_id
-                for named in group.members
+                for named in config.members
                 if self.ballots.get((core.term, named.node_id, named.incarnation)) == member.node_id
             ]
-            if not decides(group, voters):
+            if not is_quorum(config, voters):
                 ever = [p for (t, p, _), who in self.ballots.items() if t == core.term and who == member.node_id]
                 raise Violation(
-                    "elected_by_a_majority" if not decides(group, ever) else "no_vote_after_a_lost_disk",
+                    "elected_by_a_majority" if not is_quorum(config, ever) else "no_vote_after_a_lost_disk",
                     f"node {member.node_id} leads term {core.term}, elected by {voters}",
                 )
             for entry, term in zip(reversed(self.committed), reversed(self.commit_terms), strict=True):
@@ -292,8 +290,8 @@ class InvariantChecker:
                             "leader_completeness", f"node {member.node_id} leads {core.term} without {entry}"
                         )
                     break
-        group = core.configuration
-        if not group.joint and core.configuration_index <= core.commit_index and member.node_id not in group.voters:
+        config = core.configuration
+        if not config.joint and core.configuration_index <= core.commit_index and member.node_id not in config.voters:
             raise Violation("removed_do_not_lead", f"node {member.node_id} is the leader but not a voter")
         for peer, progress in core.progress.items():
             other = self.members.get(peer)
@@ -302,9 +300,9 @@ class InvariantChecker:
             if other.up and other.core.term == core.term:
                 there = other.disk_entries[progress.match - 1].term if progress.match <= len(other.disk_entries) else -1
                 if there != member.written_entries[progress.match - 1].term:
-                    raise Violation("match_is_true", f"node {member.node_id} believes {peer} has {progress.match}")
+                    raise Violation("match_is_true", f"node {member.node_id} assumes that {peer} has {progress.match}")
 
-    def _check_heard(self, member: Member, before: View, message: Message) -> None:
+    def _check_received(self, member: Member, before: View, message: Message) -> None:
         core = member.core
         if isinstance(message, RequestVote) and core.voted_for == message.source and not message.pre_vote:
             given_now = before.voted_for != message.source or before.term != core.term
@@ -312,13 +310,9 @@ class InvariantChecker:
             if given_now and theirs < (core.log.last_term, core.log.last_index):
                 raise Violation("votes_for_fresh_logs", f"node {member.node_id} votes for {message}: {self.describe()}")
         if isinstance(message, TimeoutNow) and core.role == "pre-candidate" != before.role:
-            raise Violation(
-                "told_to_stand", f"node {member.node_id} asks for pre-votes although its leader told it to stand"
-            )
-        if isinstance(message, AppendEntries | InstallSnapshot) and (core.term, core.leader_id) == (
-            message.term,
-            message.source,
-        ):
+            raise Violation("told_to_stand", f"node {member.node_id} starts a pre-vote after TimeoutNow")
+        from_leader = (core.term, core.leader_id) == (message.term, message.source)
+        if isinstance(message, AppendEntries | InstallSnapshot) and from_leader:
             began = self.rounds.get((message.source, message.term, message.round), 0)  # 0: a chunk came first
             hearing = self.hearing.setdefault((message.source, message.term), {})
             name = (member.node_id, member.incarnation)
@@ -330,49 +324,44 @@ class InvariantChecker:
         """Check each message against the current content of the disk."""
         disk = member.disk_hard_state
         for message in effects.send:
-            term_said = message.term
+            claimed_term = message.term
             if isinstance(message, ReadIndex | ReadIndexResponse):
                 continue  # their term is irrelevant
-            votes_for = length_said = 0
+            votes_for = claimed_length = 0
             if isinstance(message, RequestVote):
-                term_said -= message.pre_vote
+                claimed_term -= message.pre_vote
                 votes_for = 0 if message.pre_vote else member.node_id
-                length_said = message.last_log_index
+                claimed_length = message.last_log_index
             elif isinstance(message, RequestVoteResponse):
                 votes_for = message.target if message.granted and not message.pre_vote else 0
             elif (isinstance(message, AppendEntriesResponse) and message.success) or (
                 isinstance(message, InstallSnapshotResponse) and message.done
             ):
-                length_said = message.index
-            if disk.term < term_said:
+                claimed_length = message.index
+            if disk.term < claimed_term:
                 raise Violation("durable_before_said", f"{message} while the disk has {disk}")
-            if votes_for and disk.term == term_said and disk.voted_for != votes_for:
+            if votes_for and disk.term == claimed_term and disk.voted_for != votes_for:
                 raise Violation("durable_before_said", f"{message} while the disk has {disk}")
             # A request delayed by the disk may be sent after the log was replaced; it is then merely stale.
-            outdated = isinstance(message, RequestVote) and (length_said, message.last_log_term) != (
-                member.core.log.last_index,
-                member.core.log.last_term,
-            )
-            if length_said and member.core.term == term_said and not outdated:
-                self._check_length_said(member, message, length_said)
+            log_end = (member.core.log.last_index, member.core.log.last_term)
+            outdated = isinstance(message, RequestVote) and (claimed_length, message.last_log_term) != log_end
+            if claimed_length and member.core.term == claimed_term and not outdated:
+                self._check_claimed_length(member, message, claimed_length)
             if isinstance(message, TimeoutNow) and member.core.role == "leader":
-                self._check_handed_over(member, message)
+                self._check_transfer_target(member, message)
             if isinstance(message, AppendEntries):
                 self.rounds.setdefault((message.source, message.term, message.round), self.clock)
-                if (disk.term, disk.voted_for) != (term_said, member.node_id):
+                if (disk.term, disk.voted_for) != (claimed_term, member.node_id):
                     raise Violation("durable_before_said", f"{message} while the disk has {disk}")
 
-    def _check_handed_over(self, member: Member, message: TimeoutNow) -> None:
+    def _check_transfer_target(self, member: Member, message: TimeoutNow) -> None:
         """Check that a transfer's target has the leader's entire log on disk (3.10). A removed leader is exempt."""
-        target = self.members[message.target]
-        disk = target.disk_entries
-        for named in member.core.configuration.members:
-            if named.node_id == target.node_id and named.incarnation != target.incarnation:
-                disk = self.lost_disks.get((named.node_id, named.incarnation), [])
+        target = member.core.configuration.member(message.target) or self.members[message.target]
+        disk = self._disk_of(target.node_id, target.incarnation)
         if disk[: len(member.written_entries)] != member.written_entries:
             raise Violation("handed_over_whole", f"{message}: {len(disk)} of {len(member.written_entries)} entries")
 
-    def _check_length_said(self, member: Member, message: Message, length: int) -> None:
+    def _check_claimed_length(self, member: Member, message: Message, length: int) -> None:
         there = member.disk_entries[length - 1].term if length <= len(member.disk_entries) else -1
         written = member.written_entries[length - 1].term if length <= len(member.written_entries) else -2
         if there != written:
@@ -381,9 +370,9 @@ class InvariantChecker:
             leader = self.members[message.target]
             if leader.up and leader.core.role == "leader" and leader.core.term == message.term:
                 log = leader.written_entries
-                said = log[length - 1].term if length <= len(log) else -3
-                if said != there and length <= len(log):
-                    raise Violation("acknowledged_matches", f"{message}: term {there} here, {said} at the leader")
+                text = log[length - 1].term if length <= len(log) else -3
+                if text != there and length <= len(log):
+                    raise Violation("acknowledged_matches", f"{message}: term {there} here, {text} at the leader")
 
     # --- Commits ---
 
@@ -401,7 +390,7 @@ class InvariantChecker:
                     )
                 continue
             if token_of(entry) in self.never:
-                raise Violation("honest_outcomes", f"{entry} commits after its client was told that it never will")
+                raise Violation("honest_outcomes", f"{entry} commits after it was reported as refused or lost")
             self.committed.append(entry)
             self.commit_terms.append(core.term)
             self.states.append(after_entry(self.states[-1], entry))
@@ -414,7 +403,9 @@ class InvariantChecker:
             return
         self.reached["commit"] += 1
         last = self.committed[-1]
-        held = [group for group in (self._before, core.configuration) if decides(group, self._holders(last, group))]
+        held = [
+            config for config in (self._before, core.configuration) if is_quorum(config, self._holders(last, config))
+        ]
         if not held:
             names = self._holders(last, core.configuration)
             raise Violation("committed_is_durable", f"{last} is committed, but on the disks of {names} only")
@@ -427,26 +418,24 @@ class InvariantChecker:
                         "leader_completeness", f"node {other.node_id} leads {other.core.term} without {last}"
                     )
 
-    def _holders(self, entry: Entry, group: Configuration) -> list[NodeId]:
+    def _holders(self, entry: Entry, config: Configuration) -> list[NodeId]:
         """Return the members whose configured incarnation has ``entry`` on disk, with no pending write that would
         truncate it."""
         holders = []
-        for named in group.members:
+        for named in config.members:
             member = self.members[named.node_id]
-            disk = member.disk_entries
-            if member.incarnation != named.incarnation:
-                disk = self.lost_disks.get((named.node_id, named.incarnation), [])
-            elif any(batch.entries[0].index <= entry.index for batch in member.pending if batch.entries):
+            truncates = any(batch.entries[0].index <= entry.index for batch in member.pending if batch.entries)
+            if truncates and member.incarnation == named.incarnation:
                 continue
-            if disk[entry.index - 1 : entry.index] == [entry]:
+            if self._disk_of(named.node_id, named.incarnation)[entry.index - 1 : entry.index] == [entry]:
                 holders.append(named.node_id)
         return holders
 
     def _check_durable(self, entry: Entry) -> None:
         """Check that a committed entry is on enough disks that no candidate without it can win."""
-        groups = (self.configuration_at(len(self.committed)), self.deciding)
-        if not any(decides(group, self._holders(entry, group)) for group in groups):
-            holders = self._holders(entry, groups[0])
+        configs = (self.configuration_at(len(self.committed)), self.deciding)
+        if not any(is_quorum(config, self._holders(entry, config)) for config in configs):
+            holders = self._holders(entry, configs[0])
             raise Violation("committed_is_durable", f"{entry} is committed, but on the disks of {holders} only")
 
     # --- Client responses ---
@@ -454,7 +443,7 @@ class InvariantChecker:
     def _check_outcomes(self, member: Member, event: Event, effects: Effects) -> None:
         answered: list[Token] = []
         if effects.accepted and member.full:
-            raise Violation("honest_outcomes", f"node {member.node_id} takes {effects.accepted} with a full disk")
+            raise Violation("honest_outcomes", f"node {member.node_id} accepts {effects.accepted} with a full disk")
         for accepted in effects.accepted:
             answered.append(accepted.token)
             entry = member.core.log.slice(accepted.index, accepted.index)
@@ -474,7 +463,7 @@ class InvariantChecker:
             if sorted(answered) != proposed:
                 raise Violation("honest_outcomes", f"proposed {proposed}, answered {sorted(answered)}")
         elif answered:
-            raise Violation("honest_outcomes", f"answers to nothing: {answered}")
+            raise Violation("honest_outcomes", f"responses without a request: {answered}")
         for ready in effects.reads:
             self._check_read(member, ready.token, ready.index)
 
@@ -498,11 +487,11 @@ class InvariantChecker:
         hearing = self.hearing.get((member.node_id, core.term), {})
         confirming = {member.node_id} | {
             named.node_id
-            for group in (self._before, core.configuration)
-            for named in group.members
+            for config in (self._before, core.configuration)
+            for named in config.members
             if hearing.get((named.node_id, named.incarnation), -1) >= asked
         }
-        if decides(self._before, confirming) or decides(core.configuration, confirming):
+        if is_quorum(self._before, confirming) or is_quorum(core.configuration, confirming):
             return
         if token in member.lease_reads:
             self.reached["lease read"] += 1
@@ -523,19 +512,19 @@ class InvariantChecker:
             if self.configuration_at(done.index).joint:
                 raise Violation("honest_outcomes", f"{done}, but the configuration is still joint")
 
-    def _check_accusations(self, leader: Member) -> None:
+    def _check_no_loss_reported(self, leader: Member) -> None:
         """Simulated disks lose no durable entries, so no leader may report that a member has lost some."""
         for peer, progress in leader.core.progress.items():
             if progress.has_lost:
-                raise Violation("losses_are_true", f"node {leader.node_id} says that node {peer} has lost entries")
+                raise Violation("losses_are_true", f"node {leader.node_id} reports that node {peer} has lost entries")
 
-    def _check_guard(self, member: Member, before: View, asked: Reconfigure) -> None:
+    def _check_expected_configuration(self, member: Member, before: View, request: Reconfigure) -> None:
         """Check that a change based on a different configuration is refused."""
-        same_index = asked.expected_index == before.configuration_index
-        same_term = asked.expected_term in (ANY_COMMITTED, before.configuration_term)
-        if not (same_index and same_term) and asked.token in member.asked:
+        same_index = request.expected_index == before.configuration_index
+        same_term = request.expected_term in (ANY_COMMITTED, before.configuration_term)
+        if not (same_index and same_term) and request.token in member.asked:
             at = f"{before.configuration_index} of term {before.configuration_term}"
-            raise Violation("change_is_of_this_group", f"{asked} is taken at {at}")
+            raise Violation("change_is_of_this_group", f"{request} is accepted at {at}")
 
     # --- Applied entries ---
 
@@ -564,9 +553,13 @@ class InvariantChecker:
         if base.index <= member.applied:
             raise Violation("state_machine_safety", f"node {member.node_id} goes back from {member.applied} to {base}")
         if snapshot is None or snapshot.base != base:
-            raise Violation("snapshot_holds_the_prefix", f"node {member.node_id} restores {base}, which is not there")
+            raise Violation(
+                "snapshot_holds_the_prefix", f"node {member.node_id} restores {base}, which it does not have"
+            )
         if member.disk_entries[base.index - 1 : base.index] != self.committed[base.index - 1 : base.index]:
-            raise Violation("durable_before_applied", f"node {member.node_id} restores {base} before its log goes on")
+            raise Violation(
+                "durable_before_applied", f"node {member.node_id} restores {base} before its log reaches that index"
+            )
         self._check_base(member, base)
         member.applied = base.index
         member.state = state_of(base, snapshot.content) or b""
@@ -583,7 +576,9 @@ class InvariantChecker:
 
     def _check_state(self, member: Member) -> None:
         if member.state != self.states[member.applied]:
-            raise Violation("state_machine_safety", f"node {member.node_id} has another state after {member.applied}")
+            raise Violation(
+                "state_machine_safety", f"node {member.node_id} has a different state after {member.applied}"
+            )
 
     # --- Disks ---
 

@@ -83,8 +83,8 @@ def state_of(base: Base, content: bytes) -> bytes | None:
 
 def after_entry(state: bytes, entry: Entry) -> bytes:
     """Return the state after applying ``entry``."""
-    said = b"%d/%d/%d/" % (entry.index, entry.term, entry.kind) + entry.payload
-    return hashlib.sha256(state + said).digest()[:STATE_BYTES]
+    encoded = b"%d/%d/%d/" % (entry.index, entry.term, entry.kind) + entry.payload
+    return hashlib.sha256(state + encoded).digest()[:STATE_BYTES]
 
 
 def token_of(entry: Entry) -> Token:

@@ -13,22 +13,10 @@ import random
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from harness.simulation.actions import DRIFT, HISTORY_CAPACITY, LEASE_SHARE, LINK_CAPACITY, TICK_MS, Actions
+from harness.simulation.actions import Actions
 from harness.simulation.invariants import Violation
 from harness.simulation.member import Member
 from impl.raft.messages import NodeId
-
-__all__ = [
-    "DRIFT",
-    "HISTORY_CAPACITY",
-    "LEASE_SHARE",
-    "LINK_CAPACITY",
-    "STORM_LIMIT",
-    "TICK_MS",
-    "Member",
-    "Violation",
-    "World",
-]
 
 STORM_LIMIT = 20_000
 """The delivery count at which ``settle`` reports a message storm. Tests need at most a few hundred."""
@@ -59,7 +47,7 @@ class World(Actions):
                 busy = True
                 deliveries += len(link)
                 if deliveries > STORM_LIMIT:
-                    raise Violation("quiescence", f"{deliveries} messages and no end: {link[:3]}")
+                    raise Violation("quiescence", f"{deliveries} messages without quiescence: {link[:3]}")
                 if self.members[target].up:
                     self.deliver_all(source, target)
                 else:
@@ -88,7 +76,7 @@ class World(Actions):
             self.settle(among)
             if self.core(node_id).role == "leader":
                 return
-        raise Violation("liveness_leader", f"node {node_id} stood for election in vain: {self.describe()}")
+        raise Violation("liveness_leader", f"node {node_id} did not win an election: {self.describe()}")
 
     def win(self, node_id: NodeId, voters: Sequence[NodeId]) -> None:
         """Elect a node with the votes of ``voters``. Its writes are flushed, but its first messages as leader are
@@ -112,7 +100,7 @@ class World(Actions):
                     if other != node_id:
                         self.drop_all(node_id, other)
                 return
-        raise Violation("liveness_leader", f"node {node_id} stood for election in vain: {self.describe()}")
+        raise Violation("liveness_leader", f"node {node_id} did not win an election: {self.describe()}")
 
     def tick_all(self, times: int = 1, chance: random.Random | None = None) -> None:
         """Tick all running members, and settle after each round."""
@@ -124,8 +112,8 @@ class World(Actions):
 
     def named(self, leader: NodeId) -> list[Member]:
         """Return the members of the leader's configuration that still have their configured incarnation."""
-        group = self.core(leader).configuration
-        lives = [(self.members[named.node_id], named.incarnation) for named in group.members]
+        config = self.core(leader).configuration
+        lives = [(self.members[named.node_id], named.incarnation) for named in config.members]
         return [member for member, incarnation in lives if member.incarnation == incarnation]
 
     def converge(self, chance: random.Random, leader_ticks: int, progress_ticks: int) -> int:
@@ -155,7 +143,7 @@ class World(Actions):
             raise Violation("liveness_reads", f"a read is not answered: {self.describe()}")
         for member in self.named(leader):
             if member.written_entries != self.committed or member.applied != len(self.committed):
-                raise Violation("liveness_convergence", f"node {member.node_id} stays behind: {self.describe()}")
+                raise Violation("liveness_convergence", f"node {member.node_id} did not catch up: {self.describe()}")
         for member in self.members.values():
             # A deposed leader's proposals beyond the end of the log stay open: another member may still hold them.
             forgotten = [index for index in member.proposals if index <= member.applied]
@@ -183,7 +171,7 @@ class World(Actions):
             self.tick_all(6 * self.election_ticks, chance)
             after = self.leader()
             if after is None or (after, self.core(after).term) != now:
-                raise Violation("removed_do_not_disturb", f"{now} gave way to {after}: {self.describe()}")
+                raise Violation("removed_do_not_disturb", f"{now} was deposed by {after}: {self.describe()}")
         return leader
 
     def require_stable_leader(self, chance: random.Random, settle_ticks: int, steady_ticks: int) -> None:

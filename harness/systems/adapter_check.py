@@ -21,11 +21,10 @@ import trio
 
 from harness.recorder import Tally
 from harness.run.keyed_workload import MIXES
-from harness.run.params import RunParams, SystemParams
+from harness.run.params import RUNS, RunParams, SystemParams
 from harness.run.recorded_calls import PROGRESS_TIMEOUT_S, RETRY_PAUSE_S
 from harness.run.verdict import MIN_SUCCEEDED, Findings
-from harness.systems.adapter_calls import call_adapter
-from harness.systems.clients import SystemCaller
+from harness.systems.adapter_calls import SystemCaller, call_adapter
 from harness.systems.system import Site, System
 from impl.runtime.supervisor import TimeLimit
 
@@ -35,7 +34,7 @@ NUMBER = re.compile(r"\d+")
 OPERATION_TIMEOUT_S = 5.0
 
 
-class FirstLook(msgspec.Struct, frozen=True):
+class SmokeTestResult(msgspec.Struct, frozen=True):
     """The smoke test's result: ``adapter`` in verdict.json. ``headline`` omits the verdict word."""
 
     works: bool
@@ -44,31 +43,35 @@ class FirstLook(msgspec.Struct, frozen=True):
     go_on: str  # the command of the next run
 
 
-def first_look(params: SystemParams, system: System, findings: Findings, leaderless: str, root: Path) -> FirstLook:
+def evaluate_smoke_test(
+    params: SystemParams, system: System, findings: Findings, leaderless: str, root: Path
+) -> SmokeTestResult:
     """Evaluate a smoke test. ``leaderless`` is why no leader was found, or empty; ``root`` is ``--out``."""
     tallies = findings.operations
     works = not (findings.crashes or findings.problems or findings.liveness)
     works &= all(kind in tallies and tallies[kind].ok for kind in params.kinds)
-    hints = [f"Clients of every node were served: {succeeded(tallies)}"] if works else []
+    hints = [f"Operations succeeded through every node: {format_successes(tallies)}"] if works else []
     if leaderless:
-        hints.append(f"{leaderless}. If no node of your service leads, write has_leader = False into the adapter")
+        hints.append(f"{leaderless}. If your service has no leader, set has_leader = False in the adapter")
     command = next_command(params, system, root)
     if findings.judgement.verdict == "invalid":
-        hints.append("No fault has struck, so look first whether `ask` returns what the service has answered")
-        return FirstLook(works, "", hints, "")
+        hints.append("No fault was injected, so first check that `ask` returns the service's actual reply")
+        return SmokeTestResult(works, "", hints, "")
     if not works:
-        return FirstLook(works, "the adapter does not work yet", hints, "")
+        return SmokeTestResult(works, "the adapter does not work yet", hints, "")
     if findings.judgement.verdict == "unknown":
-        return FirstLook(works, "the adapter works, but its replies could not be checked", hints, command)
+        return SmokeTestResult(works, "the adapter works, but its replies could not be checked", hints, command)
     if (few := sum(tally.ok for tally in tallies.values())) < MIN_SUCCEEDED:
         hints.append(
-            f"For this first look {few} operations are enough. A run with faults needs {MIN_SUCCEEDED}: if it has "
-            "too few, give it a longer --duration"
+            f"{few} operations are enough for a smoke test. A run with faults needs {MIN_SUCCEEDED}; if it has "
+            "too few, increase --duration"
         )
-    return FirstLook(works, "the adapter works, and every reply was right. No fault has struck yet", hints, command)
+    return SmokeTestResult(
+        works, "the adapter works and every reply was correct. No faults were injected", hints, command
+    )
 
 
-def succeeded(tallies: Mapping[str, Tally]) -> str:
+def format_successes(tallies: Mapping[str, Tally]) -> str:
     """Format the success counts as ``read 120, write 80 of 82``."""
     return ", ".join(
         f"{kind} {tally.ok:,}" + (f" of {tally.completed + tally.pending:,}" if tally.ok < tally.completed else "")
@@ -90,7 +93,7 @@ def next_command(params: SystemParams, system: System, root: Path) -> str:
         parts += ["--nodes", str(params.nodes)]
     if params.lose_unsynced:
         parts += ["--lose-unsynced"]
-    if root != Path("runs"):
+    if root != RUNS:
         parts += ["--out", str(root)]
     return shlex.join(parts)
 
@@ -100,7 +103,7 @@ def never_succeeded(tallies: Mapping[str, Tally]) -> list[str]:
     return [kind for kind, tally in tallies.items() if tally.completed and not tally.ok]
 
 
-def failures(history: Path, kinds: list[str]) -> list[str]:
+def describe_failures(history: Path, kinds: list[str]) -> list[str]:
     """Describe the most common error of each of these operation types."""
     errors: dict[str, Counter[str]] = defaultdict(Counter)
     examples: dict[str, str] = {}
@@ -124,7 +127,7 @@ async def set_up_keeps_data(system: System, sites: Mapping[int, Site], move_on_a
 
     These operations use their own keys and stay out of the history, so a deleted canary is not a violation."""
     mix = MIXES[system.model]
-    canary = "1" if mix.texts else 1
+    canary = "1" if mix.string_values else 1
     nodes = itertools.cycle(sites)
 
     async def attempt(f: str, **request: Any) -> tuple[bool, Any]:

@@ -65,11 +65,13 @@ class BypassDetector:
         self._dialed_by_adapter.clear()  # drop ports from earlier runs in this process
         self._polled: set[int] = set()  # the nodes' sockets at the last poll
         self._dialed_by_owner: set[Address] = set()
-        self._closed_before: dict[Address, set[sockets.End]] = {}  # by undeclared listener, when it was first seen
+        self._closed_before: dict[Address, set[sockets.Endpoint]] = {}  # by undeclared listener, when it was first seen
 
     def poll(self) -> set[Bypass]:
         """Return the currently visible bypasses. Blocks for tens of milliseconds."""
-        listening = sockets.all_in(sockets.LISTENING)  # first, or a node's new listener would seem to have no owner
+        listening = sockets.tcp_sockets(
+            sockets.LISTENING
+        )  # first, or a node's new listener would seem to have no owner
         held = {node: sockets.descriptors(family_of(self._processes(node))) for node in self._sites}
         owners = {inode: node for node, inodes in held.items() for inode in inodes}
         listeners = _by_address(listening, owners)
@@ -79,7 +81,7 @@ class BypassDetector:
         return found
 
     def _open_tcp(self, listening: Mapping[Address, int], owners: Mapping[int, int]) -> Iterator[Bypass]:
-        ends = [end for end in sockets.all_in(sockets.ESTABLISHED) if end.inode in owners]
+        ends = [end for end in sockets.tcp_sockets(sockets.ESTABLISHED) if end.inode in owners]
         # A server may close its listener once its peers have connected. Its port is below the client's ephemeral one.
         listeners = _by_address((end for end in ends if end.port < end.far_port), owners) | dict(listening)
         for end in ends:
@@ -101,7 +103,7 @@ class BypassDetector:
             for (host, port), node in listeners.items()
             if node and port not in self._declared and (host, port) not in self._dialed_by_owner
         ]
-        closed = sockets.all_in(sockets.TIME_WAIT) if undeclared else []
+        closed = sockets.tcp_sockets(sockets.TIME_WAIT) if undeclared else []
         for listener in undeclared:
             port = listener[1]
             at_port = (end for end in closed if port in (end.port, end.far_port))
@@ -115,7 +117,7 @@ class BypassDetector:
 def _udp(
     held: Mapping[int, Mapping[int, tuple[int, int]]], owners: Mapping[int, int], polled_before: set[int]
 ) -> Iterator[Bypass]:
-    ends = [end for end in sockets.all_udp() if end.inode in owners]
+    ends = [end for end in sockets.udp_sockets() if end.inode in owners]
     bound = _by_address(ends, owners)
     for end in ends:
         node = owners[end.inode]
@@ -134,7 +136,7 @@ def _unix(owners: Mapping[int, int]) -> Iterator[Bypass]:
             yield Bypass(owners[inode], owners[peer], f"Unix socket {name}")
 
 
-def _by_address(ends: Iterable[sockets.End], owners: Mapping[int, int]) -> dict[Address, int]:
+def _by_address(ends: Iterable[sockets.Endpoint], owners: Mapping[int, int]) -> dict[Address, int]:
     """Map each socket's local address to the node that owns it."""
     return {(end.host, end.port): owners.get(end.inode, UNKNOWN) for end in ends}
 
@@ -144,7 +146,7 @@ def _bound(addresses: Mapping[Address, int], host: str, port: int) -> Address | 
     return next(((one, port) for one in (host, *WILDCARDS) if (one, port) in addresses), None)
 
 
-def _peer(addresses: Mapping[Address, int], end: sockets.End) -> Address | None:
+def _peer(addresses: Mapping[Address, int], end: sockets.Endpoint) -> Address | None:
     """Return the entry of ``addresses`` to which this socket is connected."""
     is_local = end.far_host == end.host or ip_address(end.far_host).is_loopback
     return _bound(addresses, end.far_host, end.far_port) if is_local else None

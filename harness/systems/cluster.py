@@ -40,14 +40,14 @@ async def prepare(
     """Create a cluster in ``directory``/nodes and open its links, without starting it.
 
     With ``lose_unsynced`` a kill discards unsynced writes, and with ``step_clocks`` faults can step the nodes' clocks;
-    both raise ``NotPossible`` if this machine cannot do it. ``traces`` is the folder for the nodes' traces.
+    both raise ``FaultUnsupported`` if this machine cannot do it. ``traces`` is the folder for the nodes' traces.
 
     ``dedicated_proxies`` gives each link its own address (``Site.peer_proxies``), which works on every platform. It
     suits systems that have one client port and one peer port, and take a separate peer list on each node.
     """
     home = (directory / "nodes").resolve()
     home.mkdir(parents=True, exist_ok=True)
-    for_writes = await trio.to_thread.run_sync(unsynced_writes.compiled, home) if lose_unsynced else None
+    for_writes = await trio.to_thread.run_sync(unsynced_writes.compile_library, home) if lose_unsynced else None
     for_clocks = await trio.to_thread.run_sync(SteppedClock.compile_library, home) if step_clocks else None
     ports = iter(free_ports(2 * nodes * len(system.ports)))
     sites: dict[int, Site] = {}

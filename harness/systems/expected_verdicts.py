@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from harness.faults.schedule import GAP_S, LEAD_IN_S, LEAD_OUT_S
+from harness.run.params import RUNS
 from harness.systems import registry
 from impl.runtime.output import crash_guard
 from impl.runtime.shutdown import ending_with_this_process
@@ -29,7 +30,7 @@ DURATION_S = 30.0
 FAULT_FREE_S = LEAD_IN_S + GAP_S[1] + LEAD_OUT_S
 """Fault-free time in a run with two faults: an isolated follower (for stale reads) and a killed leader."""
 
-AS_EXPECTED, WRONG, TOO_LITTLE = 0, 1, 3
+EXIT_AS_EXPECTED, EXIT_UNEXPECTED, EXIT_INCONCLUSIVE = 0, 1, 3
 
 
 @crash_guard()
@@ -42,7 +43,7 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument(
         "--duration", type=float, help=f"seconds per run (default: {DURATION_S:g}, or enough for two faults)"
     )
-    parser.add_argument("--out", type=Path, default=Path("runs"))
+    parser.add_argument("--out", type=Path, default=RUNS)
     given = parser.parse_args(arguments)
     if unknown := set(given.systems) - set(registry.names()):
         parser.error(f"unknown system {min(unknown)}; expected one of {', '.join(registry.names())}")
@@ -50,17 +51,17 @@ def main(arguments: Sequence[str]) -> int:
     for name in given.systems:
         if missing := registry.load(name)().missing():
             print(f"{name}: {missing}", file=sys.stderr)
-            statuses.add(TOO_LITTLE)
+            statuses.add(EXIT_INCONCLUSIVE)
     print("| system | option | expected | verdicts | the last that is not valid |\n|---|---|---|---|---|", flush=True)
     for name, option in cases(given.systems or registry.names()):
         seeds = range(given.seed, given.seed + given.rounds)
         adapter = registry.load(name)
         duration_s = given.duration or max(DURATION_S, 2 * adapter.fault_s[1] + FAULT_FREE_S)
-        records = [one_run(name, option, seed, duration_s, given.out) for seed in seeds]
+        records = [run_once(name, option, seed, duration_s, given.out) for seed in seeds]
         expected = adapter.expected.get(option, "")
         statuses.update(status_of(record, expected) for record in records)
         print(row(name, option, records, expected), flush=True)
-    return min(statuses - {AS_EXPECTED}, default=AS_EXPECTED)
+    return min(statuses - {EXIT_AS_EXPECTED}, default=EXIT_AS_EXPECTED)
 
 
 def status_of(record: dict[str, Any], expected: str) -> int:
@@ -68,10 +69,10 @@ def status_of(record: dict[str, Any], expected: str) -> int:
     verdict = record["verdict"]
     if verdict == "invalid":
         is_brief = record.get("lost") or 0 < len(record["core"]) <= DRAWN_MOST
-        return AS_EXPECTED if is_brief and expected != "valid" else WRONG
+        return EXIT_AS_EXPECTED if is_brief and expected != "valid" else EXIT_UNEXPECTED
     if verdict == "valid":
-        return TOO_LITTLE if expected == "invalid" else AS_EXPECTED
-    return TOO_LITTLE if verdict == "unknown" else WRONG
+        return EXIT_INCONCLUSIVE if expected == "invalid" else EXIT_AS_EXPECTED
+    return EXIT_INCONCLUSIVE if verdict == "unknown" else EXIT_UNEXPECTED
 
 
 def cases(names: Sequence[str]) -> Iterator[tuple[str, str]]:
@@ -82,22 +83,19 @@ def cases(names: Sequence[str]) -> Iterator[tuple[str, str]]:
             yield from ((name, option) for option in ("", *adapter.options))
 
 
-def one_run(name: str, option: str, seed: int, duration_s: float, out: Path) -> dict[str, Any]:
+def run_once(name: str, option: str, seed: int, duration_s: float, out: Path) -> dict[str, Any]:
     """Execute a run and return its verdict.json, or a record with its last error line."""
     command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", "--system", name]
     command += ["--option", option] if option else []
     command += ["--name", name, "--seed", str(seed), "--duration", f"{duration_s:g}", "--out", str(out)]
-    done = subprocess.run(
-        command,
-        capture_output=True,
-        text=True,
-        check=False,
-        preexec_fn=ending_with_this_process(),
-    )
+    done = subprocess.run(command, capture_output=True, text=True, check=False, preexec_fn=ending_with_this_process())
     try:
         return dict(json.loads(done.stdout))
     except ValueError:
-        return {"verdict": "no verdict", "reason": (done.stderr.strip() or "the command said nothing").splitlines()[-1]}
+        return {
+            "verdict": "no verdict",
+            "reason": (done.stderr.strip() or "the command message nothing").splitlines()[-1],
+        }
 
 
 def row(name: str, option: str, records: Sequence[dict[str, Any]], expected: str = "") -> str:
@@ -105,8 +103,8 @@ def row(name: str, option: str, records: Sequence[dict[str, Any]], expected: str
     version = next((record["system"]["version"] for record in records if "system" in record), "")
     verdicts = ", ".join(record["verdict"] for record in records)
     reasons = [record["reason"].splitlines()[0] for record in records if record["verdict"] != "valid"]
-    told = reasons[-1].replace("|", r"\|") if reasons else ""
-    return f"| {f'{name} {version}'.strip()} | {option} | {expected or 'either'} | {verdicts} | {told} |"
+    details = reasons[-1].replace("|", r"\|") if reasons else ""
+    return f"| {f'{name} {version}'.strip()} | {option} | {expected or 'either'} | {verdicts} | {details} |"
 
 
 if __name__ == "__main__":

@@ -7,14 +7,15 @@ loads a subclass of ``System``. No adapter is imported before it is requested.
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from importlib.metadata import EntryPoint, entry_points
 from importlib.util import module_from_spec, spec_from_file_location
 from pathlib import Path
 
 from harness.faults.registry import FAMILIES
 from harness.run.keyed_workload import MIXES
-from harness.run.params import ON_REQUEST, SYSTEM_FAULTS, RunParams, SystemParams
+from harness.run.params import OPTIONAL_FAULTS, SYSTEM_FAULTS, RunParams, SystemParams
 from harness.systems.adapter_calls import MODULE, describe_error
 from harness.systems.system import System
 
@@ -33,53 +34,60 @@ BUILT_IN = {
 }
 
 
-class SystemUnknown(ValueError):
-    """The system does not exist, or its adapter cannot be used."""
+class SystemUnusable(ValueError):
+    """A system is unknown, broken or unsuitable for the run. ``option`` is the command-line option at fault."""
+
+    def __init__(self, message: str, option: str = "--system") -> None:
+        super().__init__(message)
+        self.option = option
 
 
 def names() -> list[str]:
     """Return the sorted names of all systems."""
-    return sorted(_points())
+    return sorted(_entry_points())
 
 
-def _points() -> dict[str, EntryPoint]:
+def _entry_points() -> dict[str, EntryPoint]:
     """Return the entry points by name. Built-in systems take precedence."""
     own = {name: EntryPoint(name, value, GROUP) for name, value in BUILT_IN.items()}
     return {point.name: point for point in entry_points(group=GROUP)} | own
 
 
-def load(system: str) -> type[System]:
-    """Return the adapter class for a name or a file path. Raises ``SystemUnknown``."""
-    if system.endswith(".py"):
-        return _from_file(Path(system))
-    point = _points().get(system)
-    if point is None:
-        raise SystemUnknown(
-            f"unknown system {system!r}; expected one of {', '.join(names())}, or the path of an adapter (.py)"
-        )
+@contextmanager
+def _reporting_errors(context: str) -> Iterator[None]:
+    """Convert an error in an adapter to ``SystemUnusable``."""
     try:
-        found = point.load()
+        yield
     except (Exception, SystemExit) as error:
         if sys.platform == "win32" and isinstance(error, ModuleNotFoundError):
             raise  # the command line explains that the harness needs Linux or macOS
-        raise SystemUnknown(f"the adapter {point.value} of {system} does not load: {describe_error(error)}") from error
+        raise SystemUnusable(f"{context}: {describe_error(error)}") from error
+
+
+def load(system: str) -> type[System]:
+    """Return the adapter class for a name or a file path. Raises ``SystemUnusable``."""
+    if system.endswith(".py"):
+        return _from_file(Path(system))
+    point = _entry_points().get(system)
+    if point is None:
+        raise SystemUnusable(
+            f"unknown system {system!r}; expected one of {', '.join(names())}, or the path of an adapter (.py)"
+        )
+    with _reporting_errors(f"cannot load the adapter {point.value} of {system}"):
+        found = point.load()
     if not (isinstance(found, type) and issubclass(found, System)):
-        raise SystemUnknown(f"{point.value} is not a subclass of telegraft.harness.systems.System")
+        raise SystemUnusable(f"{point.value} is not a subclass of telegraft.harness.systems.System")
     return found
 
 
 def create(system: str, model: str = "", chosen: Mapping[str, str] | None = None) -> System:
-    """Instantiate an adapter. Raise ``SystemUnknown`` if that fails or the system is not installed."""
+    """Instantiate an adapter. Raise ``SystemUnusable`` if that fails or the system is not installed."""
     adapter = load(system)
-    try:
+    with _reporting_errors(f"the adapter of {display_name(system)} failed"):
         instance = adapter(model, chosen)
         missing = instance.missing()
-    except (Exception, SystemExit) as error:
-        if sys.platform == "win32" and isinstance(error, ModuleNotFoundError):
-            raise  # the command line explains that the harness needs Linux or macOS
-        raise SystemUnknown(f"the adapter of {shown(system)} failed: {describe_error(error)}") from error
     if missing:
-        raise SystemUnknown(missing)
+        raise SystemUnusable(missing)
     return instance
 
 
@@ -93,7 +101,7 @@ def _from_file(path: Path) -> type[System]:
     try:
         spec.loader.exec_module(module)
     except (Exception, SystemExit) as error:
-        raise SystemUnknown(f"{path} does not load: {describe_error(error)}") from error
+        raise SystemUnusable(f"{path} cannot be loaded: {describe_error(error)}") from error
     found = [
         value
         for value in vars(module).values()
@@ -101,48 +109,32 @@ def _from_file(path: Path) -> type[System]:
     ]
     if len(found) != 1:
         listed = ", ".join(one.__name__ for one in found) or "none"
-        raise SystemUnknown(f"{path} needs one subclass of telegraft.harness.systems.System, and has {listed}")
+        raise SystemUnusable(f"{path} needs one subclass of telegraft.harness.systems.System, and has {listed}")
     if unfinished := sorted(found[0].__abstractmethods__):
-        raise SystemUnknown(f"{path}: {found[0].__name__} lacks {', '.join(unfinished)}")
+        raise SystemUnusable(f"{path}: {found[0].__name__} lacks {', '.join(unfinished)}")
     return found[0]
 
 
-def shown(system: str) -> str:
+def display_name(system: str) -> str:
     """Return the default display name of a system."""
     return Path(system).stem if system.endswith(".py") else system
 
 
-class SystemUnusable(ValueError):
-    """The requested run is not possible. ``option`` is the command-line option at fault."""
-
-    def __init__(self, message: str, option: str) -> None:
-        super().__init__(message)
-        self.option = option
-
-
 def params_for(
-    params: RunParams,
-    system: str,
-    model: str,
-    options: Sequence[str],
-    *,
-    chose_faults: bool = True,
+    params: RunParams, system: str, model: str, options: Sequence[str], *, chose_faults: bool = True
 ) -> SystemParams:
     """Validate and return the parameters for a run with this system. Raises ``SystemUnusable``.
 
     Each option is ``name`` or ``name=value``. Unless ``chose_faults``, unsupported fault families are dropped.
     """
     if sys.platform != "linux":
-        raise SystemUnusable("--system requires Linux, to attribute connections to processes", "--system")
+        raise SystemUnusable("--system requires Linux, to attribute connections to processes")
     if system.endswith(".py"):
         path = Path(system).resolve()
         if not path.is_file():
-            raise SystemUnusable(f"there is no file {system}", "--system")
+            raise SystemUnusable(f"{system} does not exist")
         system = str(path)
-    try:
-        adapter = load(system)
-    except SystemUnknown as error:
-        raise SystemUnusable(str(error), "--system") from error
+    adapter = load(system)
     model = model or adapter.models[0]
     if model not in adapter.models or model not in MIXES:
         known = ", ".join(name for name in adapter.models if name in MIXES)
@@ -155,23 +147,19 @@ def params_for(
             known = "; ".join(f"{known} ({what})" for known, what in adapter.options.items()) or "none"
             raise SystemUnusable(f"unknown option {name!r}; available options: {known}", "--option")
         chosen[name] = value or "true"
-    try:
-        create(system, model, chosen)
-    except SystemUnknown as error:
-        raise SystemUnusable(str(error), "--system") from error
+    create(system, model, chosen)
     if params.trace and not adapter.capabilities.traces:
-        raise SystemUnusable(f"{shown(system)} does not record traces", "--trace")
+        raise SystemUnusable(f"{display_name(system)} does not record traces", "--trace")
     possible = [
         name for name, family in FAMILIES.items() if family.requires != "disk" or adapter.capabilities.disk_faults
     ]
     foreign = [family for family in params.faults if family not in possible]
     if foreign and chose_faults:
         raise SystemUnusable(
-            f"{', '.join(foreign)} {'needs' if len(foreign) == 1 else 'need'} a node of Telegraft. Faults of other "
-            f"systems are {', '.join(possible)}",
+            f"this system does not support {', '.join(foreign)}; expected any of {', '.join(possible)}",
             "--faults",
         )
-    optional = params.faults if chose_faults else (*ON_REQUEST, *params.named_faults)
+    optional = params.faults if chose_faults else (*OPTIONAL_FAULTS, *params.named_faults)
     kept = tuple(name for name in params.faults if name in possible and name in (*SYSTEM_FAULTS, *optional))
     return SystemParams(
         **{**params.model_dump(), "faults": kept},
@@ -184,13 +172,13 @@ def params_for(
     )
 
 
-def listed() -> str:
+def describe_systems() -> str:
     """Describe each system for ``--list-systems``: its version or missing dependencies, models and options."""
     lines = []
     for name in names():
         try:
             adapter = load(name)
-        except SystemUnknown as error:
+        except SystemUnusable as error:
             lines.append(f"{name}: {error}")
             continue
         system = adapter()

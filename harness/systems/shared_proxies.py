@@ -52,13 +52,13 @@ class SharedProxies(Links):
         """Traffic that was seen outside all links."""
 
     @property
-    def has_held_nodes(self) -> bool:
+    def has_blocked_peer_traffic(self) -> bool:
         """Whether a partition has blocked any traffic between nodes."""
         counts = (link.statistics() for _, link in self.between_nodes())
         return any(count.chunks_held or count.connections_held for count in counts)
 
     @property
-    def has_carried_clients(self) -> bool:
+    def has_client_traffic(self) -> bool:
         """Whether any client has sent anything through a proxy."""
         return any(link.statistics().forward_bytes for (source, *_), link in self.routes.items() if source == CLIENTS)
 
@@ -74,14 +74,14 @@ class SharedProxies(Links):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(super().serve)
             nursery.start_soon(self._mirror_listeners, nursery)
-            nursery.start_soon(self._look_for_bypasses)
+            nursery.start_soon(self._poll_bypasses)
 
     async def _mirror_listeners(self, nursery: trio.Nursery) -> None:
         """Listen on each shared address for as long as the node listens behind it."""
         listening: dict[tuple[int, str], trio.CancelScope] = {}
         while True:
             own = sockets.inodes([os.getpid()])  # links listen at the same ports of other hosts
-            listened = {end.port for end in sockets.all_in(sockets.LISTENING) if end.inode not in own}
+            listened = {end.port for end in sockets.tcp_sockets(sockets.LISTENING) if end.inode not in own}
             for node, site in self._sites.items():
                 for port, real in site.bind.items():
                     scope = listening.get((node, port))
@@ -123,7 +123,7 @@ class SharedProxies(Links):
     def _held(self, node: int) -> set[int]:
         return sockets.inodes(family_of(self._processes(node)))
 
-    async def _look_for_bypasses(self) -> None:
+    async def _poll_bypasses(self) -> None:
         detector = BypassDetector(self._sites, self._processes)
         while len(self._sites) > 1 and len(self.bypasses) < MAX_BYPASSES:
             self.bypasses |= await trio.to_thread.run_sync(detector.poll)

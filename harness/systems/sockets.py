@@ -50,7 +50,7 @@ ROW = re.compile(r"^ *\d+: (\w+):(\w{4}) (\w+):(\w{4}) (\w\w) \S+ \S+ \S+ +\d+ +
 """A socket in the tables of /proc: its address and port, those of the far end, the state, and the inode."""
 
 
-class End(NamedTuple):
+class Endpoint(NamedTuple):
     """One end of a connection, or a listener, whose far port is 0."""
 
     host: str
@@ -60,10 +60,10 @@ class End(NamedTuple):
     inode: int
 
 
-def all_in(state: int) -> list[End]:
+def tcp_sockets(state: int) -> list[Endpoint]:
     """Return this machine's TCP sockets in the given state."""
     try:  # Java uses IPv6 sockets even for IPv4 addresses
-        return [end for family in (socket.AF_INET, socket.AF_INET6) for end in _asked(family, DUMP, 1 << state)]
+        return [end for family in (socket.AF_INET, socket.AF_INET6) for end in _query_tcp(family, DUMP, 1 << state)]
     except OSError:
         return _read(state)
 
@@ -72,7 +72,7 @@ def inode_of(near: Address, far: Address) -> int:
     """Return the inode of the socket at ``near`` of an IPv4 connection, or 0 if it is closed."""
     ends = _ENDS.pack(near[1], far[1], socket.inet_aton(near[0]), socket.inet_aton(far[0]))
     try:
-        found = _asked(socket.AF_INET, 0, 1 << ESTABLISHED, ends)
+        found = _query_tcp(socket.AF_INET, 0, 1 << ESTABLISHED, ends)
     except FileNotFoundError:
         return 0
     except OSError:
@@ -80,19 +80,19 @@ def inode_of(near: Address, far: Address) -> int:
     return next((end.inode for end in found if (end.port, end.far_port) == (near[1], far[1])), 0)
 
 
-def _asked(family: int, flags: int, states: int, ends: bytes = bytes(_ENDS.size)) -> list[End]:
+def _query_tcp(family: int, flags: int, states: int, ends: bytes = bytes(_ENDS.size)) -> list[Endpoint]:
     """Query sock_diag for TCP sockets. Raises ``OSError``; ``FileNotFoundError`` means no such connection."""
     body = _REQUEST.pack(family, socket.IPPROTO_TCP, states) + ends + _ANY_DEVICE_AND_COOKIE
     found = []
-    for answer in _answers(body, flags):
+    for answer in _netlink_responses(body, flags):
         port, far_port, near, far = _ANSWER.unpack_from(answer)
         size = 4 if answer[0] == socket.AF_INET else 16
         (inode,) = _INODE.unpack_from(answer, _ANSWER.size)
-        found.append(End(_host(near[:size]), port, _host(far[:size]), far_port, inode))
+        found.append(Endpoint(_host(near[:size]), port, _host(far[:size]), far_port, inode))
     return found
 
 
-def _answers(body: bytes, flags: int) -> Iterator[bytes]:
+def _netlink_responses(body: bytes, flags: int) -> Iterator[bytes]:
     """Send a netlink request and yield the response payloads. Raises ``OSError``."""
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG) as kernel:
         kernel.send(_HEADER.pack(_HEADER.size + len(body), SOCK_DIAG_BY_FAMILY, REQUEST | flags, 1, 0) + body)
@@ -120,8 +120,8 @@ def _host(packed: bytes) -> str:
     return str(address.ipv4_mapped or address)
 
 
-def _read(state: int, proc: Path = PROC, protocol: str = "tcp") -> list[End]:
-    def host(digits: str) -> str:  # 32-bit words in host byte order
+def _read(state: int, proc: Path = PROC, protocol: str = "tcp") -> list[Endpoint]:
+    def host(digits: str) -> str:  # 32-bit message in host byte order
         return _host(b"".join(_INODE.pack(int(digits[at : at + 8], 16)) for at in range(0, len(digits), 8)))
 
     table = ""
@@ -129,13 +129,13 @@ def _read(state: int, proc: Path = PROC, protocol: str = "tcp") -> list[End]:
         with suppress(OSError):
             table += (proc / "net" / name).read_text()
     return [
-        End(host(near), int(port, 16), host(far), int(far_port, 16), int(inode))
+        Endpoint(host(near), int(port, 16), host(far), int(far_port, 16), int(inode))
         for near, port, far, far_port, found, inode in ROW.findall(table)
         if int(found, 16) == state
     ]
 
 
-def all_udp() -> list[End]:
+def udp_sockets() -> list[Endpoint]:
     """Return this machine's UDP sockets. ``far_port`` is 0 for an unconnected one."""
     return [end for state in (ESTABLISHED, UNCONNECTED) for end in _read(state, protocol="udp")]
 
@@ -144,7 +144,9 @@ def unix_peers() -> dict[int, tuple[str, int]]:
     """Map the inode of each Unix socket to its name (or "") and its peer's inode (or 0)."""
     found = {}
     with suppress(OSError):  # the kernel has no unix_diag
-        for answer in _answers(_UNIX_REQUEST.pack(socket.AF_UNIX, 0xFFFFFFFF, 1 << UNIX_NAME | 1 << UNIX_PEER), DUMP):
+        for answer in _netlink_responses(
+            _UNIX_REQUEST.pack(socket.AF_UNIX, 0xFFFFFFFF, 1 << UNIX_NAME | 1 << UNIX_PEER), DUMP
+        ):
             attributes, at = {}, _UNIX_ANSWER.size
             while at < len(answer):
                 length, kind = _ATTRIBUTE.unpack_from(answer, at)

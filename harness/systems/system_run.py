@@ -24,10 +24,15 @@ from harness.run.recorded_calls import SetUpFailed
 from harness.run.runner import Run
 from harness.run.verdict import Findings
 from harness.systems import registry
-from harness.systems.adapter_calls import call_adapter, describe_error
-from harness.systems.adapter_check import FirstLook, failures, first_look, never_succeeded, set_up_keeps_data
+from harness.systems.adapter_calls import SystemCaller, call_adapter, describe_error
+from harness.systems.adapter_check import (
+    SmokeTestResult,
+    describe_failures,
+    evaluate_smoke_test,
+    never_succeeded,
+    set_up_keeps_data,
+)
 from harness.systems.bypass_detection import udp_socket
-from harness.systems.clients import SystemCaller
 from harness.systems.cluster import SystemCluster, prepare
 from harness.systems.shared_proxies import SharedProxies
 from harness.systems.system import Site, System
@@ -97,10 +102,10 @@ class SystemRun(Run[SystemCluster]):
     """A run of the keyed workload against a ``System``."""
 
     params: SystemParams
-    first_look: FirstLook | None = None  # set for a run without faults
+    smoke_test: SmokeTestResult | None = None  # set for a run without faults
     _was_set_up_again = False
     _version = ""
-    _of_violation: Mapping[str, Any] = {}  # keys of verdict.json
+    _violation_details: Mapping[str, Any] = {}  # keys of verdict.json
 
     @cached_property
     def system(self) -> System:
@@ -114,17 +119,17 @@ class SystemRun(Run[SystemCluster]):
         return SystemObserver(cluster, self.system, self)
 
     async def run_clients(self, cluster: SystemCluster, params: RunParams) -> None:
-        self.enter("waiting until all nodes work together")
+        self.enter("waiting for a healthy cluster")
         if why := await self._wait_until_healthy(cluster, at_start=True):
             tails = "\n".join(f"node {number}:\n{node.log_tail()}" for number, node in cluster.nodes.items())
-            raise SetUpFailed(f"the nodes did not work together{why}; the nodes' logs end:\n{tails}")
+            raise SetUpFailed(f"the cluster did not become healthy{why}; the nodes' logs end:\n{tails}")
         await self._set_up(cluster)
         callers = [SystemCaller(self.system, cluster.sites, lane) for lane in range(params.clients)]
         mix = MIXES[self.params.model]
         workload = KeyedWorkload(params, self.recorder, callers.__getitem__, mix, self.machine.move_on_after)
         try:
             await self.work(workload, cluster)
-            if self.params.is_first_look and never_succeeded(self.recorder.tallies):
+            if self.params.is_smoke_test and never_succeeded(self.recorder.tallies):
                 return  # the smoke test has already failed
             await self._check_recovery(workload, cluster)
         finally:
@@ -145,9 +150,9 @@ class SystemRun(Run[SystemCluster]):
     async def _check_recovery(self, workload: KeyedWorkload, cluster: SystemCluster) -> None:
         """Wait for progress and read every key. Without progress, find out whether the data is gone."""
         succeeded = self.recorder.operations_succeeded
-        self.enter(f"{'healed; ' if self.params.faults else ''}waiting until all nodes work together")
+        self.enter(f"{'healed; ' if self.params.faults else ''}waiting for a healthy cluster")
         if why := await self._wait_until_healthy(cluster):
-            self.liveness = f"the nodes did not work together again{why}"
+            self.liveness = f"the cluster did not recover{why}"
         self.liveness = self.liveness or await workload.wait_for_progress()
         self.enter("reading every key through each node")
         if not self.liveness:
@@ -172,16 +177,14 @@ class SystemRun(Run[SystemCluster]):
             self._was_set_up_again = True
             await workload.read_remaining_keys()
         else:
-            self.liveness += (
-                "; whether data was lost is not known: `set_up` may delete data, or did not restore service"
-            )
+            self.liveness += "; cannot check for data loss: `set_up` may delete data, or did not restore service"
 
     async def _wait_until_healthy(self, cluster: SystemCluster, *, at_start: bool = False) -> str:
         """Wait until the cluster is healthy and return "", or return why it is not.
 
         Give up early if a node has crashed, or if ``is_healthy`` raises ``NotImplementedError`` at the start.
         """
-        said = shown = ""
+        message = shown = ""
         began_s = shown_s = trio.current_time()
         with self.machine.move_on_after(self.system.patience_s):
             while True:
@@ -190,43 +193,43 @@ class SystemRun(Run[SystemCluster]):
                     answer, error = await _query(self.system.is_healthy, cluster)
                 if answer:
                     return ""
-                said = _describe_call("is_healthy", answer, error)
+                message = _describe_call("is_healthy", answer, error)
                 if asking.cancelled_caught:
-                    said = f"`is_healthy` of the adapter took more than {HEALTH_CHECK_TIMEOUT_S:g} s"
+                    message = f"`is_healthy` of the adapter took more than {HEALTH_CHECK_TIMEOUT_S:g} s"
                 if at_start and isinstance(error, NotImplementedError):
-                    return f": {said}"
+                    return f": {message}"
                 ended = [str(number) for number, node in cluster.nodes.items() if node.crashed]
                 if ended:
-                    return f": node {' and node '.join(ended)} ended by itself"
-                if said != shown and trio.current_time() - shown_s >= STATUS_INTERVAL_S:
-                    shown, shown_s = said, trio.current_time()
-                    self._note(f"after {shown_s - began_s:.0f} s: {said}", "")
+                    return f": node {' and node '.join(ended)} exited unexpectedly"
+                if message != shown and trio.current_time() - shown_s >= STATUS_INTERVAL_S:
+                    shown, shown_s = message, trio.current_time()
+                    self._note(f"after {shown_s - began_s:.0f} s: {message}", "")
                 await trio.sleep(POLL_S)
-        return f" within {self.system.patience_s:g} s. {said}"
+        return f" within {self.system.patience_s:g} s. {message}"
 
     def findings(self, judgement: Judgement) -> Findings:
         found = super().findings(judgement)
         if self.cluster is not None:
             found.problems += self._bypass_problems(self.cluster, found)
-        if in_vain := never_succeeded(found.operations):
-            found.problems += failures(self.folder.history, in_vain)
-        if self.params.is_first_look and not found.interrupted:
+        if ineffective := never_succeeded(found.operations):
+            found.problems += describe_failures(self.folder.history, ineffective)
+        if self.params.is_smoke_test and not found.interrupted:
             watch = self.observer if self.params.has_leader and found.operations else None
             leaderless = watch.problem if isinstance(watch, SystemObserver) and not watch.leaders else ""
-            self.first_look = first_look(self.params, self.system, found, leaderless, self.folder.root)
+            self.smoke_test = evaluate_smoke_test(self.params, self.system, found, leaderless, self.folder.root)
         if judgement.verdict == "invalid":
-            found.lost = lost_writes(self.folder.history) if MIXES[self.params.model].grows else ""
+            found.lost = lost_writes(self.folder.history) if MIXES[self.params.model].accumulates else ""
             if self._was_set_up_again:
                 note = "after the faults no operation succeeded, so `set_up` was run again before the final reads"
                 found.judgement = msgspec.structs.replace(judgement, reason=f"{judgement.reason} ({note})")
             lines = contradiction_lines(self.folder.history, judgement.core[:DRAWN_MOST])
-            self._of_violation = {"lost": found.lost, "contradiction": lines}
+            self._violation_details = {"lost": found.lost, "contradiction": lines}
         return found
 
     def _bypass_problems(self, cluster: SystemCluster, found: Findings) -> Iterator[str]:
         """Describe the traffic that bypassed the proxies."""
         links = cast("SharedProxies", cluster.links)
-        advice = "Tell each node the addresses of others from `advertise`, and its own real ports to nobody"
+        advice = "Configure each node with its peers' `advertise` ports, and never publish the `bind` ports"
         uncut = set(self.system.uncut)
         uncut |= {
             udp_socket(port) for site in cluster.sites.values() for name, port in site.bind.items() if name in uncut
@@ -237,24 +240,24 @@ class SystemRun(Run[SystemCluster]):
         if named:
             more = f" and {len(named) - BYPASSES_SHOWN} more" if len(named) > BYPASSES_SHOWN else ""
             yield (
-                f"traffic did not go through the harness, so no partition has cut it: "
+                f"traffic bypassed the proxies, so partitions did not affect it: "
                 f"{', '.join(named[:BYPASSES_SHOWN])}{more}. Only TCP to the ports in `ports` can be cut. {advice}. "
                 "List a port that carries no data in `ports` and in `uncut`"
             )
-        elif found.faults.get("partition") and self.params.nodes > 1 and not links.has_held_nodes:
-            yield f"no partition has held anything back, so the nodes do not talk through the harness. {advice}"
-        if any(tally.ok for tally in found.operations.values()) and not links.has_carried_clients:
+        elif found.faults.get("partition") and self.params.nodes > 1 and not links.has_blocked_peer_traffic:
+            yield f"no partition blocked any traffic, so the nodes bypass the proxies. {advice}"
+        if any(tally.ok for tally in found.operations.values()) and not links.has_client_traffic:
             yield (
-                "clients did not go through the harness, so no fault of their links meets them. Let `connect` use the "
+                "clients bypassed the proxies, so client-link faults did not affect them. Make `connect` use the "
                 "ports in `advertise`"
             )
 
     def verdict_extras(self) -> dict[str, Any]:
         system = self.system
-        named = {"name": system.name or registry.shown(self.params.adapter), "version": self._version}
+        named = {"name": system.name or registry.display_name(self.params.adapter), "version": self._version}
         more = {"model": self.params.model, "options": self.params.options, "uncut": list(system.uncut)}
-        told: dict[str, Any] = {"system": named | more}
-        told |= self._of_violation
-        if self.first_look is not None:
-            told["adapter"] = msgspec.to_builtins(self.first_look)
-        return told | super().verdict_extras()
+        details: dict[str, Any] = {"system": named | more}
+        details |= self._violation_details
+        if self.smoke_test is not None:
+            details["adapter"] = msgspec.to_builtins(self.smoke_test)
+        return details | super().verdict_extras()

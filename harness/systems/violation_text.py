@@ -50,17 +50,17 @@ def lost_writes(history: Path) -> str:
     lost = [op for anomaly, op in found if anomaly == "lost-write"]
     if not lost:
         return ""
-    words = f"{len(lost):,} of {len(writes):,} acknowledged {f}s {'is' if len(lost) == 1 else 'are'} missing; "
+    message = f"{len(lost):,} of {len(writes):,} acknowledged {f}s {'is' if len(lost) == 1 else 'are'} missing; "
     worst = max(_episodes(history, lost), key=len)
-    who = "somebody" if worst[0].node is None else f"node {worst[0].node}"
+    who = "an unknown node" if worst[0].node is None else f"node {worst[0].node}"
     if len(worst) == 1:
-        words += f"{'it' if len(lost) == 1 else 'one'} was acknowledged by {who} at {worst[0].at_s:.1f} s"
+        message += f"{'it' if len(lost) == 1 else 'one'} was acknowledged by {who} at {worst[0].at_s:.1f} s"
     else:
         share = "all" if len(worst) == len(lost) else f"{len(worst):,}"
-        words += f"{share} of them were acknowledged by {who} between {worst[0].at_s:.1f} and {worst[-1].at_s:.1f} s"
+        message += f"{share} of them were acknowledged by {who} between {worst[0].at_s:.1f} and {worst[-1].at_s:.1f} s"
     recording = HistoryView(recorded)
     faults = faults_at(recording.faults, [write.operation for write in worst], recording.origin).active
-    return f"{words}, during: {'; '.join(faults)}" if faults else words
+    return f"{message}, during: {'; '.join(faults)}" if faults else message
 
 
 def _episodes(history: Path, lost: Iterable[Operation]) -> list[list[Write]]:
@@ -86,13 +86,15 @@ def contradiction_lines(history: Path, core: Collection[int]) -> list[str]:
             if record["type"] == "invoke" and record["index"] in core:
                 calls[record["process"]] = record
             elif record["process"] in calls:
-                call, told = calls.pop(record["process"]), record["value"]
-                ending = ENDINGS.get(record["type"]) or f"answered {_short(told['reply'])}"
-                found.append(f"{_asked(call)} to {record['time'] / 1e9:.3f} s, node {told['node']}: {ending}")
-    return found + [f"{_asked(call)} s on: no answer" for call in calls.values()]
+                call, details = calls.pop(record["process"]), record["value"]
+                ending = ENDINGS.get(record["type"]) or f"answered {_short(details['reply'])}"
+                found.append(
+                    f"{_describe_call(call)} to {record['time'] / 1e9:.3f} s, node {details['node']}: {ending}"
+                )
+    return found + [f"{_describe_call(call)} s on: no answer" for call in calls.values()]
 
 
-def _asked(call: Mapping[str, Any]) -> str:
+def _describe_call(call: Mapping[str, Any]) -> str:
     request = call["value"]
     value = f" {_short(request['value'])}" if "value" in request else ""
     return f"#{call['index']} {call['f']}{value} of key {request['key']}, from {call['time'] / 1e9:.3f}"

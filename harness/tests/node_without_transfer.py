@@ -1,4 +1,4 @@
-"""A node with a planted bug, as a process: at SIGTERM the leader just ends, and the others have to notice."""
+"""A node with a injected bug, as a process: at SIGTERM the leader just ends, and the others have to notice."""
 
 from __future__ import annotations
 

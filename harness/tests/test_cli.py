@@ -18,7 +18,7 @@ from harness.chat.demo import guest_chat
 from harness.chat.run import ChatRun
 from harness.cli import register
 from harness.faults.schedule import Schedule, draw_schedule
-from harness.run.params import FAMILY_NAMES, RunParams
+from harness.run.params import DEFAULT_FAULTS, RunParams
 from harness.run.run_folder import create
 from model_checks.mutants.demo_bugs import DEMONSTRATED
 
@@ -39,7 +39,7 @@ def test_an_unknown_fault_family_is_answered_with_those_that_exist() -> None:
     result = runner.invoke(app, ["harness", "run", "--faults", "kill,plague"])
     assert result.exit_code == 2
     assert "plague" in result.output
-    assert all(name in result.output for name in FAMILY_NAMES)
+    assert all(name in result.output for name in DEFAULT_FAULTS)
 
 
 @pytest.mark.parametrize(
@@ -91,11 +91,11 @@ def test_what_is_replayed_is_what_the_folder_is_of(
 ) -> None:
     asked: list[Any] = []
 
-    def carry_out(*given: Any, **options: Any) -> int:
-        asked.append((given, cli.kind_of(given[0])))
+    def execute_run(*given: Any, **options: Any) -> int:
+        asked.append((given, cli.run_class(given[0])))
         return 0
 
-    monkeypatch.setattr(cli, "carry_out", carry_out)
+    monkeypatch.setattr(cli, "execute_run", execute_run)
     folder = create(tmp_path, params, draw_schedule(params)).path
     assert runner.invoke(app, ["harness", "replay", str(folder), "--out", str(tmp_path)]).exit_code == 0
     assert asked == [((params, tmp_path), kind)]
@@ -144,7 +144,7 @@ def test_a_replay_runs_the_recorded_schedule(tmp_path: Path, monkeypatch: pytest
         def __init__(self, *_: Any) -> None:
             raise OSError("the disk is full")
 
-    monkeypatch.setattr(cli, "kind_of", lambda params: Unwritable)
+    monkeypatch.setattr(cli, "run_class", lambda params: Unwritable)
     params = RunParams(seed=7, duration_s=12)
     recorded = create(tmp_path / "old", params, Schedule(7, 12.0, draw_schedule(params).faults[:1]))
     runner.invoke(app, ["harness", "replay", str(recorded.path), "--out", str(tmp_path)])

@@ -42,7 +42,7 @@ CALLS = {
     "run_explorer(TWO_SERVERS, symmetry=False, workers=1)",
     "a scaling case": "from harness.bench.checker import scaling; scaling.measure(scaling.QUICK, rounds=1, log=print)",
     "log recovery": "from harness.bench import storage; storage._recover_in_new_processes(Path('.'), 1, cold=False)",
-    "a run": "from harness.systems import verdicts; verdicts.one_run('etcd', '', 1, 1.0, Path('out'))",
+    "a run": "from harness.systems import verdicts; verdicts.run_once('etcd', '', 1, 1.0, Path('out'))",
 }
 """Code that starts a process and waits for it."""
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from harness.recorder import Misrecorded, Recorder
+from harness.recorder import MalformedHistory, Recorder
 from linearizability.formats import jsonl
 
 
@@ -64,7 +64,7 @@ def test_a_process_takes_a_new_number_after_an_unknown_outcome() -> None:
     recorder, _ = fresh()
     recorder.invoke(3, "send", {})
     assert recorder.complete(3, "info", {"error": "timeout"}) == 7
-    with pytest.raises(Misrecorded, match="it is 7 now"):
+    with pytest.raises(MalformedHistory, match="it is 7 now"):
         recorder.invoke(3, "send", {})
     recorder.invoke(7, "send", {})
     assert recorder.complete(7, "ok", {"reply": {"type": "posted"}}) == 7
@@ -76,22 +76,22 @@ def test_an_abandoned_operation_stays_pending() -> None:
     assert recorder.abandon(0) == 4
     assert [record["type"] for record in lines(stream)] == ["invoke"]
     assert recorder.tallies["send"].pending == 1
-    with pytest.raises(Misrecorded):
+    with pytest.raises(MalformedHistory):
         recorder.invoke(0, "send", {})
 
 
 def test_two_operations_of_one_process_at_a_time_are_refused() -> None:
     recorder, _ = fresh()
     recorder.invoke(0, "send", {})
-    with pytest.raises(Misrecorded, match="while its send is under way"):
+    with pytest.raises(MalformedHistory, match="while its send is pending"):
         recorder.invoke(0, "read", {})
 
 
 def test_a_completion_without_an_invocation_is_refused() -> None:
     recorder, _ = fresh()
-    with pytest.raises(Misrecorded, match="never invoked"):
+    with pytest.raises(MalformedHistory, match="never invoked"):
         recorder.complete(0, "ok", {})
-    with pytest.raises(Misrecorded, match="never invoked"):
+    with pytest.raises(MalformedHistory, match="never invoked"):
         recorder.abandon(0)
 
 

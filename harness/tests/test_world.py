@@ -6,7 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from harness.simulation.world import LINK_CAPACITY, Violation, World
+from harness.simulation.actions import LINK_CAPACITY
+from harness.simulation.invariants import Violation
+from harness.simulation.world import World
 from impl.raft.core import Core
 from impl.raft.events import Completed, Effects, Event, Read, ReadReady, Receive, Reconfigure, Refused, Tick
 from impl.raft.invariants import view

@@ -19,11 +19,10 @@ from pathlib import Path
 import trio
 
 from harness.mutation.__main__ import FOLDERS
-from harness.options import RUNS
+from harness.run.params import RUNS
 from harness.systems import registry
 from harness.verify import checks
-from harness.verify.results import Results
-from harness.verify.runner import Check
+from harness.verify.runner import Check, Results
 from impl.runtime.output import crash_guard
 
 SLOW_SHARES = 48

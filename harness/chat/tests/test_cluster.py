@@ -111,7 +111,7 @@ async def test_a_node_that_ends_with_an_error_after_sigterm_is_an_unclean_shutdo
     await node.start()
     assert not await node.stop()
     (disorder,) = node.failures
-    assert "node 1 did not end in order after SIGTERM (exit code 3)" in disorder
+    assert "node 1 did not exit cleanly after SIGTERM (exit code 3)" in disorder
 
 
 ENDS: dict[str, Callable[[Cluster], Awaitable[None]]] = {
@@ -152,7 +152,7 @@ async def test_a_crash_is_not_hidden_by_an_end_that_comes_right_after_it(
     await ENDS[end](cluster_under_test)
     assert node.state == "down"
     (disorder,) = cluster_under_test.take_failures()
-    assert "node 1 ended by itself (exit code 1)" in disorder
+    assert "node 1 exited unexpectedly (exit code 1)" in disorder
     assert cluster_under_test.take_failures() == []
 
 
@@ -170,12 +170,12 @@ async def test_a_crash_that_is_quicker_than_the_kill_is_seen(
     monkeypatch.setattr(node, "_signal", send)
     await node.kill()
     (disorder,) = node.failures
-    assert "node 1 ended by itself (exit code 3)" in disorder
+    assert "node 1 exited unexpectedly (exit code 3)" in disorder
 
 
 async def test_a_node_that_cannot_start_is_quoted(node_that: Callable[[str], Node]) -> None:
     node = node_that("broken")
-    with pytest.raises(NodeFailed, match=r"node 1 ended by itself \(exit code 1\)(.|\n)*4711 is in use"):
+    with pytest.raises(NodeFailed, match=r"node 1 exited unexpectedly \(exit code 1\)(.|\n)*4711 is in use"):
         await node.start()
     assert node.state == "down"
 

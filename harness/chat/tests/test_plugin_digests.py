@@ -6,7 +6,7 @@ import httpx2
 import pytest
 
 from harness.chat.plugin_run import MAX_DIGESTS, Digests, PluginRun
-from harness.run.display import NullDisplay
+from harness.run.display import Display
 from harness.run.params import CustomParams
 from harness.run.runner import run
 from impl.chat.rules.plugin import DIGESTS_KEPT
@@ -70,7 +70,7 @@ async def test_a_random_number_is_found_while_clients_are_at_work(tmp_path, monk
     drawn = put.replace("return", "state['drawn'] = __import__('random').random()\n            return")
     program.write_text(KV.read_text().replace(put, drawn))
     params = CustomParams(seed=1, duration_s=8, faults=(), state_machine=str(program))
-    record = (await run(params, tmp_path, NullDisplay(), PluginRun, report=False)).record
+    record = (await run(params, tmp_path, Display(), PluginRun, report=False)).record
     assert (record["verdict"], record["class"], record["history_verdict"]) == ("invalid", "not-deterministic", "valid")
     assert record["reason"].startswith("At log entry ")
     assert 'The command: {"put":' in record["reason"]

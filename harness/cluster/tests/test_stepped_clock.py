@@ -12,7 +12,7 @@ import pytest
 import trio
 
 from harness.cluster.node import SupervisedCluster
-from harness.cluster.preload import GO_MARK, NotPossible, SteppedClock, joined
+from harness.cluster.preload import GO_MARK, FaultUnsupported, SteppedClock, merge_environments
 from harness.faults.clock_step import STEPS_S
 from harness.faults.family import FaultPlan, Target
 from harness.faults.registry import FAMILIES
@@ -89,7 +89,7 @@ async def test_a_fault_steps_the_clocks_of_its_nodes_and_sets_them_right_again(t
             assert await offsets(sites[2]) == pytest.approx((-60, 0), abs=NEAR_S)
             await back.heal()
             assert await offsets(sites[2]) == pytest.approx((0, 0), abs=NEAR_S)
-            assert cluster.nodes[2].clock.gap([cluster.nodes[2].processes[0].pid]) == ""
+            assert cluster.nodes[2].clock.bypass_reason([cluster.nodes[2].processes[0].pid]) == ""
         finally:
             await cluster.stop()
             nursery.cancel_scope.cancel()
@@ -97,15 +97,20 @@ async def test_a_fault_steps_the_clocks_of_its_nodes_and_sets_them_right_again(t
 
 
 def test_libraries_of_several_faults_are_all_loaded():
-    assert joined({"LD_PRELOAD": "a.so", "x": "1"}, {"LD_PRELOAD": "b.so"}) == {"LD_PRELOAD": "b.so:a.so", "x": "1"}
-    assert joined({"x": "1"}, {"y": "2"}) == {"x": "1", "y": "2"}
+    assert merge_environments({"LD_PRELOAD": "a.so", "x": "1"}, {"LD_PRELOAD": "b.so"}) == {
+        "LD_PRELOAD": "b.so:a.so",
+        "x": "1",
+    }
+    assert merge_environments({"x": "1"}, {"y": "2"}) == {"x": "1", "y": "2"}
 
 
 async def test_a_run_refuses_to_step_clocks_that_its_system_does_not_read(tmp_path):
     clock = SteppedClock(tmp_path / "1.clock", tmp_path / "none.so")
     without_library = SimpleNamespace(pid=os.getpid())
     node = SimpleNamespace(journal=None, clock=clock, processes=[without_library])
-    with pytest.raises(NotPossible, match=r"--faults clock-step is not possible .* node 1: \S+ takes no preloaded"):
+    with pytest.raises(
+        FaultUnsupported, match=r"--faults clock-step is not possible .* node 1: \S+ takes no preloaded"
+    ):
         await SupervisedCluster({1: node}).check_preloads()
 
 
@@ -144,6 +149,6 @@ def test_a_program_that_does_not_see_the_steps_is_named(tmp_path):
     ):
         with subprocess.Popen([command, "1000"], env=os.environ | environment) as program:
             try:
-                assert said in clock.gap([program.pid])
+                assert said in clock.bypass_reason([program.pid])
             finally:
                 program.kill()

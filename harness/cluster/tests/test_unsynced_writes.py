@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from harness.cluster.unsynced_writes import Journal, NotPossible, compiled
+from harness.cluster.unsynced_writes import FaultUnsupported, Journal, compile_library
 
 PROGRAM = """
 import os, sys, time
@@ -54,10 +54,10 @@ def contents(directory):
 def test_what_was_not_synced_is_lost_at_a_kill(tmp_path):
     directory = tmp_path / "1"
     directory.mkdir()
-    journal = Journal(directory, compiled(tmp_path))
+    journal = Journal(directory, compile_library(tmp_path))
     environment = journal.begin()
     for pid in killed(directory, environment):
-        assert journal.gap([pid]) == ""
+        assert journal.bypass_reason([pid]) == ""
     assert contents(directory)["both"] == b"01xxxx6789more"
     assert journal.undo() == 5
     assert contents(directory) == {"both": b"0123456789", "at-once": b"synced", "cut": b"", "moved": b"moved"}
@@ -66,15 +66,15 @@ def test_what_was_not_synced_is_lost_at_a_kill(tmp_path):
 def test_a_program_that_the_library_does_not_see_is_named(tmp_path):
     directory = tmp_path / "1"
     directory.mkdir()
-    journal = Journal(directory, compiled(tmp_path))
+    journal = Journal(directory, compile_library(tmp_path))
     journal.begin()
     for pid in killed(directory, {}):
-        assert "not write through the C library" in journal.gap([pid])
+        assert "not write through the C library" in journal.bypass_reason([pid])
 
 
 @pytest.fixture(scope="module")
 def library(tmp_path_factory):
-    return compiled(tmp_path_factory.mktemp("library"))
+    return compile_library(tmp_path_factory.mktemp("library"))
 
 
 @pytest.fixture
@@ -101,8 +101,8 @@ mapped = mmap.mmap(file, 0, access=mmap.{})
 def test_a_file_that_is_written_through_mmap_is_named(then, journal, tmp_path):
     said = "it writes log through a shared memory mapping"
     for pid in killed(tmp_path / "1", journal.begin(), program(MAPS.format("log", "ACCESS_WRITE") + then)):
-        assert said in journal.gap([pid])
-    with pytest.raises(NotPossible, match=said):
+        assert said in journal.bypass_reason([pid])
+    with pytest.raises(FaultUnsupported, match=said):
         journal.undo()
 
 
@@ -118,7 +118,7 @@ def test_a_file_that_is_written_through_mmap_is_named(then, journal, tmp_path):
 def test_a_mapping_that_stores_no_data_is_no_gap(name, access, journal, tmp_path):
     (tmp_path / "1" / "pg_dynshmem").mkdir()
     for pid in killed(tmp_path / "1", journal.begin(), program(MAPS.format(name, access))):
-        assert journal.gap([pid]) == ""
+        assert journal.bypass_reason([pid]) == ""
     assert journal.has_seen_writes
 
 
@@ -129,17 +129,17 @@ def test_a_file_that_grows_unseen_is_named_unless_it_is_the_output(is_stderr, jo
     body = "os.dup2(os.open('log', os.O_WRONLY), 2)" if is_stderr else ""
     for pid in killed(tmp_path / "1", journal.begin(), program(body)):
         log.write_text("old and new")  # as by fwrite or a raw system call
-        assert journal.gap([pid]).endswith("stdio): log") != is_stderr
+        assert journal.bypass_reason([pid]).endswith("stdio): log") != is_stderr
 
 
 def test_a_process_without_the_library_is_named_although_its_file_keeps_its_size(journal, tmp_path):
     (tmp_path / "1" / "pid").write_text("0")
     journal.begin()
     for pid in killed(tmp_path / "1", {}, program("")):
-        assert "takes no preloaded library" in journal.gap([pid])
+        assert "takes no preloaded library" in journal.bypass_reason([pid])
 
 
 def test_without_a_compiler_the_advice_is_to_install_one(tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", str(tmp_path))
-    with pytest.raises(NotPossible, match="install gcc"):
-        compiled(tmp_path)
+    with pytest.raises(FaultUnsupported, match="install gcc"):
+        compile_library(tmp_path)

@@ -23,7 +23,7 @@ from harness.faults.registry import FAMILIES
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.randomness import substream
 from harness.recorder import Recorder
-from harness.run.params import FAMILY_NAMES, ON_REQUEST, SYSTEM_FAULTS, RunParams
+from harness.run.params import DEFAULT_FAULTS, OPTIONAL_FAULTS, SYSTEM_FAULTS, RunParams
 from linearizability.report.palette import FAMILY_SLOTS, family_slots
 
 NOWHERE = ("127.0.0.1", 1)
@@ -250,7 +250,7 @@ async def test_a_fault_strikes_only_nodes_that_are_up_while_clients_are_at_work(
     nemesis = Nemesis(Schedule(1, 10, (plan("partition", "isolate-one"),)), here, recorder)
     with trio.move_on_after(10):
         await nemesis.run()
-    assert (nemesis.fired, nemesis.struck) == ({"partition": 1}, struck)
+    assert (nemesis.fired, nemesis.faults_under_load) == ({"partition": 1}, struck)
 
 
 def test_the_leader_comes_first_only_if_the_plan_aims_at_it_and_it_is_known() -> None:
@@ -274,9 +274,9 @@ def test_victim_sets_have_the_size_that_their_name_says(nodes: int) -> None:
 
 
 def test_every_family_has_a_colour_of_its_own_in_every_report() -> None:
-    assert FAMILIES.keys() == {*FAMILY_NAMES, *ON_REQUEST}
-    assert set(FAMILY_NAMES) <= FAMILY_SLOTS.keys()
+    assert FAMILIES.keys() == {*DEFAULT_FAULTS, *OPTIONAL_FAULTS}
+    assert set(DEFAULT_FAULTS) <= FAMILY_SLOTS.keys()
     assert len(set(FAMILY_SLOTS.values())) == len(FAMILY_SLOTS)
-    of_systems = {*SYSTEM_FAULTS, *ON_REQUEST}
+    of_systems = {*SYSTEM_FAULTS, *OPTIONAL_FAULTS}
     assert len(set(family_slots(of_systems).values())) == len(of_systems)
     assert all(family_slots([family])[family] == family_slots(of_systems)[family] for family in of_systems)

@@ -15,7 +15,7 @@ from harness.faults.nemesis import Nemesis
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.faults.tests.test_nemesis import plan, state, target
 from harness.recorder import Recorder
-from harness.run.params import ON_REQUEST, SYSTEM_FAULTS, RunParams
+from harness.run.params import OPTIONAL_FAULTS, SYSTEM_FAULTS, RunParams
 from harness.run.tests.test_verdict import findings
 from harness.run.verdict import sanity_rows
 from harness.systems.cluster import prepare
@@ -115,7 +115,7 @@ async def test_a_rolling_restart_that_is_cut_short_leaves_no_node_down(autojump_
 
 @pytest.mark.parametrize("nodes", [1, 2, 3, 5])
 def test_every_family_that_is_named_gets_its_turn(nodes):
-    named = (*SYSTEM_FAULTS, *ON_REQUEST)
+    named = (*SYSTEM_FAULTS, *OPTIONAL_FAULTS)
     for seed in range(20):
         faults = draw_schedule(params(seed=seed, nodes=nodes, faults=named, fault_s=(1.0, 2.0))).faults
         assert {fault.family for fault in faults} == set(named)

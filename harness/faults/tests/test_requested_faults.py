@@ -17,7 +17,7 @@ from harness.faults.tests.test_nemesis import plan, target
 from harness.faults.tests.test_optional_families import params as system_params
 from harness.recorder import Recorder
 from harness.run.display import Quiet
-from harness.run.params import FAMILY_NAMES, SYSTEM_FAULTS, RunParams
+from harness.run.params import DEFAULT_FAULTS, SYSTEM_FAULTS, RunParams
 from harness.run.run_folder import create, load_params
 from harness.run.tests.test_verdict import findings
 from harness.run.verdict import verdict_record
@@ -30,7 +30,7 @@ QUORUM = ("kill", "pause", "partition")
 def parsed(monkeypatch):
     """The parameters that `harness run` makes of its arguments."""
     seen = []
-    monkeypatch.setattr(cli, "carry_out", lambda params, *_, **__: seen.append(params) or 0)
+    monkeypatch.setattr(cli, "execute_run", lambda params, *_, **__: seen.append(params) or 0)
 
     def parse(arguments):
         result = CliRunner().invoke(cli.harness_app, ["run", *arguments])
@@ -51,13 +51,13 @@ def test_named_families_are_required_also_in_a_replay(kind, faults, required, pa
     assert load_params(create(tmp_path, params, draw_schedule(params)).path).required_faults == required
     command = shlex.split(params.replay_command(Path("runs")))
     if command[1] == "demo":
-        assert (params.faults, required) == (FAMILY_NAMES, ())
+        assert (params.faults, required) == (DEFAULT_FAULTS, ())
     else:
         again = parsed(command[3:])
         assert (again.faults, again.required_faults) == (params.faults, required)
 
 
-@pytest.mark.parametrize(("faults", "required"), [(FAMILY_NAMES, ()), (("kill",), ("kill",))])
+@pytest.mark.parametrize(("faults", "required"), [(DEFAULT_FAULTS, ()), (("kill",), ("kill",))])
 def test_a_folder_without_named_faults_still_loads(faults, required, tmp_path):
     (tmp_path / "params.json").write_text(json.dumps({"kind": "run", "seed": 1, "faults": faults}))
     assert load_params(tmp_path).required_faults == required
@@ -81,7 +81,7 @@ async def test_the_reason_names_families_that_did_not_fire(named, verdict, tmp_p
     record = await verdict_after(RunParams(seed=1, named_faults=named), (plan("kill", "one"),), tmp_path)
     assert record["verdict"] == verdict
     assert "did not fire: pause, partition, client-link, disk-full, disk-slow, disk-hung" in record["reason"]
-    assert record["faults_missed"] == list(FAMILY_NAMES[1:])
+    assert record["faults_missed"] == list(DEFAULT_FAULTS[1:])
 
 
 @pytest.mark.parametrize(

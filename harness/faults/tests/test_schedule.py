@@ -10,7 +10,7 @@ import pytest
 
 from harness.faults.registry import FAMILIES
 from harness.faults.schedule import draw_schedule, fault_interval
-from harness.run.params import FAMILY_NAMES, RunParams
+from harness.run.params import DEFAULT_FAULTS, RunParams
 
 SEEDS = range(150)
 
@@ -36,7 +36,7 @@ def test_different_seeds_give_different_schedules() -> None:
 def test_a_demo_fires_every_family_and_hits_the_leader_by_kill_partition_and_pause(nodes: int) -> None:
     for seed in SEEDS:
         faults = draw_schedule(RunParams(seed=seed, nodes=nodes)).faults
-        assert {fault.family for fault in faults} == set(FAMILY_NAMES)
+        assert {fault.family for fault in faults} == set(DEFAULT_FAULTS)
         on_leader = {
             fault.family for fault in faults if fault.aim == "leader" and fault.count == 1 and fault.duration_ms >= 2000
         }

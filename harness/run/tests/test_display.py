@@ -117,9 +117,9 @@ async def test_a_live_picture_shows_the_run_at_every_stage(autojump_clock: trio.
     picture.close()
     picture.close()
     plain = Console(file=io.StringIO(), width=100)
-    plain.print(picture.picture(seen))
+    plain.print(picture.render(seen))
     text = plain.file.getvalue()  # type: ignore[attr-defined]
-    for part in ("seed 3", "planted bug: early-ack", "SIGSTOP of node 1", "1 operations"):
+    for part in ("seed 3", "injected bug: early-ack", "SIGSTOP of node 1", "1 operations"):
         assert part in text
 
 
@@ -153,7 +153,7 @@ async def test_times_on_the_console_are_those_of_the_history(autojump_clock: tri
     assert stream.getvalue() == "  12.0 s  kill -9 of node 2\n"
     picture = LiveDisplay(Console(file=stream))
     picture.close()
-    Console(file=stream, width=100).print(picture.picture(seen))
+    Console(file=stream, width=100).print(picture.render(seen))
     assert "  12 of 32 s\n" in re.sub(" +\n", "\n", stream.getvalue())
 
 
@@ -165,7 +165,7 @@ async def test_progress_never_exceeds_its_total(autojump_clock: trio.testing.Moc
     for wait_s, progress in ((130, "  130 of 130 s"), (62, "starting  192 s")):
         await trio.sleep(wait_s)
         stream = io.StringIO()
-        Console(file=stream, width=100).print(picture.picture(seen))
+        Console(file=stream, width=100).print(picture.render(seen))
         assert progress in stream.getvalue()
 
 

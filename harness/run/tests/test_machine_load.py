@@ -8,7 +8,7 @@ import pytest
 import trio
 import trio.testing
 
-from harness.run.machine_load import Machine
+from harness.run.machine_load import LoadMonitor
 
 
 class Kernel:
@@ -38,7 +38,7 @@ async def test_a_time_limit_leaves_as_much_work_as_on_an_idle_machine(
     waits: float, limit_s: float, tmp_path: Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     kernel = Kernel(tmp_path)
-    machine = Machine(lambda: [7], tmp_path)
+    machine = LoadMonitor(lambda: [7], tmp_path)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(machine.watch)
         nursery.start_soon(kernel.work, 20.0, waits)
@@ -53,7 +53,7 @@ async def test_a_time_limit_leaves_as_much_work_as_on_an_idle_machine(
 
 async def test_a_busy_machine_is_said_to_be_busy(tmp_path: Path, autojump_clock: trio.testing.MockClock) -> None:
     kernel = Kernel(tmp_path)
-    machine = Machine(lambda: [7, 8], tmp_path)  # 8 has ended
+    machine = LoadMonitor(lambda: [7, 8], tmp_path)  # 8 has ended
     await kernel.work(2.0, 0.1)
     machine.sample(trio.current_time())
     assert machine.record()["busy"] == ""
@@ -66,7 +66,7 @@ async def test_a_busy_machine_is_said_to_be_busy(tmp_path: Path, autojump_clock:
 
 def test_what_other_machines_took_is_counted_from_the_start(tmp_path: Path) -> None:
     kernel = Kernel(tmp_path)
-    machine = Machine(lambda: [7], tmp_path)
+    machine = LoadMonitor(lambda: [7], tmp_path)
     (tmp_path / "stat").write_text("cpu  160 0 0 0 0 0 0 40 0 0\n")
     assert machine.record()["steal"] == 0.4
     kernel.tell()
@@ -77,7 +77,7 @@ def test_a_system_that_counts_no_waiting_is_measured_by_its_load(
 ) -> None:
     monkeypatch.setattr("os.getloadavg", lambda: (6.0, 3.0, 1.0))
     monkeypatch.setattr("os.cpu_count", lambda: 2)
-    machine = Machine(lambda: [7], tmp_path)
+    machine = LoadMonitor(lambda: [7], tmp_path)
     machine.sample(1.0)
     assert machine.slowdown == 3.0
     assert "load 6 on 2 processors" in machine.record()["busy"]

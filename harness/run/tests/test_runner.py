@@ -15,7 +15,7 @@ from harness.cluster.links import Links, dedicated_routes
 from harness.faults.schedule import draw_schedule
 from harness.recorder import Recorder
 from harness.run.checker_process import Judgement
-from harness.run.display import NullDisplay
+from harness.run.display import Display
 from harness.run.params import RunParams
 from harness.run.run_folder import create
 from harness.run.runner import write_report
@@ -44,7 +44,7 @@ async def stopped(manner: str, folder: Path, monkeypatch: pytest.MonkeyPatch) ->
 
     monkeypatch.setattr("harness.chat.run.prepare", prepare)
     monkeypatch.setattr(ChatRun, "_with_nodes", nothing)
-    run = ChatRun(params, schedule, create(folder, params, schedule), Recorder(io.BytesIO(), lanes=1), NullDisplay())
+    run = ChatRun(params, schedule, create(folder, params, schedule), Recorder(io.BytesIO(), lanes=1), Display())
     await run.run_phases()
     return run
 
@@ -84,8 +84,8 @@ async def test_an_end_that_is_not_in_order_is_a_doubt_in_the_verdict(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     said = doubts(await stopped("untidy", tmp_path, monkeypatch))
-    assert "node 1 did not end in order after SIGTERM (exit code 3)" in said
-    assert "node 2 did not end in order after SIGTERM (exit code 3)" in said
+    assert "node 1 did not exit cleanly after SIGTERM (exit code 3)" in said
+    assert "node 2 did not exit cleanly after SIGTERM (exit code 3)" in said
 
 
 @pytest.mark.parametrize(("manner", "starts"), [("broken", 2), ("failing", 1)])
@@ -94,4 +94,4 @@ async def test_only_a_port_that_was_taken_is_a_reason_to_start_again(
 ) -> None:
     run = await stopped(manner, tmp_path, monkeypatch)
     assert (run.folder.path / "1.log").read_text().count("telegraft: ") == starts
-    assert "node 1 ended by itself (exit code 1)" in doubts(run)
+    assert "node 1 exited unexpectedly (exit code 1)" in doubts(run)

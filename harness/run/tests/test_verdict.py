@@ -24,7 +24,7 @@ def findings(markers_moved: int = 40, told: dict[str, int] | None = None, **chan
         "operations": {kind: Tally(ok=200, rejected=3) for kind in KINDS},
         "faults": {"kill": 2, "pause": 1},
         "leader_changes": 2,
-        "faults_struck": 3,
+        "faults_under_load": 3,
         "succeeded_under_faults": 900,
         "kinds": KINDS,
         "workload_rows": chat_sanity_rows(markers_moved, told or {"events": 500, "sync": 290, "socket": 10}),
@@ -57,14 +57,14 @@ def test_a_kind_that_never_succeeded_is_a_doubt(kind: str) -> None:
 @pytest.mark.parametrize(
     ("change", "said"),
     [
-        ({"faults_struck": 0}, "faults that struck while clients were at work: 0 of at least 1"),
+        ({"faults_under_load": 0}, "faults injected while clients were active: 0 of at least 1"),
         ({"succeeded_under_faults": 99}, "operations that succeeded under faults: 99 of at least 100"),
         ({"leader_changes": 0}, "leader changes"),
         ({"markers_moved": 0}, "read marker moves: 0 of at least 1"),
         ({"told": {"events": 48, "socket": 1}}, "messages delivered to subscribers: 49 of at least 50"),
         ({"told": {"events": 800, "socket": 0}}, "messages delivered by /v1/socket: 0 of at least 1"),
         ({"judgement": Judgement("unknown", "the deadline passed")}, "the deadline passed"),
-        ({"crashes": ["node 2 ended by itself"]}, "node 2 ended by itself"),
+        ({"crashes": ["node 2 exited unexpectedly"]}, "node 2 exited unexpectedly"),
         ({"problems": ["node 1 did not come back"]}, "node 1 did not come back"),
         ({"liveness": "no write through node 3 succeeded"}, "no write through node 3"),
         ({"interrupted": True}, "interrupted"),
@@ -81,7 +81,9 @@ def test_every_doubt_is_unknown_and_said(change: dict[str, Any], said: str) -> N
 
 
 def test_a_longer_run_has_to_show_no_more_than_a_short_one() -> None:
-    little = findings(operations={kind: Tally(ok=25) for kind in KINDS}, faults_struck=1, succeeded_under_faults=100)
+    little = findings(
+        operations={kind: Tally(ok=25) for kind in KINDS}, faults_under_load=1, succeeded_under_faults=100
+    )
     for duration_s in (2.0, 30.0, 3600.0):
         assert verdict(little, RunParams(seed=1, duration_s=duration_s)) == ("valid", "all is explained")
 
@@ -89,7 +91,7 @@ def test_a_longer_run_has_to_show_no_more_than_a_short_one() -> None:
 def test_the_reason_names_the_first_cause_and_the_record_every_doubt() -> None:
     set_up = "users and chats could not be created within 30 s"
     nothing = findings(
-        operations={}, faults={}, leader_changes=0, faults_struck=0, succeeded_under_faults=0,
+        operations={}, faults={}, leader_changes=0, faults_under_load=0, succeeded_under_faults=0,
         problems=[set_up], judgement=Judgement("unknown", "nothing to check"),
     )  # fmt: skip
     assert verdict(nothing) == ("unknown", set_up)
@@ -99,7 +101,7 @@ def test_the_reason_names_the_first_cause_and_the_record_every_doubt() -> None:
 
 
 def test_a_crash_that_kept_a_node_from_starting_is_told_once() -> None:
-    crash = "node 2 ended by itself"
+    crash = "node 2 exited unexpectedly"
     assert verdict(findings(crashes=[crash], problems=[crash])) == ("unknown", crash)
 
 

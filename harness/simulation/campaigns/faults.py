@@ -18,7 +18,8 @@ from __future__ import annotations
 import random
 from dataclasses import dataclass
 
-from harness.simulation.world import Violation, World
+from harness.simulation.invariants import Violation
+from harness.simulation.world import World
 from impl.raft.core import Core
 from impl.raft.messages import AppendEntries, ReadIndexResponse
 

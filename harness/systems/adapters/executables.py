@@ -1,4 +1,4 @@
-"""Locates third-party executables and queries their versions."""
+"""Locates third-party executables and client libraries, and queries versions."""
 
 from __future__ import annotations
 
@@ -7,11 +7,12 @@ import re
 import shutil
 import subprocess
 import sys
+from importlib import import_module
 from pathlib import Path
 
 VERSION = re.compile(r"\d+(?:\.\d+)+")
 
-ASKING_TIMEOUT_S = 10.0
+VERSION_TIMEOUT_S = 10.0
 
 
 def find(program: str, *folders: str) -> str:
@@ -20,10 +21,19 @@ def find(program: str, *folders: str) -> str:
     return shutil.which(program, path=os.pathsep.join(places)) or ""
 
 
+def missing_library(module: str, package: str) -> str:
+    """Return how to install ``package`` if its ``module`` cannot be imported, or ""."""
+    try:
+        import_module(module)
+    except ImportError:
+        return f"the client library is not installed: `python -m pip install {package}`"
+    return ""
+
+
 def version(*command: str) -> str:
     """Run the command and return the first version number that it prints, or ""."""
     try:
-        done = subprocess.run(command, capture_output=True, text=True, timeout=ASKING_TIMEOUT_S, check=False)
+        done = subprocess.run(command, capture_output=True, text=True, timeout=VERSION_TIMEOUT_S, check=False)
     except (OSError, subprocess.TimeoutExpired):
         return ""
     found = VERSION.search(done.stdout + done.stderr)

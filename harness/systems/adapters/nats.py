@@ -11,6 +11,7 @@ import asyncio
 import threading
 import time
 from collections.abc import Coroutine, Mapping, Sequence
+from contextlib import closing
 from functools import cache
 from typing import Any, ClassVar
 
@@ -25,7 +26,7 @@ TIMEOUT_S = 1.8
 NO_PEERS, NO_STREAM = 10005, 10059
 """JetStream's codes of errors: too few nodes are known for the replicas; this node does not know the stream."""
 
-PLACING_S = 50.0
+PLACEMENT_TIMEOUT_S = 50.0
 """Nodes serve before JetStream can place replicas on all of them; that has taken more than 20 s."""
 
 
@@ -34,8 +35,8 @@ class Nats(System):
     ports = ("client", "route")
     models = ("cas-register", "register", "kv")
     options: ClassVar[Mapping[str, str]] = {
-        "leader-reads": "reads that the stream's leader answers, without a write to confirm them: stale at times",
-        "direct-reads": "reads that any replica answers: stale",
+        "leader-reads": "the stream leader serves reads without a confirming write, so they may be stale",
+        "direct-reads": "any replica serves reads, which may be stale",
     }
     expected: ClassVar[Mapping[str, str]] = {"": "valid", "direct-reads": "invalid"}
     fault_s = (6.0, 10.0)
@@ -64,12 +65,9 @@ cluster {{
     def is_healthy(self, sites: Mapping[int, Site]) -> bool:
         """Return whether JetStream is up on every node and the bucket, if it exists, has all replicas current."""
         for site in sites.values():
-            connection = Connection(site.bind["client"])
-            try:
-                connection.ask(connection.stream.account_info())
+            with closing(Connection(site.bind["client"])) as connection:
+                connection.run(connection.stream.account_info())
                 replicas = self._replicas(connection)
-            finally:
-                connection.close()
         return replicas is None or (len(replicas) == len(sites) - 1 and all(replica.current for replica in replicas))
 
     def _replicas(self, connection: Connection) -> list[Any] | None:
@@ -77,7 +75,7 @@ cluster {{
         from nats.js.errors import NotFoundError
 
         try:
-            cluster = connection.ask(connection.stream.stream_info(f"KV_{BUCKET}")).cluster
+            cluster = connection.run(connection.stream.stream_info(f"KV_{BUCKET}")).cluster
         except NotFoundError:
             return None
         return cluster.replicas or [] if cluster.leader else []
@@ -85,13 +83,10 @@ cluster {{
     def leader(self, sites: Mapping[int, Site]) -> int | None:
         for site in sites.values():
             try:
-                connection = Connection(site.bind["client"])
-                try:
-                    named = connection.ask(connection.stream.stream_info(f"KV_{BUCKET}")).cluster.leader
-                finally:
-                    connection.close()
+                with closing(Connection(site.bind["client"])) as connection:
+                    named = connection.run(connection.stream.stream_info(f"KV_{BUCKET}")).cluster.leader
             except Exception:
-                continue  # this node is down, or knows of no leader
+                continue  # this node is down, or knows no leader
             if named:
                 return int(named.removeprefix("n"))
         return None
@@ -100,26 +95,22 @@ cluster {{
         from nats.js.api import KeyValueConfig
         from nats.js.errors import APIError
 
-        connection = Connection(sites[min(sites)].bind["client"])
-        try:
-            direct = self.is_on("direct-reads")
-            config = KeyValueConfig(bucket=BUCKET, replicas=len(sites), direct=direct)
-            end_s = time.monotonic() + PLACING_S
+        config = KeyValueConfig(bucket=BUCKET, replicas=len(sites), direct=self.is_on("direct-reads"))
+        with closing(Connection(sites[min(sites)].bind["client"])) as connection:
+            end_s = time.monotonic() + PLACEMENT_TIMEOUT_S
             while True:
                 try:
-                    connection.ask(connection.stream.create_key_value(config))
+                    connection.run(connection.stream.create_key_value(config))
                     return
                 except APIError as error:
                     if error.err_code != NO_PEERS or time.monotonic() > end_s:
                         raise
                 time.sleep(0.3)
-        finally:
-            connection.close()
 
     def connect(self, site: Site) -> Any:
         connection = Connection(site.advertise["client"])
         try:
-            connection.bucket = connection.ask(connection.stream.key_value(BUCKET))
+            connection.bucket = connection.run(connection.stream.key_value(BUCKET))
         except BaseException:
             connection.close()
             raise
@@ -139,19 +130,15 @@ cluster {{
             if f == "cas":
                 old, new = map(str, value)
                 return _exchange(connection, key, {old: new}, confirms=confirms) == old
-            connection.ask(connection.bucket.put(key, str(value).encode()))
+            connection.run(connection.bucket.put(key, str(value).encode()))
         except NoRespondersError as error:  # no subscriber received the request
             raise NotDone("no responders") from error
         return None
 
     def missing(self) -> str:
         if not executables.find("nats-server", "/usr/sbin"):
-            return "nats-server is not there: `apt install nats-server` (2.10 or newer; its service need not run)"
-        try:
-            import nats  # noqa: F401
-        except ImportError:
-            return "the client library is not there: `python -m pip install nats-py`"
-        return ""
+            return "nats-server is not installed: `apt install nats-server` (2.10 or newer; its service need not run)"
+        return executables.missing_library("nats", "nats-py")
 
     def version(self) -> str:
         return executables.version(executables.find("nats-server", "/usr/sbin"), "--version")
@@ -162,7 +149,7 @@ def _read(connection: Connection, key: str) -> tuple[str, int]:
     from nats.js.errors import KeyNotFoundError
 
     try:
-        entry = connection.ask(connection.bucket.get(key))
+        entry = connection.run(connection.bucket.get(key))
     except KeyNotFoundError as error:
         if getattr(error.__context__, "err_code", None) == NO_STREAM:  # nats-py reports this as a missing key
             raise
@@ -179,7 +166,7 @@ def _exchange(connection: Connection, key: str, changes: Mapping[str, str], *, c
         if text not in changes and not confirms:
             return text
         try:
-            connection.ask(connection.bucket.update(key, changes.get(text, text).encode(), revision))
+            connection.run(connection.bucket.update(key, changes.get(text, text).encode(), revision))
         except KeyWrongLastSequenceError:  # concurrent write: retry
             continue
         return text
@@ -191,23 +178,23 @@ class Connection:
     def __init__(self, port: int) -> None:
         import nats
 
-        options = {"allow_reconnect": False, "connect_timeout": CONNECT_TIMEOUT_S, "error_cb": _ignored}
-        self._connection = self.ask(nats.connect(f"nats://{HOST}:{port}", **options))
+        options = {"allow_reconnect": False, "connect_timeout": CONNECT_TIMEOUT_S, "error_cb": _ignore_error}
+        self._connection = self.run(nats.connect(f"nats://{HOST}:{port}", **options))
         self.stream = self._connection.jetstream(timeout=TIMEOUT_S)
         self.bucket: Any = None
 
-    def ask(self, question: Coroutine[Any, Any, Any]) -> Any:
-        future = asyncio.run_coroutine_threadsafe(question, _loop())
+    def run(self, coroutine: Coroutine[Any, Any, Any]) -> Any:
+        future = asyncio.run_coroutine_threadsafe(coroutine, _loop())
         try:
             return future.result(TIMEOUT_S)
         finally:
             future.cancel()
 
     def close(self) -> None:
-        self.ask(self._connection.close())
+        self.run(self._connection.close())
 
 
-async def _ignored(error: Exception) -> None:
+async def _ignore_error(error: Exception) -> None:
     """Ignore connection errors, which pending calls raise as well."""
 
 

@@ -12,11 +12,12 @@ import shutil
 import sys
 import urllib.request
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from harness.systems.adapters import executables, postgresql, subreaper
-from harness.systems.adapters.etcd import HOW_TO_GET, Etcd
+from harness.systems.adapters.etcd import INSTALL_HINT, Etcd
 from harness.systems.adapters.postgresql import Connection, PostgreSQL
 from harness.systems.system import HOST, NotDone, Site
 
@@ -37,7 +38,7 @@ class Patroni(PostgreSQL):
         config = site.directory / "patroni.json"  # which is YAML as well
         config.write_text(json.dumps(self._config(site), indent=2))
         # If the reaper is killed, Patroni receives SIGTERM and shuts down gracefully, with its server.
-        as_user = postgresql.as_its_user(site.directory, "TERM") or ["setpriv", "--pdeathsig=TERM"]
+        as_user = postgresql.switch_user_command(site.directory, "TERM") or ["setpriv", "--pdeathsig=TERM"]
         patroni = [*as_user, executables.find("patroni"), str(config)]
         return [[sys.executable, "-P", subreaper.__file__, *patroni], *Etcd().commands(site)]
 
@@ -65,7 +66,7 @@ class Patroni(PostgreSQL):
                 "listen": address(site.bind, "sql"),
                 "connect_address": address(site.advertise, "sql"),
                 "data_dir": str(site.directory / "postgresql"),
-                "bin_dir": str(Path(postgresql.found("postgres")).resolve().parent),
+                "bin_dir": str(Path(postgresql.find_program("postgres")).resolve().parent),
                 "pgpass": str(site.directory / "pgpass"),
                 "authentication": {"superuser": {"username": "tested"}, "replication": {"username": "replicator"}},
                 "pg_hba": [f"host {which} all {HOST}/32 trust" for which in ("all", "replication")],
@@ -84,11 +85,9 @@ class Patroni(PostgreSQL):
 
     def leader(self, sites: Mapping[int, Site]) -> int | None:
         for node, site in sites.items():
-            try:
+            with suppress(OSError):  # it is not the primary, or it is down
                 _get_json(site.bind["status"], "/primary")
-            except OSError:  # it does not lead, or it is down
-                continue
-            return node
+                return node
         return None
 
     def set_up(self, sites: Mapping[int, Site]) -> None:
@@ -100,16 +99,16 @@ class Patroni(PostgreSQL):
         members = _get_json(site.advertise["status"], "/cluster")["members"]
         leading = [int(member["name"][1:]) for member in members if member["role"] == "leader"]
         if not leading:
-            raise NotDone("no node leads")
+            raise NotDone("there is no leader")
         return Connection(site, leading[0], reads_here=self.is_on("standby-reads"))
 
     def missing(self) -> str:
         if not executables.find("patroni"):
-            return "Patroni is not there: `python -m pip install 'patroni[etcd3,psycopg3]'`"
+            return "Patroni is not installed: `python -m pip install 'patroni[etcd3,psycopg3]'`"
         if not executables.find("etcd"):
-            return HOW_TO_GET
+            return INSTALL_HINT
         if not shutil.which("setpriv"):
-            return "setpriv is not there: `apt install util-linux`"
+            return "setpriv is not installed: `apt install util-linux`"
         if missing := super().missing():
             return missing
         if not _version():
@@ -126,7 +125,9 @@ class Patroni(PostgreSQL):
 def _version() -> str:
     """Return Patroni's version, or "" if its user cannot run it. Uses a shell, because setpriv's direct child has more
     privileges."""
-    return executables.version(*postgresql.as_its_user(), "sh", "-c", '"$0" --version', executables.find("patroni"))
+    return executables.version(
+        *postgresql.switch_user_command(), "sh", "-c", '"$0" --version', executables.find("patroni")
+    )
 
 
 def _get_json(port: int, path: str) -> Any:

@@ -50,7 +50,7 @@ class PostgreSQL(System):
     name = "postgresql"
     ports: ClassVar[tuple[str, ...]] = ("sql",)
     models = ("cas-register", "register", "kv", "set")
-    options: ClassVar[Mapping[str, str]] = {"standby-reads": "reads that any node answers from what it has: stale"}
+    options: ClassVar[Mapping[str, str]] = {"standby-reads": "standbys serve reads, which may be stale"}
     expected: ClassVar[Mapping[str, str]] = {"": "valid", "standby-reads": "invalid"}
     has_leader = False
 
@@ -66,28 +66,28 @@ class PostgreSQL(System):
         if site.node == PRIMARY:
             standbys = ", ".join(f"n{node}" for node in site.sites if node != PRIMARY)
             settings["synchronous_standby_names"] = f"ANY 1 ({standbys})" if standbys else ""
-        server = [found("postgres"), "-D", str(data)]
+        server = [find_program("postgres"), "-D", str(data)]
         for name, value in settings.items():
             server += ["-c", f"{name}={value}"]
         if site.node == PRIMARY:
-            make = [found("initdb"), "--username=tested", "--auth=trust", "-D", str(data)]
+            make = [find_program("initdb"), "--username=tested", "--auth=trust", "-D", str(data)]
             script = f"[ -e {data}/PG_VERSION ] || {shlex.join(make)} || exit\nexec {shlex.join(server)}"
         else:
             script = STANDBY.format(
                 data=shlex.quote(str(data)),
-                tool=shlex.quote(found("pg_basebackup")),
+                tool=shlex.quote(find_program("pg_basebackup")),
                 host=HOST,
                 port=site.sites[PRIMARY].advertise["sql"],
                 server=shlex.join(server),
             )
-        return [[*as_its_user(site.directory), "sh", "-c", script]]
+        return [[*switch_user_command(site.directory), "sh", "-c", script]]
 
     def is_healthy(self, sites: Mapping[int, Site]) -> bool:
         for site in sites.values():
             if site.node != PRIMARY:
-                with _connected(site.bind["sql"]) as connection:
+                with _connect(site.bind["sql"]) as connection:
                     connection.execute("SELECT 1")
-        with _connected(sites[PRIMARY].bind["sql"]) as connection:
+        with _connect(sites[PRIMARY].bind["sql"]) as connection:
             found = connection.execute("SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'").fetchone()
         return bool(found[0] == len(sites) - 1)
 
@@ -132,28 +132,24 @@ class PostgreSQL(System):
         return None
 
     def missing(self) -> str:
-        if not found("postgres"):
-            return "PostgreSQL is not there: `apt install postgresql` (its service need not run)"
+        if not find_program("postgres"):
+            return "PostgreSQL is not installed: `apt install postgresql` (its service need not run)"
         if os.geteuid() == 0 and USER not in {entry.pw_name for entry in pwd.getpwall()}:
             return f"PostgreSQL does not run as root, and there is no user {USER}"
-        try:
-            import psycopg  # noqa: F401
-        except ImportError:
-            return "the client library is not there: `python -m pip install 'psycopg[binary]'`"
-        return ""
+        return executables.missing_library("psycopg", "'psycopg[binary]'")
 
     def version(self) -> str:
-        return executables.version(found("postgres"), "--version")
+        return executables.version(find_program("postgres"), "--version")
 
 
 class Connection:
     """A client's connections: to the primary, and to the node that it reads from."""
 
     def __init__(self, site: Site, primary: int, *, reads_here: bool) -> None:
-        self.primary = _connected(site.sites[primary].advertise["sql"], "read-write")
+        self.primary = _connect(site.sites[primary].advertise["sql"], "read-write")
         self.writes_at = primary
         self.node = self.reads_at = site.node if reads_here else primary
-        self.for_reads = _connected(site.advertise["sql"]) if self.node != primary else self.primary
+        self.for_reads = _connect(site.advertise["sql"]) if self.node != primary else self.primary
 
     def close(self) -> None:
         self.primary.close()
@@ -161,12 +157,12 @@ class Connection:
 
 
 def create_tables(primary: Site) -> None:
-    with _connected(primary.bind["sql"]) as connection:
+    with _connect(primary.bind["sql"]) as connection:
         connection.execute("CREATE TABLE objects (key text PRIMARY KEY, value text NOT NULL)")
         connection.execute("CREATE TABLE elements (key text, element bigint, PRIMARY KEY (key, element))")
 
 
-def as_its_user(folder: Path | None = None, end_signal: str = "KILL") -> list[str]:
+def switch_user_command(folder: Path | None = None, end_signal: str = "KILL") -> list[str]:
     """Return the command prefix that switches to PostgreSQL's user, or an empty list unless running as root.
 
     That user becomes the owner of ``folder``. The command receives ``end_signal`` when its parent exits.
@@ -178,7 +174,7 @@ def as_its_user(folder: Path | None = None, end_signal: str = "KILL") -> list[st
     return ["setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups", f"--pdeathsig={end_signal}"]
 
 
-def _connected(port: int, takes: str = "any") -> Any:
+def _connect(port: int, takes: str = "any") -> Any:
     """Open a connection. Pass ``takes="read-write"`` to reject standbys."""
     import psycopg
 
@@ -194,7 +190,7 @@ def _connected(port: int, takes: str = "any") -> Any:
     )
 
 
-def found(program: str) -> str:
+def find_program(program: str) -> str:
     """Return the path of a PostgreSQL program, also searching Debian's per-version folders."""
     folders = sorted(map(str, Path("/usr/lib/postgresql").glob("*/bin")), reverse=True)
     return executables.find(program, *folders)

@@ -100,7 +100,7 @@ class RabbitMQ(System):
     ports = ("client", "distribution", "status")
     models = ("unordered-queue",)
     options: ClassVar[Mapping[str, str]] = {
-        "auto-ack": "messages count as acknowledged when they are sent: lost if the client does not get them"
+        "auto-ack": "messages are acknowledged on delivery, so a broken connection loses them"
     }
     expected: ClassVar[Mapping[str, str]] = {"": "valid", "auto-ack": "invalid"}
     fault_s = (8.0, 12.0)
@@ -112,8 +112,8 @@ class RabbitMQ(System):
         self._taken: set[int] = set()
         self._lock = Lock()
         self._cookie = token_hex()  # the Erlang cookie, which grants control of the nodes
-        self._is_set_up = self._is_at_rest = False
-        self._whole_since_s: float | None = None
+        self._is_set_up = self._is_quiescent = False
+        self._healthy_since_s: float | None = None
 
     def commands(self, site: Site) -> Sequence[Sequence[str]]:
         folder = site.directory
@@ -155,14 +155,16 @@ class RabbitMQ(System):
             "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": arguments,
         }
         compile_ = f"[ -e {MODULE}.beam ] || erlc {MODULE}.erl || exit"
-        server = shlex.join(["env", *(f"{name}={value}" for name, value in settings.items()), found()])
+        server = shlex.join(
+            ["env", *(f"{name}={value}" for name, value in settings.items()), executables.find(PROGRAM)]
+        )
         wait = f"until [ -e {MAY_START} ]; do sleep 0.2; done"
         return [["sh", "-c", f"{compile_}\n{wait}\nexec {server}"]]
 
     async def is_healthy(self, sites: Mapping[int, Site]) -> bool:
         """Return whether all nodes see each other, and each queue has all replicas and no unacknowledged message."""
-        since_s, self._whole_since_s = self._whole_since_s, None
-        async with _opened(SLOW_STATUS_TIMEOUT_S) as http:
+        since_s, self._healthy_since_s = self._healthy_since_s, None
+        async with _open_client(SLOW_STATUS_TIMEOUT_S) as http:
             for site in sites.values():
                 (site.directory / MAY_START).touch()
                 await _get_json(http, site, f"health/checks/port-listener/{site.bind['client']}")
@@ -176,9 +178,9 @@ class RabbitMQ(System):
                 return False
         if not self._is_set_up:
             return True
-        self._whole_since_s = monotonic() if since_s is None else since_s
-        self._is_at_rest = monotonic() - self._whole_since_s >= REPORTED_AFTER_S
-        return self._is_at_rest
+        self._healthy_since_s = monotonic() if since_s is None else since_s
+        self._is_quiescent = monotonic() - self._healthy_since_s >= REPORTED_AFTER_S
+        return self._is_quiescent
 
     async def leader(self, sites: Mapping[int, Site]) -> int | None:
         """Return the node that leads the most queues. During a partition, the API calls may time out."""
@@ -188,7 +190,7 @@ class RabbitMQ(System):
             with suppress(httpx2.HTTPError):
                 led.update(queue.get("leader", "") for queue in await _get_json(http, site, "queues?columns=leader"))
 
-        async with _opened() as http, trio.open_nursery() as nursery:
+        async with _open_client() as http, trio.open_nursery() as nursery:
             for site in sites.values():
                 nursery.start_soon(ask, site)
         names = {name_of(node): node for node in sites}
@@ -244,26 +246,22 @@ class RabbitMQ(System):
                     channel.basic_ack(message.delivery_tag)
             if is_new:
                 return value
-        if not self._is_at_rest:
+        if not self._is_quiescent:
             raise NotDone("the queue is empty, but messages may come back from broken connections")
         return None
 
     def missing(self) -> str:
-        if not found():
-            return "RabbitMQ is not there: `apt install rabbitmq-server` (its service need not run)"
-        try:
-            import amqp  # noqa: F401
-        except ImportError:
-            return "the client library is not there: `python -m pip install amqp`"
-        return ""
+        if not executables.find(PROGRAM):
+            return "RabbitMQ is not installed: `apt install rabbitmq-server` (its service need not run)"
+        return executables.missing_library("amqp", "amqp")
 
     def version(self) -> str:
         """Read the version from the installation path, since querying the server takes seconds."""
-        version = executables.VERSION.search(str(Path(found()).resolve()))
+        version = executables.VERSION.search(str(Path(executables.find(PROGRAM)).resolve()))
         return version[0] if version else ""
 
 
-def _opened(timeout_s: float = STATUS_TIMEOUT_S) -> httpx2.AsyncClient:
+def _open_client(timeout_s: float = STATUS_TIMEOUT_S) -> httpx2.AsyncClient:
     return httpx2.AsyncClient(timeout=timeout_s, trust_env=False, auth=(USER, USER))
 
 
@@ -272,8 +270,3 @@ async def _get_json(http: httpx2.AsyncClient, site: Site, what: str) -> Any:
     answer = await http.get(f"http://{HOST}:{site.bind['status']}/api/{what}")
     answer.raise_for_status()
     return answer.json()
-
-
-def found() -> str:
-    """The path of the server's program."""
-    return executables.find(PROGRAM)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import Any, ClassVar
 
 from harness.systems.adapters import executables
@@ -33,15 +34,14 @@ class Redis(System):
     ports = ("redis", "sentinel")
     models = ("set", "register", "cas-register", "kv")
     options: ClassVar[Mapping[str, str]] = {
-        "min-replicas": "a master that hears of no replica refuses writes",
-        "everysec": "writes are synced once a second, as by default, and not before they are acknowledged",
+        "min-replicas": "a master without a reachable replica rejects writes",
+        "everysec": "sync once a second (the Redis default), not before each acknowledgement",
     }
     expected: ClassVar[Mapping[str, str]] = dict.fromkeys(("", *options), "invalid")
     fault_s = (5.0, 8.0)
 
     program = "redis-server"
-    package = "redis-server"
-    other_ways = ""
+    install_hint = "(its service need not run)"
 
     def commands(self, site: Site) -> Sequence[Sequence[str]]:
         server, sentinel = site.directory / "server.conf", site.directory / "sentinel.conf"
@@ -79,14 +79,13 @@ class Redis(System):
 
     def is_healthy(self, sites: Mapping[int, Site]) -> bool:
         for site in sites.values():
-            with _opened(site.bind["sentinel"], STATUS_TIMEOUT_S) as sentinel:
+            with _open_client(site.bind["sentinel"], STATUS_TIMEOUT_S) as sentinel:
                 known = sentinel.execute_command("SENTINEL", "REPLICAS", GROUP)
                 if len(known) != len(sites) - 1 or not sentinel.execute_command("SENTINEL", "CKQUORUM", GROUP):
                     return False
-            with _opened(site.bind["redis"], STATUS_TIMEOUT_S) as server:
+            with _open_client(site.bind["redis"], STATUS_TIMEOUT_S) as server:
                 state = server.info("replication")
-                is_linked = state.get("master_link_status") == "up" or state.get("connected_slaves") == len(sites) - 1
-                if not is_linked:
+                if state.get("master_link_status") != "up" and state.get("connected_slaves") != len(sites) - 1:
                     return False
         return self.leader(sites) is not None
 
@@ -94,17 +93,15 @@ class Redis(System):
         """The node that most sentinels name."""
         named: Counter[int] = Counter()
         for site in sites.values():
-            try:
-                named[_master(site.bind["sentinel"], STATUS_TIMEOUT_S)] += 1
-            except Exception:
-                continue  # this sentinel is down
+            with suppress(Exception):  # this sentinel is down
+                named[_master(site.bind["sentinel"])] += 1
         port, votes = (named.most_common(1) or [(0, 0)])[0]
         return _node_of(port, sites) if votes > len(sites) // 2 else None
 
     def connect(self, site: Site) -> Any:
         """Ask this node's sentinel for the master, as clients do."""
-        port = _master(site.advertise["sentinel"], STATUS_TIMEOUT_S)
-        connection = _opened(port, TIMEOUT_S)
+        port = _master(site.advertise["sentinel"])
+        connection = _open_client(port, TIMEOUT_S)
         if connection.execute_command("ROLE")[0] != "master":
             connection.close()
             raise NotDone("the node reported by the sentinel is not a master")
@@ -135,14 +132,8 @@ class Redis(System):
 
     def missing(self) -> str:
         if not executables.find(self.program):
-            return (
-                f"{self.program} is not there: `apt install {self.package}` (its service need not run){self.other_ways}"
-            )
-        try:
-            import redis  # noqa: F401
-        except ImportError:
-            return "the client library is not there: `python -m pip install redis`"
-        return ""
+            return f"{self.program} is not installed: `apt install {self.program}` {self.install_hint}"
+        return executables.missing_library("redis", "redis")
 
     def version(self) -> str:
         return executables.version(executables.find(self.program), "--version")
@@ -151,11 +142,10 @@ class Redis(System):
 class Valkey(Redis):
     name = "valkey"
     program = "valkey-server"
-    package = "valkey-server"
-    other_ways = ", or the package valkey-server of conda-forge"
+    install_hint = f"{Redis.install_hint}, or the conda-forge package valkey-server"
 
 
-def _opened(port: int, timeout_s: float) -> Any:
+def _open_client(port: int, timeout_s: float) -> Any:
     """Open a connection without retries, since a retried write could be applied after its call has ended."""
     import redis
     from redis.backoff import NoBackoff
@@ -172,9 +162,9 @@ def _opened(port: int, timeout_s: float) -> Any:
     )
 
 
-def _master(sentinel: int, timeout_s: float) -> int:
+def _master(sentinel: int) -> int:
     """Return the master's port according to this sentinel."""
-    with _opened(sentinel, timeout_s) as connection:
+    with _open_client(sentinel, STATUS_TIMEOUT_S) as connection:
         return int(connection.execute_command("SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP)[1])
 
 

@@ -33,7 +33,7 @@ class ZooKeeper(System):
     name = "zookeeper"
     ports = ("client", "quorum", "election")
     models = ("cas-register", "register", "kv")
-    options: ClassVar[Mapping[str, str]] = {"plain-reads": "reads without a sync before them: stale"}
+    options: ClassVar[Mapping[str, str]] = {"plain-reads": "reads skip the preceding sync, so they may be stale"}
     expected: ClassVar[Mapping[str, str]] = {"": "valid", "plain-reads": "invalid"}
     fault_s = (4.0, 7.0)
     uncut = ("election",)  # nodes advertise their real election port; it carries only votes
@@ -134,12 +134,8 @@ class ZooKeeper(System):
 
     def missing(self) -> str:
         if not executables.find("java") or not (JARS / "zookeeper.jar").exists():
-            return "ZooKeeper is not there: `apt install zookeeper default-jre-headless`"
-        try:
-            import kazoo  # noqa: F401
-        except ImportError:
-            return "the client library is not there: `python -m pip install kazoo`"
-        return ""
+            return "ZooKeeper is not installed: `apt install zookeeper default-jre-headless`"
+        return executables.missing_library("kazoo", "kazoo")
 
     def version(self) -> str:
         found = [executables.VERSION.search(path.name) for path in JARS.glob("zookeeper-[0-9]*.jar")]
@@ -151,10 +147,10 @@ def _status(site: Site) -> dict[str, str]:
     try:
         with socket.create_connection((HOST, site.bind["client"]), STATUS_TIMEOUT_S) as connection:
             connection.sendall(b"srvr")
-            said = b""
+            text = b""
             while chunk := connection.recv(4096):
-                said += chunk
+                text += chunk
     except OSError:
         return {}
-    pairs = (line.partition(": ") for line in said.decode(errors="replace").splitlines())
+    pairs = (line.partition(": ") for line in text.decode(errors="replace").splitlines())
     return {name: value for name, _, value in pairs}

@@ -150,10 +150,10 @@ def test_name_lookups_are_no_bypass(nodes, monkeypatch):
 @pytest.mark.parametrize(("far_host", "named"), [("192.0.2.1", 1), ("192.0.2.2", 0)])
 def test_a_wildcard_listener_is_not_taken_for_a_remote_host(far_host, named, monkeypatch):
     table = {
-        sockets.LISTENING: [sockets.End("0.0.0.0", 443, "0.0.0.0", 0, 1)],
-        sockets.ESTABLISHED: [sockets.End("192.0.2.1", 40000, far_host, 443, 2)],
+        sockets.LISTENING: [sockets.Endpoint("0.0.0.0", 443, "0.0.0.0", 0, 1)],
+        sockets.ESTABLISHED: [sockets.Endpoint("192.0.2.1", 40000, far_host, 443, 2)],
     }
-    monkeypatch.setattr(sockets, "all_in", lambda state: table.get(state, []))
+    monkeypatch.setattr(sockets, "tcp_sockets", lambda state: table.get(state, []))
     monkeypatch.setattr(sockets, "descriptors", lambda processes: {2: (0, 0)})
     monkeypatch.setattr(sockets, "all_udp", list)
     assert len(BypassDetector({1: Site(1, Path(), {}, {})}, lambda node: []).poll()) == named

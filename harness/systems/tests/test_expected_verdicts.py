@@ -16,7 +16,7 @@ from harness.run.run_folder import create
 from harness.run.summary import show
 from harness.run.verdict import verdict_record
 from harness.systems import expected_verdicts, registry
-from harness.systems.clients import SystemCaller
+from harness.systems.adapter_calls import SystemCaller
 from harness.systems.registry import params_for
 from harness.systems.system_run import SystemRun
 from harness.systems.tests.test_systems import SITES, Scripted
@@ -132,10 +132,10 @@ UNKNOWN = {"verdict": "unknown", "reason": "too few leader changes"}
     ],
 )
 def test_one_verdict_that_is_not_as_expected_shows_in_the_status(strong, weak, status, monkeypatch, capsys):
-    def one_run(name, option, seed, duration_s, out):
+    def run_once(name, option, seed, duration_s, out):
         return ((VALID, BRIEF) if seed == 1 else (strong, weak))[bool(option)]
 
-    monkeypatch.setattr(expected_verdicts, "one_run", one_run)
+    monkeypatch.setattr(expected_verdicts, "run_once", run_once)
     assert expected_verdicts.main(["chat", "--rounds", "2"]) == status
     assert f"| chat | stale-reads | invalid | invalid, {weak['verdict']} |" in capsys.readouterr().out
 

@@ -16,7 +16,7 @@ from harness.run import checker_process, runner, summary
 from harness.run.params import SystemParams
 
 folder = Path(sys.argv[1])
-cli.kind_of(SystemParams(seed=1, adapter="etcd", model="register", operations=("read", "write")))
+cli.run_class(SystemParams(seed=1, adapter="etcd", model="register", operations=("read", "write")))
 assert checker_process.check_history(folder / "history.jsonl", 60, "register", "key").verdict == "valid"
 write_report(folder)
 print(*sys.modules)

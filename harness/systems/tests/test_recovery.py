@@ -25,8 +25,8 @@ from harness.run.run_folder import create
 from harness.run.runner import Run
 from harness.run.verdict import decide
 from harness.systems import System
+from harness.systems.adapter_calls import SystemCaller
 from harness.systems.bypass_detection import Bypass
-from harness.systems.clients import SystemCaller
 from harness.systems.system import Site
 from harness.systems.system_run import SystemRun
 from harness.systems.tests.test_systems import SMALL
@@ -199,7 +199,7 @@ class Exiting(Run):
         async def exit_soon():
             await trio.sleep(1)
             for number, node in cluster.nodes.items():
-                node.state, node.crashed = "down", f"node {number} ended by itself"
+                node.state, node.crashed = "down", f"node {number} exited unexpectedly"
 
         async def start():
             for node in cluster.nodes.values():
@@ -226,7 +226,7 @@ async def test_nodes_that_all_exit_are_restarted_once_and_then_the_run_ends(exit
     assert run.duration_s < 2
     assert run.reached_the_end == (exits == 1)
     if exits == 2:
-        said = "every node has exited, so the run was ended early: node 1 ended by itself"
+        said = "all nodes exited, so the run ended early: node 1 exited unexpectedly"
         assert decide(run.findings(VALID), []) == ("unknown", said)
 
 
@@ -244,7 +244,7 @@ def test_bypasses_are_named_unless_their_port_is_declared_uncut(tmp_path):
 
 def test_lose_unsynced_without_any_write_is_unknown(tmp_path):
     run = system_run(Table(), tmp_path, io.BytesIO(), lose_unsynced=True)
-    links = SimpleNamespace(bypasses=set(), has_carried_clients=True)
+    links = SimpleNamespace(bypasses=set(), has_client_traffic=True)
     node = SimpleNamespace(journal=SimpleNamespace(has_seen_writes=False))
     run.cluster = SimpleNamespace(nodes={1: node}, sites={}, links=links)
     run.recorder.invoke(0, "write", {"key": "a"})

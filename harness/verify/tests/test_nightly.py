@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from harness.tests.test_docs import mistake_in
-from harness.verify import nightly, results
+from harness.verify import nightly, runner
 from harness.verify.nightly import Group
 from harness.verify.runner import Check
 from linearizability.ci_report import CheckResult
@@ -45,13 +45,13 @@ async def test_groups_share_the_budget_and_the_last_check_is_stopped(tmp_path, m
     def jobs(name, seconds):
         return ([Check(f"{name} {n}", f"run {name} {n}", timeout_s=seconds)] for n in count())
 
-    monkeypatch.setattr(results, "run_check", run_check)
+    monkeypatch.setattr(runner, "run_check", run_check)
     groups = [
         Group("short", jobs("short", 1)),
         Group("long", jobs("long", 10)),
         Group("few", islice(jobs("few", 1), 2)),
     ]
-    collected = results.Results("nightly", tmp_path)
+    collected = runner.Results("nightly", tmp_path)
     await nightly.run_groups(groups, 45, collected)
     assert trio.current_time() == 45
     assert [group.finished for group in groups] == [21, 2, 2]

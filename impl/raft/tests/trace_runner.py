@@ -18,7 +18,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from harness.simulation.world import Violation
+from harness.simulation.invariants import Violation
 from impl.raft.core import Core
 from impl.raft.errors import ProtocolViolation
 from impl.raft.events import Token

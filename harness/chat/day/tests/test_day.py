@@ -19,7 +19,7 @@ from harness.chat.run import Observer
 from harness.faults.schedule import draw_schedule
 from harness.recorder import EndType, Recorder, Value
 from harness.run.checker_process import Judgement
-from harness.run.display import NullDisplay
+from harness.run.display import Display
 from harness.run.recorded_calls import Completion, RecordedCaller
 from harness.run.run_folder import create
 from harness.run.verdict import VerdictName, decide
@@ -70,7 +70,7 @@ def checked_day(
         for _ in written_at_s:
             recorder.invoke(0, "send", {})
             recorder.complete(0, "ok", {"request": {}, "reply": {"type": "posted"}})
-    run = DayRun(params, schedule, run_folder, recorder, NullDisplay())
+    run = DayRun(params, schedule, run_folder, recorder, Display())
     run.time_scale = time_scale
     run.outcomes += [PhaseOutcome("grow", 0.0, 30.0, True), PhaseOutcome("shrink", 30.0, 10.0, True)]
     word, reason = decide(run.findings(Judgement("valid", "all is explained")), [])
@@ -105,10 +105,10 @@ async def test_a_day_reports_its_phases_and_faults(tmp_path: Path, monkeypatch: 
     monkeypatch.setattr("harness.chat.day.run.PHASES", phases)
     monkeypatch.setattr(Maintenance, "wait_until_healthy", done)
     said: list[str] = []
-    monkeypatch.setattr(NullDisplay, "phase", lambda self, view: said.append(view.phase))
+    monkeypatch.setattr(Display, "phase", lambda self, view: said.append(view.phase))
     params = DayParams(seed=1)
     schedule = draw_schedule(params)
-    run = DayRun(params, schedule, create(tmp_path, params, schedule), Recorder(io.BytesIO(), lanes=1), NullDisplay())
+    run = DayRun(params, schedule, create(tmp_path, params, schedule), Recorder(io.BytesIO(), lanes=1), Display())
     run.folder.history.touch()
     cluster = prepare_day(tmp_path, "day")
     await run.inject_faults(cluster, Observer(cluster, run.recorder))

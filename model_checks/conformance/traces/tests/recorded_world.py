@@ -13,8 +13,10 @@ from unittest.mock import patch
 
 from harness.simulation.campaigns import CAMPAIGNS, Campaign
 from harness.simulation.campaigns.lockstep import watched
+from harness.simulation.invariants import Violation
+from harness.simulation.member import Member
 from harness.simulation.seed_search import first_found, seeds_from
-from harness.simulation.world import Member, Violation, World
+from harness.simulation.world import World
 from impl.raft.core import Core
 from impl.raft.events import Effects, Event
 from impl.raft.messages import Base, HardState, NodeId
