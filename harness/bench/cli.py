@@ -29,7 +29,7 @@ from linearizability.verdict import EXIT_CODES, ExitCode
 if TYPE_CHECKING:
     from harness.bench.load.generator import Stats
     from harness.bench.load.results import Load, LoadRun
-    from harness.run.checker_process import Judgement
+    from harness.run.checker_process import HistoryCheck
 
 MAX_TRIALS = 1000
 MAX_SECONDS = 3600.0
@@ -169,7 +169,7 @@ def load_command(
         raise typer.Exit(EXIT_CODES[judgement.verdict])
 
 
-def check_short_load(urls: Sequence[str]) -> Judgement:
+def check_short_load(urls: Sequence[str]) -> HistoryCheck:
     """Record and check a short load. Keep the history, and print its path, unless it is valid."""
     from harness.bench.load.runner import run_checked_load
 

@@ -23,7 +23,7 @@ from harness.chat.run import ChatRun
 from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, Service, failed
 from harness.randomness import substream
 from harness.recorder import Value
-from harness.run.checker_process import Judgement
+from harness.run.checker_process import HistoryCheck
 from harness.run.keyed_workload import MIXES, KeyedWorkload
 from harness.run.node_status import StatusObserver
 from harness.run.params import CustomParams, RunParams
@@ -163,8 +163,8 @@ class PluginRun(ChatRun):
                         with self.machine.move_on_after(DIGESTS_TIMEOUT_S), suppress(OperatorError):
                             await self.digests.read(node_id, NodeApi(cluster.direct_url(node_id), http))
 
-    def findings(self, judgement: Judgement) -> Findings:
-        found = super().findings(judgement)
+    def findings(self, history_check: HistoryCheck) -> Findings:
+        found = super().findings(history_check)
         found.workload_violations[NOT_DETERMINISTIC] = difference(self.digests.first)
         return found
 

@@ -32,7 +32,7 @@ from harness.faults.family import FaultPlan
 from harness.faults.schedule import Schedule
 from harness.randomness import substream
 from harness.recorder import Recorder, Tally
-from harness.run.checker_process import Judgement
+from harness.run.checker_process import HistoryCheck
 from harness.run.display import Display
 from harness.run.node_status import NodeView, StatusObserver
 from harness.run.params import RunParams
@@ -148,7 +148,7 @@ class ChatRun(Run[Cluster]):
         Never true with an injected bug, which patches only the node's own process. Disk-full faults do not reach the
         child's database.
         """
-        return not self.params.bug and self.params.checked_by == "chat" and "kill" in self.params.faults
+        return not self.params.bug and self.params.model_name == "chat" and "kill" in self.params.faults
 
     def create_observer(self, cluster: Cluster) -> Observer:
         return Observer(cluster, self.recorder, self.time_scale)
@@ -228,21 +228,21 @@ class ChatRun(Run[Cluster]):
     async def after_workload(self) -> None:
         """Hook for extra checks after all faults have healed and all chats have been read."""
 
-    async def check(self) -> Judgement:
+    async def check(self) -> HistoryCheck:
         self.subscribers.write(self.folder.path / "listeners.jsonl")
         if self.params.sessions:
             self.sessions.write(self.folder.path / "sessions.jsonl")
-        if self.cluster is not None and self.params.checked_by == "chat":
+        if self.cluster is not None and self.params.model_name == "chat":
             try:
                 data_dirs = [node.data_dir for node in self.cluster.nodes.values()]
                 guests = add_accounts(self.folder.history, data_dirs, self.deletions.closed_names)
             except TooManyAccounts as error:
-                return Judgement("unknown", str(error))
+                return HistoryCheck("unknown", str(error))
             self.recorder.tallies.setdefault("create_user", Tally()).pending += guests
         return await super().check()
 
-    def findings(self, judgement: Judgement) -> Findings:
-        found = super().findings(judgement)
+    def findings(self, history_check: HistoryCheck) -> Findings:
+        found = super().findings(history_check)
         found.workload_violations = {
             "authentication-bypass": self.sessions.violation(),
             "read-after-deletion": self.deletions.violation,

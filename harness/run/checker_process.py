@@ -24,7 +24,7 @@ COUNT_DEADLINE_S = 10.0
 MAX_ERROR_CHARS = 400
 
 
-class Judgement(msgspec.Struct):
+class HistoryCheck(msgspec.Struct):
     """The result of checking a history. ``core`` holds indices of ``invoke`` records.
 
     ``violations`` has lower bounds by class, the core's class first. ``active_faults`` lists the faults that were
@@ -49,7 +49,7 @@ async def check_in_subprocess(
     move_on_after: TimeLimit = trio.move_on_after,
     model: str = "chat",
     partition_by: str = "",
-) -> Judgement:
+) -> HistoryCheck:
     """Check the history in a separate process; never raises, whatever happens to that process.
 
     ``partition_by``: the field of requests that names independent objects; empty if the model needs none.
@@ -62,19 +62,21 @@ async def check_in_subprocess(
         done = await trio.run_process(command, capture_stdout=True, capture_stderr=True, check=False)
         return parse_checker_output(done, trio.current_time() - started)
     seconds = trio.current_time() - started
-    return Judgement("unknown", f"the checker did not finish within {seconds:.0f} s and was stopped", check_s=seconds)
+    return HistoryCheck(
+        "unknown", f"the checker did not finish within {seconds:.0f} s and was stopped", check_s=seconds
+    )
 
 
-def parse_checker_output(done: subprocess.CompletedProcess[bytes], seconds: float) -> Judgement:
+def parse_checker_output(done: subprocess.CompletedProcess[bytes], seconds: float) -> HistoryCheck:
     """Parse the checker's output. If it is unreadable, return ``unknown`` with the tail of stderr."""
     try:
-        return msgspec.json.decode(done.stdout, type=Judgement)
+        return msgspec.json.decode(done.stdout, type=HistoryCheck)
     except msgspec.DecodeError:
         message = done.stderr.decode(errors="replace").strip()[-MAX_ERROR_CHARS:]
-        return Judgement("unknown", f"the checker crashed (exit code {done.returncode}): {message}", check_s=seconds)
+        return HistoryCheck("unknown", f"the checker crashed (exit code {done.returncode}): {message}", check_s=seconds)
 
 
-def check_history(history: Path, deadline_s: float, model: str = "chat", partition_by: str = "") -> Judgement:
+def check_history(history: Path, deadline_s: float, model: str = "chat", partition_by: str = "") -> HistoryCheck:
     """Check the history in this process."""
     from linearizability import HistoryError, Verdict, check, models
     from linearizability.formats import jsonl
@@ -87,8 +89,8 @@ def check_history(history: Path, deadline_s: float, model: str = "chat", partiti
             specification = Keyed(specification, partition_by)
         result = check(specification, recorded.operations, deadline_s=deadline_s)
     except HistoryError as error:
-        return Judgement("unknown", f"the history cannot be read: {error}")
-    judgement = Judgement(
+        return HistoryCheck("unknown", f"the history cannot be read: {error}")
+    history_check = HistoryCheck(
         verdict=result.verdict.value,
         reason=result.reason,
         check_s=round(result.seconds, 3),
@@ -102,12 +104,12 @@ def check_history(history: Path, deadline_s: float, model: str = "chat", partiti
         from linearizability.report.history_view import HistoryView
         from linearizability.report.violation_counts import count_by_class
 
-        judgement.violations = count_by_class(specification, recorded.operations, result, COUNT_DEADLINE_S)
+        history_check.violations = count_by_class(specification, recorded.operations, result, COUNT_DEADLINE_S)
         if result.core:
             recording = HistoryView(recorded)
             context = faults_at(recording.faults, result.core, recording.origin)
-            judgement.active_faults, judgement.fault_context = context
-    return judgement
+            history_check.active_faults, history_check.fault_context = context
+    return history_check
 
 
 def main(arguments: list[str]) -> None:

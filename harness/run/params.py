@@ -105,7 +105,7 @@ class RunParams(BaseModel):
         return ()
 
     @property
-    def checked_by(self) -> str:
+    def model_name(self) -> str:
         """The name of the model."""
         return "chat"
 
@@ -174,7 +174,7 @@ class CustomParams(RunParams):
         return ("get", "put", "cas")
 
     @property
-    def checked_by(self) -> str:
+    def model_name(self) -> str:
         return self.model
 
     def replay_command(self, out: Path) -> str:
@@ -204,7 +204,7 @@ class SystemParams(RunParams):
         return self.operations
 
     @property
-    def checked_by(self) -> str:
+    def model_name(self) -> str:
         return self.model
 
     @property

@@ -109,7 +109,7 @@ def create(out: Path, params: RunParams, schedule: Schedule, now: datetime | Non
         f"{replay}\n\n"
         f"This command repeats the run with the same fault schedule and client choices; process\n"
         f"timing differs. To check the recorded history again: telegraft check {folder.history} "
-        f"--model {params.checked_by}{f' --partition {params.partition_by}' if params.partition_by else ''}\n"
+        f"--model {params.model_name}{f' --partition {params.partition_by}' if params.partition_by else ''}\n"
     )
     folder.write_json(folder.params, {"kind": params.kind, **params.model_dump(mode="json"), **versions()})
     folder.schedule.write_bytes(schedule.encode())

@@ -40,7 +40,7 @@ from harness.faults.nemesis import Nemesis
 from harness.faults.registry import FAMILIES
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.recorder import RESERVED_INDICES, Recorder
-from harness.run.checker_process import Judgement, check_in_subprocess
+from harness.run.checker_process import HistoryCheck, check_in_subprocess
 from harness.run.display import CRASH_COLOR, FAULT_COLOR, HEALED_COLOR, REFRESH_S, Display, View
 from harness.run.machine_load import BUSY_SLOWDOWN, LoadMonitor
 from harness.run.node_status import StatusObserver
@@ -109,9 +109,9 @@ async def run(
             nursery.start_soon(running.machine.watch)
             await running.run_phases()
             recorder.end()
-            judgement = await running.check()
+            history_check = await running.check()
             nursery.cancel_scope.cancel()
-    findings = running.findings(judgement)
+    findings = running.findings(history_check)
     replay = replay_command(folder, params, schedule)
     record = verdict_record(params, findings, run_dir=str(folder.path), replay=replay, duration_s=running.duration_s)
     record |= running.verdict_extras()
@@ -235,7 +235,7 @@ class Run(ABC, Generic[C]):
         with self.folder.error.open("a") as file:
             file.writelines(traceback.format_exception(error))
 
-    async def check(self) -> Judgement:
+    async def check(self) -> HistoryCheck:
         """Check the history."""
         self.enter("checking the history")
         with trio.CancelScope() as self._scope:
@@ -244,10 +244,10 @@ class Run(ABC, Generic[C]):
                 self.folder.history,
                 params.check_deadline_s,
                 self.machine.move_on_after,
-                params.checked_by,
+                params.model_name,
                 params.partition_by,
             )
-        return Judgement("unknown", "the check was interrupted")
+        return HistoryCheck("unknown", "the check was interrupted")
 
     async def _with_cluster(self) -> None:
         if self.time_scale >= BUSY_SLOWDOWN:
@@ -329,13 +329,13 @@ class Run(ABC, Generic[C]):
             self.problems.append(str(failure))
         self._faults_scope = None
 
-    def findings(self, judgement: Judgement) -> Findings:
+    def findings(self, history_check: HistoryCheck) -> Findings:
         """Collect the evidence for the verdict."""
         fired = dict.fromkeys(self.params.faults, 0) | (dict(self.nemesis.fired) if self.nemesis is not None else {})
         effective = self.nemesis.effective if self.nemesis is not None else set()
         nemesis_problems = self.nemesis.problems if self.nemesis is not None else []
         return Findings(
-            judgement=judgement,
+            history_check=history_check,
             operations=self.recorder.tallies,
             faults=fired,
             faults_missed=[name for name in self.params.faults if name not in effective],

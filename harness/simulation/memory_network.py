@@ -58,23 +58,23 @@ class Link:
         self._put, self._frames = trio.open_memory_channel[tuple[float, ChatNode, ChatNode, Hello | bytes]](math.inf)
         self._delivery = trio.CancelScope()
         self._loss_pending = False
-        self._dialled: tuple[ChatNode, ChatNode] | None = None  # connected, or its Hello is in flight
+        self._dialed: tuple[ChatNode, ChatNode] | None = None  # connected, or its Hello is in flight
         self._admitted: tuple[ChatNode, ChatNode] | None = None  # set once the target has admitted the source
 
     def dial(self) -> None:
         """Open a stream if the source has a link to the target and both are running."""
         source, target = self._ends
         sender, receiver = self._network.nodes.get(source), self._network.nodes.get(target)
-        if sender is None or receiver is None or not self._network.knows(source, target):
+        if sender is None or receiver is None or not self._network.has_link(source, target):
             return
-        if self._dialled != (sender, receiver):
-            self._dialled = sender, receiver
+        if self._dialed != (sender, receiver):
+            self._dialed = sender, receiver
             hello = sender.raft.introduce(target)
             self._put.send_nowait((trio.current_time() + HELLO_LATENCY_S, sender, receiver, hello))
 
     def hang_up(self) -> None:
         """Close the stream and notify the receiver."""
-        self._dialled = None
+        self._dialed = None
         if self._admitted is not None:
             self._admitted = None
             self._network.port(self._ends[1]).links.forget(self._ends[0])
@@ -88,7 +88,7 @@ class Link:
         for _ in range(1 + (self._random.random() < self._network.conditions.duplicated)):
             self._put.send_nowait((due, sender, receiver, frame))
 
-    def give_up(self) -> None:
+    def cancel_delivery(self) -> None:
         """Cancel the delivery in progress, because the receiver has stopped."""
         self._delivery.cancel()
 
@@ -98,12 +98,12 @@ class Link:
             if self._ends in self._network.cuts or self._network.nodes.get(self._ends[1]) is not receiver:
                 self._lose()
                 if isinstance(frame, Hello):
-                    self._dial_again(sender, receiver)
+                    self._schedule_redial(sender, receiver)
                 continue
             self._delivery = trio.CancelScope()
             with self._delivery:
                 if isinstance(frame, Hello):
-                    await self._greet(sender, receiver, frame)
+                    await self._handshake(sender, receiver, frame)
                 elif self._admitted == (sender, receiver):
                     links = self._network.port(self._ends[1]).links
                     if links.to(self._ends[0]) is None:
@@ -112,16 +112,16 @@ class Link:
                         assert not isinstance(message, Hello)
                         await receiver.raft.deliver(message)
 
-    async def _greet(self, sender: ChatNode, receiver: ChatNode, hello: Hello) -> None:
+    async def _handshake(self, sender: ChatNode, receiver: ChatNode, hello: Hello) -> None:
         try:
             await receiver.raft.admit(hello)
         except NotAdmitted:
             if (self._ends[1], self._ends[0]) not in self._network.cuts:
                 with suppress(NotAdmitted):
                     await sender.raft.admit(receiver.raft.introduce(self._ends[0]))
-            self._dial_again(sender, receiver)
+            self._schedule_redial(sender, receiver)
             return
-        if self._dialled == (sender, receiver):
+        if self._dialed == (sender, receiver):
             self._admitted = sender, receiver
             links = self._network.port(self._ends[1]).links
             if not links.is_peer(self._ends[0]):
@@ -130,9 +130,9 @@ class Link:
     def source_left(self) -> None:
         """Notify the source, if connected, that it is no longer a peer of the target."""
         if self._admitted is not None:
-            self._network.nursery.start_soon(self._say_who_left, *self._admitted)
+            self._network.nursery.start_soon(self._notify_removed_peer, *self._admitted)
 
-    async def _say_who_left(self, sender: ChatNode, receiver: ChatNode) -> None:
+    async def _notify_removed_peer(self, sender: ChatNode, receiver: ChatNode) -> None:
         await trio.sleep(HELLO_LATENCY_S)
         while (self._ends[1], self._ends[0]) in self._network.cuts:  # noqa: ASYNC110 - retries, like the real link
             await trio.sleep(RECONNECT_S)
@@ -140,14 +140,14 @@ class Link:
             with suppress(NotAdmitted):
                 await sender.raft.admit(receiver.raft.introduce(self._ends[0]))
 
-    def _dial_again(self, sender: ChatNode, receiver: ChatNode) -> None:
-        if self._dialled == (sender, receiver):
+    def _schedule_redial(self, sender: ChatNode, receiver: ChatNode) -> None:
+        if self._dialed == (sender, receiver):
             self._network.nursery.start_soon(self._dial_later, sender, receiver)
 
     async def _dial_later(self, sender: ChatNode, receiver: ChatNode) -> None:
         await trio.sleep(RECONNECT_S)
-        if self._dialled == (sender, receiver):
-            self._dialled = None
+        if self._dialed == (sender, receiver):
+            self._dialed = None
             self.dial()
 
     def _lose(self) -> None:
@@ -177,10 +177,10 @@ class Port:
         return self._network.links[self._node_id, peer]
 
     def _linger(self, peer: int, link: Link) -> None:
-        self._network.nursery.start_soon(self._let_go, peer, link)
+        self._network.nursery.start_soon(self._close_after_linger, peer, link)
         self._network.links[peer, self._node_id].source_left()
 
-    async def _let_go(self, peer: int, link: Link) -> None:
+    async def _close_after_linger(self, peer: int, link: Link) -> None:
         await trio.sleep(self._network.linger_s)
         self.links.end_linger(peer, link)
 
@@ -195,7 +195,7 @@ class Port:
         if self._network.observe_send is not None:
             self._network.observe_send(self._node_id, message, frame)
         receiver = self._network.nodes.get(message.target)
-        if receiver is None or not self._network.knows(self._node_id, message.target):
+        if receiver is None or not self._network.has_link(self._node_id, message.target):
             return False  # the node is down, or its address is unknown
         self._network.links[self._node_id, message.target].send(receiver, frame)
         return True
@@ -227,7 +227,7 @@ class MemoryNetwork:
         self.observe_send: Callable[[int, WireMessage, bytes], None] | None = None
         self._ports: dict[int, Port] = {}
 
-    def knows(self, source: int, target: int) -> bool:
+    def has_link(self, source: int, target: int) -> bool:
         """Return whether ``source`` has a link to ``target`` (see ``impl.transport.links``)."""
         port = self._ports.get(source)
         return port is not None and port.links.to(target) is not None
@@ -251,7 +251,7 @@ class MemoryNetwork:
         """Close a stopping node's streams and cancel deliveries to it."""
         for ends, link in self.links.items():
             if ends[1] == node_id:
-                link.give_up()
+                link.cancel_delivery()
             if node_id in ends:
                 link.hang_up()
 

@@ -11,11 +11,11 @@ from typing import TypeVar
 
 T = TypeVar("T")
 
-MOST_SEEDS = 12
+MAX_SEEDS = 12
 """The number of seeds to try before failing."""
 
 
-def seeds_from(known: int, count: int = MOST_SEEDS) -> Iterator[int]:
+def seeds_from(known: int, count: int = MAX_SEEDS) -> Iterator[int]:
     """Yield ``count`` seeds, starting with ``known``."""
     yield known
     yield from [seed for seed in range(count) if seed != known][: count - 1]

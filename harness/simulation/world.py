@@ -24,7 +24,7 @@ STORM_LIMIT = 20_000
 
 @dataclass(slots=True)
 class World(Actions):
-    """A cluster with ``size`` initial members, numbered from 1. Others may join."""
+    """A simulated cluster with compound steps, such as elections, on top of the single ``Actions``."""
 
     def settle(self, among: Sequence[NodeId] | None = None) -> None:
         """Complete all writes and deliver all messages, optionally only ``among`` some nodes, until quiescent."""

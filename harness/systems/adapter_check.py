@@ -54,12 +54,12 @@ def evaluate_smoke_test(
     if leaderless:
         hints.append(f"{leaderless}. If your service has no leader, set has_leader = False in the adapter")
     command = next_command(params, system, root)
-    if findings.judgement.verdict == "invalid":
+    if findings.history_check.verdict == "invalid":
         hints.append("No fault was injected, so first check that `ask` returns the service's actual reply")
         return SmokeTestResult(works, "", hints, "")
     if not works:
         return SmokeTestResult(works, "the adapter does not work yet", hints, "")
-    if findings.judgement.verdict == "unknown":
+    if findings.history_check.verdict == "unknown":
         return SmokeTestResult(works, "the adapter works, but its replies could not be checked", hints, command)
     if (few := sum(tally.ok for tally in tallies.values())) < MIN_SUCCEEDED:
         hints.append(

@@ -47,7 +47,7 @@ class Bypass(NamedTuple):
 
 
 def udp_socket(port: int) -> str:
-    """``Bypass.socket`` for a UDP port."""
+    """Format a UDP port as a ``Bypass.socket``."""
     return f"UDP port {port}"
 
 

@@ -16,7 +16,7 @@ from typing import Any, cast
 import msgspec
 import trio
 
-from harness.run.checker_process import Judgement
+from harness.run.checker_process import HistoryCheck
 from harness.run.keyed_workload import MIXES, KeyedWorkload
 from harness.run.node_status import StatusObserver
 from harness.run.params import RunParams, SystemParams
@@ -207,8 +207,8 @@ class SystemRun(Run[SystemCluster]):
                 await trio.sleep(POLL_S)
         return f" within {self.system.patience_s:g} s. {message}"
 
-    def findings(self, judgement: Judgement) -> Findings:
-        found = super().findings(judgement)
+    def findings(self, history_check: HistoryCheck) -> Findings:
+        found = super().findings(history_check)
         if self.cluster is not None:
             found.problems += self._bypass_problems(self.cluster, found)
         if ineffective := never_succeeded(found.operations):
@@ -217,12 +217,12 @@ class SystemRun(Run[SystemCluster]):
             watch = self.observer if self.params.has_leader and found.operations else None
             leaderless = watch.problem if isinstance(watch, SystemObserver) and not watch.leaders else ""
             self.smoke_test = evaluate_smoke_test(self.params, self.system, found, leaderless, self.folder.root)
-        if judgement.verdict == "invalid":
+        if history_check.verdict == "invalid":
             found.lost = lost_writes(self.folder.history) if MIXES[self.params.model].accumulates else ""
             if self._was_set_up_again:
                 note = "after the faults no operation succeeded, so `set_up` was run again before the final reads"
-                found.judgement = msgspec.structs.replace(judgement, reason=f"{judgement.reason} ({note})")
-            lines = contradiction_lines(self.folder.history, judgement.core[:DRAWN_MOST])
+                found.history_check = msgspec.structs.replace(history_check, reason=f"{history_check.reason} ({note})")
+            lines = contradiction_lines(self.folder.history, history_check.core[:DRAWN_MOST])
             self._violation_details = {"lost": found.lost, "contradiction": lines}
         return found
 

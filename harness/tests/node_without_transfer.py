@@ -1,4 +1,4 @@
-"""A node with a injected bug, as a process: at SIGTERM the leader just ends, and the others have to notice."""
+"""A node process with an injected bug: on SIGTERM, the leader exits without transferring leadership."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from impl.cli import node_process
 from impl.runtime.shutdown import end_with_parent
 
 
-class WithoutHandOver(ChatNode):
+class NodeWithoutTransfer(ChatNode):
     async def hand_over(self, timeout_s: float) -> None:
         self.feed.close("stopping")
 
 
 if __name__ == "__main__":
     end_with_parent()
-    sys.exit(node_process.main(Path(sys.argv[1]), node_class=WithoutHandOver))
+    sys.exit(node_process.main(Path(sys.argv[1]), node_class=NodeWithoutTransfer))

@@ -46,7 +46,9 @@ TELEGRAFT = str(Path(sys.executable).with_name("telegraft"))
     [([*node_command(Path("node.toml")), "--help"], "--config"), ([TELEGRAFT, "--version"], "telegraft ")],
     ids=["a node", "the command"],
 )
-def test_a_folder_with_modules_of_the_same_names_is_no_obstacle(command: list[str], said: str, folder: Path) -> None:
+def test_a_folder_with_modules_of_the_same_names_is_not_an_obstacle(
+    command: list[str], output: str, folder: Path
+) -> None:
     done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 0, done.stderr
-    assert said in done.stdout
+    assert output in done.stdout

@@ -1,4 +1,4 @@
-"""The command line: what it refuses and what it says then."""
+"""Usage errors of the harness commands, and their messages."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ register(app)
 runner = CliRunner(env={"COLUMNS": "400", "NO_COLOR": "1"})
 
 
-def test_an_unknown_bug_is_answered_with_those_that_exist() -> None:
+def test_an_unknown_bug_lists_the_valid_ones() -> None:
     result = runner.invoke(app, ["demo", "--bug", "stale-reads"])
     assert result.exit_code == 2
     assert "did you mean stale-read?" in result.output
@@ -35,7 +35,7 @@ def test_an_unknown_bug_is_answered_with_those_that_exist() -> None:
     assert result.stdout == ""
 
 
-def test_an_unknown_fault_family_is_answered_with_those_that_exist() -> None:
+def test_an_unknown_fault_family_lists_the_valid_ones() -> None:
     result = runner.invoke(app, ["harness", "run", "--faults", "kill,plague"])
     assert result.exit_code == 2
     assert "plague" in result.output
@@ -61,7 +61,7 @@ def test_values_out_of_range_are_usage_errors(arguments: list[str]) -> None:
 
 @pytest.mark.parametrize("command", ["replay", "report"])
 @pytest.mark.parametrize("what", ["an-empty-folder", "a-file", "nothing"])
-def test_a_folder_that_is_no_run_is_named(command: str, what: str, tmp_path: Path) -> None:
+def test_an_invalid_run_folder_is_named(command: str, what: str, tmp_path: Path) -> None:
     named = tmp_path / what
     if what == "an-empty-folder":
         named.mkdir()
@@ -86,7 +86,7 @@ def test_a_file_of_a_run_that_cannot_be_read_is_named(command: str, file: str, t
 @pytest.mark.parametrize(
     ("params", "kind"), [(DayParams(seed=4, duration_scale=0.5), DayRun), (RunParams(name="mine", seed=4), ChatRun)]
 )
-def test_what_is_replayed_is_what_the_folder_is_of(
+def test_a_replay_uses_the_run_kind_of_the_folder(
     params: RunParams, kind: type, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     asked: list[Any] = []
@@ -101,7 +101,7 @@ def test_what_is_replayed_is_what_the_folder_is_of(
     assert asked == [((params, tmp_path), kind)]
 
 
-def test_an_out_that_is_a_file_is_said(tmp_path: Path) -> None:
+def test_an_out_that_is_a_file_is_reported(tmp_path: Path) -> None:
     taken = tmp_path / "runs"
     taken.write_text("")
     result = runner.invoke(app, ["demo", "--out", str(taken), "--duration", "2"])
@@ -109,7 +109,7 @@ def test_an_out_that_is_a_file_is_said(tmp_path: Path) -> None:
     assert "--out" in result.output
 
 
-def test_ctrl_c_after_the_verdict_is_no_failure(tmp_path, monkeypatch):
+def test_ctrl_c_after_the_verdict_is_not_a_failure(tmp_path, monkeypatch):
     async def restart_for_guests(*_given):
         async with trio.open_nursery():
             signal.raise_signal(signal.SIGINT)

@@ -1,4 +1,4 @@
-"""What the root's conftest does for the processes that tests start."""
+"""The root conftest restores signal handling for the processes that tests start."""
 
 import signal
 import subprocess

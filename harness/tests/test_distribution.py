@@ -216,8 +216,8 @@ def test_the_checks_of_verify_run_when_installed(installed: Environment):
 import dataclasses, pathlib, trio
 from telegraft.harness.verify import checks, runner
 lockstep = checks.lockstep(3, 1)
-run_once = dataclasses.replace(lockstep, command=lockstep.command + " --kind faults --runs 1")
-for check in run_once, checks.model("election", "ci"):
+one_run = dataclasses.replace(lockstep, command=lockstep.command + " --kind faults --runs 1")
+for check in one_run, checks.model("election", "ci"):
     print(trio.run(runner.run_check, check, pathlib.Path()).verdict)
 """
     assert installed.run("python", "-c", program).split() == ["valid", "valid"]

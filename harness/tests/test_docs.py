@@ -105,7 +105,7 @@ def test_environment_variables_set_options(name: str) -> None:
     assert {variable.removeprefix(PREFIX).lower() for variable in named} <= NodeConfig.model_fields.keys()
 
 
-def test_keys_of_the_configuration_exist_and_have_the_defaults_that_are_told() -> None:
+def test_keys_of_the_configuration_exist_and_have_the_documented_defaults() -> None:
     text = TEXTS["docs/operating.md"]
     (example,) = re.findall(r"```toml\n(.*?)```", text, re.DOTALL)
     assert NodeConfig(**tomllib.loads(example)).node_id == 1

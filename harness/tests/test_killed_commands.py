@@ -1,7 +1,7 @@
-"""The processes that a command has started end with it, also when it is killed.
+"""Child processes exit with the command that started them, even if it is killed.
 
-Small programs stand in for TLC, Porcupine and the others. Each connects to the test, and would say a second word if it
-outlived its command.
+Small programs replace TLC, Porcupine and the other tools. Each connects to the test, and sends a second message if it
+outlives its command.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ CALLS = {
     "run_explorer(TWO_SERVERS, symmetry=False, workers=1)",
     "a scaling case": "from harness.bench.checker import scaling; scaling.measure(scaling.QUICK, rounds=1, log=print)",
     "log recovery": "from harness.bench import storage; storage._recover_in_new_processes(Path('.'), 1, cold=False)",
-    "a run": "from harness.systems import verdicts; verdicts.run_once('etcd', '', 1, 1.0, Path('out'))",
+    "a run": "from harness.systems import expected_verdicts as verdicts; verdicts.run_once('etcd', '', 1, 1.0, Path('out'))",
 }
 """Code that starts a process and waits for it."""
 
@@ -53,14 +53,14 @@ from model_checks.explorer.limits import Limits
 from model_checks.explorer.tests.toys import Counting
 
 began_in = os.getpid()
-limits = Limits(interrupted=lambda: os.getpid() != began_in and stand_in())
+limits = Limits(interrupted=lambda: os.getpid() != began_in and fake_program())
 explore(Counting(2, 30), None, workers=2, crew_from=50, limits=limits)
 """
 
 CONTRACT = """
 from model_checks.contracts.run import explore_in_worker
 
-explore_in_worker(SimpleNamespace(predicate=SimpleNamespace(__module__="stand_in"), name="any"), 100.0)
+explore_in_worker(SimpleNamespace(predicate=SimpleNamespace(__module__="fake_program"), name="any"), 100.0)
 """
 
 
@@ -72,7 +72,7 @@ def server() -> Iterator[socket.socket]:
 
 
 @pytest.fixture
-def stand_in(server: socket.socket, tmp_path: Path) -> str:
+def fake_program(server: socket.socket, tmp_path: Path) -> str:
     """The source of the stand-in; as ``java``, it is on the path of the commands."""
     source = STAND_IN.format(python=sys.executable, port=server.getsockname()[1])
     (tmp_path / "java").write_text(source)
@@ -80,7 +80,7 @@ def stand_in(server: socket.socket, tmp_path: Path) -> str:
     return source
 
 
-def said_after_the_end(command, number: signal.Signals, server: socket.socket, folder: Path) -> bytes:
+def output_after_exit(command, number: signal.Signals, server: socket.socket, folder: Path) -> bytes:
     """Send a signal to the command once its child has begun. Returns what the child still says."""
     environment = {
         **os.environ,
@@ -104,25 +104,25 @@ def said_after_the_end(command, number: signal.Signals, server: socket.socket, f
 if sys.platform == "linux":  # no other kernel ends a process with its parent
 
     @pytest.mark.parametrize("call", CALLS.values(), ids=CALLS)
-    def test_a_process_ends_with_the_command_that_waits_for_it(call, server, stand_in, tmp_path):
+    def test_a_process_ends_with_the_command_that_waits_for_it(call, server, fake_program, tmp_path):
         code = f"{BEGINNING}\nsys.executable = {str(tmp_path / 'java')!r}\n{call}"
         command = [sys.executable, "-P", "-c", code]
-        assert said_after_the_end(command, signal.SIGKILL, server, tmp_path) == b""
+        assert output_after_exit(command, signal.SIGKILL, server, tmp_path) == b""
 
-    def test_the_workers_of_a_search_end_with_it(server, stand_in, tmp_path):
-        lines = "\n    ".join(stand_in.splitlines())
-        command = [sys.executable, "-P", "-c", f"def stand_in():\n    {lines}\n{WORKERS}"]
-        assert said_after_the_end(command, signal.SIGKILL, server, tmp_path) == b""
+    def test_the_workers_of_a_search_end_with_it(server, fake_program, tmp_path):
+        lines = "\n    ".join(fake_program.splitlines())
+        command = [sys.executable, "-P", "-c", f"def fake_program():\n    {lines}\n{WORKERS}"]
+        assert output_after_exit(command, signal.SIGKILL, server, tmp_path) == b""
 
-    def test_the_exploration_of_a_contract_ends_with_its_command(server, stand_in, tmp_path):
-        (tmp_path / "stand_in.py").write_text(stand_in)
+    def test_the_exploration_of_a_contract_ends_with_its_command(server, fake_program, tmp_path):
+        (tmp_path / "fake_program.py").write_text(fake_program)
         command = [sys.executable, "-P", "-c", BEGINNING + CONTRACT]
-        assert said_after_the_end(command, signal.SIGKILL, server, tmp_path) == b""
+        assert output_after_exit(command, signal.SIGKILL, server, tmp_path) == b""
 
 
-@pytest.mark.usefixtures("stand_in")
+@pytest.mark.usefixtures("fake_program")
 @pytest.mark.parametrize("ctrl_c", ["default_int_handler", "SIG_IGN"], ids=["terminal", "background"])
-def test_a_benchmark_that_is_told_to_end_leaves_neither_processes_nor_files(ctrl_c, server, tmp_path):
+def test_a_benchmark_that_is_terminated_leaves_neither_processes_nor_files(ctrl_c, server, tmp_path):
     """As ``kill`` and supervisors do."""
     (tmp_path / "raft.tla").write_text(SKETCH)
     (tmp_path / "tla2tools.jar").write_bytes(b"")
@@ -132,5 +132,5 @@ def test_a_benchmark_that_is_told_to_end_leaves_neither_processes_nor_files(ctrl
         "from harness.bench import cli, explorer; explorer.run_explorer = lambda *_, **__: None; "
         "cli.bench_app(['model', '--quick', '--tlc', 'tla2tools.jar', '--raft-tla', 'raft.tla'])"
     )
-    assert said_after_the_end([sys.executable, "-P", "-c", code], signal.SIGTERM, server, tmp_path) == b""
+    assert output_after_exit([sys.executable, "-P", "-c", code], signal.SIGTERM, server, tmp_path) == b""
     assert sorted(tmp_path.iterdir()) == before

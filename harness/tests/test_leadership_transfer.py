@@ -1,8 +1,7 @@
-"""SIGTERM of a leader, with real processes: another one leads before it is gone, and no call of a client is lost.
+"""On SIGTERM, a real leader process transfers leadership before it exits, and no client call is lost.
 
-Whether leadership was handed over, and not only taken over after an election timeout, is said by the old leader's log.
-Election timeouts are five times what they are in production, and longer still on a busy machine, so that it causes no
-further election and leaves time to hand over.
+The old leader's log distinguishes a transfer from an election after a timeout. Election timeouts are five times the
+production values, and longer on a busy machine, to leave time for the transfer and prevent other elections.
 """
 
 from __future__ import annotations
@@ -49,11 +48,11 @@ class Ended:
 def handed_over_to(log: str) -> tuple[int, int] | None:
     """The node to which, and in which term, if the log of a node says that it handed leadership over."""
     records = [json.loads(line) for line in log.splitlines() if line.startswith("{")]
-    said = [record for record in records if record["event"] == "leadership handed over"]
-    return (said[-1]["to"], said[-1]["term"]) if said else None
+    output = [record for record in records if record["event"] == "leadership handed over"]
+    return (output[-1]["to"], output[-1]["term"]) if said else None
 
 
-async def end_the_leader(cluster: Cluster) -> Ended:
+async def stop_leader(cluster: Cluster) -> Ended:
     """Send SIGTERM to the leader while a client writes one message after the other."""
     seen = Ended()
     async with (
@@ -108,14 +107,14 @@ async def ended(folder: Path, *, planted: bool = False) -> Ended:
     try:
         with trio.fail_after(PATIENCE_S):
             await cluster.start()
-            return await end_the_leader(cluster)
+            return await stop_leader(cluster)
     finally:
         await cluster.stop()
         cluster.kill_now()
 
 
 @pytest.mark.long
-async def test_at_sigterm_a_leader_hands_over_before_it_ends_and_no_call_is_lost(tmp_path: Path) -> None:
+async def test_at_sigterm_a_leader_transfers_leadership_before_it_exits_and_no_call_is_lost(tmp_path: Path) -> None:
     seen = await ended(tmp_path)
     assert seen.in_order
     assert handed_over_to(seen.old_log) == (seen.new_leader, seen.new_term)
@@ -124,7 +123,7 @@ async def test_at_sigterm_a_leader_hands_over_before_it_ends_and_no_call_is_lost
 
 
 @pytest.mark.slow
-async def test_the_log_of_a_leader_that_just_ends_does_not_say_that_it_handed_over(tmp_path: Path) -> None:
+async def test_the_log_of_a_leader_that_exits_at_once_shows_no_transfer(tmp_path: Path) -> None:
     seen = await ended(tmp_path, planted=True)
     assert seen.in_order
     assert seen.new_leader

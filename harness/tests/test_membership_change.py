@@ -1,4 +1,4 @@
-"""An operator's commands against a group of real processes that clients write to."""
+"""Membership commands on a cluster of real processes under write load."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The recorder writes what happened, at once and in order, and refuses what would be no history."""
+"""The recorder writes events immediately and in order, and rejects malformed histories."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ def test_tallies_count_outcomes_per_kind() -> None:
     assert recorder.operations_completed == 3
 
 
-def test_the_end_of_a_run_is_marked_for_who_follows_it() -> None:
+def test_the_end_of_a_run_is_marked_for_followers_of_the_history() -> None:
     recorder, stream = fresh()
     recorder.invoke(0, "read", {"after": 0})
     recorder.end()

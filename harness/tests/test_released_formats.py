@@ -55,7 +55,7 @@ def released(request: pytest.FixtureRequest) -> Path:
     return request.param
 
 
-class StoredGroup(MemoryCluster):
+class StoredCluster(MemoryCluster):
     """The nodes of ``folder``, with their own configurations and directories; only links and time are simulated."""
 
     def __init__(self, folder: Path):
@@ -125,10 +125,10 @@ async def differences(node: ChatNode, expected) -> list[str]:
     return found
 
 
-async def test_the_directories_of_a_group(released: Path, tmp_path: Path, autojump_clock: trio.testing.MockClock):
+async def test_the_directories_of_a_cluster(released: Path, tmp_path: Path, autojump_clock: trio.testing.MockClock):
     expected = json.loads((released / "expected.json").read_text())
     unpack(released / "group.tar.xz", tmp_path)
-    async with StoredGroup(tmp_path / "group").running() as group:
+    async with StoredCluster(tmp_path / "group").running() as group:
         await group.leader()
         for node in group.nodes.values():
             assert await differences(node, expected) == []
@@ -148,7 +148,7 @@ async def test_the_log_replays_to_the_stored_state(released: Path, tmp_path: Pat
     home = tmp_path / "group" / "node-2"
     (home / "data" / "chat.db").unlink()
     (home / "node.toml").write_text(f"state_machine = {json.dumps(str(PROGRAM))}\n" + (home / "node.toml").read_text())
-    async with StoredGroup(tmp_path / "group").running() as group:
+    async with StoredCluster(tmp_path / "group").running() as group:
         await group.settled()
         assert len(set(group.digests().values())) == 1
 
@@ -162,7 +162,7 @@ async def test_a_backup(released: Path, tmp_path: Path, autojump_clock: trio.tes
     assert restore(load_config(home / "node.toml"), released / "chat.backup").index == expected["backup_index"]
     for chat in expected["chats"].values():
         chat["messages"] = [message for message in chat["messages"] if not message[5].startswith("last")]
-    async with StoredGroup(tmp_path / "group").running() as group:
+    async with StoredCluster(tmp_path / "group").running() as group:
         assert await differences(await group.leader(), expected) == []
 
 

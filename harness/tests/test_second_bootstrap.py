@@ -1,7 +1,7 @@
-"""A founder that lost its disk, with real processes: what an operator may do, and must not be able to do.
+"""An initial member that lost its disk must not be able to bootstrap again. Uses real processes.
 
-The script is one that lost acknowledged messages: node 3 goes, nodes 1 and 2 acknowledge, all stop, the disk of node 1
-is lost, and node 2 comes back late.
+The scenario once lost acknowledged messages: node 3 stops, nodes 1 and 2 acknowledge writes, all stop, node 1 loses its
+disk, and node 2 restarts late.
 """
 
 from __future__ import annotations
@@ -117,7 +117,7 @@ def script(tmp_path: Path) -> Script:
 
 
 @pytest.mark.slow
-def test_cluster_up_does_not_found_a_node_again(script: Script) -> None:
+def test_cluster_up_does_not_bootstrap_a_node_again(script: Script) -> None:
     """Nodes 2 and 3 go on, with all that was acknowledged; node 1 stays down, and the printed way replaces it."""
     script.acknowledge_on_two()
     cluster = script.cluster
@@ -128,10 +128,10 @@ def test_cluster_up_does_not_found_a_node_again(script: Script) -> None:
         stack.callback(up.wait, PATIENCE_S)
         stack.callback(up.terminate)
         cluster.wait(lambda: script.leader_seen_by(2) and script.leader_seen_by(3))
-        said = cluster.output.read_text()
-        assert "node 1  cannot be started: its data" in said
+        output = cluster.output.read_text()
+        assert "node 1  cannot be started: its data" in output
         assert script.texts(3) == script.acknowledged
-        steps = [line.split() for line in said.splitlines() if line.startswith("  telegraft")]
+        steps = [line.split() for line in output.splitlines() if line.startswith("  telegraft")]
         assert [step[1] for step in steps] == ["member", "init", "node", "member"]
         for step in steps:
             words = [str(cluster.folder / word) if word.endswith("node.toml") else word for word in step[1:]]
@@ -145,7 +145,7 @@ def test_cluster_up_does_not_found_a_node_again(script: Script) -> None:
 
 
 @pytest.mark.slow
-def test_a_founder_that_is_founded_again_has_no_say(script: Script) -> None:
+def test_an_initial_member_that_is_bootstrapped_again_cannot_vote(script: Script) -> None:
     """Whatever its operator does: node 3, which was away, does not elect with it, and everything is there again with
     node 2."""
     script.acknowledge_on_two()

@@ -1,4 +1,4 @@
-"""A node whose log file has no room and whose announcement nobody reads: it serves, and ends in order."""
+"""A node whose log file is full and whose standard output has no reader still serves, and exits cleanly."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def is_ready(url: str) -> bool:
 
 
 @pytest.mark.long
-def test_a_node_that_cannot_say_anything_serves_and_ends_in_order(tmp_path: Path) -> None:
+def test_a_node_with_unwritable_output_serves_and_exits_cleanly(tmp_path: Path) -> None:
     http, peer = free_ports(2)
     config = tmp_path / "node.toml"
     config.write_text(

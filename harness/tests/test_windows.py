@@ -55,7 +55,7 @@ ELSEWHERE = ["init --config x", "cluster up", "demo", "bench core"]
 
 
 @pytest.mark.long
-def test_what_needs_another_system_says_so(tmp_path: Path) -> None:
+def test_commands_that_need_unix_report_it(tmp_path: Path) -> None:
     (tmp_path / "history.jsonl").write_text("".join(json.dumps(record) + "\n" for record in HISTORY))
     works = ["check history.jsonl --model register", "model check --profile two-phase-3 --workers 2"]
     command = [sys.executable, "-P", "-c", WINDOWS, *works, *ELSEWHERE]
@@ -67,7 +67,7 @@ def test_what_needs_another_system_says_so(tmp_path: Path) -> None:
         "model ended with 0",
         *(f"{line.split()[0]} ended with 2" for line in ELSEWHERE),
     ]
-    said = done.stderr.splitlines()
-    assert said[-len(ELSEWHERE) :] == [said[-1]] * len(ELSEWHERE)
-    assert said[-1].startswith("telegraft: this command needs Linux or macOS")
+    output = done.stderr.splitlines()
+    assert output[-len(ELSEWHERE) :] == [output[-1]] * len(ELSEWHERE)
+    assert output[-1].startswith("telegraft: this command needs Linux or macOS")
     assert [path.name for path in tmp_path.iterdir()] == ["history.jsonl"]

@@ -1,4 +1,4 @@
-"""The world's own checks, each shown to fail where the state of a member or what it says is tampered with."""
+"""Each invariant check of the simulation fails when a member's state or messages are tampered with."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Tampered(Core):
         raise NotImplementedError
 
 
-class SaysTooMuch(Tampered):
+class OverstatesItsLog(Tampered):
     def tamper(self, event: Event, effects: Effects) -> None:
         for position, message in enumerate(effects.send):
             if isinstance(message, AppendEntriesResponse) and message.success:
@@ -47,23 +47,23 @@ class SkipsAnEntry(Tampered):
         del effects.apply[:1]
 
 
-class KeepsAWriteToItself(Tampered):
+class OmitsAWrite(Tampered):
     def tamper(self, event: Event, effects: Effects) -> None:
         if effects.persist and effects.persist.entries:
             effects.persist = None
 
 
-class RefusesWhatItTook(Tampered):
+class RefusesAcceptedProposal(Tampered):
     def tamper(self, event: Event, effects: Effects) -> None:
         effects.refused += [Refused(accepted.token, "overloaded") for accepted in effects.accepted]
 
 
-class ReadsTheMoon(Tampered):
+class ReadsAtWrongIndex(Tampered):
     def tamper(self, event: Event, effects: Effects) -> None:
         effects.reads = [ReadReady(ready.token, ready.index + 9) for ready in effects.reads]
 
 
-class AnswersForEver(Tampered):
+class RepliesForever(Tampered):
     def tamper(self, event: Event, effects: Effects) -> None:
         if isinstance(event, Receive) and isinstance(event.message, AppendEntries | AppendEntriesResponse):
             effects.send.append(
@@ -71,7 +71,7 @@ class AnswersForEver(Tampered):
             )
 
 
-def ordinary_life(world: World) -> None:
+def basic_scenario(world: World) -> None:
     world.elect(1)
     world.propose(1)
     world.read(1)
@@ -79,25 +79,25 @@ def ordinary_life(world: World) -> None:
     world.tick_all(3)
 
 
-def test_ordinary_life_breaks_nothing() -> None:
-    ordinary_life(World(3))
+def test_basic_scenario_violates_nothing() -> None:
+    basic_scenario(World(3))
 
 
 @pytest.mark.parametrize(
     ("core_class", "invariant"),
     [
-        (SaysTooMuch, "durable_before_said"),
+        (OverstatesItsLog, "durable_before_said"),
         (VotesUnsaved, "durable_before_said"),
         (SkipsAnEntry, "state_machine_safety"),
-        (KeepsAWriteToItself, "all_is_written"),
-        (RefusesWhatItTook, "honest_outcomes"),
-        (ReadsTheMoon, "linearizable_reads"),
-        (AnswersForEver, "quiescence"),
+        (OmitsAWrite, "all_is_written"),
+        (RefusesAcceptedProposal, "honest_outcomes"),
+        (ReadsAtWrongIndex, "linearizable_reads"),
+        (RepliesForever, "quiescence"),
     ],
 )
-def test_tampering_is_seen(core_class: type[Core], invariant: str) -> None:
+def test_tampering_is_detected(core_class: type[Core], invariant: str) -> None:
     with pytest.raises(Violation) as caught:
-        ordinary_life(World(3, core_class))
+        basic_scenario(World(3, core_class))
     assert caught.value.invariant == invariant
 
 
@@ -113,30 +113,30 @@ class RestoresTheWrongState(Tampered):
             effects.restore = None
 
 
-class ForgetsTheGroup(Tampered):
+class ForgetsConfiguration(Tampered):
     def tamper(self, event: Event, effects: Effects) -> None:
         if self.node_id == 2 and effects.persist and any(entry.kind for entry in effects.persist.entries):
             self.log._configurations.pop()
 
 
-class SaysNothingOfTheGroup(Tampered):
+class HidesConfigurationChange(Tampered):
     def tamper(self, event: Event, effects: Effects) -> None:
         effects.configuration = None
 
 
-class SaysItIsDone(Tampered):
+class CompletesEarly(Tampered):
     def tamper(self, event: Event, effects: Effects) -> None:
         if isinstance(event, Reconfigure) and effects.persist:
             effects.completed.append(Completed(event.token, self.configuration_index))
 
 
-class ReadsByAnOldLease(Tampered):
+class UsesExpiredLease(Tampered):
     def tamper(self, event: Event, effects: Effects) -> None:
         if isinstance(event, Read) and event.lease:
             effects.reads += [ReadReady(token, 1) for token in event.tokens]
 
 
-def life_of_a_group(world: World) -> None:
+def membership_scenario(world: World) -> None:
     world.elect(1)
     world.tick_all(2)
     world.isolate(3)
@@ -154,9 +154,9 @@ def life_of_a_group(world: World) -> None:
     world.tick_all(4)
 
 
-def test_life_of_a_group_breaks_nothing() -> None:
+def test_membership_scenario_violates_nothing() -> None:
     world = World(3)
-    life_of_a_group(world)
+    membership_scenario(world)
     assert world.core(4).configuration.voters == (1, 2, 3, 4)
     assert world.reached["restore"] == 2
 
@@ -166,19 +166,19 @@ def test_life_of_a_group_breaks_nothing() -> None:
     [
         (HidesItsBase, "all_is_written"),
         (RestoresTheWrongState, "state_machine_safety"),
-        (ForgetsTheGroup, "configuration_in_force"),
-        (SaysNothingOfTheGroup, "configuration_in_force"),
-        (SaysItIsDone, "honest_outcomes"),
-        (ReadsByAnOldLease, "leases_are_true"),
+        (ForgetsConfiguration, "configuration_in_force"),
+        (HidesConfigurationChange, "configuration_in_force"),
+        (CompletesEarly, "honest_outcomes"),
+        (UsesExpiredLease, "leases_are_true"),
     ],
 )
-def test_tampering_with_groups_and_snapshots_is_seen(core_class: type[Core], invariant: str) -> None:
+def test_tampering_with_configurations_and_snapshots_is_detected(core_class: type[Core], invariant: str) -> None:
     with pytest.raises(Violation) as caught:
-        life_of_a_group(World(3, core_class))
+        membership_scenario(World(3, core_class))
     assert caught.value.invariant == invariant
 
 
-def test_snapshot_of_another_state_is_seen() -> None:
+def test_snapshot_of_another_state_is_detected() -> None:
     world = World(3)
     world.elect(1)
     world.tick_all(2)
@@ -192,7 +192,7 @@ def test_snapshot_of_another_state_is_seen() -> None:
         world._restore(world.members[2], snapshot.base)
 
 
-def test_vote_of_a_forgotten_life_is_seen() -> None:
+def test_vote_of_a_lost_incarnation_is_detected() -> None:
     """Were the members to count whom they should not, the judge would say so: it counts for itself."""
     world = World(3)
     world.wipe(2)
@@ -207,7 +207,7 @@ def test_vote_of_a_forgotten_life_is_seen() -> None:
         world._check_role(world.members[1], replace(before, role="candidate"))
 
 
-def test_second_leader_is_seen() -> None:
+def test_second_leader_is_detected() -> None:
     world = World(3)
     world.elect(1)
     world.members[2].core.role = "leader"
@@ -216,7 +216,7 @@ def test_second_leader_is_seen() -> None:
         world.tick(2)
 
 
-def test_lost_disk_is_seen() -> None:
+def test_lost_disk_is_detected() -> None:
     """A disk that forgets what it reported takes committed entries below a majority: the next commitment shows it."""
     world = World(3)
     world.elect(1)

@@ -17,13 +17,13 @@ DEFAULT_PROFILES = ("election", "replication", "prevote", "membership", "transfe
 
 
 def fault_run(name: str, options: str, seed: int, folder: Path) -> Check:
-    """A fault-injection run with its linearizability check. The run is recorded in ``folder / name``."""
+    """Return the check that executes a fault-injection run and records it in ``folder / name``."""
     command = f"telegraft harness run --name {name} {options} --seed {seed} --out {shlex.quote(str(folder))}"
     return Check(f"fault run {name}", command, lambda record: Summary(headline_text(record)))
 
 
 def traced_run(name: str, seed: int, folder: Path) -> tuple[Check, Check]:
-    """A fault run whose nodes record their steps, and the validation of these traces, which must run after it."""
+    """Return a fault run that records traces, and the check that validates them, which must run after it."""
     run = fault_run(name, "--duration 15 --rate 10 --faults kill,pause,partition --trace", seed, folder)
     command = f"telegraft model trace {shlex.quote(str(folder / name / 'latest'))}"
     return run, Check(f"trace validation {name}", command, lambda record: Summary(record["why"]))
@@ -46,19 +46,19 @@ def model(profile: str, size: str) -> Check:
 
 
 def lockstep(nodes: int, seed: int) -> Check:
-    """Random runs of Raft cores in which every step must be a step of the specification."""
+    """Return the check that every step of random Raft core simulations is a step of the specification."""
     command = f"python -m harness.simulation.campaigns.lockstep {seed} --nodes {nodes} --kind all --runs 3"
     return Check(f"lockstep {nodes} nodes", command, _summarize_campaign)
 
 
 def invariants(nodes: int, seed: int) -> Check:
-    """More random runs, which check Raft's safety properties and progress without the specification."""
+    """Return the check of Raft's safety and liveness in random simulations, without the specification."""
     command = f"python -m harness.simulation.campaigns {seed} --nodes {nodes} --kind all --runs 25"
     return Check(f"invariants {nodes} nodes", command, _summarize_campaign)
 
 
 def stages(*, full: bool, seed: int, folder: Path) -> list[list[Check]]:
-    """The checks of one stage may run in parallel. The fault run has real timeouts, so it runs alone."""
+    """Return all checks in stages; a stage may run in parallel. The fault run has real timeouts, so it runs alone."""
     run, traces = traced_run("chat", seed, folder)
     sizes = (3, 4, 5) if full else (3,)
     return [

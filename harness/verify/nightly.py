@@ -47,7 +47,7 @@ class Group:
 
 
 def fresh_seed_jobs(seed: int, folder: Path) -> list[Job]:
-    """Every randomized check, with this seed."""
+    """Return a job for every randomized check, with this seed."""
     runs = {"demo": "--duration 30", "sessions": "--duration 20 --sessions", "secured": "--duration 30 --secured"}
     single = [checks.fault_run(f"{name}-{seed}", options, seed, folder) for name, options in runs.items()]
     single.append(Check(f"API fuzzing {seed}", f"python -m harness.tools.api_fuzzing {seed} --max-time 60"))

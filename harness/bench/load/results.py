@@ -17,7 +17,7 @@ import msgspec
 from harness.bench.framework import InputError
 from harness.bench.load.cluster import Counters
 from harness.bench.load.generator import Stats
-from harness.run.checker_process import Judgement
+from harness.run.checker_process import HistoryCheck
 
 FORMAT = 1
 
@@ -202,10 +202,10 @@ class Report(msgspec.Struct, frozen=True):
     cluster: list[str]
     rows: list[Row]
     runs: list[LoadRun]
-    check: Judgement | None = None  # of the history that ``--check`` recorded
+    check: HistoryCheck | None = None  # of the history that ``--check`` recorded
 
 
-def make_report(cluster: Sequence[str], runs: Sequence[LoadRun], check: Judgement | None = None) -> Report:
+def make_report(cluster: Sequence[str], runs: Sequence[LoadRun], check: HistoryCheck | None = None) -> Report:
     """Return a report of these runs, with the current time."""
     return Report(FORMAT, datetime.now(UTC), list(cluster), summarize_loads(runs), list(runs), check)
 

@@ -33,7 +33,7 @@ from harness.bench.load.workloads import WORKLOADS, FanOut, RandomReadsAndSends,
 from harness.chat.oracle.history_records import REQUESTS, reply_record
 from harness.chat.workloads.client_calls import ServiceCaller, failed
 from harness.recorder import EndType, Recorder
-from harness.run.checker_process import Judgement, check_in_subprocess
+from harness.run.checker_process import HistoryCheck, check_in_subprocess
 from harness.run.recorded_calls import Completion, RecordedCaller
 from impl.cli.options import token
 from impl.client.client import Client
@@ -150,7 +150,7 @@ class ReplayClock:
         return self._offset + timedelta(microseconds=self.monotonic_ns() / 1000)
 
 
-def run_checked_load(urls: Sequence[str], history: Path, seconds: float = CHECKED_SECONDS) -> Judgement:
+def run_checked_load(urls: Sequence[str], history: Path, seconds: float = CHECKED_SECONDS) -> HistoryCheck:
     """Run the workload ``original``, record it in the file ``history``, and check that for linearizability.
 
     The history includes the setup and a final read of every chat. Responses are decoded and recorded only after the

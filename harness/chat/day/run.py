@@ -29,7 +29,7 @@ from harness.chat.oracle.commands import QUERIES
 from harness.chat.run import ChatRun
 from harness.chat.workloads.client_calls import ServiceCaller
 from harness.cluster.interface import NodeFailed
-from harness.run.checker_process import Judgement
+from harness.run.checker_process import HistoryCheck
 from harness.run.display import HEALED_COLOR
 from harness.run.node_status import StatusObserver
 from harness.run.recorded_calls import RecordedCaller
@@ -102,9 +102,9 @@ class DayRun(ChatRun):
             except BulkWriteFailed as failure:
                 self.problems.append(str(failure))
 
-    def findings(self, judgement: Judgement) -> Findings:
+    def findings(self, history_check: HistoryCheck) -> Findings:
         """Add each phase's longest write gap to the findings; an excessive gap is a liveness failure."""
-        found = super().findings(judgement)
+        found = super().findings(history_check)
         found.faults = dict(self.faults)
         writes = successful_writes(self.folder.history)
         allowed_s = MAX_WRITE_GAP_S * self.time_scale

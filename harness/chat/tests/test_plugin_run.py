@@ -18,7 +18,7 @@ import trio
 from harness.chat.plugin_run import KeyValueCaller
 from harness.faults.schedule import draw_schedule
 from harness.recorder import Recorder, Tally
-from harness.run.checker_process import Judgement, check_history
+from harness.run.checker_process import HistoryCheck, check_history
 from harness.run.keyed_workload import MIXES, KeyedWorkload
 from harness.run.params import CustomParams
 from harness.run.run_folder import create, load_params
@@ -66,7 +66,7 @@ async def judged(program, seed, folder):
         assert await workload.read_everything() == ""
     service.machine.close()
     (folder / "history.jsonl").write_bytes(stream.getvalue())
-    return check_history(folder / "history.jsonl", 60.0, params.checked_by)
+    return check_history(folder / "history.jsonl", 60.0, params.model_name)
 
 
 @pytest.mark.parametrize("bug", BUGS)
@@ -98,8 +98,8 @@ def test_a_short_run_with_real_nodes(tmp_path: Path):
 
 def findings(**found) -> Findings:
     operations = dict.fromkeys(PARAMS.kinds, Tally(ok=100))
-    judgement = Judgement("valid", "all is explained")
-    return Findings(judgement, operations, {}, 1, faults_struck=1, succeeded_under_faults=200, **found)
+    history_check = HistoryCheck("valid", "all is explained")
+    return Findings(history_check, operations, {}, 1, faults_struck=1, succeeded_under_faults=200, **found)
 
 
 def test_a_run_needs_operations_of_its_own_kinds_and_nodes_that_do_the_same():

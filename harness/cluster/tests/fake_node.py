@@ -1,4 +1,4 @@
-"""A stand-in for a node's process: says it is ready and then waits, or misbehaves as told."""
+"""A fake node process that prints its ready line and waits, or misbehaves as its argument specifies."""
 
 from __future__ import annotations
 

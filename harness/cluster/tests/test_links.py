@@ -1,4 +1,4 @@
-"""Cuts between nodes close exactly the valves through which one node speaks to another."""
+"""A cut between nodes closes exactly the valves that carry traffic in that direction."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def three() -> Links:
     return Links(dedicated_routes(nowhere, nowhere))
 
 
-def test_a_one_way_cut_stops_what_one_node_says_to_another_on_either_connection() -> None:
+def test_a_one_way_cut_blocks_that_direction_on_both_connections() -> None:
     links = three()
     links.cut("fault", [(1, 2)])
     assert closed(links) == {("1->2", F), ("2->1", B)}

@@ -1,4 +1,4 @@
-"""When the lines of the nodes' logs were written, as the harness notes it."""
+"""The harness records when the nodes' logs grow."""
 
 from types import SimpleNamespace
 
@@ -7,7 +7,7 @@ import trio
 from harness.cluster import log_timestamps
 
 
-async def test_logs_are_noted_when_they_grow(tmp_path, autojump_clock):
+async def test_log_growth_is_timestamped(tmp_path, autojump_clock):
     nodes = {number: SimpleNamespace(log_path=tmp_path / f"{number}.log") for number in (1, 2)}
     start = trio.current_time()
     async with trio.open_nursery() as nursery:

@@ -1,4 +1,4 @@
-"""A link over memory streams: what passes, what is held, what a heal does, and what bounds it."""
+"""The proxy over memory streams: forwarding, cuts, healing and limits."""
 
 from __future__ import annotations
 
@@ -145,7 +145,7 @@ async def test_no_connection_opens_across_a_cut(direction: Direction) -> None:
         assert await arrived(link.far_ends[0]) == b"hello"
 
 
-async def test_a_valve_opens_when_the_last_holder_lets_go() -> None:
+async def test_a_valve_opens_when_the_last_holder_releases_it() -> None:
     link = MemoryLink()
     async with connection(link) as near:
         (far,) = link.far_ends
@@ -189,7 +189,7 @@ async def test_a_delay_holds_each_chunk(autojump_clock: trio.testing.MockClock) 
         assert trio.current_time() - began == pytest.approx(2.0)
 
 
-async def test_over_sockets_a_cut_pushes_back_on_the_sender_and_a_reset_is_seen_as_one() -> None:
+async def test_over_sockets_a_cut_pushes_back_on_the_sender_and_a_reset_is_detected_as_one() -> None:
     received = bytearray()
     first_bytes = trio.Event()
 

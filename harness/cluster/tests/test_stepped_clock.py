@@ -1,4 +1,4 @@
-"""Wall clocks that are stepped while programs run: a small system sees it, and programs that cannot are named."""
+"""Clock steps affect running programs, and programs that bypass the library are reported."""
 
 import json
 import os
@@ -62,7 +62,7 @@ async def offsets(site):
     return wall - time.time(), monotonic - time.monotonic()
 
 
-async def test_a_fault_steps_the_clocks_of_its_nodes_and_sets_them_right_again(tmp_path):
+async def test_a_fault_steps_the_clocks_of_its_nodes_and_restores_them(tmp_path):
     (tmp_path / "nodes").mkdir()
     cluster = await prepare(Clocks(), tmp_path, 2, lose_unsynced=True, step_clocks=True)
     sites, target = cluster.sites, Target(cluster, lambda: 2)
@@ -109,7 +109,7 @@ async def test_a_run_refuses_to_step_clocks_that_its_system_does_not_read(tmp_pa
     without_library = SimpleNamespace(pid=os.getpid())
     node = SimpleNamespace(journal=None, clock=clock, processes=[without_library])
     with pytest.raises(
-        FaultUnsupported, match=r"--faults clock-step is not possible .* node 1: \S+ takes no preloaded"
+        FaultUnsupported, match=r"--faults clock-step is not supported .* node 1: \S+ did not load the preloaded"
     ):
         await SupervisedCluster({1: node}).check_preloads()
 
@@ -143,12 +143,12 @@ def test_a_program_that_does_not_see_the_steps_is_named(tmp_path):
     shutil.copy(shutil.which("sleep"), in_go)
     with in_go.open("ab") as file:
         file.write(GO_MARK)
-    for command, environment, said in (
-        ("sleep", {}, "sleep takes no preloaded library"),
+    for command, environment, output in (
+        ("sleep", {}, "sleep did not load the preloaded library"),
         (in_go, clock.environment, "in-go is written in Go"),
     ):
         with subprocess.Popen([command, "1000"], env=os.environ | environment) as program:
             try:
-                assert said in clock.bypass_reason([program.pid])
+                assert output in clock.bypass_reason([program.pid])
             finally:
                 program.kill()

@@ -99,10 +99,10 @@ mapped = mmap.mmap(file, 0, access=mmap.{})
 
 @pytest.mark.parametrize("then", ["mapped[0] = 1", "mapped[0] = 1; mapped.close(); os.close(file)"])
 def test_a_file_that_is_written_through_mmap_is_named(then, journal, tmp_path):
-    said = "it writes log through a shared memory mapping"
+    output = "it writes log through a shared memory mapping"
     for pid in killed(tmp_path / "1", journal.begin(), program(MAPS.format("log", "ACCESS_WRITE") + then)):
-        assert said in journal.bypass_reason([pid])
-    with pytest.raises(FaultUnsupported, match=said):
+        assert output in journal.bypass_reason([pid])
+    with pytest.raises(FaultUnsupported, match=output):
         journal.undo()
 
 
@@ -115,7 +115,7 @@ def test_a_file_that_is_written_through_mmap_is_named(then, journal, tmp_path):
         ("pg_dynshmem/mmap.1", "ACCESS_WRITE"),
     ],
 )
-def test_a_mapping_that_stores_no_data_is_no_gap(name, access, journal, tmp_path):
+def test_a_mapping_that_stores_no_data_is_not_a_bypass(name, access, journal, tmp_path):
     (tmp_path / "1" / "pg_dynshmem").mkdir()
     for pid in killed(tmp_path / "1", journal.begin(), program(MAPS.format(name, access))):
         assert journal.bypass_reason([pid]) == ""
@@ -123,7 +123,7 @@ def test_a_mapping_that_stores_no_data_is_no_gap(name, access, journal, tmp_path
 
 
 @pytest.mark.parametrize("is_stderr", [False, True])
-def test_a_file_that_grows_unseen_is_named_unless_it_is_the_output(is_stderr, journal, tmp_path):
+def test_a_file_that_grows_unrecorded_is_named_unless_it_is_the_output(is_stderr, journal, tmp_path):
     log = tmp_path / "1" / "log"
     log.write_text("old")
     body = "os.dup2(os.open('log', os.O_WRONLY), 2)" if is_stderr else ""
@@ -136,7 +136,7 @@ def test_a_process_without_the_library_is_named_although_its_file_keeps_its_size
     (tmp_path / "1" / "pid").write_text("0")
     journal.begin()
     for pid in killed(tmp_path / "1", {}, program("")):
-        assert "takes no preloaded library" in journal.bypass_reason([pid])
+        assert "did not load the preloaded library" in journal.bypass_reason([pid])
 
 
 def test_without_a_compiler_the_advice_is_to_install_one(tmp_path, monkeypatch):

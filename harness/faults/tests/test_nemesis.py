@@ -29,7 +29,7 @@ from linearizability.report.palette import FAMILY_SLOTS, family_slots
 NOWHERE = ("127.0.0.1", 1)
 
 
-class PaperNode(Node):
+class FakeNode(Node):
     """A node without a process: only its state."""
 
     comes_back = True
@@ -53,7 +53,7 @@ class PaperNode(Node):
             self.state = "up"
 
 
-class PaperDisk(DiskControl):
+class FakeDisk(DiskControl):
     """A disk whose control file nobody reads."""
 
     def _write(self) -> None: ...
@@ -61,9 +61,9 @@ class PaperDisk(DiskControl):
 
 def target(nodes: int = 3, leader: int | None = 2) -> Target:
     ids = range(1, nodes + 1)
-    made: dict[int, Node] = {n: PaperNode(n, NOWHERE, NOWHERE, Path("x"), Path("x"), Path("x"), []) for n in ids}
+    made: dict[int, Node] = {n: FakeNode(n, NOWHERE, NOWHERE, Path("x"), Path("x"), Path("x"), []) for n in ids}
     for node in made.values():
-        node.state, node.disk = "up", PaperDisk(Path("x"))
+        node.state, node.disk = "up", FakeDisk(Path("x"))
     return Target(
         Cluster(made, Links(dedicated_routes(dict.fromkeys(ids, NOWHERE), dict.fromkeys(ids, NOWHERE)))), lambda: leader
     )
@@ -128,7 +128,7 @@ EFFECTS: list[tuple[FaultPlan, list[str], set[str], list[int]]] = [
 @pytest.mark.parametrize(
     ("fault", "nodes", "valves", "hit"), EFFECTS, ids=[f"{p.family}-{p.kind}" for p, *_ in EFFECTS]
 )
-async def test_each_fault_does_what_it_says_and_undoes_it(
+async def test_each_fault_has_its_effect_and_is_undone(
     fault: FaultPlan, nodes: list[str], valves: set[str], hit: list[int], autojump_clock: trio.testing.MockClock
 ) -> None:
     here, stream = target(), io.BytesIO()
@@ -176,14 +176,14 @@ async def test_what_one_fault_has_cut_stays_cut_when_another_heals(autojump_cloc
 async def test_a_node_that_does_not_come_back_is_a_problem(autojump_clock: trio.testing.MockClock) -> None:
     here = target()
     broken = here.cluster.nodes[2]
-    assert isinstance(broken, PaperNode)
+    assert isinstance(broken, FakeNode)
     broken.comes_back = False
     nemesis = Nemesis(Schedule(1, 10, (plan("kill", "one"),)), here, Recorder(io.BytesIO(), lanes=1))
     await nemesis.run()
     assert nemesis.problems == ["node 2 does not come back"]
 
 
-async def test_a_whole_schedule_leaves_nothing_broken(autojump_clock: trio.testing.MockClock) -> None:
+async def test_a_complete_schedule_leaves_nothing_broken(autojump_clock: trio.testing.MockClock) -> None:
     for seed in range(10):
         here = target()
         schedule = draw_schedule(RunParams(seed=seed))
@@ -199,7 +199,7 @@ async def test_the_schedule_waits_for_a_node_that_takes_long_to_come_back(
 ) -> None:
     here = target()
     slow = here.cluster.nodes[2]
-    assert isinstance(slow, PaperNode)
+    assert isinstance(slow, FakeNode)
     slow.start_s = 10.0
     faults = (plan("kill", "one"), plan("pause", "one", index=1, start_ms=6000, duration_ms=1000))
     stream = io.BytesIO()
@@ -240,7 +240,7 @@ async def test_on_a_busy_machine_faults_last_longer(autojump_clock: trio.testing
 
 
 @pytest.mark.parametrize(("state", "at_work", "struck"), [("up", True, 1), ("up", False, 0), ("down", True, 0)])
-async def test_a_fault_strikes_only_nodes_that_are_up_while_clients_are_at_work(
+async def test_a_fault_counts_only_on_running_nodes_while_clients_are_active(
     state: NodeState, at_work: bool, struck: int, autojump_clock: trio.testing.MockClock
 ) -> None:
     here, recorder = target(), Recorder(io.BytesIO(), lanes=1)
@@ -260,7 +260,7 @@ def test_the_leader_comes_first_only_if_the_plan_aims_at_it_and_it_is_known() ->
 
 
 @pytest.mark.parametrize("nodes", [1, 2, 3, 5, 7])
-def test_victim_sets_have_the_size_that_their_name_says(nodes: int) -> None:
+def test_victim_sets_have_the_size_of_their_kind(nodes: int) -> None:
     rng = substream(1, "sizes")
     for _ in range(100):
         kind, count = draw_size(rng, nodes, ("one", "minority", "majority", "some", "all"))
@@ -273,7 +273,7 @@ def test_victim_sets_have_the_size_that_their_name_says(nodes: int) -> None:
             assert count < nodes
 
 
-def test_every_family_has_a_colour_of_its_own_in_every_report() -> None:
+def test_every_family_has_a_color_of_its_own_in_every_report() -> None:
     assert FAMILIES.keys() == {*DEFAULT_FAULTS, *OPTIONAL_FAULTS}
     assert set(DEFAULT_FAULTS) <= FAMILY_SLOTS.keys()
     assert len(set(FAMILY_SLOTS.values())) == len(FAMILY_SLOTS)

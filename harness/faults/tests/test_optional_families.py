@@ -150,21 +150,21 @@ def test_a_leader_has_to_change_in_a_short_run_too():
 @pytest.mark.parametrize(
     ("right", "wrong", "faults", "said"),
     [
-        ("site.sites[1].advertise", "site.sites[1].bind", "partition", "nodes do not talk through|did not go through"),
-        ("opened(site.advertise", "opened(site.bind", "client-link", "clients did not go through the harness"),
+        ("site.sites[1].advertise", "site.sites[1].bind", "partition", "nodes bypass the proxies|bypassed the proxies"),
+        ("opened(site.advertise", "opened(site.bind", "client-link", "clients bypassed the proxies"),
     ],
 )
-def test_a_run_whose_faults_were_passed_by_is_unknown(right, wrong, faults, said, tmp_path):
+def test_a_run_whose_traffic_bypasses_the_proxies_is_unknown(right, wrong, faults, output, tmp_path):
     adapter = tmp_path / "past.py"
     adapter.write_text(SMALL.read_text().replace(right, wrong).replace("Path(__file__)", f"Path({str(SMALL)!r})"))
     command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", "--system", str(adapter)]
     command += ["--faults", faults, "--duration", "3", "--seed", "1", "--no-report", "--out", str(tmp_path)]
     record = json.loads(subprocess.run(command, capture_output=True, timeout=PATIENCE_S, check=False).stdout)
     assert (record["verdict"], record["history_verdict"]) == ("unknown", "valid")
-    assert any(words in record["reason"] for words in said.split("|")), record["reason"]
+    assert any(words in record["reason"] for words in output.split("|")), record["reason"]
 
 
-async def test_what_a_process_leaves_behind_ends_with_its_node(tmp_path):
+async def test_orphans_are_killed_with_their_node(tmp_path):
     (tmp_path / "nodes").mkdir()
     os.mkfifo(tmp_path / "alive")
     script = f"exec 3> {tmp_path / 'alive'}; sleep 600 & exit 1"

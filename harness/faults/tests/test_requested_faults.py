@@ -71,7 +71,7 @@ async def verdict_after(params, plans, tmp_path, down=()):
     run = ChatRun(params, schedule, create(tmp_path, params, schedule), recorder, Quiet())
     run.nemesis = Nemesis(schedule, here, recorder)
     await run.nemesis.run()
-    found = run.findings(findings().judgement)
+    found = run.findings(findings().history_check)
     good = findings(faults=found.faults, faults_missed=found.faults_missed, faults_required=found.faults_required)
     return verdict_record(params, good, run_dir="x", replay="y", duration_s=4)
 

@@ -53,7 +53,7 @@ def test_changes_of_one_statement(source, changes):
     assert changed(source) == changes
 
 
-def test_what_alters_no_behaviour_is_not_changed():
+def test_what_alters_no_behavior_is_not_changed():
     source = b'''
 """Not < this."""
 from typing import TYPE_CHECKING
@@ -148,7 +148,7 @@ def shop(tmp_path, monkeypatch):
 
 
 @pytest.mark.long
-def test_planted_survivors_are_named_and_the_rest_is_caught(shop, capsys):
+def test_survivors_are_reported_and_other_mutants_are_killed(shop, capsys):
     assert command.main(["shop", "--seed", "1", "--changes", "100", "--workers", "1"]) == 0
     printed = capsys.readouterr().out
     assert sorted(re.findall(r"^\+ +(.*)$", printed, re.MULTILINE)) == ["if discount >= 50:", "return None"]
@@ -159,7 +159,7 @@ def test_planted_survivors_are_named_and_the_rest_is_caught(shop, capsys):
 
 
 @pytest.mark.long
-def test_a_change_that_hangs_a_test_is_caught(shop):
+def test_a_mutant_that_hangs_a_test_is_killed(shop):
     (shop / "shop" / "tests" / "test_prices.py").write_text("def test_hangs():\n    while True:\n        pass\n")
 
     async def answer():
@@ -172,7 +172,7 @@ def test_a_change_that_hangs_a_test_is_caught(shop):
     assert trio.run(answer)["status"] != 0
 
 
-def test_the_same_seed_draws_the_same_changes(shop):
+def test_the_same_seed_draws_the_same_mutants(shop):
     drawn = [[change.id for _, change in runner.draw(shop, ["shop"], seed, 5)] for seed in (1, 2)]
     assert drawn[0] != drawn[1]
     program = "import pathlib; from harness.mutation.runner import draw\n"
@@ -182,7 +182,7 @@ def test_the_same_seed_draws_the_same_changes(shop):
     assert there.stdout.decode().split() == drawn[0]
 
 
-def test_an_equivalent_change_is_not_drawn(shop, monkeypatch):
+def test_an_equivalent_mutant_is_not_drawn(shop, monkeypatch):
     every = {change.id for change in runner.all_mutants(shop, "shop")}
     listed = min(every)
     (shop / "equivalent.txt").write_text(f"# why\n{listed} shop/prices.py: a reason\n")
@@ -191,7 +191,7 @@ def test_an_equivalent_change_is_not_drawn(shop, monkeypatch):
 
 
 @pytest.mark.parametrize(("killed", "tried", "below"), [(1, 4, False), (9, 10, False), (10, 30, True), (20, 30, False)])
-def test_a_rate_fails_only_where_chance_does_not_reach(killed, tried, below, capsys):
+def test_a_kill_rate_fails_only_if_significantly_below_the_floor(killed, tried, below, capsys):
     change = mutants_of("m.py", b"A = 1")[0]
     trials = [runner.Trial("impl", change, "a test" if number < killed else None, 1) for number in range(tried)]
     assert command.print_rate("impl", trials, 70) is below

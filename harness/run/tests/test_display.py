@@ -1,4 +1,4 @@
-"""What is shown: the picture, the plain lines, and the verdict on one screen."""
+"""The live display, the plain progress lines and the summary of a run."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def shown(record: dict[str, Any]) -> str:
     return stream.getvalue()
 
 
-def test_a_busy_machine_and_further_doubts_are_said_behind_the_reason() -> None:
+def test_a_busy_machine_and_further_doubts_follow_the_reason() -> None:
     record = RECORD | {"verdict": "unknown", "core": [], "reason": "no progress", "doubts": ["no progress", "a", "b"]}
     lines = shown(record | {"machine": {"busy": "the machine was busy: load 9"}}).splitlines()
     assert lines[1:4] == ["no progress", "The machine was busy: load 9.", "2 more doubts: see verdict.json."]
@@ -67,7 +67,7 @@ def test_a_command_to_copy_is_one_line_however_long():
     assert f"run it again    {replay}\n" in shown(RECORD | {"replay": replay})
 
 
-def test_nodes_that_differ_are_no_contradiction_of_replies():
+def test_nodes_that_differ_are_not_a_contradiction_of_replies():
     text = shown(RECORD | {"core": [], "class": "not-deterministic"})
     assert "The program is not deterministic" in text
     assert "told its clients" not in text
@@ -101,13 +101,13 @@ async def test_plain_lines_are_plain_and_progress_comes_every_few_seconds(
     lines.event(
         seen, "kill -9 of node 2 (leader), [bold]which is a text without markup[/bold], however long", FAULT_COLOR
     )
-    said = stream.getvalue()
-    assert said.count("1 operations") == 3
-    assert "[bold]which is a text without markup[/bold], however long\n" in said
-    assert "\x1b" not in said
+    output = stream.getvalue()
+    assert output.count("1 operations") == 3
+    assert "[bold]which is a text without markup[/bold], however long\n" in output
+    assert "\x1b" not in output
 
 
-async def test_a_live_picture_shows_the_run_at_every_stage(autojump_clock: trio.testing.MockClock) -> None:
+async def test_a_live_display_shows_the_run_at_every_stage(autojump_clock: trio.testing.MockClock) -> None:
     console = Console(file=io.StringIO(), width=100, force_terminal=True)
     picture, seen = LiveDisplay(console), view()
     picture.phase(seen)
@@ -124,7 +124,7 @@ async def test_a_live_picture_shows_the_run_at_every_stage(autojump_clock: trio.
 
 
 @pytest.mark.parametrize("kind", [PlainLines, LiveDisplay])
-def test_the_addresses_for_people_are_printed_once_as_soon_as_there_are_any(kind):
+def test_the_chat_addresses_are_printed_once_as_soon_as_there_are_any(kind):
     console = Console(file=io.StringIO(), width=40)
     display, seen = kind(console), view()
     display.phase(seen)

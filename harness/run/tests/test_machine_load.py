@@ -1,4 +1,4 @@
-"""What the machine gives a run: told from what the kernel counts, and time limits that recede while it is busy."""
+"""Machine load is derived from kernel counters, and extends timeouts."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ async def test_a_time_limit_leaves_as_much_work_as_on_an_idle_machine(
         nursery.cancel_scope.cancel()
 
 
-async def test_a_busy_machine_is_said_to_be_busy(tmp_path: Path, autojump_clock: trio.testing.MockClock) -> None:
+async def test_a_busy_machine_is_reported(tmp_path: Path, autojump_clock: trio.testing.MockClock) -> None:
     kernel = Kernel(tmp_path)
     machine = LoadMonitor(lambda: [7, 8], tmp_path)  # 8 has ended
     await kernel.work(2.0, 0.1)
@@ -64,7 +64,7 @@ async def test_a_busy_machine_is_said_to_be_busy(tmp_path: Path, autojump_clock:
     assert found["busy"].startswith("the machine was busy: the run's work took 2.7 times as long as on an idle one")
 
 
-def test_what_other_machines_took_is_counted_from_the_start(tmp_path: Path) -> None:
+def test_steal_time_is_counted_from_the_start(tmp_path: Path) -> None:
     kernel = Kernel(tmp_path)
     machine = LoadMonitor(lambda: [7], tmp_path)
     (tmp_path / "stat").write_text("cpu  160 0 0 0 0 0 0 40 0 0\n")

@@ -21,7 +21,7 @@ def make(out: Path, params: RunParams) -> Path:
     return create(out, params, draw_schedule(params), NOON).path
 
 
-def test_a_folder_says_how_to_run_it_again_before_anything_started(tmp_path: Path) -> None:
+def test_a_new_folder_has_the_replay_command(tmp_path: Path) -> None:
     params = RunParams(seed=7, duration_s=12, bug="early-ack")
     path = make(tmp_path, params)
     assert path == tmp_path / "demo" / "20260801T120000Z-7"
@@ -70,7 +70,7 @@ def test_a_run_with_choices_of_its_own_is_replayed_by_harness_run() -> None:
 
 
 @pytest.mark.parametrize("content", [None, "{", "[]", '{"seed": -1}', "{}"])
-def test_a_folder_that_is_none_is_refused_by_name(tmp_path: Path, content: str | None) -> None:
+def test_a_path_that_is_not_a_run_folder_is_rejected(tmp_path: Path, content: str | None) -> None:
     if content is not None:
         (tmp_path / "params.json").write_text(content)
     with pytest.raises(NotARunFolder, match=str(tmp_path)):

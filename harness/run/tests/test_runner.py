@@ -1,4 +1,4 @@
-"""A run between its phases, with stand-ins for the nodes: what is found after the last phase still counts."""
+"""Runs with fake nodes: failures that occur after the last phase still affect the verdict."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from harness.chat.run import ChatRun
 from harness.cluster.links import Links, dedicated_routes
 from harness.faults.schedule import draw_schedule
 from harness.recorder import Recorder
-from harness.run.checker_process import Judgement
+from harness.run.checker_process import HistoryCheck
 from harness.run.display import Display
 from harness.run.params import RunParams
 from harness.run.run_folder import create
@@ -68,24 +68,22 @@ def test_an_interrupted_report_costs_the_report_and_not_the_verdict(
     record: dict[str, Any] = {"verdict": "valid"}
     assert write_report(folder, record, enter) is not bool(interrupted)
     assert record["verdict"] == "valid"
-    said = f"interrupted; to write it: telegraft harness report {folder.path}" if interrupted else None
-    assert record.get("report_error") == said
+    output = f"interrupted; to write it: telegraft harness report {folder.path}" if interrupted else None
+    assert record.get("report_error") == output
 
 
 def doubts(run: ChatRun) -> str:
-    return "\n".join(doubts_about(run.findings(Judgement("valid", "all is explained")), []))
+    return "\n".join(doubts_about(run.findings(HistoryCheck("valid", "all is explained")), []))
 
 
-async def test_nodes_that_end_in_order_leave_no_doubt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_nodes_that_exit_cleanly_leave_no_doubt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert doubts(await stopped("good", tmp_path, monkeypatch)) == ""
 
 
-async def test_an_end_that_is_not_in_order_is_a_doubt_in_the_verdict(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    said = doubts(await stopped("untidy", tmp_path, monkeypatch))
-    assert "node 1 did not exit cleanly after SIGTERM (exit code 3)" in said
-    assert "node 2 did not exit cleanly after SIGTERM (exit code 3)" in said
+async def test_an_unclean_exit_is_a_doubt_in_the_verdict(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    output = doubts(await stopped("untidy", tmp_path, monkeypatch))
+    assert "node 1 did not exit cleanly after SIGTERM (exit code 3)" in output
+    assert "node 2 did not exit cleanly after SIGTERM (exit code 3)" in output
 
 
 @pytest.mark.parametrize(("manner", "starts"), [("broken", 2), ("failing", 1)])

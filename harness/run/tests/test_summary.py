@@ -16,7 +16,7 @@ from harness.chat.oracle.tests.chat_histories import WIDE, perturbed, simulate
 from harness.chat.oracle.tests.chat_script import ANN, BOB, CHAT, Script, item, items, judged, request
 from harness.report import write_report
 from harness.report.tests.fixtures import ALICE, GENERAL, History
-from harness.run.checker_process import Judgement, check_history
+from harness.run.checker_process import HistoryCheck, check_history
 from harness.run.params import RunParams
 from harness.run.summary import headline, headline_text, show
 from harness.run.verdict import Findings, verdict_record
@@ -150,8 +150,8 @@ def test_the_headline_for_ci_reports_is_one_line_of_sentences() -> None:
 
 @pytest.mark.parametrize(("lost", "anomaly"), [("", "stale-read"), ("2 of 9 adds are missing", "lost-write")])
 def test_the_terminal_has_the_whole_reason_once_and_the_title_of_verdict_json(lost: str, anomaly: str) -> None:
-    judgement = Judgement("invalid", "why. A caveat", core=[1], violations={"stale-read": 3, "lost-write": 2})
-    findings = Findings(judgement, {}, {}, 0, lost=lost)
+    history_check = HistoryCheck("invalid", "why. A caveat", core=[1], violations={"stale-read": 3, "lost-write": 2})
+    findings = Findings(history_check, {}, {}, 0, lost=lost)
     record = verdict_record(RunParams(seed=1), findings, run_dir="x", replay="y", duration_s=5) | {"lost": lost}
     show(record, Console(file=(terminal := io.StringIO()), width=300))
     assert (record["anomaly"], record["violations"]["lost-write"]) == (anomaly, 2)
@@ -178,7 +178,7 @@ def test_the_report_has_the_same_headline_and_names_a_direct_chat_by_its_users(t
     assert "#None" not in page
 
 
-def test_partitions_of_the_chat_are_named_in_words() -> None:
+def test_partitions_of_the_chat_are_described() -> None:
     labels = chat_model().partition(Script().operations)
     assert list(map(chat_model().describe_partition, labels)) == ["the directory", f"chat {CHAT}"]
 
@@ -191,9 +191,11 @@ def test_a_damaged_record_is_quoted_as_json() -> None:
 
 
 def test_verdict_json_counts_the_violations_of_the_history_and_of_the_other_checks() -> None:
-    judgement = Judgement("invalid", "why", core=[1], violations={"stale-read": 3}, active_faults=["kill -9 of node 1"])
+    history_check = HistoryCheck(
+        "invalid", "why", core=[1], violations={"stale-read": 3}, active_faults=["kill -9 of node 1"]
+    )
     findings = Findings(
-        judgement,
+        history_check,
         {},
         {"kill": 1},
         0,

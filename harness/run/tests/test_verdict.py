@@ -10,7 +10,7 @@ import pytest
 from harness.chat.run import chat_sanity_rows
 from harness.chat.workloads.chat import KINDS
 from harness.recorder import Tally
-from harness.run.checker_process import Judgement, parse_checker_output
+from harness.run.checker_process import HistoryCheck, parse_checker_output
 from harness.run.params import RunParams
 from harness.run.verdict import Findings, anomaly_of, decide, sanity_rows, verdict_record
 
@@ -20,7 +20,7 @@ PARAMS = RunParams(seed=1)
 def findings(markers_moved: int = 40, told: dict[str, int] | None = None, **changes: Any) -> Findings:
     """A run with nothing to object to, with these changes."""
     good: dict[str, Any] = {
-        "judgement": Judgement("valid", "all is explained", 0.5, 2000),
+        "history_check": HistoryCheck("valid", "all is explained", 0.5, 2000),
         "operations": {kind: Tally(ok=200, rejected=3) for kind in KINDS},
         "faults": {"kill": 2, "pause": 1},
         "leader_changes": 2,
@@ -63,7 +63,7 @@ def test_a_kind_that_never_succeeded_is_a_doubt(kind: str) -> None:
         ({"markers_moved": 0}, "read marker moves: 0 of at least 1"),
         ({"told": {"events": 48, "socket": 1}}, "messages delivered to subscribers: 49 of at least 50"),
         ({"told": {"events": 800, "socket": 0}}, "messages delivered by /v1/socket: 0 of at least 1"),
-        ({"judgement": Judgement("unknown", "the deadline passed")}, "the deadline passed"),
+        ({"history_check": HistoryCheck("unknown", "the deadline passed")}, "the deadline passed"),
         ({"crashes": ["node 2 exited unexpectedly"]}, "node 2 exited unexpectedly"),
         ({"problems": ["node 1 did not come back"]}, "node 1 did not come back"),
         ({"liveness": "no write through node 3 succeeded"}, "no write through node 3"),
@@ -74,10 +74,10 @@ def test_a_kind_that_never_succeeded_is_a_doubt(kind: str) -> None:
         ),
     ],
 )
-def test_every_doubt_is_unknown_and_said(change: dict[str, Any], said: str) -> None:
+def test_every_doubt_is_unknown_and_reported(change: dict[str, Any], output: str) -> None:
     word, reason = verdict(findings(**change))
     assert word == "unknown"
-    assert said in reason
+    assert output in reason
 
 
 def test_a_longer_run_has_to_show_no_more_than_a_short_one() -> None:
@@ -92,7 +92,7 @@ def test_the_reason_names_the_first_cause_and_the_record_every_doubt() -> None:
     set_up = "users and chats could not be created within 30 s"
     nothing = findings(
         operations={}, faults={}, leader_changes=0, faults_under_load=0, succeeded_under_faults=0,
-        problems=[set_up], judgement=Judgement("unknown", "nothing to check"),
+        problems=[set_up], history_check=HistoryCheck("unknown", "nothing to check"),
     )  # fmt: skip
     assert verdict(nothing) == ("unknown", set_up)
     doubts = verdict_record(PARAMS, nothing, run_dir="runs/x", replay="telegraft demo", duration_s=0.0)["doubts"]
@@ -100,14 +100,14 @@ def test_the_reason_names_the_first_cause_and_the_record_every_doubt() -> None:
     assert len(doubts) == 2 + 1 + len(KINDS) + 3
 
 
-def test_a_crash_that_kept_a_node_from_starting_is_told_once() -> None:
+def test_a_crash_that_kept_a_node_from_starting_is_reported_once() -> None:
     crash = "node 2 exited unexpectedly"
     assert verdict(findings(crashes=[crash], problems=[crash])) == ("unknown", crash)
 
 
 def test_a_violation_stands_whatever_else_went_wrong() -> None:
-    bad = Judgement("invalid", "message 7 was lost", core=[3, 9], anomaly="lost-write")
-    found = findings(judgement=bad, operations={}, faults={}, crashes=["node 2 ended"], interrupted=True)
+    bad = HistoryCheck("invalid", "message 7 was lost", core=[3, 9], anomaly="lost-write")
+    found = findings(history_check=bad, operations={}, faults={}, crashes=["node 2 ended"], interrupted=True)
     assert verdict(found) == ("invalid", "message 7 was lost")
     assert anomaly_of(found) == "lost-write"
 
@@ -138,8 +138,8 @@ def test_the_record_counts_pending_operations_as_unknown() -> None:
 
 
 @pytest.mark.parametrize("stdout", [b"", b"{", b'{"verdict": "splendid"}', b"[]"])
-def test_a_judge_that_says_nothing_readable_is_unknown(stdout: bytes) -> None:
+def test_unreadable_checker_output_is_unknown(stdout: bytes) -> None:
     died = subprocess.CompletedProcess(["judge"], -9, stdout, b"out of memory")
-    judgement = parse_checker_output(died, 1.0)
-    assert judgement.verdict == "unknown"
-    assert "out of memory" in judgement.reason
+    history_check = parse_checker_output(died, 1.0)
+    assert history_check.verdict == "unknown"
+    assert "out of memory" in history_check.reason

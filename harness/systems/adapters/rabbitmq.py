@@ -91,7 +91,7 @@ REPORTED_AFTER_S = 4.0
 
 
 def name_of(node: int) -> str:
-    """Erlang's name of a node."""
+    """Return the Erlang node name."""
     return f"n{node}@{HOST}"
 
 

@@ -90,7 +90,7 @@ class Redis(System):
         return self.leader(sites) is not None
 
     def leader(self, sites: Mapping[int, Site]) -> int | None:
-        """The node that most sentinels name."""
+        """Return the master according to a majority of the sentinels, or None."""
         named: Counter[int] = Counter()
         for site in sites.values():
             with suppress(Exception):  # this sentinel is down

@@ -88,7 +88,7 @@ def test_a_connection_to_a_process_outside_the_nodes_is_named(nodes):
         assert nodes.found() == {"node 2 to a process outside the nodes (TCP port PORT)"}
 
 
-def test_a_connection_to_a_proxy_is_no_bypass(nodes):
+def test_a_connection_to_a_proxy_is_not_a_bypass(nodes):
     for address in (HOST, nodes.sites[1].advertise["peer"]), (nodes.sites[2].host_of(1), nodes.sites[1].bind["peer"]):
         with socket.create_server(address):
             nodes.do(2, f"c = create_connection({address})")
@@ -136,7 +136,7 @@ def test_a_port_that_was_dialed_before_the_run_is_not_exempt(nodes):
     assert nodes.found() == {"to node 1 (TCP port PORT)"}
 
 
-def test_name_lookups_are_no_bypass(nodes, monkeypatch):
+def test_name_lookups_are_not_a_bypass(nodes, monkeypatch):
     monkeypatch.setattr(bypass_detection, "DNS_PORT", nodes.extra, raising=False)
     with socket.create_server((HOST, nodes.extra)), socket.socket(type=socket.SOCK_DGRAM) as resolver:
         resolver.bind((HOST, nodes.extra))

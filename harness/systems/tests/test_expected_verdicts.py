@@ -1,4 +1,4 @@
-"""What a run says of a loss, and the table that holds the verdicts of many runs against those that are expected."""
+"""Messages about lost writes, and the table that compares the verdicts of many runs with the expected ones."""
 
 import io
 from importlib.metadata import EntryPoint
@@ -51,10 +51,10 @@ EMPTY = ("dequeue", None, None, "ok")
         ),
     ],
 )
-def test_only_what_is_certainly_gone_is_called_missing(steps, said, tmp_path):
+def test_only_what_is_certainly_gone_is_called_missing(steps, output, tmp_path):
     with (tmp_path / "history.jsonl").open("wb") as stream:
         recorded(stream, steps)
-    assert lost_writes(tmp_path / "history.jsonl") == said
+    assert lost_writes(tmp_path / "history.jsonl") == output
 
 
 def test_terminal_and_report_open_with_the_loss(tmp_path):
@@ -99,7 +99,7 @@ def test_an_option_can_be_switched_off(given, is_on):
 
 
 @pytest.mark.parametrize("name", registry.BUILT_IN)
-def test_every_system_in_the_box_has_a_control(name):
+def test_every_built_in_system_has_a_control(name):
     adapter = registry.load(name)
     assert {""} <= adapter.expected.keys() <= {"", *adapter.options}
     assert "invalid" in adapter.expected.values()

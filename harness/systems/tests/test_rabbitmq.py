@@ -1,4 +1,4 @@
-"""What the adapter for RabbitMQ makes of deliveries that may come twice."""
+"""The RabbitMQ adapter: duplicate deliveries, startup order and listen addresses."""
 
 import json
 import subprocess

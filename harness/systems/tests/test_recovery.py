@@ -17,7 +17,7 @@ from harness.cli import harness_app
 from harness.faults.schedule import draw_schedule
 from harness.faults.tests.test_nemesis import target
 from harness.recorder import Recorder
-from harness.run.checker_process import Judgement, check_history
+from harness.run.checker_process import HistoryCheck, check_history
 from harness.run.display import Quiet
 from harness.run.keyed_workload import MIXES, KeyedWorkload
 from harness.run.params import RunParams, SystemParams
@@ -31,7 +31,7 @@ from harness.systems.system import Site
 from harness.systems.system_run import SystemRun
 from harness.systems.tests.test_systems import SMALL
 
-VALID = Judgement("valid", "all is explained")
+VALID = HistoryCheck("valid", "all is explained")
 
 
 class Table(System):
@@ -226,8 +226,8 @@ async def test_nodes_that_all_exit_are_restarted_once_and_then_the_run_ends(exit
     assert run.duration_s < 2
     assert run.reached_the_end == (exits == 1)
     if exits == 2:
-        said = "all nodes exited, so the run ended early: node 1 exited unexpectedly"
-        assert decide(run.findings(VALID), []) == ("unknown", said)
+        output = "all nodes exited, so the run ended early: node 1 exited unexpectedly"
+        assert decide(run.findings(VALID), []) == ("unknown", output)
 
 
 def test_bypasses_are_named_unless_their_port_is_declared_uncut(tmp_path):

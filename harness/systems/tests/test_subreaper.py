@@ -1,4 +1,4 @@
-"""Programs that a program leaves behind belong to the reaper, and end with it."""
+"""The subreaper adopts a program's orphans, and kills them when the program exits."""
 
 import os
 import subprocess

@@ -1,5 +1,4 @@
-"""Other systems through the harness: adapters, doors, what is known of an operation's end, and what is said of a
-run."""
+"""Testing other systems: adapters, proxies, operation outcomes and verdict messages."""
 
 import io
 import json
@@ -24,7 +23,7 @@ from harness.cli import harness_app
 from harness.faults.schedule import draw_schedule
 from harness.recorder import Recorder
 from harness.report import write_report
-from harness.run.checker_process import Judgement, check_history
+from harness.run.checker_process import HistoryCheck, check_history
 from harness.run.display import Quiet
 from harness.run.keyed_workload import MIXES, KeyedWorkload
 from harness.run.params import DEFAULT_FAULTS, RunParams
@@ -81,8 +80,8 @@ def test_a_run_is_described_by_its_adapter_and_can_be_repeated(tmp_path):
         (str(SMALL), "", [], ("disk-full",), "disk-full needs a node of Telegraft"),
     ],
 )
-def test_what_cannot_be_tested_is_refused_in_words(system, model, options, faults, said):
-    with pytest.raises(SystemUnusable, match=said):
+def test_what_cannot_be_tested_is_rejected_with_a_message(system, model, options, faults, output):
+    with pytest.raises(SystemUnusable, match=output):
         params_for(RunParams(seed=1, faults=faults), system, model, options)
 
 
@@ -98,12 +97,12 @@ def test_what_cannot_be_tested_is_refused_in_words(system, model, options, fault
         (["--system", str(SMALL), "--lose-unsynced", "--faults", "pause"], "--lose-unsynced", "lost at a kill"),
     ],
 )
-def test_an_option_that_would_have_no_effect_is_refused(chosen, option, said, monkeypatch):
+def test_an_option_that_would_have_no_effect_is_refused(chosen, option, output, monkeypatch):
     monkeypatch.setattr(cli, "execute_run", lambda *_, **__: 0)
     result = CliRunner(env={"COLUMNS": "400", "NO_COLOR": "1"}).invoke(harness_app, ["run", *chosen])
     assert result.exit_code == 2
     assert f"Invalid value for {option}" in result.output
-    assert said in result.output
+    assert output in result.output
 
 
 @pytest.mark.parametrize(
@@ -114,19 +113,19 @@ def test_an_option_that_would_have_no_effect_is_refused(chosen, option, said, mo
         (["--faults", "none"], "ran with "),
         (["--faults", "all,clock-step"], "ran with kill, pause, partition, client-link, clock-step"),
         (["--faults", "clock-step"], "ran with clock-step"),
-        (["--faults", "kill,disk-slow"], "disk-slow needs a node of Telegraft"),
+        (["--faults", "kill,disk-slow"], "this system does not support disk-slow"),
         (
             ["--faults", ",".join(DEFAULT_FAULTS)],
             "ran with kill, pause, partition, client-link",
         ),  # was the default once
-        (["--faults", "disk-full,disk-slow"], "disk-full, disk-slow need a node of Telegraft"),
+        (["--faults", "disk-full,disk-slow"], "this system does not support disk-full, disk-slow"),
     ],
 )
-def test_faults_that_were_asked_for_are_carried_out_or_refused(chosen, ends, monkeypatch):
+def test_faults_that_were_asked_for_are_injected_or_rejected(chosen, ends, monkeypatch):
     monkeypatch.setattr(cli, "execute_run", lambda params, *_, **__: print("ran with", ", ".join(params.faults)))
     runner = CliRunner(env={"COLUMNS": "400", "NO_COLOR": "1"})
-    said = runner.invoke(harness_app, ["run", "--system", str(SMALL), *chosen]).output
-    assert f"{ends}\n" in said or f"{ends}. Faults of other systems are kill, pause, partition, client-link" in said
+    output = runner.invoke(harness_app, ["run", "--system", str(SMALL), *chosen]).output
+    assert f"{ends}\n" in output or f"{ends}; expected any of kill, pause, partition, client-link" in output
 
 
 def test_a_run_with_room_for_one_fault_kills_the_leader():
@@ -152,7 +151,7 @@ def test_a_system_has_the_name_that_its_adapter_gives(tmp_path):
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("import nothing_of_the_kind", "does not load: ModuleNotFoundError"),
+        ("import nothing_of_the_kind", "cannot be loaded: ModuleNotFoundError"),
         ("x = 1", "needs one subclass of telegraft.harness.systems.System, and has none"),
         (
             "from harness.systems import System\nclass Half(System): ...",
@@ -160,14 +159,14 @@ def test_a_system_has_the_name_that_its_adapter_gives(tmp_path):
         ),
     ],
 )
-def test_an_adapter_that_cannot_be_used_says_why(text, said, tmp_path):
+def test_an_adapter_that_cannot_be_used_says_why(text, output, tmp_path):
     path = tmp_path / "mine.py"
     path.write_text(text)
-    with pytest.raises(match=said):
+    with pytest.raises(match=output):
         load(str(path))
 
 
-def test_a_new_adapter_has_everything_but_the_answers(tmp_path):
+def test_a_new_adapter_is_complete_except_for_its_methods(tmp_path):
     path = tmp_path / "mine.py"
     runner = CliRunner()
     written = runner.invoke(harness_app, ["new-system", str(path)])
@@ -223,7 +222,7 @@ async def test_the_chat_is_a_system_like_others(model):
 
 
 @pytest.fixture
-def a_run(tmp_path):
+def make_run(tmp_path):
     """Makes a run without faults of an adapter, which is not started."""
     with ExitStack() as files:
 
@@ -242,12 +241,12 @@ def ask(run, f, outcome, **more):
     run.recorder.complete(0, outcome, {"request": {"key": "a"}, **more})
 
 
-RIGHT = Judgement("valid", "one order explains all")
+RIGHT = HistoryCheck("valid", "one order explains all")
 
 
-def test_a_run_without_faults_says_that_the_adapter_works_and_how_to_go_on(a_run, tmp_path, monkeypatch):
+def test_a_run_without_faults_says_that_the_adapter_works_and_how_to_go_on(make_run, tmp_path, monkeypatch):
     monkeypatch.chdir(SMALL.parent)
-    run = a_run()
+    run = make_run()
     for f, outcome in (("read", "ok"), ("write", "ok"), ("write", "fail")):
         ask(run, f, outcome)
     found = run.findings(RIGHT)
@@ -258,15 +257,15 @@ def test_a_run_without_faults_says_that_the_adapter_works_and_how_to_go_on(a_run
         "headline": "the adapter works and every reply was correct. No faults were injected",
         "hints": [
             "Operations succeeded through every node: read 1, write 1 of 2",
-            "For this first look 2 operations are enough. A run with faults needs 200: if it has too few, give "
-            "it a longer --duration",
+            "2 operations are enough for a smoke test. A run with faults needs 200; if it has too few, "
+            "increase --duration",
         ],
         "go_on": go_on,
     }
     assert EXIT_CODES[record["verdict"]] == 0
     stream = io.StringIO()
     show(record, Console(file=stream, width=300))
-    assert stream.getvalue().startswith("VALID  The adapter works, and every reply was right. No fault has struck")
+    assert stream.getvalue().startswith("VALID  The adapter works and every reply was correct. No faults were")
     assert go_on in stream.getvalue()
     run.folder.write_json(run.folder.verdict, record)
     page = write_report(run.folder.path).read_text()
@@ -274,18 +273,18 @@ def test_a_run_without_faults_says_that_the_adapter_works_and_how_to_go_on(a_run
     assert f'<code id="go-on">{go_on}</code>' in page
 
 
-def test_replies_that_could_not_be_checked_are_not_called_right(a_run):
-    run = a_run()
+def test_replies_that_could_not_be_checked_are_not_called_right(make_run):
+    run = make_run()
     ask(run, "read", "ok")
     ask(run, "write", "ok")
-    found = run.findings(Judgement("unknown", "the checker did not end"))
+    found = run.findings(HistoryCheck("unknown", "the checker did not end"))
     record = verdict_record(run.params, found, run_dir="x", replay="y", duration_s=5) | run.verdict_extras()
     assert (record["verdict"], record["reason"]) == ("unknown", "the checker did not end")
     assert record["adapter"]["headline"] == "the adapter works, but its replies could not be checked"
 
 
-def test_an_operation_that_never_succeeds_is_told_with_its_usual_error(a_run):
-    run = a_run()
+def test_an_operation_that_never_succeeds_is_reported_with_its_most_common_error(make_run):
+    run = make_run()
     ask(run, "read", "ok")
     for detail in ("no connection", "KeyError: 1", "KeyError: 2"):
         ask(run, "write", "fail", detail=detail)
@@ -295,32 +294,34 @@ def test_an_operation_that_never_succeeds_is_told_with_its_usual_error(a_run):
     assert (told["works"], told["headline"], told["go_on"]) == (False, "the adapter does not work yet", "")
 
 
-def test_wrong_answers_without_faults_are_first_sought_in_the_adapter(a_run):
-    run = a_run()
+def test_wrong_answers_without_faults_point_to_the_adapter(make_run):
+    run = make_run()
     ask(run, "read", "ok")
     ask(run, "write", "ok")
-    run.findings(Judgement("invalid", "a stale read"))
-    assert "look first whether `ask` returns" in run.verdict_extras()["adapter"]["hints"][-1]
+    run.findings(HistoryCheck("invalid", "a stale read"))
+    assert "first check that `ask` returns" in run.verdict_extras()["adapter"]["hints"][-1]
 
 
-async def test_nobody_waits_for_nodes_that_cannot_become_healthy(a_run, tmp_path, autojump_clock):
+async def test_the_wait_ends_early_if_the_cluster_cannot_become_healthy(make_run, tmp_path, autojump_clock):
     def missing(more, crashed=""):
         path = tmp_path / f"adapter{len(more)}.py"
         path.write_text(f"{SMALL.read_text()}\n\n{more}")
-        run = a_run(path)
+        run = make_run(path)
         node = SimpleNamespace(crashed=crashed)
         return run._wait_until_healthy(SimpleNamespace(sites={}, nodes={1: node}), at_start=True)
 
     replaced = "async def is_healthy(self, sites):\n    {}\nSmallStore.is_healthy = is_healthy\n"
     began_s = trio.current_time()
-    said = await missing(replaced.format("raise NotImplementedError('ask each node')"))
-    assert re.fullmatch(r": `is_healthy` .* failed: NotImplementedError: ask each node \(adapter.*py, line \d+\)", said)
+    output = await missing(replaced.format("raise NotImplementedError('ask each node')"))
+    assert re.fullmatch(
+        r": `is_healthy` .* failed: NotImplementedError: ask each node \(adapter.*py, line \d+\)", output
+    )
     assert await missing(replaced.format("return False"), "exit code 2") == ": node 1 exited unexpectedly"
     assert trio.current_time() == began_s
-    said = await missing(replaced.format("return {}['role']"))
-    assert said.startswith(" within 60 s. `is_healthy` of the adapter failed: KeyError: 'role' (")
-    said = await missing(replaced.format("return False") + "SmallStore.patience_s = 90\n")
-    assert said.startswith(" within 90 s.")
+    output = await missing(replaced.format("return {}['role']"))
+    assert output.startswith(" within 60 s. `is_healthy` of the adapter failed: KeyError: 'role' (")
+    output = await missing(replaced.format("return False") + "SmallStore.patience_s = 90\n")
+    assert output.startswith(" within 90 s.")
 
 
 # --- what is known of an operation's end ---------------------------------------------------------------------------
@@ -370,7 +371,7 @@ SITES = {node: Site(node, Path(), {}, {}) for node in (1, 2, 3)}
         (ValueError("no idea"), "read", "fail"),
     ],
 )
-async def test_only_a_certain_refusal_says_that_nothing_was_done(answer, f, outcome, autojump_clock):
+async def test_only_a_definite_rejection_counts_as_failed(answer, f, outcome, autojump_clock):
     system = Scripted([answer, 7])
     caller = SystemCaller(system, SITES, 0)
     done = await caller.call(f, {"key": "x", "value": 1}, node=None, timeout_s=2)
@@ -390,7 +391,7 @@ async def test_without_a_connection_nothing_was_sent(autojump_clock):
     assert (await caller.call("write", {"key": "x", "value": 1}, node=None, timeout_s=2)).outcome == "ok"
 
 
-async def test_a_thread_that_nobody_waits_for_closes_its_connection_itself():
+async def test_an_abandoned_thread_closes_its_connection_itself():
     may_end, closed = threading.Event(), threading.Event()
     with trio.move_on_after(0.01):
         await call_adapter(may_end.wait, on_abandoned=lambda result: closed.set() if result else None)
@@ -464,7 +465,7 @@ sys.stdin.read()
 
 
 @pytest.mark.long
-async def test_a_partition_cuts_the_node_that_dials_and_nobody_else():
+async def test_a_partition_cuts_the_node_that_dials_and_no_other():
     from harness.cluster.ports import free_ports
 
     real, door = free_ports(2)
@@ -526,7 +527,7 @@ async def test_nothing_but_the_nodes_own_files_and_logs_stays_behind(tmp_path):
 # --- runs ------------------------------------------------------------------------------------------------------
 
 
-def test_what_was_lost_is_said_first(tmp_path):
+def test_lost_writes_are_reported_first(tmp_path):
     recorder = Recorder(io.BytesIO(), lanes=4, clock_ns=iter(range(0, 10**12, 10**9)).__next__)
     stream = recorder._stream
 
@@ -552,7 +553,7 @@ def test_what_was_lost_is_said_first(tmp_path):
 
 
 @pytest.mark.parametrize("model", MIXES)
-async def test_clients_ask_what_the_model_knows(model, tmp_path, autojump_clock):
+async def test_clients_use_the_operations_of_the_model(model, tmp_path, autojump_clock):
     """One right object, behind every node."""
     values = {}
 
@@ -589,7 +590,7 @@ async def test_clients_ask_what_the_model_knows(model, tmp_path, autojump_clock)
     assert (found.verdict, found.operations > 100) == ("valid", True), found
 
 
-async def test_those_that_only_read_look_where_others_write(autojump_clock):
+async def test_read_only_clients_follow_the_keys_of_writers(autojump_clock):
     class SlowToWrite(Scripted):
         async def ask(self, connection, f, key, value):
             await trio.sleep(1 if f == "write" else 0)

@@ -224,7 +224,7 @@ SEEN = {
 """Planted bugs, and a run of three nodes, as kind and seed, in which lockstep is the first to object: in a step it is
 asked before the invariants of the world. Other seeds are tried after it."""
 
-MOST_SEEDS = 20
+MAX_SEEDS = 20
 """Each of these bugs shows in the runs of many seeds. A rare one has a test of its own."""
 
 ONLY_SEEN = (
@@ -251,7 +251,7 @@ def objection(name: str, seed: int) -> str | None:
 @pytest.mark.parametrize("name", SEEN)
 def test_lockstep_is_the_first_to_see(name: str) -> None:
     kind, known = SEEN[name]
-    replay = first_found(seeds_from(known, MOST_SEEDS), lambda seed: objection(name, seed))
+    replay = first_found(seeds_from(known, MAX_SEEDS), lambda seed: objection(name, seed))
     command = "replay: .venv/bin/python -m harness.simulation.campaigns.lockstep"
     assert re.fullmatch(rf"{command} \d+ --nodes 3 --kind {kind}", replay)
 
@@ -291,7 +291,7 @@ def test_nobody_else_sees(name: str) -> None:
                 return None
         return True
 
-    assert first_found(seeds_from(known, MOST_SEEDS), ends_well)
+    assert first_found(seeds_from(known, MAX_SEEDS), ends_well)
 
 
 def test_the_state_machine_sees_a_planted_bug() -> None:

@@ -27,7 +27,7 @@ from harness.bench.load.runner import (
 )
 from harness.bench.tests.small_server import answer
 from harness.recorder import Recorder
-from harness.run.checker_process import Judgement
+from harness.run.checker_process import HistoryCheck
 from impl.chat.commands import ReadMessages, Send
 
 runner = CliRunner(env={"COLUMNS": "400", "NO_COLOR": "1"})
@@ -45,7 +45,7 @@ RUNS = [run(Load("send", 4), 100), run(Load("send", 16), 300, busy=0.9), run(Loa
 
 
 def test_the_page_is_complete_and_escaped_and_runs_nothing():
-    page = render(results.make_report(["http://x/<i>"], RUNS, Judgement("valid", "explained")))
+    page = render(results.make_report(["http://x/<i>"], RUNS, HistoryCheck("valid", "explained")))
     assert "<b>&timeout" not in page
     assert "1 &lt;b&gt;&amp;timeout" in page
     assert "<i>" not in page

@@ -18,7 +18,7 @@ from harness.chat.day.script import Phase
 from harness.chat.run import Observer
 from harness.faults.schedule import draw_schedule
 from harness.recorder import EndType, Recorder, Value
-from harness.run.checker_process import Judgement
+from harness.run.checker_process import HistoryCheck
 from harness.run.display import Display
 from harness.run.recorded_calls import Completion, RecordedCaller
 from harness.run.run_folder import create
@@ -73,7 +73,7 @@ def checked_day(
     run = DayRun(params, schedule, run_folder, recorder, Display())
     run.time_scale = time_scale
     run.outcomes += [PhaseOutcome("grow", 0.0, 30.0, True), PhaseOutcome("shrink", 30.0, 10.0, True)]
-    word, reason = decide(run.findings(Judgement("valid", "all is explained")), [])
+    word, reason = decide(run.findings(HistoryCheck("valid", "all is explained")), [])
     return run.verdict_extras(), word, reason
 
 
@@ -113,7 +113,7 @@ async def test_a_day_reports_its_phases_and_faults(tmp_path: Path, monkeypatch: 
     cluster = prepare_day(tmp_path, "day")
     await run.inject_faults(cluster, Observer(cluster, run.recorder))
     assert said == ["phase 1 of 3: a", "phase 2 of 3: b", "phase 3 of 3: c"]
-    assert run.findings(Judgement("valid", "all is explained")).faults == {"restart": 2}
+    assert run.findings(HistoryCheck("valid", "all is explained")).faults == {"restart": 2}
 
 
 async def test_a_command_of_the_operator_is_repeated_until_it_succeeds(autojump_clock: trio.testing.MockClock) -> None:

@@ -157,7 +157,7 @@ async def test_subscribers_open_web_sockets_over_tls(tmp_path):
 
 
 def test_a_secured_run_needs_sessions_and_is_replayed_as_one(tmp_path):
-    with pytest.raises(ValueError, match="set sessions, too"):
+    with pytest.raises(ValueError, match="secured requires sessions"):
         RunParams(seed=1, secured=True)
     command = RunParams(seed=1, secured=True, sessions=True).replay_command(tmp_path)
     assert command.startswith("telegraft harness run --name demo --seed 1 ")

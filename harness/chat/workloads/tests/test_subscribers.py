@@ -224,7 +224,7 @@ def _hasty(catch_up):
     return wrong
 
 
-MOST_SEEDS = 5
+MAX_SEEDS = 5
 """Within which a bug has to show."""
 
 ANSWERS_FROM_THE_PAST = Bug(
@@ -248,7 +248,7 @@ ANSWERS_FROM_THE_PAST = Bug(
 async def test_a_injected_bug_is_found_and_named(bug, what, tmp_path, small_limits, autojump_clock):
     found = []
     with injected(bug):
-        for seed in range(1, MOST_SEEDS + 1):
+        for seed in range(1, MAX_SEEDS + 1):
             if not found:
                 (folder := tmp_path / str(seed)).mkdir()
                 found = await wrong_streams(folder, seed)
@@ -326,7 +326,7 @@ async def test_a_session_that_has_ended_brings_no_later_message(monkeypatch, aut
     monkeypatch.setattr("harness.chat.workloads.subscribers.TRANSPORTS", ("socket",))  # the others need a network
     assert await in_sessions(1) == ("", "")
     with injected(BUGS["heard-after-log-out"]):
-        for seed in seeds_from(1, MOST_SEEDS):
+        for seed in seeds_from(1, MAX_SEEDS):
             violation, _ = await in_sessions(seed)
             if violation:
                 break
