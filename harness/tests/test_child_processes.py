@@ -42,7 +42,7 @@ TELEGRAFT = str(Path(sys.executable).with_name("telegraft"))
 
 
 @pytest.mark.parametrize(
-    ("command", "said"),
+    ("command", "output"),
     [([*node_command(Path("node.toml")), "--help"], "--config"), ([TELEGRAFT, "--version"], "telegraft ")],
     ids=["a node", "the command"],
 )

@@ -73,7 +73,7 @@ def commands_in(text: str) -> Iterator[str]:
 
 @pytest.mark.parametrize("name", TEXTS)
 def test_commands_and_their_flags_exist(name: str) -> None:
-    assert [said for line in commands_in(TEXTS[name]) if (said := mistake_in(line))] == []
+    assert [mistake for line in commands_in(TEXTS[name]) if (mistake := mistake_in(line))] == []
 
 
 @pytest.mark.parametrize(

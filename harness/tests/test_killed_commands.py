@@ -42,7 +42,7 @@ CALLS = {
     "run_explorer(TWO_SERVERS, symmetry=False, workers=1)",
     "a scaling case": "from harness.bench.checker import scaling; scaling.measure(scaling.QUICK, rounds=1, log=print)",
     "log recovery": "from harness.bench import storage; storage._recover_in_new_processes(Path('.'), 1, cold=False)",
-    "a run": "from harness.systems import expected_verdicts as verdicts; verdicts.run_once('etcd', '', 1, 1.0, Path('out'))",
+    "a run": "from harness.systems import expected_verdicts as v; v.run_once('etcd', '', 1, 1.0, Path('out'))",
 }
 """Code that starts a process and waits for it."""
 
@@ -81,7 +81,7 @@ def fake_program(server: socket.socket, tmp_path: Path) -> str:
 
 
 def output_after_exit(command, number: signal.Signals, server: socket.socket, folder: Path) -> bytes:
-    """Send a signal to the command once its child has begun. Returns what the child still says."""
+    """Signal the command once its child has started, and return the child's later output."""
     environment = {
         **os.environ,
         "PATH": f"{folder}:{os.environ['PATH']}",

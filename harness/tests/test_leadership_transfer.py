@@ -46,10 +46,10 @@ class Ended:
 
 
 def handed_over_to(log: str) -> tuple[int, int] | None:
-    """The node to which, and in which term, if the log of a node says that it handed leadership over."""
+    """Return the target and the term of the leadership transfer in a node's log, or None."""
     records = [json.loads(line) for line in log.splitlines() if line.startswith("{")]
     output = [record for record in records if record["event"] == "leadership handed over"]
-    return (output[-1]["to"], output[-1]["term"]) if said else None
+    return (output[-1]["to"], output[-1]["term"]) if output else None
 
 
 async def stop_leader(cluster: Cluster) -> Ended:

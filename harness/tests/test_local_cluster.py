@@ -113,7 +113,7 @@ class Cluster:
 
 
 class Killed(NamedTuple):
-    """A cluster whose nodes were all killed, and what clients had been told by then."""
+    """A cluster whose nodes were all killed, and the responses that clients had received."""
 
     cluster: Cluster
     user: str

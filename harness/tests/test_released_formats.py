@@ -1,13 +1,14 @@
-"""What earlier releases have stored opens, whole: the files in ``released/`` were written by them.
+"""Data that earlier releases stored, kept in ``released/``, still opens without loss.
 
 ``format_1`` was written by commit d55c160. ``group.tar.xz``: the directories of three nodes, stopped in order, each
 with a snapshot, a log and ``chat.db``; ``chat.backup`` was taken on the way. ``expected.json``: what the API answered
-at the end. ``run/``: a recorded run of the harness, with traces of a group in virtual time. ``format_2`` has accounts,
-sessions, roles, direct chats, read markers, profiles, messages about others, and rows of a custom state machine.
+at the end. ``run/``: a recorded run of the harness, with traces of a cluster in virtual time. ``format_2`` has
+accounts, sessions, roles, direct chats, read markers, profiles, messages about others, and rows of a custom state
+machine.
 
 ``format_2_70af380`` was written by commit 70af380. It requires logins, and adds administrators, program tokens, closed
-accounts, deleted chats and texts, batches and a search index. Nodes 2 and 3 have chat operations both in a snapshot
-and in the log after it. ``requests`` in ``expected.json`` are recorded HTTP responses, without ``as_of`` and error
+accounts, deleted chats and texts, batches and a search index. Nodes 2 and 3 have chat operations both in a snapshot and
+in the log after it. ``requests`` in ``expected.json`` are recorded HTTP responses, without ``as_of`` and error
 messages. ``run.tar.xz`` is a ``--sessions --trace`` run of real processes. Left out: lock files, ``log.reserve-*``, the
 option ``state_machine`` (``PROGRAM``), and the data directories of the run.
 
@@ -87,7 +88,7 @@ def unpack(archive: Path, folder: Path) -> None:
 
 
 async def differences(node: ChatNode, expected) -> list[str]:
-    """What this node answers otherwise than ``expected.json`` says."""
+    """Return the differences between this node's responses and ``expected.json``."""
 
     async def query(question):
         if expected.get("login_required"):

@@ -19,7 +19,7 @@ PATIENCE_S = 240.0
 """For anything a busy machine takes its time for."""
 
 FULL = Path("/dev/full")
-"""Of Linux. Elsewhere nobody reads the log either."""
+"""Linux only; on other systems the log has no reader instead."""
 
 
 def is_ready(url: str) -> bool:

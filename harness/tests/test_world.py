@@ -193,7 +193,7 @@ def test_snapshot_of_another_state_is_detected() -> None:
 
 
 def test_vote_of_a_lost_incarnation_is_detected() -> None:
-    """Were the members to count whom they should not, the judge would say so: it counts for itself."""
+    """The invariant checker counts quorums itself, so it detects a core that counts wrongly."""
     world = World(3)
     world.wipe(2)
     world.wipe(3)

@@ -32,7 +32,7 @@ with socket.create_server(("127.0.0.1", int(sys.argv[1]))) as listener:
 
 
 class Clocks(System):
-    """Nodes that say what time it is."""
+    """Nodes that report their wall-clock time."""
 
     ports = ("client",)
 

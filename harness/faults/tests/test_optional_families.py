@@ -148,7 +148,7 @@ def test_a_leader_has_to_change_in_a_short_run_too():
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    ("right", "wrong", "faults", "said"),
+    ("right", "wrong", "faults", "output"),
     [
         ("site.sites[1].advertise", "site.sites[1].bind", "partition", "nodes bypass the proxies|bypassed the proxies"),
         ("opened(site.advertise", "opened(site.bind", "client-link", "clients bypassed the proxies"),

@@ -12,7 +12,7 @@ from harness.run.machine_load import LoadMonitor
 
 
 class Kernel:
-    """What /proc says of one process, 7, and of the processors."""
+    """A fake /proc with the counters of process 7 and of the CPUs."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder

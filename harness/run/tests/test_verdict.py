@@ -55,7 +55,7 @@ def test_a_kind_that_never_succeeded_is_a_doubt(kind: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("change", "said"),
+    ("change", "output"),
     [
         ({"faults_under_load": 0}, "faults injected while clients were active: 0 of at least 1"),
         ({"succeeded_under_faults": 99}, "operations that succeeded under faults: 99 of at least 100"),

@@ -39,7 +39,7 @@ EMPTY = ("dequeue", None, None, "ok")
 
 
 @pytest.mark.parametrize(
-    ("steps", "said"),
+    ("steps", "output"),
     [
         ([("read", None, [], "ok"), ("add", 1, None, "ok")], ""),
         ([("add", 1, None, "info"), ("read", None, [], "ok")], ""),

@@ -65,7 +65,7 @@ def test_a_run_is_described_by_its_adapter_and_can_be_repeated(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("system", "model", "options", "faults", "said"),
+    ("system", "model", "options", "faults", "output"),
     [
         ("nothing", "", [], (), "unknown system 'nothing'; expected one of chat"),
         ("missing.py", "", [], (), "there is no file missing.py"),
@@ -86,7 +86,7 @@ def test_what_cannot_be_tested_is_rejected_with_a_message(system, model, options
 
 
 @pytest.mark.parametrize(
-    ("chosen", "option", "said"),
+    ("chosen", "option", "output"),
     [
         (["--model", "kv"], "--model", "model 'kv' requires --state-machine or --system"),
         (["--model", "chat", "--option", "x"], "--option", "--option requires --system"),
@@ -149,7 +149,7 @@ def test_a_system_has_the_name_that_its_adapter_gives(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "output"),
     [
         ("import nothing_of_the_kind", "cannot be loaded: ModuleNotFoundError"),
         ("x = 1", "needs one subclass of telegraft.harness.systems.System, and has none"),
@@ -328,7 +328,7 @@ async def test_the_wait_ends_early_if_the_cluster_cannot_become_healthy(make_run
 
 
 class Scripted(System):
-    """Does what the test says."""
+    """An adapter whose behavior the test controls."""
 
     def __init__(self, answers, refuses=()):
         super().__init__()
@@ -486,7 +486,7 @@ async def test_a_partition_cuts_the_node_that_dials_and_no_other():
         async with trio.open_nursery() as nursery:
             nursery.start_soon(doors.serve)
             with trio.fail_after(60):
-                while True:  # the door opens when somebody listens behind it
+                while True:  # the proxy listens once the node does
                     try:
                         stream = await trio.open_tcp_stream(HOST, door)
                         break
