@@ -128,10 +128,10 @@ def test_cluster_up_does_not_bootstrap_a_node_again(script: Script) -> None:
         stack.callback(up.wait, PATIENCE_S)
         stack.callback(up.terminate)
         cluster.wait(lambda: script.leader_seen_by(2) and script.leader_seen_by(3))
-        output = cluster.output.read_text()
-        assert "node 1  cannot be started: its data" in output
+        printed = cluster.output.read_text()
+        assert "node 1  cannot be started: its data" in printed
         assert script.texts(3) == script.acknowledged
-        steps = [line.split() for line in output.splitlines() if line.startswith("  telegraft")]
+        steps = [line.split() for line in printed.splitlines() if line.startswith("  telegraft")]
         assert [step[1] for step in steps] == ["member", "init", "node", "member"]
         for step in steps:
             words = [str(cluster.folder / word) if word.endswith("node.toml") else word for word in step[1:]]
