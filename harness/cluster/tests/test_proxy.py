@@ -38,7 +38,7 @@ async def connection(link: MemoryLink) -> AsyncIterator[End]:
     """The dialling side of one connection through the link."""
     mine, accepted = trio.testing.memory_stream_pair()
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(link.carry, accepted)
+        nursery.start_soon(link.handle_connection, accepted)
         await trio.testing.wait_all_tasks_blocked()
         yield mine
         nursery.cancel_scope.cancel()

@@ -16,7 +16,7 @@ from harness.faults.schedule import GAP_S, Schedule, draw_schedule, fault_interv
 from harness.faults.tests.test_nemesis import plan, target
 from harness.faults.tests.test_optional_families import params as system_params
 from harness.recorder import Recorder
-from harness.run.display import Quiet
+from harness.run.display import Display
 from harness.run.params import DEFAULT_FAULTS, SYSTEM_FAULTS, RunParams
 from harness.run.run_folder import create, load_params
 from harness.run.tests.test_verdict import findings
@@ -68,7 +68,7 @@ async def verdict_after(params, plans, tmp_path, down=()):
     schedule, recorder, here = Schedule(1, 4, plans), Recorder(io.BytesIO(), lanes=1), target(params.nodes)
     for node in down:
         here.cluster.nodes[node].state = "down"
-    run = ChatRun(params, schedule, create(tmp_path, params, schedule), recorder, Quiet())
+    run = ChatRun(params, schedule, create(tmp_path, params, schedule), recorder, Display())
     run.nemesis = Nemesis(schedule, here, recorder)
     await run.nemesis.run()
     found = run.findings(findings().history_check)

@@ -64,7 +64,7 @@ def test_a_verdict_says_what_was_found_and_where_to_look() -> None:
 
 def test_a_command_to_copy_is_one_line_however_long():
     replay = "telegraft harness run --seed 77 " + "--faults kill,pause " * 10
-    assert f"run it again    {replay}\n" in shown(RECORD | {"replay": replay})
+    assert f"replay          {replay}\n" in shown(RECORD | {"replay": replay})
 
 
 def test_nodes_that_differ_are_not_a_contradiction_of_replies():

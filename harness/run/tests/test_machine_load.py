@@ -80,4 +80,4 @@ def test_a_system_that_counts_no_waiting_is_measured_by_its_load(
     machine = LoadMonitor(lambda: [7], tmp_path)
     machine.sample(1.0)
     assert machine.slowdown == 3.0
-    assert "load 6 on 2 processors" in machine.record()["busy"]
+    assert "load 6 on 2 CPUs" in machine.record()["busy"]

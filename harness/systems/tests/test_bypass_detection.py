@@ -155,7 +155,7 @@ def test_a_wildcard_listener_is_not_taken_for_a_remote_host(far_host, named, mon
     }
     monkeypatch.setattr(sockets, "tcp_sockets", lambda state: table.get(state, []))
     monkeypatch.setattr(sockets, "descriptors", lambda processes: {2: (0, 0)})
-    monkeypatch.setattr(sockets, "all_udp", list)
+    monkeypatch.setattr(sockets, "udp_sockets", list)
     assert len(BypassDetector({1: Site(1, Path(), {}, {})}, lambda node: []).poll()) == named
 
 

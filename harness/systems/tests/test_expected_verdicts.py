@@ -10,7 +10,7 @@ from harness.faults.schedule import draw_schedule
 from harness.recorder import Recorder
 from harness.report import write_report
 from harness.run.checker_process import check_history
-from harness.run.display import Quiet
+from harness.run.display import Display
 from harness.run.params import RunParams
 from harness.run.run_folder import create
 from harness.run.summary import show
@@ -63,7 +63,7 @@ def test_terminal_and_report_open_with_the_loss(tmp_path):
     folder = create(tmp_path, params, schedule)
     with folder.history.open("wb") as stream:
         recorder = recorded(stream, [("add", 7, None, "ok"), ("add", 8, None, "ok"), ("read", None, [8], "ok")])
-    run = SystemRun(params, schedule, folder, recorder, Quiet())
+    run = SystemRun(params, schedule, folder, recorder, Display())
     run.system.uncut = ("votes",)
     found = run.findings(check_history(folder.history, 60, "set", "key"))
     record = verdict_record(params, found, run_dir="x", replay="y", duration_s=5) | run.verdict_extras()
@@ -143,4 +143,4 @@ def test_one_verdict_that_is_not_as_expected_shows_in_the_status(strong, weak, s
 def test_a_system_that_is_named_and_not_installed_shows_nothing(monkeypatch, capsys):
     monkeypatch.setattr("harness.systems.adapters.executables.find", lambda *names: "")
     assert expected_verdicts.main(["etcd"]) == 3
-    assert "etcd is not there" in capsys.readouterr().err
+    assert "etcd is not installed" in capsys.readouterr().err

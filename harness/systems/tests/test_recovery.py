@@ -18,7 +18,7 @@ from harness.faults.schedule import draw_schedule
 from harness.faults.tests.test_nemesis import target
 from harness.recorder import Recorder
 from harness.run.checker_process import HistoryCheck, check_history
-from harness.run.display import Quiet
+from harness.run.display import Display
 from harness.run.keyed_workload import MIXES, KeyedWorkload
 from harness.run.params import RunParams, SystemParams
 from harness.run.run_folder import create
@@ -78,7 +78,7 @@ def system_run(system, folder, history, **changes):
     params = SystemParams(seed=1, clients=4, adapter=str(SMALL), model="register", operations=("read", "write"))
     params = params.model_copy(update=changes)
     schedule = draw_schedule(params)
-    run = SystemRun(params, schedule, create(folder, params, schedule), Recorder(history, lanes=4), Quiet())
+    run = SystemRun(params, schedule, create(folder, params, schedule), Recorder(history, lanes=4), Display())
     run.system = system
     return run
 
@@ -220,7 +220,7 @@ class Exiting(Run):
 async def test_nodes_that_all_exit_are_restarted_once_and_then_the_run_ends(exits, tmp_path, autojump_clock):
     params = RunParams(seed=1, duration_s=600, faults=())
     schedule, cluster = draw_schedule(params), target().cluster
-    run = Exiting(params, schedule, create(tmp_path, params, schedule), Recorder(io.BytesIO(), lanes=1), Quiet())
+    run = Exiting(params, schedule, create(tmp_path, params, schedule), Recorder(io.BytesIO(), lanes=1), Display())
     run.exits, run._with_cluster = exits, lambda: run._with_nodes(cluster)
     await run.run_phases()
     assert run.duration_s < 2
@@ -239,7 +239,7 @@ def test_bypasses_are_named_unless_their_port_is_declared_uncut(tmp_path):
     run.cluster = SimpleNamespace(nodes={}, sites=sites, links=SimpleNamespace(bypasses=seen))
     word, reason = decide(run.findings(VALID), [])
     assert word == "unknown"
-    assert "has cut it: node 2 to node 1 (UDP port 8). " in reason
+    assert "did not affect it: node 2 to node 1 (UDP port 8). " in reason
 
 
 def test_lose_unsynced_without_any_write_is_unknown(tmp_path):

@@ -24,7 +24,7 @@ from harness.faults.schedule import draw_schedule
 from harness.recorder import Recorder
 from harness.report import write_report
 from harness.run.checker_process import HistoryCheck, check_history
-from harness.run.display import Quiet
+from harness.run.display import Display
 from harness.run.keyed_workload import MIXES, KeyedWorkload
 from harness.run.params import DEFAULT_FAULTS, RunParams
 from harness.run.run_folder import create, load_params
@@ -68,7 +68,7 @@ def test_a_run_is_described_by_its_adapter_and_can_be_repeated(tmp_path):
     ("system", "model", "options", "faults", "output"),
     [
         ("nothing", "", [], (), "unknown system 'nothing'; expected one of chat"),
-        ("missing.py", "", [], (), "there is no file missing.py"),
+        ("missing.py", "", [], (), "missing.py does not exist"),
         (str(SMALL), "queue", [], (), "unsupported model 'queue'; expected one of register.*`models`"),
         (
             str(SMALL),
@@ -77,7 +77,7 @@ def test_a_run_is_described_by_its_adapter_and_can_be_repeated(tmp_path):
             (),
             r"unknown option 'speed'; available options: bug \(memory, unsynced, clock or cache\)",
         ),
-        (str(SMALL), "", [], ("disk-full",), "disk-full needs a node of Telegraft"),
+        (str(SMALL), "", [], ("disk-full",), "does not support disk-full"),
     ],
 )
 def test_what_cannot_be_tested_is_rejected_with_a_message(system, model, options, faults, output):
@@ -92,9 +92,13 @@ def test_what_cannot_be_tested_is_rejected_with_a_message(system, model, options
         (["--model", "chat", "--option", "x"], "--option", "--option requires --system"),
         (["--state-machine", str(SMALL), "--sessions"], "--sessions", "sessions require the chat workload"),
         (["--state-machine", str(SMALL), "--bug", "late-log-out"], "--bug", "sessions require the chat workload"),
-        (["--lose-unsynced", "--faults", "pause"], "--lose-unsynced", "lost at a kill"),
+        (["--lose-unsynced", "--faults", "pause"], "--lose-unsynced", "requires the kill fault"),
         (["--system", str(SMALL), "--trace"], "--trace", "does not record traces"),
-        (["--system", str(SMALL), "--lose-unsynced", "--faults", "pause"], "--lose-unsynced", "lost at a kill"),
+        (
+            ["--system", str(SMALL), "--lose-unsynced", "--faults", "pause"],
+            "--lose-unsynced",
+            "requires the kill fault",
+        ),
     ],
 )
 def test_an_option_that_would_have_no_effect_is_refused(chosen, option, output, monkeypatch):
@@ -144,7 +148,7 @@ def test_a_system_has_the_name_that_its_adapter_gives(tmp_path):
         params = params_for(RunParams(seed=1), str(path), "", [], chose_faults=False)
         schedule = draw_schedule(params)
         folder = create(tmp_path, params, schedule)
-        run = SystemRun(params, schedule, folder, Recorder(io.BytesIO(), lanes=8), Quiet())
+        run = SystemRun(params, schedule, folder, Recorder(io.BytesIO(), lanes=8), Display())
         assert run.verdict_extras()["system"]["name"] == name
 
 
@@ -231,7 +235,7 @@ def make_run(tmp_path):
             schedule = draw_schedule(params)
             folder = create(tmp_path, params, schedule)
             history = files.enter_context(folder.history.open("wb"))
-            return SystemRun(params, schedule, folder, Recorder(history, lanes=8), Quiet())
+            return SystemRun(params, schedule, folder, Recorder(history, lanes=8), Display())
 
         yield make
 
