@@ -245,7 +245,7 @@ def read_run(run_dir: Path) -> RecordedRun:
     """Read the three files of a run folder. Raises ``ReportError``; params.json may be absent."""
     if not any((run_dir / name).exists() for name in ("verdict.json", "history.jsonl")):
         what = "holds no run" if run_dir.is_dir() else "is a file" if run_dir.exists() else "does not exist"
-        raise ReportError(f"{run_dir} {what}: name the folder of a run, such as runs/latest.")
+        raise ReportError(f"{run_dir} {what}: expected a run folder, for example runs/latest.")
     verdict = _read_verdict(run_dir / "verdict.json")
     params = _read_params(run_dir / "params.json")
     reader, ends, wall_clock = jsonl.Reader(str(run_dir / "history.jsonl")), dict[int, Record](), WallClock()

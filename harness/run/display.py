@@ -184,7 +184,7 @@ class LiveDisplay(Display):
         if view.recorder is not None:
             tallies = view.recorder.tallies.values()
             ok, fail = sum(t.ok for t in tallies), sum(t.fail for t in tallies)
-            counts.append(f"   ok {ok}  failed {fail}  unknown {view.operations - ok - fail}")
+            counts.append(f"   ok {ok}  not done {fail}  unknown {view.operations - ok - fail}")
         if view.observer is not None:
             counts.append(f"   leader changes {view.observer.leader_changes}")
         events = Text()

@@ -70,7 +70,7 @@ def test_an_invalid_run_folder_is_named(command: str, what: str, tmp_path: Path)
     result = runner.invoke(app, ["harness", command, str(named)])
     assert result.exit_code == 2, result.exception
     assert what in result.output
-    assert "name the folder of a run" in result.output
+    assert "expected a run folder" in result.output
     assert isinstance(result.exception, SystemExit)
     assert result.stdout == ""
 

@@ -17,7 +17,7 @@ import trio
 
 from harness.bench.failover import WRITE_PAUSE_S, LeaderWatch
 from harness.chat.cluster import Cluster, prepare_direct
-from harness.run.machine_load import Machine
+from harness.run.machine_load import LoadMonitor
 from impl.client.client import Client
 from impl.client.connections import open_http
 from impl.client.errors import NotDone, OutcomeUnknown
@@ -95,7 +95,7 @@ async def stop_leader(cluster: Cluster) -> Ended:
 
 
 async def ended(folder: Path, *, planted: bool = False) -> Ended:
-    tick_ms = round(TICK_MS * Machine(lambda: [os.getpid()]).slowdown)
+    tick_ms = round(TICK_MS * LoadMonitor(lambda: [os.getpid()]).slowdown)
     options = {"election_ticks": ELECTION_TICKS, "tick_ms": tick_ms}
     cluster = prepare_direct(folder, nodes=3, name="handover", options=options)
     for node in cluster.nodes.values():

@@ -101,7 +101,7 @@ async def test_a_node_that_ignores_sigterm_is_killed(
     assert node.process is not None
     assert node.process.returncode == -9
     (disorder,) = node.failures
-    assert "node 1 did not end within 0.2 s of SIGTERM (signal SIGKILL)" in disorder
+    assert "node 1 did not exit within 0.2 s of SIGTERM (signal SIGKILL)" in disorder
 
 
 async def test_a_node_that_ends_with_an_error_after_sigterm_is_an_unclean_shutdown(

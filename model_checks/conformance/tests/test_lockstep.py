@@ -258,7 +258,7 @@ def test_lockstep_is_the_first_to_see(name: str) -> None:
 
 @pytest.mark.parametrize(
     ("bug", "problem"),
-    [(nullcontext(), "stood for election in vain"), (injected(BUGS["up-to-date-by-length-first"]), "refinement")],
+    [(nullcontext(), "did not win an election"), (injected(BUGS["up-to-date-by-length-first"]), "refinement")],
     ids=["real", "up-to-date-by-length-first"],
 )
 def test_a_longer_log_of_an_earlier_term_wins_no_vote(bug: AbstractContextManager[None], problem: str) -> None:
