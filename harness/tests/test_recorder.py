@@ -64,7 +64,7 @@ def test_a_process_takes_a_new_number_after_an_unknown_outcome() -> None:
     recorder, _ = fresh()
     recorder.invoke(3, "send", {})
     assert recorder.complete(3, "info", {"error": "timeout"}) == 7
-    with pytest.raises(MalformedHistory, match="it is 7 now"):
+    with pytest.raises(MalformedHistory, match="use 7"):
         recorder.invoke(3, "send", {})
     recorder.invoke(7, "send", {})
     assert recorder.complete(7, "ok", {"reply": {"type": "posted"}}) == 7
