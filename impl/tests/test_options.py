@@ -47,7 +47,7 @@ OPTIONS = {
 """Each before and after a change."""
 
 SHORTEST_ELECTION_TIMEOUT_S = 0.3
-"""With the options of before and after. A group that loses its leader is without one for longer."""
+"""With the options of before and after. A cluster that loses its leader is without one for longer."""
 
 
 @pytest.mark.long
@@ -98,7 +98,7 @@ async def test_snapshots_are_taken_by_size_and_keep_as_much_of_the_log_as_is_wan
         assert statistics.raft.first_index == statistics.raft.snapshot_index - 7 + 1
 
 
-async def test_a_node_checks_its_invariants_and_does_not_stand_for_election_when_told_so(tmp_path, autojump_clock):
+async def test_a_node_checks_its_invariants_and_does_not_stand_for_election_when_configured(tmp_path, autojump_clock):
     async with MemoryCluster(tmp_path, 1, seed=1, priority=0).running() as cluster:
         assert isinstance(cluster.nodes[1].raft.driver.core, CheckedCore)
         with pytest.raises(trio.TooSlowError):

@@ -1,4 +1,4 @@
-"""A group that a test plays: three founders, nodes 1 to 3, and node 4 at http://new, which is to join."""
+"""A cluster that a test plays: three initial members, nodes 1 to 3, and node 4 at http://new, which is to join."""
 
 import json
 

@@ -25,7 +25,7 @@ def test_the_version_is_that_of_the_installed_package():
     assert (done.exit_code, done.output) == (0, f"telegraft {importlib.metadata.version('telegraft')}\n")
 
 
-def test_the_list_of_commands_says_what_the_packages_register():
+def test_the_list_of_commands_reports_what_the_packages_register():
     registered = {}
     for entry_point in importlib.metadata.entry_points(group=cli.COMMANDS_GROUP):
         own = typer.Typer()
@@ -122,7 +122,7 @@ def test_the_list_of_commands_imports_what_shows_it_and_no_more():
     assert modules & heavy == set()
 
 
-def test_the_list_of_commands_shows_the_first_sentence_about_each_whole():
+def test_the_list_of_commands_shows_the_first_sentence_about_each_in_full():
     shown = " ".join(CliRunner().invoke(cli.app, ["--help"], env={"COLUMNS": "80"}).output.split())
     assert "Create the data directory of an initial member of a new cluster from a backup." in shown
 

@@ -101,6 +101,6 @@ async def test_a_node_that_does_not_answer_is_given_up_at_once(tmp_path):
         await node.save(tmp_path / "backup")
 
 
-async def test_a_file_that_cannot_be_written_is_said(tmp_path):
+async def test_a_file_that_cannot_be_written_is_reported(tmp_path):
     with pytest.raises(OperatorError, match=r"backup cannot be written \(No such file or directory\)"):
         await Node().save(tmp_path / "nowhere" / "backup")

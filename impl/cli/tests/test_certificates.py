@@ -82,7 +82,7 @@ def test_what_cannot_be_made_is_explained_and_nothing_is_written_over(tmp_path, 
 
 
 @pytest.mark.parametrize("lost", ["ca.pem", "ca.key"])
-def test_half_an_authority_is_not_made_whole_by_another(tmp_path, capsys, lost):
+def test_half_an_authority_is_not_completed_by_another(tmp_path, capsys, lost):
     Authority(tmp_path, "chat")
     (tmp_path / lost).unlink()
     assert certificates.main(tmp_path, "chat", ["1"], renew=False) == 2

@@ -39,7 +39,7 @@ class Client:
         return SimpleNamespace(peers={2: "http://b", 3: ""})
 
 
-async def test_it_waits_for_a_node_and_says_so_once(monkeypatch, capfd, autojump_clock):
+async def test_it_waits_for_a_node_and_reports_it_once(monkeypatch, capfd, autojump_clock):
     monkeypatch.setattr(chat, "Client", Client)
     Client.attempts = 0
     began_s = trio.current_time()

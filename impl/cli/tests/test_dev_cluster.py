@@ -67,7 +67,7 @@ async def test_a_node_that_is_given_up_is_named_with_the_command_that_starts_it(
     assert last.startswith("node 1  stays down; once that is repaired, start it with: telegraft node --config ")
 
 
-def test_one_is_told_once_how_to_talk_when_it_is_possible(capfd):
+def test_one_is_informed_once_how_to_talk_when_it_is_possible(capfd):
     hints = ConnectionHints({1: "http://a", 2: "http://b", 3: "http://c"})
     for node_id, is_up in ((3, True), (1, False), (2, False)):
         hints.tried(node_id, is_up=is_up)

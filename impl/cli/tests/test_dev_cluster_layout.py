@@ -22,7 +22,7 @@ def data_dir(tmp_path, monkeypatch):
     return tmp_path / "cluster"
 
 
-def test_a_new_cluster_is_founded_whole(data_dir):
+def test_a_new_cluster_is_bootstrapped_completely(data_dir):
     configs = resume(data_dir, 3, None, None)
     assert [(config.node_id, config.http, config.peer) for config in configs.values()] == [
         (node_id, f"127.0.0.1:{8100 + node_id}", f"127.0.0.1:{9100 + node_id}") for node_id in (1, 2, 3)
@@ -47,7 +47,7 @@ def test_a_cluster_with_tls_has_certificates_that_its_nodes_can_use(tmp_path, mo
 
 
 @pytest.mark.parametrize("emptied", [False, True])
-def test_a_founder_that_has_lost_its_data_is_not_founded_again(data_dir, *, emptied):
+def test_an_initial_member_that_has_lost_its_data_is_not_bootstrapped_again(data_dir, *, emptied):
     shutil.rmtree(data_dir / "node-1" / "data")
     if emptied:
         (data_dir / "node-1" / "data").mkdir()
@@ -71,8 +71,8 @@ def test_a_founder_that_has_lost_its_data_is_not_founded_again(data_dir, *, empt
         (3, 3, "use --nodes 2"),
     ],
 )
-def test_a_cluster_is_started_with_the_folders_that_it_was_founded_with(data_dir, gone, nodes, words):
-    """Two folders that are left of three are no cluster of two: the third would be founded again beside them."""
+def test_a_cluster_is_started_with_the_folders_that_it_was_bootstrapped_with(data_dir, gone, nodes, words):
+    """Two folders that are left of three are no cluster of two: the third would be bootstrapped again beside them."""
     if gone:
         shutil.rmtree(data_dir / f"node-{gone}")
     with pytest.raises(ClusterError, match=words):

@@ -89,7 +89,7 @@ async def test_replacing_swaps_both_in_one_change(played, autojump_clock):
 
 
 async def test_a_voter_replaces_nobody(played, autojump_clock):
-    """The group would only be smaller: three voters, and after "replacing" two."""
+    """The cluster would only be smaller: three voters, and after "replacing" two."""
     played.new_member |= {"node_id": 3, "incarnation": "1", "membership": "voter"}
     for old, words in ((1, r"node 3 .* votes already.*member remove 1"), (3, "itself")):
         with pytest.raises(OperatorError, match=words):
@@ -106,7 +106,7 @@ ENDS = {
 
 @pytest.mark.parametrize("end", ENDS)
 @pytest.mark.parametrize("then", ["done", "not done", "away"])
-async def test_after_an_unclear_end_the_group_is_looked_at(played, end, then, autojump_clock):
+async def test_after_an_unclear_end_the_cluster_is_looked_at(played, end, then, autojump_clock):
     carry_out = played.change
 
     def away():
@@ -131,7 +131,7 @@ async def test_after_an_unclear_end_the_group_is_looked_at(played, end, then, au
         await group.remove(1)
 
 
-async def test_an_addition_that_another_change_overtakes_starts_from_the_new_group(played, autojump_clock):
+async def test_an_addition_that_another_change_overtakes_starts_from_the_new_cluster(played, autojump_clock):
     carry_out, overtaken = played.change, [1, 2]
 
     def change(body):
@@ -145,7 +145,7 @@ async def test_an_addition_that_another_change_overtakes_starts_from_the_new_gro
     assert set(played.members) > {1, 2, 3, 4}
 
 
-async def test_a_member_that_runs_with_another_directory_is_not_said_to_vote(played, autojump_clock):
+async def test_a_member_that_runs_with_another_directory_is_not_reported_to_vote(played, autojump_clock):
     played.members[3]["url"] = "http://new"
     played.new_member |= {"node_id": 3, "incarnation": "88"}
     with pytest.raises(OperatorError, match="another data directory"):
@@ -200,13 +200,13 @@ async def test_a_moment_without_a_leader_is_waited_out_and_a_long_time_is_explai
         "",
     ],
 )
-def test_what_is_no_url_is_said(url):
+def test_what_is_no_url_is_reported(url):
     with pytest.raises(OperatorError, match="is not a node URL"):
         NodeApi(url, open_http(1.0))
 
 
 @pytest.mark.parametrize("answer", [b"", b"<html>", b"[]", b'{"node_id":"\xff"}'])
-async def test_another_server_at_the_address_is_said(answer, autojump_clock):
+async def test_another_server_at_the_address_is_reported(answer, autojump_clock):
     http = open_http(1.0, httpx2.MockTransport(lambda request: httpx2.Response(200, content=answer)))
     api = NodeApi("http://printer", http)
     for ask in (api.status, api.group):

@@ -49,7 +49,7 @@ def test_a_clock_that_is_set_while_the_node_runs_changes_nothing():
         (sqlite3.OperationalError("database or disk is full"), EXIT_FAILED),
     ],
 )
-def test_an_end_is_explained_in_words(error, status, capsys):
+def test_an_end_is_explained_with_a_message(error, status, capsys):
     assert explain(BaseExceptionGroup("nursery", [BaseExceptionGroup("inner", [error])]), *ENDS) == status
     assert str(error) in capsys.readouterr().err
 
@@ -66,14 +66,14 @@ def test_what_nobody_planned_for_is_not_explained_away():
         ({2: "127.0.0.1:9102", 3: "127.0.0.1:9103"}, "it bootstraps cluster 'tea' together with nodes 2, 3"),
     ],
 )
-def test_a_founder_is_told_with_whom(peers, words, tmp_path):
+def test_an_initial_member_is_informed_with_whom(peers, words, tmp_path):
     config = NodeConfig(
         cluster="tea", node_id=1, data_dir=tmp_path / "data", http="127.0.0.1:1", peer="127.0.0.1:2", peers=peers
     )
     assert words in format_node(config, join=False)
 
 
-def test_a_group_with_long_election_timeouts_has_long_to_elect_the_next_leader(tmp_path):
+def test_a_cluster_with_long_election_timeouts_has_long_to_elect_the_next_leader(tmp_path):
     config = NodeConfig(cluster="tea", node_id=1, data_dir=tmp_path, http="127.0.0.1:1", peer="127.0.0.1:2")
     assert node_process.hand_over_timeout_s(config) == pytest.approx(2.1)
     slow = config.model_copy(update={"tick_ms": 2 * config.tick_ms, "election_ticks": 3 * config.election_ticks})
@@ -139,7 +139,7 @@ def test_a_busy_child_ends_with_a_parent_that_is_killed(platform):
     require_end(parent, child_id)
 
 
-def test_a_limit_on_open_files_that_cannot_be_raised_is_said_at_the_start(logging_as_before, monkeypatch, capsys):
+def test_a_limit_on_open_files_that_cannot_be_raised_is_reported_at_the_start(logging_as_before, monkeypatch, capsys):
     configure_logging()
     monkeypatch.setattr(node_process, "open_file_limit", lambda wanted: min(wanted, 256))
     raise_open_file_limit(256)
@@ -157,7 +157,7 @@ def logging_as_before():
     structlog.configure(**before)
 
 
-def test_the_log_says_where_an_unexpected_error_came_from(logging_as_before, capsys):
+def test_the_log_reports_where_an_unexpected_error_came_from(logging_as_before, capsys):
     configure_logging()
     try:
         raise KeyError("what nobody planned for")

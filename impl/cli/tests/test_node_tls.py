@@ -71,7 +71,7 @@ async def test_a_hangup_has_new_certificates_used_at_once(tmp_path, mock_clock):
         ({"http": "0.0.0.0:1", "http_allow_plain": True, **CERTIFICATES}, ["clients"]),
     ],
 )
-def test_the_log_says_at_the_start_what_others_can_overhear(options, said):
+def test_the_log_reports_at_the_start_what_others_can_overhear(options, said):
     with structlog.testing.capture_logs() as lines:
         warn_about_plaintext(config(**options))
     assert [line["event"].partition(" can connect without TLS")[0] for line in lines] == said

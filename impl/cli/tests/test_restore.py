@@ -1,4 +1,4 @@
-"""A backup becomes the beginning of a new group: the same on each member, with the old state and new names."""
+"""A backup becomes the beginning of a new cluster: the same on each member, with the old state and new names."""
 
 import shutil
 import sqlite3
@@ -73,8 +73,8 @@ def test_a_node_that_is_stopped_is_backed_up_from_its_disk(tmp_path, backup):
 
 
 @pytest.mark.parametrize("has_accounts", [True, False])
-def test_a_new_group_believes_as_little_as_the_old_one(tmp_path, backup, has_accounts):
-    """Whoever moves a group by a backup must not open it to everybody."""
+def test_a_new_cluster_trusts_as_little_as_the_old_one(tmp_path, backup, has_accounts):
+    """Whoever moves a cluster by a backup must not open it to everybody."""
     at, later = config(tmp_path, 1), config(tmp_path, 2, "later")
     restore(at, backup)
     if has_accounts:
@@ -86,7 +86,7 @@ def test_a_new_group_believes_as_little_as_the_old_one(tmp_path, backup, has_acc
     assert opened.snapshots.has_accounts is has_accounts
 
 
-def test_all_members_begin_with_the_same_state_and_the_same_group(tmp_path, backup):
+def test_all_members_begin_with_the_same_state_and_the_same_cluster(tmp_path, backup):
     seen = []
     for node_id in MEMBERS:
         at = config(tmp_path, node_id)
@@ -155,7 +155,7 @@ FULL = OSError(28, "No space left on device")
     "error",
     [FULL, DiskFull(Path("snapshot"), 262_152, FULL), sqlite3.OperationalError("No space left: database is full")],
 )
-def test_a_restore_that_fails_leaves_nothing_and_says_what_to_do(tmp_path, backup, monkeypatch, error):
+def test_a_restore_that_fails_leaves_nothing_and_reports_what_to_do(tmp_path, backup, monkeypatch, error):
     def fail(*_):
         raise error
 

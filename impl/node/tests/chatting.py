@@ -1,4 +1,4 @@
-"""A chat in a cluster in memory: how nearly every test of whole nodes begins."""
+"""A chat in a cluster in memory: how nearly every test of complete nodes begins."""
 
 from __future__ import annotations
 

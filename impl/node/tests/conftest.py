@@ -1,4 +1,4 @@
-"""What holds for all tests of whole nodes."""
+"""What holds for all tests of complete nodes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def everywhere(request, monkeypatch):
 
 
 @pytest.fixture(autouse=True)
-def _every_refusal_has_a_word_for_its_reason(monkeypatch):
+def _check_refusal_reasons(monkeypatch):
     """Whatever refuses something in these tests: programs go by the word, people by the sentence beside it."""
     make = NotDone.__init__
 

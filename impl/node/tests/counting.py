@@ -1,4 +1,4 @@
-"""How many functions of ours, and of the system, a piece of work calls: a cost that no busy machine changes."""
+"""How many functions of ours, and of the system, a chunk of work calls: a cost that no busy machine changes."""
 
 from __future__ import annotations
 

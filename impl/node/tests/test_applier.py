@@ -1,4 +1,4 @@
-"""The state machine's task where its disk fails in ways that whole nodes do not reach."""
+"""The state machine's task where its disk fails in ways that complete nodes do not reach."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def sqlite_error(code: int) -> sqlite3.OperationalError:
     return error
 
 
-class ShortOfRoom(ChatStateMachine):
+class FullDiskStateMachine(ChatStateMachine):
     """A state machine whose disk is full for a given number of batches, commits and queries."""
 
     full_batches = 0
@@ -85,7 +85,7 @@ class ShortOfRoom(ChatStateMachine):
 
 
 def in_memory():
-    return closed_after_test(ShortOfRoom.open(":memory:"))
+    return closed_after_test(FullDiskStateMachine.open(":memory:"))
 
 
 @pytest.fixture(params=["in the node", "apart"])
@@ -95,7 +95,7 @@ def places(request, tmp_path):
         yield in_memory
         return
     path = tmp_path / "chat.db"
-    machine = opened(InThread(path, machine_class=ShortOfRoom), path)
+    machine = opened(InThread(path, machine_class=FullDiskStateMachine), path)
     yield lambda: machine
     machine.close()
 
@@ -131,7 +131,7 @@ class Task:
 ANN = Entry(1, 1, encode_command(CreateUser("t", "ann", proposed_id=1 << 22)), NORMAL)
 
 
-async def test_a_batch_that_found_no_room_is_applied_once_when_there_is(places, autojump_clock):
+async def test_a_batch_that_found_no_space_is_applied_once_when_there_is(places, autojump_clock):
     task = Task(places=places)
     served(task.machine).full_batches = 3
     async with trio.open_nursery() as nursery:
@@ -150,7 +150,7 @@ async def test_a_batch_that_found_no_room_is_applied_once_when_there_is(places, 
         nursery.cancel_scope.cancel()
 
 
-async def test_entries_whose_commit_found_no_room_are_in_the_state_all_the_time(places, autojump_clock):
+async def test_entries_whose_commit_found_no_space_are_in_the_state_all_the_time(places, autojump_clock):
     """Their replies have been given. Entries behind them wait for room."""
     task = Task(places=places)
     served(task.machine).full_commits = 3
@@ -173,7 +173,7 @@ async def test_entries_whose_commit_found_no_room_are_in_the_state_all_the_time(
         nursery.cancel_scope.cancel()
 
 
-async def test_a_query_that_finds_no_room_is_refused_and_its_batch_not_applied_again(places, autojump_clock):
+async def test_a_query_that_finds_no_space_is_refused_and_its_batch_not_applied_again(places, autojump_clock):
     task = Task(places=places)
     served(task.machine).full_queries = 1
     async with trio.open_nursery() as nursery:
@@ -222,7 +222,7 @@ async def test_what_may_wait_for_the_disk_runs_in_a_worker(autojump_clock):
         nursery.cancel_scope.cancel()
 
 
-async def test_many_entries_are_applied_in_pieces_without_a_worker(autojump_clock):
+async def test_many_entries_are_applied_in_chunks_without_a_worker(autojump_clock):
     task = Task(worker := Worker())
     async with trio.open_nursery() as nursery:
         nursery.start_soon(task.applying.run)
@@ -397,7 +397,7 @@ async def test_many_entries_are_committed_without_waiting_for_the_time_to_come(p
         nursery.cancel_scope.cancel()
 
 
-async def test_a_snapshot_for_which_there_is_no_room_is_restored_once_there_is(autojump_clock, monkeypatch):
+async def test_a_snapshot_for_which_there_is_no_space_is_restored_once_there_is(autojump_clock, monkeypatch):
     task = Task()
     restored = []
 
@@ -437,7 +437,7 @@ MANY = MAX_ITEMS_IN_PLACE + 1
     ],
     ids=lambda query: type(query).__name__,
 )
-def test_what_is_worked_out_in_place_is_short(short, long):
+def test_what_is_computed_inline_is_short(short, long):
     assert is_short(short)
     assert not is_short(long)
 
@@ -457,11 +457,11 @@ def test_what_is_worked_out_in_place_is_short(short, long):
     ],
     ids=str,
 )
-def test_a_full_disk_is_told_from_a_broken_one(error, full):
+def test_a_full_disk_is_distinguished_from_a_broken_one(error, full):
     assert is_disk_full(error) is full
 
 
-def test_a_file_that_may_not_grow_is_told_from_a_broken_disk(tmp_path, monkeypatch):
+def test_a_file_that_may_not_grow_is_distinguished_from_a_broken_disk(tmp_path, monkeypatch):
     """SQLite says the same of both, and of an exhausted quota."""
     machine = ChatStateMachine.open(tmp_path / "chat.db")
     soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)

@@ -1,4 +1,4 @@
-"""Whole nodes under random faults, and the bugs that such runs find; a failure's notes name the line that replays
+"""Complete nodes under random faults, and the bugs that such runs find; a failure's notes name the line that replays
 it."""
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ from contextlib import nullcontext
 import pytest
 import trio
 
+from harness.simulation.campaigns.full_nodes import Violation, run
 from harness.simulation.seed_search import first_found, seeds_from
-from impl.node.tests.campaign import Violation, run
 from impl.node.tests.chatting import chatting
 from impl.raft.messages import RequestVote, RequestVoteResponse
 from model_checks.mutants import injected
@@ -75,7 +75,7 @@ def test_a_planted_bug_is_found(bug, known, words):
 
     with injected(bug):
         replay, actions = first_found(seeds_from(known), given_away).__notes__
-    assert replay.startswith("replay: .venv/bin/python -m impl.node.tests.campaign ")
+    assert replay.startswith("replay: .venv/bin/python -m harness.simulation.campaigns.full_nodes ")
     assert actions.count("\n") >= 1
 
 

@@ -70,7 +70,7 @@ async def test_the_driver_of_a_leader_is_woken_once_for_a_write_and_that_of_a_fo
 
 
 @pytest.mark.long
-async def test_nothing_but_heartbeats_and_their_answers_wakes_an_idle_group(tmp_path, autojump_clock):
+async def test_nothing_but_heartbeats_and_their_answers_wakes_an_idle_cluster(tmp_path, autojump_clock):
     """With the times that nodes have by default. Each message takes one turn of the node that gets it."""
     async with chatting(tmp_path, tick_ms=10, heartbeat_ticks=6, election_ticks=30):
         await trio.sleep(1)  # some streams are still being made

@@ -1,4 +1,4 @@
-"""Whole nodes on disks without room, in virtual time: writes are refused or wait, reads go on, and with room again
+"""Complete nodes on disks without space, in virtual time: writes are refused or wait, reads go on, and with room again
 everything goes on by itself."""
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import chatting
 
 
-def refused_for_want_of_room():
+def rejected_as_disk_full():
     return pytest.RaisesExc(NotDone, check=lambda error: error.reason == "disk-full")
 
 
-async def test_a_log_without_room(tmp_path, autojump_clock):
+async def test_a_log_without_space(tmp_path, autojump_clock):
     async with chatting(tmp_path, 1) as chat:
         cluster, node = chat.cluster, chat.leader
         cluster.disks[1].capacity_bytes = 0
@@ -43,7 +43,7 @@ async def test_a_log_without_room(tmp_path, autojump_clock):
 
 
 @pytest.mark.usefixtures("everywhere")
-async def test_a_database_without_room_beside_a_log_that_has_some(tmp_path, autojump_clock, monkeypatch):
+async def test_a_database_without_space_beside_a_log_that_has_some(tmp_path, autojump_clock, monkeypatch):
     """What is applied can be read, what is not is refused."""
     monkeypatch.setattr(cache, "MAX_UNWRITTEN", 1)  # each entry meets the limit by itself
     async with chatting(tmp_path, 1) as chat:
@@ -69,11 +69,11 @@ async def test_a_database_without_room_beside_a_log_that_has_some(tmp_path, auto
                 for _ in range(5):
                     nursery.start_soon(read_stale)
                     await trio.lowlevel.checkpoint()
-            with refused_for_want_of_room():
+            with rejected_as_disk_full():
                 await chat.texts(node, 0.5)
-            with refused_for_want_of_room():
+            with rejected_as_disk_full():
                 await chat.send(node, "more", timeout_s=0.5)
-            with refused_for_want_of_room():
+            with rejected_as_disk_full():
                 await node.backup(fresh=True, timeout_s=0.5).__aenter__()
         assert read == [acknowledged] * 15
         database.execute(f"PRAGMA max_page_count = {2**32 - 2}")
@@ -83,7 +83,7 @@ async def test_a_database_without_room_beside_a_log_that_has_some(tmp_path, auto
 
 
 @pytest.mark.usefixtures("everywhere")
-async def test_answered_messages_whose_rows_find_no_room_are_neither_lost_nor_left_out(tmp_path, autojump_clock):
+async def test_answered_messages_whose_rows_find_no_space_are_neither_lost_nor_left_out(tmp_path, autojump_clock):
     async with chatting(tmp_path, 1) as chat:
         node, texts = chat.leader, [f"{number} " + "x" * 3000 for number in range(5)]
         await chat.texts(node)
@@ -92,7 +92,7 @@ async def test_answered_messages_whose_rows_find_no_room_are_neither_lost_nor_le
         for text in texts:
             await chat.send(node, text, timeout_s=0.5)
         for consistency in ("stale", "linearizable"):
-            with refused_for_want_of_room():
+            with rejected_as_disk_full():
                 await chat.texts(node, 2.0, consistency)
             await trio.sleep(1.0)
         database.execute(f"PRAGMA max_page_count = {2**32 - 2}")
@@ -100,8 +100,8 @@ async def test_answered_messages_whose_rows_find_no_room_are_neither_lost_nor_le
         assert await chat.texts(node) == texts
 
 
-async def test_a_leader_elected_on_a_full_disk_says_that_it_refuses_reads(tmp_path, autojump_clock):
-    """It can vote, and has no room for the first entry of its term: the file system copies on write."""
+async def test_a_leader_elected_on_a_full_disk_reports_that_it_refuses_reads(tmp_path, autojump_clock):
+    """It can vote, and has no space for the first entry of its term: the file system copies on write."""
     async with chatting(tmp_path, 1) as chat:
         cluster, disk = chat.cluster, chat.cluster.disks[1]
         disk.copies_on_write = True

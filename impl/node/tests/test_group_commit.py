@@ -1,4 +1,4 @@
-"""What the node's writer of the log does on a full disk: the scripts of whole nodes do not reach these corners."""
+"""What the node's writer of the log does on a full disk: the scripts of complete nodes do not reach these corners."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def entries(first, count: int, size_bytes: int) -> tuple[Entry, ...]:
 
 
 class FullDisk:
-    """A log whose newest segment is full up to its reserve, on a disk without room for another one."""
+    """A log whose newest segment is full up to its reserve, on a disk without space for another one."""
 
     def __init__(self):
         self.disk = SimulatedDisk()
@@ -171,7 +171,7 @@ async def test_a_frame_holds_what_fits_and_at_least_one_batch(autojump_clock, mo
     assert SYNC_BUCKETS_S[3] == 0.004
 
 
-def test_a_disk_is_full_until_every_writer_has_found_room():
+def test_a_disk_is_full_until_every_writer_has_found_space():
     posted = []
     room = DiskRoom(posted.append)
     full = OSError("No space left on device")

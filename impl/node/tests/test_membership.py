@@ -1,4 +1,4 @@
-"""Changes of the group in virtual time: growing, shrinking, replacing, and directories that are not a member's."""
+"""Changes of the cluster in virtual time: growing, shrinking, replacing, and directories that are not a member's."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ async def until_removed(node):
             await trio.sleep(0.02)
 
 
-def places_lost(logged):
+def membership_losses(logged):
     """What nodes have said in the log of the loss of their places, in short."""
     words = {text: place for place, text in MEMBERSHIP_LOST_MESSAGES.items()}
     return [words[line["event"]] for line in logged if line["event"] in words]
@@ -39,7 +39,7 @@ def wipe(cluster, node_id, *, joins):
     cluster.count = founders
 
 
-async def test_a_group_grows_by_two_that_know_nobody_and_shrinks_by_two_founders(tmp_path, autojump_clock):
+async def test_a_cluster_grows_by_two_that_know_nobody_and_shrinks_by_two_initial_members(tmp_path, autojump_clock):
     async with chatting(tmp_path, **OFTEN) as chat:
         cluster = chat.cluster
         sent = await chat.send_many(chat.leader, "a", 100)
@@ -59,7 +59,7 @@ async def test_a_group_grows_by_two_that_know_nobody_and_shrinks_by_two_founders
 
 
 @pytest.mark.parametrize("linger_s", [LINGER_S, 0.0])
-async def test_a_leader_removes_itself_and_hands_over_while_clients_write(linger_s, tmp_path, autojump_clock):
+async def test_a_leader_removes_itself_and_transfers_leadership_while_clients_write(linger_s, tmp_path, autojump_clock):
     """Also where no link lasts longer than it must."""
     async with chatting(tmp_path) as chat:
         cluster, leader, stay = chat.cluster, chat.leader, chat.followers
@@ -108,7 +108,7 @@ async def test_members_keep_their_links_to_a_removed_one_until_that_is_committed
         assert all(nodes == {1, 2, 3} for nodes in linked)
 
 
-async def test_leadership_is_handed_over_once_when_any_node_is_asked_and_at_an_orderly_end(tmp_path, autojump_clock):
+async def test_leadership_is_transferred_once_when_any_node_is_asked_and_at_an_orderly_end(tmp_path, autojump_clock):
     async with chatting(tmp_path) as chat:
         cluster, (first, second), term = chat.cluster, chat.followers, chat.leader.status().term
         await cluster.nodes[second].transfer(0, timeout_s=3.0)  # to whichever
@@ -131,7 +131,7 @@ async def test_leadership_is_handed_over_once_when_any_node_is_asked_and_at_an_o
         assert cluster.nodes[first].status().leader_id not in (0, first)
 
 
-async def test_a_leader_that_finds_no_successor_ends_in_time_and_says_so(tmp_path, autojump_clock):
+async def test_a_leader_that_finds_no_successor_ends_in_time_and_reports_it(tmp_path, autojump_clock):
     async with chatting(tmp_path) as chat:
         started = trio.current_time()
         chat.cluster.isolate(chat.leader_id)
@@ -141,7 +141,7 @@ async def test_a_leader_that_finds_no_successor_ends_in_time_and_says_so(tmp_pat
         assert [line["event"] for line in logged] == ["leadership transfer failed"]
 
 
-async def test_every_node_tells_who_leads_and_where_also_after_a_change(tmp_path, autojump_clock):
+async def test_every_node_reports_who_leads_and_where_also_after_a_change(tmp_path, autojump_clock):
     async with chatting(tmp_path) as chat:
         cluster = chat.cluster
 
@@ -166,7 +166,7 @@ async def test_every_node_tells_who_leads_and_where_also_after_a_change(tmp_path
 
 
 async def test_a_change_names_the_term_of_the_one_before(tmp_path, autojump_clock):
-    """Two leaders may have changed the group at the same index: only one of the changes was committed."""
+    """Two leaders may have changed the cluster at the same index: only one of the changes was committed."""
     async with chatting(tmp_path) as chat:
         leader, members = chat.leader, tuple(map(chat.cluster.member, (1, 2, 3)))
         view = await leader.cluster(timeout_s=3)
@@ -179,7 +179,7 @@ async def test_a_change_names_the_term_of_the_one_before(tmp_path, autojump_cloc
             )
 
 
-async def test_a_change_of_the_group_that_takes_too_long_is_unknown(tmp_path, autojump_clock):
+async def test_a_change_of_the_cluster_that_takes_too_long_is_unknown(tmp_path, autojump_clock):
     """It is committed as soon as the leader reaches the others again."""
     async with chatting(tmp_path) as chat:
         cluster, leader, demoted = chat.cluster, chat.leader, chat.followers[0]
@@ -227,7 +227,7 @@ async def test_a_node_that_was_removed_or_replaced_while_it_was_down_learns_it(t
             node = await cluster.start(away)
             await trio.sleep(3.0)
         assert node.status().membership == "removed"
-        assert places_lost(logged) == ["removed"]
+        assert membership_losses(logged) == ["removed"]
         await cluster.stop(away)
         wipe(cluster, away, joins=True)
         await cluster.start(away)
@@ -240,11 +240,11 @@ async def test_a_node_that_was_removed_or_replaced_while_it_was_down_learns_it(t
             node = await cluster.start(away)
             await trio.sleep(3.0)
         assert node.status().membership == "superseded"
-        assert places_lost(logged) == ["superseded"]
+        assert membership_losses(logged) == ["superseded"]
         await chat.send(await cluster.leader(), "all the same")
 
 
-async def test_a_founder_that_was_formatted_again_helps_nobody_to_a_majority(tmp_path, autojump_clock):
+async def test_an_initial_member_that_was_formatted_again_helps_nobody_to_a_majority(tmp_path, autojump_clock):
     async with chatting(tmp_path) as chat:
         cluster, (behind, twice), late = chat.cluster, chat.followers, chat.leader_id
         await cluster.stop(behind)
@@ -271,7 +271,7 @@ async def test_a_founder_that_was_formatted_again_helps_nobody_to_a_majority(tmp
             await chat.send(leader, "not with two of three")
 
 
-async def test_members_that_never_met_a_founder_know_which_directory_is_its_first(tmp_path, autojump_clock):
+async def test_members_that_never_met_an_initial_member_know_which_directory_is_its_first(tmp_path, autojump_clock):
     """Those who have met it have told them."""
     async with chatting(tmp_path) as chat:
         cluster, twice = chat.cluster, chat.followers[0]
@@ -300,7 +300,7 @@ CONFIG = NodeConfig(
 )
 
 
-def test_a_founder_is_where_the_file_says_until_it_has_moved():
+def test_an_initial_member_is_where_the_file_reports_until_it_has_moved():
     moved = Member(2, peer="10.0.0.9:9101", url="http://10.0.0.9:8101")
     group = Configuration((Member(1), moved, Member(3)), (1, 2, 3))
     assert peer_addresses(group, CONFIG) == {2: ("10.0.0.9", 9101), 3: ("10.0.0.3", 9101)}
@@ -311,7 +311,7 @@ def test_a_founder_is_where_the_file_says_until_it_has_moved():
     }
 
 
-def test_an_operator_may_say_where_to_dial_whatever_the_group_says():
+def test_an_operator_may_set_where_to_dial_whatever_the_cluster_says():
     group = Configuration((Member(1), Member(2, peer="10.0.0.9:9101"), Member(3), Member(4)), (1, 2, 3))
     config = CONFIG.model_copy(update={"dial": {2: "127.0.0.1:7002", 4: "127.0.0.1:7004"}})
     assert peer_addresses(group, config) == {2: ("127.0.0.1", 7002), 3: ("10.0.0.3", 9101), 4: ("127.0.0.1", 7004)}

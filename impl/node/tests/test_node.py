@@ -1,4 +1,4 @@
-"""Requests to whole nodes in virtual time: through leaders and followers, across changes of leader, with each of the
+"""Requests to complete nodes in virtual time: through leaders and followers, across changes of leader, with each of the
 three outcomes. A message was *done* if it can be read afterwards."""
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ async def test_writes_that_are_sent_together_share_a_sync_and_have_an_outcome_ea
         assert await chat.texts(node) == [send.text for send in sends if send.chat_id == chat.chat]
 
 
-async def test_of_writes_that_are_sent_together_each_is_carried_over_to_the_next_leader(tmp_path, autojump_clock):
+async def test_of_writes_that_are_sent_together_each_is_retried_at_the_next_leader(tmp_path, autojump_clock):
     async with chatting(tmp_path) as chat:
         for node in (chat.leader, chat.cluster.nodes[chat.followers[0]]):
             leader = await chat.cluster.leader()
@@ -73,7 +73,7 @@ async def falls_silent(chat):
     chat.cluster.isolate(chat.leader_id)
 
 
-async def is_heard_by_nobody(chat):
+async def loses_outgoing_links(chat):
     """It takes the forwarded write into its log, and can neither commit it nor say so."""
     chat.cluster.cuts |= {(chat.leader_id, follower) for follower in chat.followers}
 
@@ -84,9 +84,9 @@ async def has_a_disk_that_hangs(chat):
 
 @pytest.mark.parametrize(
     ("leader", "asked"),
-    [(stops, 0), (falls_silent, 0), (is_heard_by_nobody, 0), (has_a_disk_that_hangs, 0), (has_a_disk_that_hangs, 1)],
+    [(stops, 0), (falls_silent, 0), (loses_outgoing_links, 0), (has_a_disk_that_hangs, 0), (has_a_disk_that_hangs, 1)],
 )
-async def test_a_write_is_carried_over_to_the_next_leader(leader, asked, tmp_path, autojump_clock):
+async def test_a_write_is_retried_at_the_next_leader(leader, asked, tmp_path, autojump_clock):
     """Whether a follower was asked or the leader itself, and soon after there is a next one."""
     async with chatting(tmp_path) as chat:
         node = (chat.cluster.nodes[chat.followers[0]], chat.leader)[asked]
@@ -313,7 +313,7 @@ async def test_requests_beyond_the_bound_are_refused_at_once(count, tmp_path, au
         assert chat.leader.statistics().requests.open == 0
 
 
-async def test_a_peer_that_says_more_than_a_node_can_take_is_held_up(tmp_path, autojump_clock, monkeypatch):
+async def test_a_peer_that_sends_more_than_a_node_can_take_is_held_up(tmp_path, autojump_clock, monkeypatch):
     monkeypatch.setattr(driver, "MAX_INBOX", 50)
     async with chatting(tmp_path) as chat:
         follower = chat.cluster.nodes[chat.followers[0]]
@@ -347,7 +347,7 @@ async def test_a_leader_does_not_answer_by_its_lease_after_a_pause(tmp_path, aut
             await trio.sleep(1.0)
 
 
-async def test_a_leader_whose_clock_is_a_day_ahead_forgets_nobodys_first_answer(tmp_path, autojump_clock):
+async def test_a_leader_whose_clock_is_a_day_ahead_forgets_no_stored_response(tmp_path, autojump_clock):
     async with chatting(tmp_path) as chat:
         cluster, (wrong_id, right_id) = chat.cluster, chat.followers
         cluster.clocks_ahead_ms[wrong_id] = RETENTION_MS + 60_000

@@ -33,7 +33,7 @@ OLD, PRESENT = 1, 7
 """Incarnations of node 3."""
 
 
-async def in_place(function: Callable[..., Any], /, *arguments: Any) -> Any:
+async def run_inline(function: Callable[..., Any], /, *arguments: Any) -> Any:
     return function(*arguments)
 
 
@@ -41,7 +41,7 @@ def admission(node_id: int, incarnation: int = 1) -> Admission:
     disk, folder = SimulatedDisk(), Path("/d")
     disk.make_directory(folder)
     owner = Owner("tea", node_id, incarnation=incarnation)
-    return Admission(owner, f"{node_id}-{incarnation}", Pins(disk, folder), in_place)
+    return Admission(owner, f"{node_id}-{incarnation}", Pins(disk, folder), run_inline)
 
 
 def hello(incarnation: int, configuration_index: int = 0, **fields: Any) -> Hello:
@@ -134,7 +134,7 @@ async def test_not_every_refused_directory_is_logged(monkeypatch):
     assert len(logged) == 2
 
 
-async def test_a_node_whose_peers_know_another_directory_in_its_place_says_so_once():
+async def test_a_node_whose_peers_know_another_directory_in_its_place_reports_it_once():
     one = admission(1)
     pins = (Pin(2, 1, "2-1"), Pin(1, 2, "of another incarnation"), Pin(1, 1, "1-1"))
     await one.admit(hello(PRESENT, pins=pins))
@@ -162,7 +162,7 @@ async def test_a_peer_is_let_in_only_once_its_directory_is_recorded(monkeypatch)
     assert one.statistics().pins == 1
 
 
-async def test_a_node_knows_the_present_incarnation_by_the_group(tmp_path, autojump_clock):
+async def test_a_node_knows_the_present_incarnation_by_the_cluster(tmp_path, autojump_clock):
     async with MemoryCluster(tmp_path, 1, seed=1).running() as cluster:
         leader = await cluster.leader()
         await cluster.join(3, votes=False)
@@ -174,7 +174,7 @@ async def test_a_node_knows_the_present_incarnation_by_the_group(tmp_path, autoj
         await leader.raft.admit(cluster.nodes[3].raft.introduce(1))
 
 
-async def test_a_group_that_was_restored_hears_nobody_of_the_one_before(tmp_path, autojump_clock):
+async def test_a_cluster_that_was_restored_hears_nobody_of_the_one_before(tmp_path, autojump_clock):
     """Under the same name, and after any number of changes; the restored group has no node 4."""
     async with chatting(tmp_path) as chat:
         cluster = chat.cluster

@@ -1,4 +1,4 @@
-"""The leader refuses membership changes that would leave no reachable quorum. Whole nodes in virtual time."""
+"""The leader refuses membership changes that would leave no reachable quorum. Complete nodes in virtual time."""
 
 from __future__ import annotations
 

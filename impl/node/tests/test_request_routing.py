@@ -21,7 +21,7 @@ FOLLOWER, LEADER, GROUP = 1, 2, 7
 
 
 class Place:
-    """One node: what it sends, and what it carries out as the leader.
+    """One node: what it sends, and what it executes as the leader.
 
     ``answers`` are given one after the other, and the request in capitals once they are used up."""
 
@@ -142,7 +142,7 @@ async def test_a_request_and_its_answer_are_the_same_on_the_other_side(follower,
         ),
     ],
 )
-async def test_what_became_of_a_request_is_said_as_it_is(
+async def test_what_became_of_a_request_is_reported_exactly(
     kind, answers, outcome, attempts, follower, leader, autojump_clock
 ):
     """Whether the leader itself is asked or another node. What the next attempt may change is tried again."""
@@ -163,7 +163,7 @@ async def test_what_is_never_ready_is_given_up_in_time(follower, leader, autojum
     assert trio.current_time() <= 0.09 + 1e-6
 
 
-async def test_requests_of_other_nodes_that_arrive_together_are_carried_out_together(leader, autojump_clock):
+async def test_requests_of_other_nodes_that_arrive_together_are_executed_together(leader, autojump_clock):
     def asked(number):
         return Forward(GROUP, FOLLOWER, LEADER, "run", number, 6, b"%d" % number, 1000 * number)
 
@@ -192,7 +192,7 @@ async def test_requests_of_other_nodes_that_arrive_together_are_carried_out_toge
         (FOLLOWER, 4, b"what", "not-leader", "is not the leader"),
     ],
 )
-async def test_a_request_that_cannot_be_carried_out_is_refused(asked, kind, body, reason, words):
+async def test_a_request_that_cannot_be_executed_is_refused(asked, kind, body, reason, words):
     place = Place(asked)
     assert place.requests.take(Forward(GROUP, 3, asked, "run", 8, kind, body, 1000)) is None
     (answer,) = place.sent
@@ -253,7 +253,7 @@ async def test_who_waits_for_a_leader_waits_until_there_is_one_and_not_for_long(
 async def test_who_is_refused_after_an_attempt_that_may_be_done_does_not_know_its_outcome(
     leader, shared, autojump_clock
 ):
-    """The session has ended since. The state machine refuses the caller before it looks for a first answer."""
+    """The session has ended since. The state machine refuses the caller before it looks for a stored response."""
     ended = Rejected("session-ended", 0)
     refusal = (Posted(1, 1, 1), ended) if shared else ended
     leader.answers = [refusal, LeaderChanged(), refusal]

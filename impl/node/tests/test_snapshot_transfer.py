@@ -24,7 +24,7 @@ ASKED = SendChunk(target=2, term=4, base=HERE, offset=0, limit_bytes=6, round=9)
 
 
 class Store:
-    """Has one snapshot, and room for one piece at a time."""
+    """Has one snapshot, and room for one chunk at a time."""
 
     def __init__(self):
         self.checked, self.stored, self.is_full = [], [], False
@@ -71,7 +71,7 @@ def chunk(offset, **fields):
     return SendChunk(**{name: getattr(ASKED, name) for name in ASKED.__struct_fields__} | {"offset": offset} | fields)
 
 
-async def test_a_piece_is_sent_as_it_was_asked_for(parts, autojump_clock):
+async def test_a_chunk_is_sent_as_it_was_asked_for(parts, autojump_clock):
     for offset in (0, 6):
         parts.transfers.send_chunk(chunk(offset))
         await trio.testing.wait_all_tasks_blocked()
@@ -97,7 +97,7 @@ async def test_a_snapshot_is_read_through_whenever_a_transfer_of_it_begins(parts
     assert await ask(0)
 
 
-async def test_a_snapshot_that_is_gone_is_told_and_the_next_one_asked_for_is_sent(parts, autojump_clock):
+async def test_a_snapshot_that_is_gone_is_reported_and_the_next_one_asked_for_is_sent(parts, autojump_clock):
     parts.transfers.send_chunk(chunk(0, base=GONE))
     parts.transfers.send_chunk(chunk(0, target=3))
     assert parts.transfers.sends_until_s() == ACTIVE_S
@@ -110,7 +110,7 @@ async def test_a_snapshot_that_is_gone_is_told_and_the_next_one_asked_for_is_sen
 
 
 async def test_how_long_a_snapshot_counts_as_being_sent(parts, autojump_clock):
-    """As long as pieces are asked for, and it gets further."""
+    """As long as chunks are asked for, and it gets further."""
     sends_until_s = parts.transfers.sends_until_s
     assert sends_until_s() < 0
     parts.transfers.send_chunk(chunk(0))
@@ -128,7 +128,7 @@ async def test_how_long_a_snapshot_counts_as_being_sent(parts, autojump_clock):
     assert sends_until_s() == 37.0 + ACTIVE_S, "another transfer"
 
 
-async def test_what_arrives_is_stored_in_its_order_and_the_core_told_how_far_it_is(parts, autojump_clock):
+async def test_what_arrives_is_stored_in_its_order_and_the_core_informed_how_far_it_is(parts, autojump_clock):
     parts.transfers.store_chunk(StoreChunk(HERE, 0, b"012345", 10))
     parts.transfers.store_chunk(StoreChunk(HERE, 6, b"6789", 10))
     await trio.testing.wait_all_tasks_blocked()
@@ -137,7 +137,7 @@ async def test_what_arrives_is_stored_in_its_order_and_the_core_told_how_far_it_
     assert parts.transfers.statistics() == SnapshotTransferStatistics(0, 0, 2, 10)
 
 
-async def test_a_piece_without_room_is_dropped_and_the_next_one_stored(parts, autojump_clock):
+async def test_a_chunk_without_space_is_dropped_and_the_next_one_stored(parts, autojump_clock):
     parts.store.is_full = True
     parts.transfers.store_chunk(StoreChunk(HERE, 0, b"012345", 10))
     await trio.testing.wait_all_tasks_blocked()

@@ -1,4 +1,4 @@
-"""Snapshots of whole nodes in virtual time: taken while clients write, sent to members, backed up, and damaged.
+"""Snapshots of complete nodes in virtual time: taken while clients write, sent to members, backed up, and damaged.
 
 Whatever is damaged, nobody is kept waiting for it: the node says that it has lost a snapshot, takes another one of the
 state that it has, and serves that.
@@ -58,7 +58,7 @@ def files(cluster, node):
     return cluster.disks[node.config.node_id].list_directory(node.config.data_dir / SNAPSHOTS_FOLDER)
 
 
-async def in_vain(chat, node, text):
+async def fails_cleanly(chat, node, text):
     with pytest.raises((NotDone, OutcomeUnknown)):
         await chat.send(node, text, timeout_s=0.1)
 
@@ -199,7 +199,7 @@ async def test_a_node_without_its_database_makes_it_anew_from_snapshot_and_log(t
 
 
 @pytest.mark.usefixtures("everywhere")
-async def test_a_long_log_is_applied_again_in_pieces_and_reads_wait_for_its_end(tmp_path, autojump_clock):
+async def test_a_long_log_is_applied_again_in_chunks_and_reads_wait_for_its_end(tmp_path, autojump_clock):
     async with chatting(tmp_path, 1) as chat:
         count = 2 * MAX_APPLY_ENTRIES + 100
         async with trio.open_nursery() as nursery:
@@ -232,7 +232,7 @@ async def test_a_node_that_was_away_goes_on_from_a_snapshot_and_keeps_it_through
         assert await chat.texts(node) == sent
 
 
-async def test_a_member_without_room_for_a_snapshot_does_not_keep_the_log_of_the_leader(
+async def test_a_member_without_space_for_a_snapshot_does_not_keep_the_log_of_the_leader(
     tmp_path, autojump_clock, monkeypatch
 ):
     monkeypatch.setattr(snapshot_transfer, "STALLED_S", 3.0)
@@ -274,7 +274,7 @@ async def test_no_snapshot_is_taken_while_one_is_sent(tmp_path, autojump_clock):
         assert len(files(cluster, node)) == 1
 
 
-async def test_pieces_that_arrive_faster_than_a_disk_stores_them_are_dropped(tmp_path, autojump_clock):
+async def test_chunks_that_arrive_faster_than_a_disk_stores_them_are_dropped(tmp_path, autojump_clock):
     """The leader sends them again."""
     async with chatting(tmp_path, 1) as chat:
         chat.cluster.disk_speeds[1].delay_s = 0.1
@@ -366,7 +366,7 @@ async def test_a_power_cut_between_a_received_snapshot_and_the_log_that_contradi
         cluster.isolate(chat.leader_id)
         async with trio.open_nursery() as nursery:
             for number in range(200):
-                nursery.start_soon(in_vain, chat, old, f"x{number}")
+                nursery.start_soon(fails_cleanly, chat, old, f"x{number}")
         new = await cluster.leader(among=others)
         await chat.send_many(new, "a", 60)
         assert new.statistics().raft.first_index > old.status().commit_index + 1
@@ -453,7 +453,7 @@ async def test_a_survivor_is_backed_up_without_a_leader_to_where_it_knows_all_to
     async with chatting(tmp_path, **SELDOM) as chat:
         committed = chat.leader.status().commit_index
         chat.cluster.isolate(chat.leader_id)
-        await in_vain(chat, chat.leader, "nobody knows")
+        await fails_cleanly(chat, chat.leader, "nobody knows")
         for node_id in (1, 2, 3):
             await chat.cluster.stop(node_id)
         survivor = await chat.cluster.start(chat.leader_id)
@@ -462,7 +462,7 @@ async def test_a_survivor_is_backed_up_without_a_leader_to_where_it_knows_all_to
 
 @pytest.mark.usefixtures("everywhere")
 async def test_a_snapshot_that_vanishes_while_it_is_taken_is_given_up(tmp_path, autojump_clock, monkeypatch):
-    """Like one for which there is no room. The node goes on."""
+    """Like one for which there is no space. The node goes on."""
     async with chatting(tmp_path, 1, **SELDOM) as chat:
         create = SnapshotStore.create
 
@@ -520,7 +520,7 @@ async def test_a_snapshot_is_read_through_for_each_who_needs_it_and_when_a_trans
         assert len(set(cluster.digests().values())) == 1
 
 
-async def test_a_snapshot_of_one_piece_is_read_through_again_when_it_was_refused(tmp_path, autojump_clock, monkeypatch):
+async def test_a_snapshot_of_one_chunk_is_read_through_again_when_it_was_refused(tmp_path, autojump_clock, monkeypatch):
     """It is damaged between the moment when it was read through and that when it is sent."""
     async with chatting(tmp_path, **SELDOM) as chat:
         cluster, leader = chat.cluster, chat.leader

@@ -75,7 +75,7 @@ async def test_nothing_is_counted_before_it_happens(tmp_path, autojump_clock):
     assert not now.disk_full
 
 
-async def test_a_node_introduces_itself_with_all_that_others_judge_it_by(tmp_path, autojump_clock):
+async def test_a_node_introduces_itself_with_all_that_others_verify_it_by(tmp_path, autojump_clock):
     async with MemoryCluster(tmp_path, 2, seed=1, advertise_peer="node-3.example:7").running() as cluster:
         node = await cluster.join(3, votes=False)
         await cluster.settled()
@@ -98,7 +98,7 @@ async def test_a_node_introduces_itself_with_all_that_others_judge_it_by(tmp_pat
         )
 
 
-async def test_the_leader_shows_the_group_and_how_far_each_member_is(tmp_path, autojump_clock):
+async def test_the_leader_shows_the_cluster_and_how_far_each_member_is(tmp_path, autojump_clock):
     async with chatting(tmp_path) as chat:
         cluster, leader, (away, stays) = chat.cluster, chat.leader, chat.followers
         for target in (away, chat.leader_id, away, chat.leader_id):  # a term that is no node's id
@@ -142,7 +142,7 @@ async def test_the_leader_shows_the_group_and_how_far_each_member_is(tmp_path, a
         )
 
 
-def test_what_a_member_does_while_the_group_changes():
+def test_what_a_member_does_while_the_cluster_changes():
     members = tuple(map(Member, (1, 2, 3, 4)))
     joint = Configuration(members, voters=(1, 2), outgoing=(2, 3))
     assert [role_in(joint, node_id) for node_id in (1, 2, 3, 4)] == ["joining", "voter", "leaving", "learner"]
@@ -153,7 +153,7 @@ def test_what_a_member_does_while_the_group_changes():
     ]
 
 
-async def test_all_that_nodes_of_another_group_say_and_make_names_their_group(tmp_path, autojump_clock, monkeypatch):
+async def test_all_that_nodes_of_another_group_send_and_make_names_their_group(tmp_path, autojump_clock, monkeypatch):
     """Groups have a log each, and share neither ids nor messages."""
     for module in (memory_cluster, data_directory):
         monkeypatch.setattr(module, "Identity", partial(Identity, group=3))

@@ -68,7 +68,7 @@ def test_faults(nodes: int) -> None:
 
 
 @OF_ANY_SIZE
-def test_faults_in_groups_of_other_sizes(nodes: int, seeds: int) -> None:
+def test_faults_in_clusters_of_other_sizes(nodes: int, seeds: int) -> None:
     run("faults", nodes, range(seeds), "proposal acknowledged")
 
 
@@ -95,7 +95,7 @@ SEEN_IN_CHANGING_GROUPS = (
     "refused: transferring",
     "refused: transfer-failed",
 )
-"""The same for runs in which the group changes."""
+"""The same for runs in which the cluster changes."""
 
 
 @THREE_OR_FIVE

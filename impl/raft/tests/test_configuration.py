@@ -1,4 +1,4 @@
-"""Changes of the group as arithmetic: every change between small groups, against a model too naive to be wrong."""
+"""Changes of the cluster as arithmetic: every change between small groups, against a model too naive to be wrong."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from impl.raft.configuration import (
 )
 from impl.raft.messages import CONFIGURATION, Configuration, Entry, Member
 from impl.raft.quorum import has_quorum
-from impl.raft.tests.single import members
+from impl.raft.tests.single_member import members
 
 NODES = (1, 2, 3, 4)
 
@@ -30,7 +30,7 @@ GROUPS = [(ids, voters) for ids in subsets(NODES) for voters in subsets(ids) if 
 """Every group of some of four nodes: its members and its voters."""
 
 
-def test_every_change_between_groups_of_four_nodes() -> None:
+def test_every_change_between_clusters_of_four_nodes() -> None:
     """In two steps for other voters and in one otherwise, it ends as requested, and loses no member on the way."""
     for ids, voters in GROUPS:
         current = Configuration(members(*ids), voters)

@@ -23,7 +23,7 @@ from impl.raft.invariants import (
 from impl.raft.leader import Leader, _Transfer
 from impl.raft.messages import CONFIGURATION, Base, Configuration, Entry, HardState, Member
 from impl.raft.progress import Progress
-from impl.raft.tests.single import committed, configuration_entry, entries_of, leader, members, started
+from impl.raft.tests.single_member import committed, configuration_entry, entries_of, leader, members, started
 
 
 def broken_state(name: str) -> Core:
@@ -138,7 +138,7 @@ def test_a_cut_below_the_commit_index_is_seen() -> None:
     assert not committed_never_cut(follower, dataclasses.replace(follower, last_index=4))
 
 
-def test_steps_are_judged_by_what_the_core_shows() -> None:
+def test_steps_are_checked_by_what_the_core_shows() -> None:
     joint = Configuration(members(1, 2, 3), (1, 2), (1, 2, 3))
     log = [*entries_of(1, after=3), configuration_entry(5, 2, joint), *entries_of(2, after=5)]
     core = started(entries=log, applied=4, base=Base(3, 1, founding((1, 2, 3))))

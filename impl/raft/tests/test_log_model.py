@@ -24,7 +24,7 @@ from impl.raft.configuration import configuration_of, founding
 from impl.raft.log import RaftLog
 from impl.raft.messages import Base, Configuration, Entry
 from impl.raft.progress import Progress
-from impl.raft.tests.single import configuration_entry, entries_of
+from impl.raft.tests.single_member import configuration_entry, entries_of
 
 GROUPS = [founding(range(1, size + 1)) for size in range(1, 6)]
 

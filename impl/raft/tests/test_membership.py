@@ -1,4 +1,4 @@
-"""Changes of the group: paper section 6, dissertation 4.1 to 4.3, and the correction of 2015."""
+"""Changes of the cluster: paper section 6, dissertation 4.1 to 4.3, and the correction of 2015."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from impl.raft.messages import (
     Member,
     RequestVoteResponse,
 )
-from impl.raft.tests.single import (
+from impl.raft.tests.single_member import (
     acknowledge,
     answer,
     append,
@@ -57,7 +57,7 @@ def with_learners(*ids: int) -> Core:
 # --- votes and commitment in joint configurations ----------------------------------------------------------------
 
 
-def test_6_a_joint_configuration_of_disjoint_groups() -> None:
+def test_6_a_joint_configuration_of_disjoint_clusters() -> None:
     """The leader is in the outgoing set only: it counts there, asks all voters, and votes for itself (M9)."""
     core = pre_candidate(of_group(group((4, 5, 6), (1, 2, 3))))
     asked = candidate(core)
@@ -220,7 +220,7 @@ def test_6_changes_that_make_no_sense_are_refused() -> None:
     assert core.configuration_index == index
 
 
-def test_6_only_a_leader_changes_the_group() -> None:
+def test_6_only_a_leader_changes_the_cluster() -> None:
     core = started(1)
     assert refusals(reconfigured(core, (1, 2), (1, 2))) == [(90, "not-leader")]
     led = with_learners(4)
@@ -281,7 +281,7 @@ def test_6_another_incarnation_begins_from_nothing() -> None:
 # --- disruption ----------------------------------------------------------------------------------------------------
 
 
-def test_6_no_transfer_while_the_group_changes_and_no_change_while_leadership_moves() -> None:
+def test_6_no_transfer_while_the_cluster_changes_and_no_change_while_leadership_moves() -> None:
     core = committed(leader(started()), 2, 3)
     core.step(Propose(((1, b"x"),)))
     core.step(Transfer(5, 2))
@@ -291,7 +291,7 @@ def test_6_no_transfer_while_the_group_changes_and_no_change_while_leadership_mo
     assert refusals(other.step(Transfer(5, 2))) == [(5, "change-in-progress")]
 
 
-def test_6_a_group_of_one_grows_and_shrinks_to_another_one() -> None:
+def test_6_a_cluster_of_one_grows_and_shrinks_to_another_one() -> None:
     core = committed(leader(started(nodes=1)))
     reconfigured(core, (1, 2), (1,))
     committed(core, 2)

@@ -11,7 +11,7 @@ from impl.raft import Core, ProtocolViolation, Settings
 from impl.raft.events import Effects, Persisted, Propose, Receive, Tick, Unreachable
 from impl.raft.leader import STALLED_ELECTION_TIMEOUTS
 from impl.raft.messages import AppendEntries, AppendEntriesResponse, Entry, HardState, RequestVoteResponse
-from impl.raft.tests.single import (
+from impl.raft.tests.single_member import (
     acknowledge,
     answer,
     append,
@@ -62,7 +62,7 @@ def test_6_answers_of_strangers_count_for_nothing() -> None:
     assert (core.role, core.term) == ("candidate", 2)
 
 
-def test_5_2_timeouts_are_drawn_afresh_from_the_interval() -> None:
+def test_5_2_timeouts_are_drawn_on_request_from_the_interval() -> None:
     seen = set()
     for entropy in range(50):
         core, ticks = started(), 0
@@ -218,7 +218,7 @@ def test_d3_8_a_state_that_cannot_be_is_not_started_from() -> None:
         ({"heartbeat_ticks": 10}, "less than election_ticks"),
     ],
 )
-def test_settings_say_what_is_wrong(arguments, complaint) -> None:
+def test_settings_report_what_is_wrong(arguments, complaint) -> None:
     with pytest.raises(ValueError, match=complaint):
         Settings(**{"node_id": 1, "voters": (1, 2, 3), **arguments})
 
@@ -271,7 +271,7 @@ def test_answers_that_wait_for_a_hung_disk_are_bounded() -> None:
     assert core.durability.held <= 1024
 
 
-def test_acknowledgements_of_an_older_round_tell_no_loss() -> None:
+def test_acknowledgements_of_an_older_round_report_no_loss() -> None:
     """A refusal of what was acknowledged means that a disk lied, if it was asked for after that was known."""
     core = committed(leader(started()), 2, 3)
     old, match = core.leader.round, core.progress[2].match

@@ -12,7 +12,7 @@ from harness.simulation.world import World
 from impl.raft import Core, Settings
 from impl.raft.events import DiskSpace, Effects, Persisted, Propose, Read, Receive, Tick
 from impl.raft.messages import NOBODY, RequestVoteResponse
-from impl.raft.tests.single import append, beat, committed, flushed, heard, leader, pre_candidate, started
+from impl.raft.tests.single_member import append, beat, committed, flushed, heard, leader, pre_candidate, started
 from impl.raft.tests.test_state_machine import SMALL, ClusterMachine, run
 
 
@@ -103,7 +103,7 @@ def read_without_answer(world):
     world.read(2)
 
 
-def lost_piece_of_a_snapshot(world):
+def lost_snapshot_chunk(world):
     world.compact(1)
     world.heal()
     while not any(progress.snapshot for progress in world.core(1).progress.values()):
@@ -115,7 +115,7 @@ def lost_piece_of_a_snapshot(world):
 
 @pytest.mark.parametrize("phase", range(HEARTBEAT_TICKS))
 @pytest.mark.parametrize(
-    "begin", [transfer_in_vain, hung_disk, full_disk, leader_alone, read_without_answer, lost_piece_of_a_snapshot]
+    "begin", [transfer_in_vain, hung_disk, full_disk, leader_alone, read_without_answer, lost_snapshot_chunk]
 )
 def test_each_timeout_is_among_the_ticks_that_are_named(begin, phase):
     """Node 3 is away, and something begins between two heartbeats that ends by a timeout."""

@@ -81,7 +81,7 @@ def joint_of(outgoing: tuple[int, ...], voters: tuple[int, ...]) -> Configuratio
     return Configuration(tuple(Member(node_id) for node_id in combined), voters, outgoing)
 
 
-def test_joint_quorums_of_every_pair_of_groups_and_every_subset() -> None:
+def test_joint_quorums_of_every_pair_of_clusters_and_every_subset() -> None:
     checked = 0
     for outgoing, voters in pairs():
         joint = joint_of(outgoing, voters)
@@ -97,7 +97,7 @@ def test_joint_quorums_of_every_pair_of_groups_and_every_subset() -> None:
 
 
 @pytest.mark.long
-def test_joint_quorum_index_of_every_pair_of_groups() -> None:
+def test_joint_quorum_index_of_every_pair_of_clusters() -> None:
     """The greatest index that a majority of either set has reached, by enumeration. Whether that is n depends only on
     which voters have reached n, so three values are as good as any number."""
     checked = 0
@@ -129,7 +129,7 @@ def test_without_outgoing_voters_a_quorum_is_a_majority(size: int) -> None:
     assert quorum_index(alone, dict.fromkeys(voters, 5)) == 5
 
 
-def test_a_group_without_voters_decides_nothing() -> None:
+def test_a_cluster_without_voters_decides_nothing() -> None:
     assert not has_quorum(Configuration(), (1, 2, 3))
     assert quorum_index(Configuration(), {1: 5}) == 0
     assert majority_index((), {1: 5}) == 0

@@ -24,7 +24,7 @@ from impl.raft.messages import (
 from impl.raft.read_index_requests import Questions
 from impl.raft.reads import PendingReads
 from impl.raft.settings import Settings
-from impl.raft.tests.single import (
+from impl.raft.tests.single_member import (
     acknowledge,
     answer,
     append,
@@ -127,7 +127,7 @@ def test_d6_4_a_leader_answers_questions_like_reads() -> None:
     assert gone == ReadIndexResponse(0, 1, 2, 9, 5, 6, False, 0), "it does not lead any more"
 
 
-def test_d6_4_a_question_for_which_there_is_no_room_is_answered_at_once() -> None:
+def test_d6_4_a_request_for_which_there_is_no_space_is_answered_at_once() -> None:
     core = committed(leader(started(max_pending_reads=1)), 2, 3)
     core.step(Read((7,)))
     (reply,) = core.step(Receive(ReadIndex(0, 2, 1, core.term, 5, 6))).send
@@ -227,8 +227,8 @@ def test_d6_4_1_a_lease_is_no_longer_than_any_voter_waits() -> None:
     assert core.step(Read((9,), lease=True, now_ms=1499)).reads == ready(9, index=1)
 
 
-def test_d6_4_1_a_voter_that_has_not_said_how_long_it_waits_confirms_no_lease() -> None:
-    """It may have answered nothing but pieces of a snapshot in this term."""
+def test_d6_4_1_a_voter_that_has_not_reported_how_long_it_waits_confirms_no_lease() -> None:
+    """It may have answered nothing but chunks of a snapshot in this term."""
     core = committed(leader(started(lease_ms=LEASE_MS)), 2)
     begin_round(core, 1000)
     assert core.leader is not None
@@ -243,13 +243,13 @@ def test_d6_4_1_a_voter_that_is_down_does_not_shorten_the_lease() -> None:
     assert core.step(Read((7,), lease=True, now_ms=1499)).reads == ready(7, index=1)
 
 
-def test_d6_4_1_an_answer_to_an_older_term_says_nothing_of_the_lease() -> None:
+def test_d6_4_1_an_answer_to_an_older_term_is_ignored_for_the_lease() -> None:
     core = leased()
     core.step(Receive(AppendEntriesResponse(0, 2, 1, core.term, False, 0, 0, 0, 0)))
     assert core.step(Read((7,), lease=True, now_ms=1499)).reads == ready(7, index=1)
 
 
-def test_d6_4_1_a_voter_says_how_long_it_waits() -> None:
+def test_d6_4_1_a_voter_reports_how_long_it_waits() -> None:
     assert answer(heard(started(1, lease_ms=LEASE_MS), append(1, (1, 1)))).lease_ms == LEASE_MS
 
 
@@ -260,7 +260,7 @@ def test_d6_4_1_the_setting_of_a_learner_does_not_shorten_the_lease() -> None:
     assert core.step(Read((7,), lease=True, now_ms=1001)).reads == ready(7, index=1)
 
 
-def test_d6_4_1_no_lease_from_before_a_change_of_the_group() -> None:
+def test_d6_4_1_no_lease_from_before_a_change_of_the_cluster() -> None:
     """A majority of the new voters could elect a leader without any member that has confirmed the round."""
     core = leased()
     reconfigured(core, (1, 2, 3, 4), (1, 2, 3))
@@ -299,7 +299,7 @@ def test_d6_4_1_a_newer_term_does_not_end_the_lease_of_a_leader_that_was_heard(t
     assert vote(heard(core, ask(term, (9, 9), source=3))).granted
 
 
-def test_d6_4_1_a_member_that_was_told_to_stand_may_vote_for_another() -> None:
+def test_d6_4_1_a_member_that_was_asked_to_stand_may_vote_for_another() -> None:
     """Its leader gave up the lease with that, and it may vote again as soon as its own election came to nothing."""
     core = started(1)
     heard(core, append(1, (1, 1)))
@@ -320,7 +320,7 @@ def test_d6_4_1_a_clock_that_goes_back_is_not_followed() -> None:
     assert not reads.has_lease(1001, 0)
 
 
-def test_d6_4_1_who_was_told_to_stand_may_do_so_after_a_change_of_the_group() -> None:
+def test_d6_4_1_who_was_asked_to_stand_may_do_so_after_a_change_of_the_cluster() -> None:
     reads = PendingReads(10)
     reads.forget_lease(for_good=True)
     reads.forget_lease(for_good=False)

@@ -1,4 +1,4 @@
-"""Snapshots, paper section 7: figure 13 by pieces, compaction, and what they race with."""
+"""Snapshots, paper section 7: figure 13 by chunks, compaction, and what they race with."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from impl.raft.messages import (
     InstallSnapshotResponse,
 )
 from impl.raft.settings import Settings
-from impl.raft.tests.single import (
+from impl.raft.tests.single_member import (
     acknowledge,
     answer,
     append,
@@ -58,7 +58,7 @@ def base(index: int, term: int, configuration: Configuration = THREE, at: int = 
     return Base(index, term, configuration, at)
 
 
-def piece(
+def chunk(
     term: int, snapshot: Base, offset: int = 0, data: bytes = b"abc", total: int = 9, *, round: int = 4, source: int = 2
 ) -> InstallSnapshot:
     return InstallSnapshot(0, source, 1, term, snapshot, offset, data, total, round)
@@ -66,7 +66,7 @@ def piece(
 
 def installed(core: Core, snapshot: Base, term: int = 5) -> None:
     """Node 2 leads, and has sent all of it; it is durable."""
-    heard(core, piece(term, snapshot))
+    heard(core, chunk(term, snapshot))
     core.step(ChunkStored(snapshot, 9, complete=True))
     flushed(core)
 
@@ -74,26 +74,26 @@ def installed(core: Core, snapshot: Base, term: int = 5) -> None:
 # --- figure 13, the receiver ----------------------------------------------------------------------------------------
 
 
-def test_7_figure_13_1_a_piece_of_an_older_term_is_refused() -> None:
+def test_7_figure_13_1_a_chunk_of_an_older_term_is_refused() -> None:
     core = started(1, term=6)
-    effects = heard(core, piece(5, base(9, 4)))
+    effects = heard(core, chunk(5, base(9, 4)))
     assert effects.store == []
     assert answer(effects) == AppendEntriesResponse(0, 1, 2, 6, False, 0, 0, 0, 0)
 
 
-def test_7_figure_13_a_piece_is_word_of_a_leader() -> None:
+def test_7_figure_13_a_chunk_is_word_of_a_leader() -> None:
     core = candidate(started(1, term=3))
-    heard(core, piece(7, base(9, 4)))
+    heard(core, chunk(7, base(9, 4)))
     assert (core.role, core.term, core.leader_id) == ("follower", 7, 2)
     with pytest.raises(ProtocolViolation, match="both lead term 7"):
-        core.step(Receive(piece(7, base(9, 4), source=3)))
+        core.step(Receive(chunk(7, base(9, 4), source=3)))
 
 
-def test_7_figure_13_2_to_4_pieces_are_stored_where_they_belong_and_each_is_answered() -> None:
-    """The answer names how much is here, durable or not; the next piece goes on from there."""
+def test_7_figure_13_2_to_4_chunks_are_stored_where_they_belong_and_each_is_answered() -> None:
+    """The answer names how much is here, durable or not; the next chunk goes on from there."""
     core = started(1)
     snapshot = base(9, 4)
-    effects = core.step(Receive(piece(5, snapshot, 3, b"def")))
+    effects = core.step(Receive(chunk(5, snapshot, 3, b"def")))
     assert effects.store == [StoreChunk(snapshot, 3, b"def", 9)]
     assert effects.send == [], "the driver stores it first"
     durable(core, effects)
@@ -106,7 +106,7 @@ def test_7_figure_13_2_to_4_pieces_are_stored_where_they_belong_and_each_is_answ
 
 def test_7_figure_13_5_an_older_snapshot_than_what_is_committed_is_not_needed() -> None:
     core = started(1, 1, 1, applied=3)
-    effects = heard(core, piece(2, base(2, 1)))
+    effects = heard(core, chunk(2, base(2, 1)))
     reply = snapshot_answer(effects)
     assert (effects.store, reply.done, reply.index) == ([], True, 3)
     core.step(ChunkStored(base(2, 1), 9, complete=True))
@@ -114,10 +114,10 @@ def test_7_figure_13_5_an_older_snapshot_than_what_is_committed_is_not_needed() 
 
 
 @pytest.mark.parametrize("terms", [(1,), (1, 1, 1), (1, 1, 3, 3)])
-def test_7_figure_13_7_a_log_without_that_entry_is_dropped_whole(terms: tuple[int, ...]) -> None:
+def test_7_figure_13_7_a_log_without_that_entry_is_dropped_entirely(terms: tuple[int, ...]) -> None:
     """Also where there is an entry of another term at the end of the snapshot, whatever stands behind it (N7)."""
     core = started(*terms, term=5)
-    heard(core, piece(5, base(3, 4)))
+    heard(core, chunk(5, base(3, 4)))
     core.step(ChunkStored(base(3, 4), 9, complete=True))
     assert (core.log.base, core.log.last_index, core.log.last_term) == (base(3, 4), 3, 4)
     assert core.log.slice(1, 9) == ()
@@ -129,7 +129,7 @@ def test_7_figure_13_7_a_log_without_that_entry_is_dropped_whole(terms: tuple[in
 def test_7_figure_13_8_the_state_is_replaced_before_anything_is_applied() -> None:
     """Once the snapshot is the beginning of the log on disk: the order of a crash is the order of the disk."""
     core = started(1, term=5)
-    heard(core, piece(5, base(9, 4)))
+    heard(core, chunk(5, base(9, 4)))
     effects = core.step(ChunkStored(base(9, 4), 9, complete=True))
     assert (effects.restore, effects.apply, effects.send) == (None, [], [])
     assert core.commit_index == 9
@@ -150,7 +150,7 @@ def test_7_a_configuration_that_was_dropped_at_the_same_index_is_news() -> None:
     """Two leaders wrote one each at this index; that of the snapshot is the committed one."""
     other = founding((1, 2, 3, 4))
     core = started(entries=[*entries_of(1), configuration_entry(2, 2, founding((1, 2)))], term=5)
-    heard(core, piece(5, base(9, 4, other, 2)))
+    heard(core, chunk(5, base(9, 4, other, 2)))
     effects = core.step(ChunkStored(base(9, 4, other, 2), 9, complete=True))
     assert effects.configuration == other
 
@@ -158,7 +158,7 @@ def test_7_a_configuration_that_was_dropped_at_the_same_index_is_news() -> None:
 def test_7_a_configuration_behind_the_snapshot_stays_in_force() -> None:
     later = founding((1, 2))
     core = started(entries=[*entries_of(1, 1), configuration_entry(3, 1, later)])
-    heard(core, piece(5, base(2, 1)))
+    heard(core, chunk(5, base(2, 1)))
     effects = core.step(ChunkStored(base(2, 1), 9, complete=True))
     assert effects.configuration is None
     assert (core.configuration, core.configuration_index) == (later, 3)
@@ -169,7 +169,7 @@ def test_7_a_configuration_behind_the_snapshot_stays_in_force() -> None:
 
 def test_7_a_snapshot_that_is_complete_after_its_leader_is_gone_is_installed_and_not_answered() -> None:
     core = started(1)
-    heard(core, piece(5, base(9, 4)))
+    heard(core, chunk(5, base(9, 4)))
     heard(core, append(6, (1, 1), source=3))
     effects = core.step(ChunkStored(base(9, 4), 9, complete=True))
     assert core.log.base.index == 9, "all of it is committed, also if another member leads"
@@ -178,9 +178,9 @@ def test_7_a_snapshot_that_is_complete_after_its_leader_is_gone_is_installed_and
 
 
 def test_7_a_leader_installs_nothing() -> None:
-    """It has all of it; a piece from when it followed comes late."""
+    """It has all of it; a chunk from when it followed comes late."""
     core = started(1)
-    heard(core, piece(5, base(9, 4)))
+    heard(core, chunk(5, base(9, 4)))
     for _ in range(20):
         core.step(Tick(0))
     core = leader(core)
@@ -192,7 +192,7 @@ def test_7_a_leader_installs_nothing() -> None:
 def test_7_appends_overtake_the_snapshot() -> None:
     """What they bring is committed by the time the snapshot is complete: it is not needed any more."""
     core = started(1)
-    heard(core, piece(5, base(3, 1)))
+    heard(core, chunk(5, base(3, 1)))
     heard(core, append(5, (1, 1), (1, 1, 5), commit=4))
     effects = core.step(ChunkStored(base(3, 1), 9, complete=True))
     assert (effects.persist, effects.restore, core.log.base.index) == (None, None, 0)
@@ -203,7 +203,7 @@ def test_7_appends_overtake_the_snapshot() -> None:
 def test_7_a_write_of_the_dropped_log_confirms_nothing_of_the_snapshot() -> None:
     core = started(1)
     first = core.step(Receive(append(5, (1, 1), tuple([5] * 12)))).persist
-    second = core.step(Receive(piece(6, base(9, 4)))).persist
+    second = core.step(Receive(chunk(6, base(9, 4)))).persist
     third = core.step(ChunkStored(base(9, 4), 9, complete=True)).persist
     assert first is not None
     assert second is not None
@@ -218,7 +218,7 @@ def test_7_a_write_of_the_dropped_log_confirms_nothing_of_the_snapshot() -> None
 
 def test_7_a_heartbeat_is_not_answered_while_the_disk_holds_the_log_that_was_dropped() -> None:
     core = started(1, 1, 1, term=5)
-    heard(core, piece(5, base(9, 4)))
+    heard(core, chunk(5, base(9, 4)))
     effects = core.step(ChunkStored(base(9, 4), 9, complete=True))
     assert core.step(Receive(append(5, (9, 4)))).send == []
     assert answer(durable(core, effects)).index == 9
@@ -227,9 +227,9 @@ def test_7_a_heartbeat_is_not_answered_while_the_disk_holds_the_log_that_was_dro
 def test_7_a_newer_snapshot_overtakes_an_older_one() -> None:
     """The newer arrives before the older is on the disk: only the newer replaces the state."""
     core = started(1)
-    heard(core, piece(5, base(9, 4)))
+    heard(core, chunk(5, base(9, 4)))
     first = core.step(ChunkStored(base(9, 4), 9, complete=True))
-    core.step(Receive(piece(5, base(20, 4))))
+    core.step(Receive(chunk(5, base(20, 4))))
     second = core.step(ChunkStored(base(20, 4), 9, complete=True))
     assert durable(core, first).restore is None
     assert durable(core, second).restore == base(20, 4)
@@ -358,7 +358,7 @@ def stored(core: Core, index: int, offset: int, *, done: bool = False, round: in
     return core.step(Receive(InstallSnapshotResponse(0, 3, 1, core.term, index, offset, done, round)))
 
 
-def test_7_who_lacks_what_is_gone_gets_a_snapshot_piece_by_piece() -> None:
+def test_7_who_lacks_what_is_gone_gets_a_snapshot_chunk_by_chunk() -> None:
     core, chunk = behind()
     assert (chunk.target, chunk.term, chunk.base, chunk.offset, chunk.limit_bytes) == (3, 1, base(8, 1), 0, 100)
     assert core.statistics().peers[3].state == "snapshot"
@@ -373,15 +373,15 @@ def test_7_who_lacks_what_is_gone_gets_a_snapshot_piece_by_piece() -> None:
     assert [(m.prev_log_index, len(m.entries)) for m in appends(effects, 3)] == [(8, core.log.last_index - 8)]
 
 
-def test_7_a_piece_is_sent_again_after_an_election_timeout_without_an_answer() -> None:
+def test_7_a_chunk_is_sent_again_after_an_election_timeout_without_an_answer() -> None:
     core, chunk = behind()
     again = [beat(core, 2).chunks for _ in range(20)]
     assert [number for number, chunks in enumerate(again, 1) if chunks] == [10, 20]
     assert again[9] == [replace(chunk, round=again[9][0].round)]
 
 
-def test_7_a_member_that_does_not_answer_is_sent_no_piece_with_every_round() -> None:
-    """The driver says that each piece is lost: the next begins after the next answer."""
+def test_7_a_member_that_does_not_answer_is_sent_no_chunk_with_every_round() -> None:
+    """The driver says that each chunk is lost: the next begins after the next answer."""
     core, _ = behind()
     core.step(Unreachable(3))
     chunks = []
@@ -402,7 +402,7 @@ def test_7_a_log_that_is_compacted_further_meanwhile_takes_a_newer_snapshot() ->
     assert core.progress[3].match == 8
 
 
-def test_7_pieces_confirm_leadership_like_appends() -> None:
+def test_7_chunks_confirm_leadership_like_appends() -> None:
     core, _ = behind()
     core.step(Read((5,)))
     assert core.leader is not None

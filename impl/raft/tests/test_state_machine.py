@@ -216,7 +216,7 @@ class ClusterMachine(RuleBasedStateMachine):
 
     @rule(index=SMALL, report=st.booleans())
     def store(self, index: int, report: bool) -> None:
-        """A piece is put away; not reported, where the node crashes right after it."""
+        """A chunk is put away; not reported, where the node crashes right after it."""
         waiting = [node for node, member in self.world.members.items() if member.up and member.to_store]
         if waiting:
             node = waiting[index % len(waiting)]
@@ -297,7 +297,7 @@ OUTCOMES = (
     *("joint", "final", "learners", "change completed", "transfer completed"),
     *("snapshot received", "restore", "log replaced by a snapshot"),
 )
-"""And what many must: a machine that never changes a group finds nothing about changing groups."""
+"""And what many must: a machine that never changes a cluster finds nothing about changing groups."""
 
 
 @pytest.mark.long

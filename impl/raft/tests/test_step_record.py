@@ -27,7 +27,7 @@ from impl.raft.events import (
 )
 from impl.raft.messages import Base, Configuration, Entry, HardState, InstallSnapshot, Member, TimeoutNow
 from impl.raft.step_record import TraceEncoder, digest
-from impl.raft.tests.single import (
+from impl.raft.tests.single_member import (
     append,
     committed,
     configuration_entry,

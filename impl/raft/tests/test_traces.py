@@ -1,4 +1,4 @@
-"""The golden traces: every file runs, reads as written, and rejects the planted bugs that it names."""
+"""The golden traces: every file runs, reads as written, and rejects the injected bugs that it names."""
 
 from __future__ import annotations
 
@@ -131,7 +131,7 @@ def test_malformed_commands_are_refused(line: str, said: str) -> None:
         ("disk-free 1", "the disk of node 1 is not full"),
     ],
 )
-def test_commands_that_cannot_be_carried_out_are_refused(line: str, said: str) -> None:
+def test_commands_that_cannot_be_executed_are_refused(line: str, said: str) -> None:
     trace = parse(Path("small.txt"), SMALL + "\n" + line + "\n----\n")
     with pytest.raises(TraceError) as caught:
         Runner(trace).outputs()
@@ -205,7 +205,7 @@ def test_expectations_cannot_be_regenerated_away() -> None:
         ("3 log 1", "same logs"),
     ],
 )
-def test_what_is_expected_is_judged(claim: str, other: str) -> None:
+def test_what_is_expected_is_checked(claim: str, other: str) -> None:
     """One claim that is so, and one that is not, about a node that asks, and one whose log is longer."""
     text = SMALL.replace("cluster nodes=3\n", "cluster nodes=3\nrecover 3 log 1\n") + "\npropose 2 x\nread 2 q\n"
     Runner(parse(Path("small.txt"), f"{text}expect {claim}\n----\n")).outputs()
@@ -224,7 +224,7 @@ def test_a_log_that_ends_before_a_snapshot_is_not_the_same_as_one_that_begins_wi
                 runner.outputs()
 
 
-def test_every_command_is_carried_out_somewhere() -> None:
+def test_every_command_is_executed_somewhere() -> None:
     used = {command.name for trace in TRACES for block in trace.blocks for command in block.commands}
     assert used == set(FORMS)
 

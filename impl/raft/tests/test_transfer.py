@@ -19,7 +19,7 @@ from impl.raft.events import (
     Unreachable,
 )
 from impl.raft.messages import AppendEntriesResponse, RequestVote, RequestVoteResponse, TimeoutNow
-from impl.raft.tests.single import (
+from impl.raft.tests.single_member import (
     acknowledge,
     answer,
     append,
@@ -131,7 +131,7 @@ def test_d3_10_a_new_leader_knows_by_their_votes_who_is_there() -> None:
     assert core.statistics().transferring_to == 3
 
 
-def test_d3_10_with_all_others_down_the_leader_says_so_at_once() -> None:
+def test_d3_10_with_all_others_down_the_leader_reports_it_at_once() -> None:
     core = led()
     beat(core, ticks=core.settings.election_ticks)
     assert refusals(core.step(Transfer(5))) == [(5, "transfer-failed")]
@@ -190,14 +190,14 @@ def full() -> Core:
     return core
 
 
-def test_a_full_leader_hands_over_to_who_has_room_again_and_again() -> None:
+def test_a_full_leader_transfers_leadership_to_who_has_space_again_and_again() -> None:
     core = full()
     told = [tick for tick in range(65) if sent(beat(core, 2, 3), TimeoutNow)]
     assert told == [0, 30, 60]
     assert core.role == "leader"
 
 
-def test_a_full_leader_changes_no_group() -> None:
+def test_a_full_leader_changes_no_cluster() -> None:
     core = full()
     assert refusals(reconfigured(core, (1, 2, 3, 4), (1, 2, 3))) == [(90, "disk-full")]
 

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from impl.raft.core import Core
 from impl.raft.events import Token
 from impl.raft.messages import Entry, NodeId
-from impl.raft.tests import trace_words as words
+from impl.raft.tests import trace_formatting as words
 from impl.raft.tests.trace_language import CLAIMS, expand
 from impl.raft.tests.trace_world import TraceWorld
 

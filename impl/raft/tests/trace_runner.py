@@ -23,7 +23,7 @@ from impl.raft.core import Core
 from impl.raft.errors import ProtocolViolation
 from impl.raft.events import Token
 from impl.raft.messages import Entry, HardState, Message, NodeId
-from impl.raft.tests import trace_words as words
+from impl.raft.tests import trace_formatting as words
 from impl.raft.tests.trace_expectations import Expectations
 from impl.raft.tests.trace_language import Command, Trace, TraceError
 from impl.raft.tests.trace_transcript import Transcript, observed

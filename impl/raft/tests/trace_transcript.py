@@ -31,7 +31,7 @@ from impl.raft.events import (
     Unreachable,
 )
 from impl.raft.messages import Entry, Message, NodeId
-from impl.raft.tests import trace_words as words
+from impl.raft.tests import trace_formatting as words
 from impl.raft.tests.trace_world import TraceWorld
 
 

@@ -14,7 +14,7 @@ def test_the_checksum_is_that_of_the_standard():
     assert extend_crc32c(crc32c(bytes(20)), bytes(12)) == 0x8A9136AA
 
 
-def test_slow_checksums_are_said_by_a_node_and_by_doctor(tmp_path, capsys, monkeypatch):
+def test_slow_checksums_are_reported_by_a_node_and_by_doctor(tmp_path, capsys, monkeypatch):
     assert slowness() == ""
     for implementation, times in (("c", 0), ("python", 1)):
         monkeypatch.setattr(google_crc32c, "implementation", implementation)

@@ -30,7 +30,7 @@ def test_a_good_file(tmp_path):
     assert config.data_dir == tmp_path / "data"
 
 
-def test_certificates_lie_beside_the_file_and_clients_are_told_of_https(tmp_path):
+def test_certificates_lie_beside_the_file_and_clients_are_informed_of_https(tmp_path):
     text = 'peer_certificate = "certs/1.pem"\npeer_ca = "/ca.pem"\nhttp_certificate = "certs/1.pem"\n' + GOOD
     config = load_config(write(tmp_path, text))
     assert config.peer_certificate == config.http_certificate == tmp_path / "certs" / "1.pem"
@@ -43,7 +43,7 @@ def test_variables_of_clients_are_no_options(tmp_path, monkeypatch):
     assert load_config(write(tmp_path, GOOD)).peer_certificate is None
 
 
-def test_a_node_may_listen_everywhere_if_it_says_where_it_is(tmp_path):
+def test_a_node_may_listen_everywhere_if_it_reports_where_it_is(tmp_path):
     text = 'advertise_peer = "10.0.0.1:9101"\n' + GOOD.replace("127.0.0.1:9101", "0.0.0.0:9101")
     assert load_config(write(tmp_path, text)).reply_to == "10.0.0.1:9101"
 
@@ -120,7 +120,7 @@ def test_a_lease_ends_three_ticks_before_another_leader_may_be_elected(tmp_path,
         load_config(write(tmp_path, f"lease_ms = {most_ms + 1}\n{options}{GOOD}"))
 
 
-def test_a_mistake_in_the_environment_is_told_from_one_in_the_file(tmp_path, monkeypatch):
+def test_a_mistake_in_the_environment_is_distinguished_from_one_in_the_file(tmp_path, monkeypatch):
     path = write(tmp_path, GOOD)
     monkeypatch.setenv("TELEGRAFT_NODE_ID", "abc")
     with pytest.raises(ConfigError, match="environment variable TELEGRAFT_NODE_ID: node_id"):

@@ -57,7 +57,7 @@ def test_the_standard_streams_are_those_of_the_moment(capsys):
     assert capsys.readouterr() == ("out\n", "error\n")
 
 
-def test_what_cannot_be_encoded_is_said_in_other_characters(tmp_path):
+def test_what_cannot_be_encoded_is_written_in_other_characters(tmp_path):
     with (tmp_path / "log").open("w") as file:
         Stream("stderr", file).say("a lone surrogate \ud800")
     assert (tmp_path / "log").read_text() == "a lone surrogate \\ud800\n"

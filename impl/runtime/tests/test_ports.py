@@ -36,7 +36,7 @@ def test_a_port_is_in_use_while_a_socket_has_it():
     assert taken_by("127.0.0.1", port) == ""
 
 
-def test_a_system_that_tells_no_range_has_the_usual_one(tmp_path, monkeypatch):
+def test_a_system_that_reports_no_range_has_the_usual_one(tmp_path, monkeypatch):
     monkeypatch.setattr(ports, "OUTGOING_RANGE", tmp_path / "range")
     assert 32768 in outgoing_ports()
     (tmp_path / "range").write_text("1024\t60999\n")

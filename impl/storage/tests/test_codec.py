@@ -62,7 +62,7 @@ def test_a_header_with_something_in_its_reserved_bytes_is_not_read() -> None:
         decode_segment_header(header[:20] + b"\1" + header[21:])
 
 
-def test_a_header_of_an_earlier_release_says_no_size() -> None:
+def test_a_header_of_an_earlier_release_reports_no_size() -> None:
     header = bytes.fromhex(
         "54454c4547524654 020000001f000000 f76079ce00000000 9aa4746f776e0100 01cd012cce010203 04920702940c0394 "
         "90909090002a0700"

@@ -258,7 +258,7 @@ def test_old_frames_quoted_in_a_torn_payload_are_not_taken_for_later_ones() -> N
         (b"\xc1", "cannot be read"),
     ],
 )
-def test_a_whole_frame_that_cannot_follow_is_damage(record: bytes, problem: str) -> None:
+def test_an_intact_frame_that_cannot_follow_is_damage(record: bytes, problem: str) -> None:
     whole = read_image(IMAGE)
     frame, _ = encode_frame(frame_seed(IDENTITY), whole.next_sequence, whole.chain_crc, record)
     with pytest.raises(LogDamaged, match=problem) as caught:

@@ -243,7 +243,7 @@ def test_operations_are_counted_and_shown_beforehand() -> None:
     assert disk.operations == before + 4
 
 
-def test_a_disk_that_copies_on_write_needs_room_to_write_over_old_bytes() -> None:
+def test_a_disk_that_copies_on_write_needs_space_to_write_over_old_bytes() -> None:
     disk = SimulatedDisk(copies_on_write=True)
     disk.make_directory(ROOT)
     file = disk.open_file(FILE, create=True)

@@ -1,4 +1,4 @@
-"""A log on a full disk: it says so, votes go on, and it continues once there is room."""
+"""A log on a full disk: it says so, votes go on, and it continues once there is space."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from impl.storage.tests.crash_checks import IDENTITY, SEGMENT_BYTES, base, entry
 from impl.storage.wal import Wal
 
 
-def test_the_reserve_is_kept_for_votes_and_a_base_makes_room() -> None:
+def test_the_reserve_is_kept_for_votes_and_a_base_makes_space() -> None:
     disk = SimulatedDisk()
     wal, _ = Wal.open(disk, Path("/d"), IDENTITY, segment_bytes=2000, format_new=True)
     wal.append(HardState(1, 1), [entry(1, 1, 100)])
@@ -43,7 +43,7 @@ def test_the_reserve_is_kept_for_votes_and_a_base_makes_room() -> None:
     assert recovered.entries == [entry(index + 1, 5, 100)]
 
 
-def test_a_frame_that_found_no_room_may_remain_before_the_next_segment() -> None:
+def test_a_frame_that_found_no_space_may_remain_before_the_next_segment() -> None:
     """Where overwriting needs room, all of it can be there: what did not fit were the zeros behind it."""
     disk = SimulatedDisk(copies_on_write=True)
     wal, _ = Wal.open(disk, Path("/d"), IDENTITY, segment_bytes=4096, format_new=True)
@@ -68,7 +68,7 @@ def test_a_frame_that_found_no_room_may_remain_before_the_next_segment() -> None
     assert Wal.open(disk, Path("/d"), IDENTITY)[1].entries == [entry(1, 1), entry(2, 1, 5000)]
 
 
-def test_a_segment_that_finds_no_room_for_its_name_is_not_begun():
+def test_a_segment_that_finds_no_space_for_its_name_is_not_begun():
     disk = SimulatedDisk()
     wal, _ = Wal.open(disk, Path("/d"), IDENTITY, segment_bytes=2000, format_new=True)
     wal.append(HardState(1, 0), [entry(1, 1)])
@@ -110,7 +110,7 @@ def test_an_error_of_the_reserve_ends_the_log(operation: str) -> None:
         wal.append(HardState(2, 1), [])
 
 
-def test_a_log_that_found_room_says_so():
+def test_a_log_that_found_space_reports_it():
     """Room for the next segment, or that of the segments before a base."""
     disk = SimulatedDisk()
     wal, _ = Wal.open(disk, Path("/d"), IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
@@ -161,7 +161,7 @@ def test_the_reserve_is_made_once_and_again_when_it_was_used():
     wal.close()
 
 
-def test_only_the_system_says_that_there_is_no_room():
+def test_only_the_system_reports_that_there_is_no_space():
     assert is_out_of_space(OSError(errno.EDQUOT, "Disk quota exceeded"))
     assert not is_out_of_space(OSError(errno.EIO, "Input/output error"))
     assert not is_out_of_space(ValueError("no room"))

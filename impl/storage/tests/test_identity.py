@@ -101,7 +101,7 @@ def test_each_directory_that_is_formatted_has_an_id_of_its_own() -> None:
     assert len(ids) == 3
 
 
-def test_incarnations_are_drawn_anew_and_are_not_those_of_founders() -> None:
+def test_incarnations_are_drawn_anew_and_are_not_those_of_initial_members() -> None:
     drawn = {new_incarnation() for _ in range(1000)}
     assert len(drawn) == 1000
     assert all(1 < incarnation < 2**63 for incarnation in drawn)

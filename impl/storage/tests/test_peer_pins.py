@@ -32,7 +32,7 @@ def test_golden_file(disk: SimulatedDisk) -> None:
     assert disk.read_file(DIRECTORY / PINS_FILE) == (b'{"format":1,"pins":[[1,1,"ab"],[2,77,"cd"]]}\ncrc32c 5e5747f6\n')
 
 
-def test_the_first_directory_is_kept_whatever_is_met_or_told_later(disk: SimulatedDisk) -> None:
+def test_the_first_directory_is_kept_whatever_is_met_or_reported_later(disk: SimulatedDisk) -> None:
     pins = Pins(disk, DIRECTORY)
     remember(pins, Pin(1, 1, "first"), Pin(1, 1, "second"), Pin(3, 1, "of 3"), Pin(3, 1, "not of 3"))
     assert pins.new_pins(Pin(1, 1, "third"), [Pin(3, 1, "fourth")]) == []

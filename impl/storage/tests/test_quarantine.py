@@ -63,7 +63,7 @@ def test_a_damaged_identity_is_found_in_the_segments() -> None:
     assert set_aside(disk, DIRECTORY, segment_bytes=SEGMENT_BYTES).before == IDENTITY
 
 
-def test_any_segment_that_can_be_read_says_whose_directory_it_is() -> None:
+def test_any_segment_that_can_be_read_reports_whose_directory_it_is() -> None:
     disk = damaged_disk()
     disk.remove(DIRECTORY / "identity")
     segments = [name for name in disk.list_directory(DIRECTORY) if name.endswith(".segment")]

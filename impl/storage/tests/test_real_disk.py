@@ -36,7 +36,7 @@ def test_what_was_read_ahead_is_given_once(tmp_path: Path) -> None:
     assert disk.read_file(path) == b""
 
 
-def test_a_lock_needs_no_room(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_lock_needs_no_space(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Where a full disk copies on write, even the few bytes that say who holds it find none."""
 
     def full(*_: object) -> int:
@@ -76,7 +76,7 @@ def test_a_lock_names_its_holder_and_nobody_else(tmp_path):
     assert refused.value.holder == f"pid {os.getpid()}"
 
 
-def test_an_allocation_without_room_writes_nothing(tmp_path, monkeypatch):
+def test_an_allocation_without_space_writes_nothing(tmp_path, monkeypatch):
     monkeypatch.setattr(os, "posix_fallocate", Mock(side_effect=OSError(errno.ENOSPC, "full")), raising=False)
     file = RealDisk().open_file(tmp_path / "file", create=True)
     with pytest.raises(OSError, match="full"):

@@ -37,7 +37,7 @@ def small_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def bytes_read(disk: SimulatedDisk, monkeypatch: pytest.MonkeyPatch) -> list[int]:
-    """The sizes of the pieces that are read from now on."""
+    """The sizes of the chunks that are read from now on."""
     sizes, read_at = [], disk.read_at
 
     def counted(path: Path, offset: int, size_bytes: int) -> bytes:
@@ -48,7 +48,7 @@ def bytes_read(disk: SimulatedDisk, monkeypatch: pytest.MonkeyPatch) -> list[int
     return sizes
 
 
-def test_a_snapshot_is_checked_before_its_first_piece_and_then_only_afresh(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_snapshot_is_checked_before_its_first_chunk_and_then_only_on_request(monkeypatch: pytest.MonkeyPatch) -> None:
     store = opened(disk := new_disk())
     write(store)
     sizes = bytes_read(disk, monkeypatch)
@@ -101,13 +101,13 @@ def test_what_was_received_and_then_removed_is_received_again() -> None:
         store.retain(BASE.index + 1)
 
 
-def test_an_empty_piece_changes_nothing() -> None:
+def test_an_empty_chunk_changes_nothing() -> None:
     store = opened(disk := new_disk())
     assert store.store(BASE, 0, b"", len(WHOLE)) == ReceiveProgress(0, complete=False)
     assert "snapshots" not in disk.list_directory(DATA)
 
 
-def test_pieces_have_a_greatest_size(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_chunks_have_a_greatest_size(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(snapshots, "MAX_CHUNK_BYTES", 50)
     store = opened(new_disk())
     write(store)
@@ -169,7 +169,7 @@ def test_a_snapshot_of_a_later_release_is_refused_by_name(monkeypatch: pytest.Mo
         opened(disk).newest()
 
 
-def test_a_piece_that_finds_no_room_leaves_no_part_of_it() -> None:
+def test_a_chunk_that_finds_no_space_leaves_no_part_of_it() -> None:
     store = opened(disk := new_disk())
     store.store(BASE, 0, WHOLE[:30], len(WHOLE))
     disk.capacity_bytes = disk.used_bytes + 10
@@ -179,7 +179,7 @@ def test_a_piece_that_finds_no_room_leaves_no_part_of_it() -> None:
 
 
 @pytest.mark.parametrize("body", [b"\xc1", b"\x90", b"\x05", b"\x92\x01\xa4town"])
-def test_a_whole_header_that_says_nothing_is_damage(body: bytes) -> None:
+def test_an_intact_header_without_content_is_damage(body: bytes) -> None:
     disk = new_disk()
     placed(disk, NAME, snapshot_file.MAGIC + len(body).to_bytes(4, "big") + crc32c(body).to_bytes(4, "big") + body)
     with pytest.raises(SnapshotDamaged, match="its header cannot be read"):

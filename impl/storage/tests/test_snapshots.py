@@ -1,4 +1,4 @@
-"""Snapshots on the simulated disk: whole and durable or not there; damage found by block; received piece by piece."""
+"""Snapshots on the simulated disk: whole and durable or not there; damage found by block; received chunk by chunk."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def small_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("size", [0, 1, BLOCK_BYTES - 1, BLOCK_BYTES, BLOCK_BYTES + 1, 5 * BLOCK_BYTES, 1000])
-def test_what_was_written_comes_back_and_every_piece_of_the_file_is_served(size: int) -> None:
+def test_what_was_written_comes_back_and_every_chunk_of_the_file_is_served(size: int) -> None:
     payload = Random(size).randbytes(size)
     store = opened(disk := new_disk())
     assert store.newest() is None
@@ -199,7 +199,7 @@ def test_a_failed_sync_leaves_nothing_that_looks_durable() -> None:
             raise AssertionError("it does not end")
 
 
-def test_a_full_disk_is_said_and_survived() -> None:
+def test_a_full_disk_is_reported_and_survived() -> None:
     for capacity in range(0, len(WHOLE), 7):
         disk = new_disk()
         store = opened(disk)
@@ -246,7 +246,7 @@ def test_every_flipped_byte_is_found_and_named() -> None:
 
 
 def test_every_byte_flipped_on_the_way_starts_reception_over() -> None:
-    """A piece that arrives damaged: reception starts over, and what is complete is whole."""
+    """A chunk that arrives damaged: reception starts over, and what is complete is whole."""
     for offset in range(len(WHOLE)):
         store = opened(new_disk())
         damaged = bytearray(WHOLE)
@@ -258,7 +258,7 @@ def test_every_byte_flipped_on_the_way_starts_reception_over() -> None:
         assert payload_of(store) == PAYLOAD
 
 
-def test_a_snapshot_cut_anywhere_or_with_something_behind_is_not_whole() -> None:
+def test_a_snapshot_cut_anywhere_or_with_something_behind_is_not_intact() -> None:
     for size in range(len(WHOLE)):
         disk = new_disk()
         placed(disk, NAME, WHOLE[:size])
@@ -298,7 +298,7 @@ def test_a_base_that_is_not_that_of_the_header_is_refused() -> None:
 # Receiving
 
 
-def test_pieces_that_do_not_go_on_change_nothing_and_are_told_where_to() -> None:
+def test_chunks_that_do_not_go_on_change_nothing_and_are_informed_where_to() -> None:
     store = opened(new_disk())
     assert store.store(BASE, 30, WHOLE[30:60], len(WHOLE)) == ReceiveProgress(0, complete=False)
     assert store.store(BASE, 0, WHOLE[:30], len(WHOLE)) == ReceiveProgress(30, complete=False)
@@ -309,7 +309,7 @@ def test_pieces_that_do_not_go_on_change_nothing_and_are_told_where_to() -> None
     assert store.store(BASE, 0, WHOLE[:30], len(WHOLE)) == ReceiveProgress(len(WHOLE), complete=True), "a late one"
 
 
-def test_a_reception_that_was_complete_but_not_renamed_is_completed_by_any_piece() -> None:
+def test_a_reception_that_was_complete_but_not_renamed_is_completed_by_any_chunk() -> None:
     disk = new_disk()
     placed(disk, f"{NAME}.part", WHOLE)
     store = opened(disk)
@@ -328,7 +328,7 @@ def test_another_snapshot_replaces_the_one_that_is_being_received() -> None:
     assert receive(store, NEWER, newer).complete
 
 
-def test_a_piece_that_is_too_large_is_refused() -> None:
+def test_a_chunk_that_is_too_large_is_refused() -> None:
     with pytest.raises(ValueError, match="exceeds the limit"):
         opened(new_disk()).store(BASE, 0, bytes(MAX_CHUNK_BYTES + 1), MAX_CHUNK_BYTES + 1)
 

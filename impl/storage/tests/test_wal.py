@@ -84,7 +84,7 @@ def test_a_second_append_syncs_the_first() -> None:
     assert recovered.entries[:1] == [entry(1, 1)]
 
 
-def test_a_caller_that_breaks_the_rules_is_told_and_the_log_goes_on(place: tuple[Disk, Path]) -> None:
+def test_a_caller_that_breaks_the_rules_is_informed_and_the_log_goes_on(place: tuple[Disk, Path]) -> None:
     wal, _ = Wal.open(*place, IDENTITY, format_new=True)
     wal.append(HardState(3, 1), [entry(1, 3)])
     before = wal.statistics()
@@ -116,7 +116,7 @@ def test_segments_roll_at_their_size_and_a_larger_frame_gets_one_of_its_own() ->
     assert max(sizes) < 5200 * 8 / 7
 
 
-def test_a_segment_whose_first_frame_was_torn_makes_room_for_a_larger_one() -> None:
+def test_a_segment_whose_first_frame_was_torn_makes_space_for_a_larger_one() -> None:
     """Both begin with the same frame, so they have one name."""
     disk, directory = SimulatedDisk(), Path("/d")
     wal, _ = Wal.open(disk, directory, IDENTITY, segment_bytes=1000, format_new=True)
@@ -178,7 +178,7 @@ def test_a_failure_names_operation_file_and_advice(number: int, advice: str) -> 
         assert words in str(failure)
 
 
-def test_a_log_that_failed_keeps_saying_so_and_lets_go_of_the_directory() -> None:
+def test_a_log_that_failed_keeps_reporting_it_and_lets_go_of_the_directory() -> None:
     disk = SimulatedDisk()
     wal, _ = Wal.open(disk, Path("/d"), IDENTITY, format_new=True)
     wal.append(None, [entry(1, 1)])

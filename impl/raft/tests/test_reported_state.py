@@ -21,7 +21,7 @@ from impl.raft.messages import (
     TimeoutNow,
 )
 from impl.raft.settings import PeerStatistics, Statistics
-from impl.raft.tests.single import (
+from impl.raft.tests.single_member import (
     acknowledge,
     append,
     ask,

@@ -232,7 +232,7 @@ def stop_comparing(node, number):
     return subprocess.run(command, check=False, capture_output=True).returncode
 
 
-def test_a_comparison_that_is_told_to_end_leaves_nothing_behind(node):
+def test_a_comparison_that_is_terminated_leaves_nothing_behind(node):
     before = content_of(node)
     assert stop_comparing(node, signal.SIGTERM) == 130  # as after Ctrl-C
     assert content_of(node) == before
@@ -267,7 +267,7 @@ def test_a_state_that_is_behind_the_log_is_not_compared(node, capsys):
 
 
 def test_remains_of_a_node_are_not_formatted_anew(directory, capsys):
-    """It has been a member: founded again it would have no memory."""
+    """It has been a member: bootstrapped again it would have no memory."""
     lose_log_and_identity(directory)
     assert main(directory, aside=True) == 2
     assert "move the directory away and replace the node" in capsys.readouterr().err
@@ -278,7 +278,7 @@ def test_remains_of_a_node_are_not_formatted_anew(directory, capsys):
 @pytest.mark.parametrize(
     ("name", "words"), [("file", "is not a directory"), ("empty", "telegraft init"), ("x", "not been formatted")]
 )
-def test_what_is_no_data_directory_is_said_and_left(tmp_path, name, words, doctor):
+def test_what_is_no_data_directory_is_reported_and_left(tmp_path, name, words, doctor):
     (tmp_path / "file").write_text("text")
     (tmp_path / "empty").mkdir()
     doctor(tmp_path / name, 2, words)
@@ -386,7 +386,7 @@ def test_certificates_of_a_configuration_are_looked_at(directory, capsys, tmp_pa
         ({"is_reachable": True}, "user ids are trusted (telegraft auth require changes that)"),
     ],
 )
-def test_the_report_says_who_is_believed(found, words):
+def test_the_report_reports_who_is_trusted(found, words):
     report = Report("d", **{"needs_sessions": False} | found)
     assert words in next(line for line in format_report(report) if "access: " in line)
 

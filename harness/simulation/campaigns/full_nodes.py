@@ -1,21 +1,14 @@
-"""Random runs of a cluster of real nodes: clients of the harness at work, faults, and the checker of linearizability.
+"""Runs seeded simulations of complete chat nodes under random faults, and checks their histories.
 
-Theory of operation
--------------------
-A seed decides everything: what clients ask, of which node, how long they wait; which links are cut or slow, which nodes
-lose their power and when it comes back, whose disk is slow or full, when the machine pauses; who joins, who is demoted
-and promoted again, to whom leadership is handed over, how often snapshots are taken. The clients are those of the
-harness (``harness.chat.workloads.chat``), but ask the nodes without a client library between them, so that each answer
-is held against the specification as the node gave it. The messages between nodes are looked at as well: who voted for
-whom and who leads in a term must not change, and a node that comes back from a power cut knows the terms in which it
-voted.
+The seed determines the clients' requests, nodes and timeouts; partitions, slow links, power losses, slow or full disks
+and pauses; membership changes, leadership transfers and the snapshot policy. The chat workload calls the nodes without
+the client library, so each response is checked as the node gave it. Peer messages are checked too: a term has one
+leader, a node has one vote per term, and a restarted node remembers the terms in which it voted.
 
-At the end everything is mended. The cluster must come to rest, serve a write and a read through every node, hold the
-same state everywhere, and the history must be linearizable.
+At the end all faults are removed. The cluster must settle and serve a write and a read through every node, all replicas
+must agree, and the history must be linearizable. A ``Violation`` names the command that replays the run::
 
-``run(seed)`` raises ``Violation`` with the line that replays it. By hand::
-
-    python -m impl.node.tests.campaign SEED [COUNT]
+    python -m harness.simulation.campaigns.full_nodes SEED [COUNT]
 """
 
 from __future__ import annotations
@@ -23,8 +16,10 @@ from __future__ import annotations
 import sys
 import tempfile
 from collections import Counter
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 from random import Random
+from typing import Any
 
 import structlog
 import trio
@@ -40,8 +35,10 @@ from harness.run.params import RunParams
 from harness.run.recorded_calls import Completion
 from harness.simulation.memory_cluster import MemoryCluster, run_in_virtual_time
 from harness.simulation.memory_network import LinkConditions
+from impl.chat.node.node import ChatNode
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft.messages import AppendEntries, AppendEntriesResponse, RequestVote, RequestVoteResponse
+from impl.transport.framing import WireMessage
 from linearizability import Verdict, check
 from linearizability.formats import jsonl
 
@@ -55,7 +52,7 @@ TIMEOUTS_S = (0.01, 0.1, 0.4, 1.0, 2.0)
 """Shorter than a slow disk's write up to longer than an election."""
 
 REST_S = 2.5
-"""After the repair: longer than any request may still be on its way."""
+"""The wait after the faults end: longer than any request can stay in flight."""
 
 CONDITIONS = (
     LinkConditions(),
@@ -63,7 +60,7 @@ CONDITIONS = (
     LinkConditions(latency_s=(0.001, 0.005), duplicated=0.1, noticed_s=(0.001, 1.0)),
 )
 
-SETTINGS = (
+SETTINGS: tuple[dict[str, Any], ...] = (
     {},
     {"snapshot_entries": 25, "keep_entries": 3},
     {"snapshot_entries": 60, "keep_entries": 0},
@@ -77,18 +74,18 @@ JOINS = 2
 
 
 class Violation(AssertionError):
-    """What clients were told, or what nodes said to each other, cannot be."""
+    """A client response or a peer message breaks a guarantee."""
 
 
 class Votes:
-    """What nodes have said to each other that binds them."""
+    """Checks that observed messages show one leader per term, and one vote per node and term."""
 
-    def __init__(self):
-        self.terms = {}  # node -> the last term in which it has bound itself
-        self._votes = {}  # (node, term) -> candidate
-        self._leaders = {}  # term -> node
+    def __init__(self) -> None:
+        self.terms: dict[int, int] = {}  # node -> the last term in which it voted or acknowledged
+        self._votes: dict[tuple[int, int], int] = {}  # (node, term) -> candidate
+        self._leaders: dict[int, int] = {}  # term -> node
 
-    def hear(self, source, message):
+    def observe(self, source: int, message: WireMessage) -> None:
         match message:
             case AppendEntries():
                 if self._leaders.setdefault(message.term, source) != source:
@@ -104,46 +101,46 @@ class Votes:
                 return
         self.terms[source] = max(self.terms.get(source, 0), message.term)
 
-    def _vote(self, voter, term, candidate):
+    def _vote(self, voter: int, term: int, candidate: int) -> None:
         if self._votes.setdefault((voter, term), candidate) != candidate:
             raise Violation(f"two votes: {voter} for {self._votes[voter, term]} and {candidate} in term {term}")
 
 
 class Campaign:
-    """One run."""
+    """One simulated run."""
 
-    def __init__(self, seed):
+    def __init__(self, seed: int) -> None:
         self.seed = seed
         self.random = Random(seed)
         self.count = self.random.choice((3, 3, 3, 5))
         self.ids = list(range(1, self.count + 1))
-        """Of all nodes that were ever started: founders, and those that joined."""
+        """The ids of all nodes that were ever started."""
         self.votes = Votes()
-        self.events = Counter()
-        self.journal = []
-        self.trace = []
-        """What was sent: when, by which node, and the frame."""
+        self.events: Counter[str] = Counter()
+        self.journal: list[str] = []
+        self.trace: list[tuple[float, int, bytes]] = []
+        """The time, sender and bytes of each sent frame."""
         self.digest = ""
-        """Of the state that all nodes held at the end."""
+        """The digest of the final state."""
         self._calls = Random(f"calls of {seed}")
         self._paused_s = 0.0
-        self._is_calm = True  # before and after the faults
+        self._is_fault_free = True  # before and after the faults
 
-    def run(self, folder):
-        """Raises ``Violation``, also for whatever ends a node."""
+    def run(self, folder: Path) -> None:
+        """Run the simulation. Raises ``Violation``, also if a node crashes."""
         try:
             run_in_virtual_time(lambda clock: self._run(clock, folder), self.seed)
-            self._judge(folder / "history.jsonl")
+            self._check_history(folder / "history.jsonl")
         except Exception as error:
-            first = error
+            first: BaseException = error
             while isinstance(first, BaseExceptionGroup):
                 first = first.exceptions[0]
             violation = first if isinstance(first, Violation) else Violation(f"a node ended: {first!r}")
-            violation.add_note(f"replay: .venv/bin/python -m impl.node.tests.campaign {self.seed}")
+            violation.add_note(f"replay: .venv/bin/python -m harness.simulation.campaigns.full_nodes {self.seed}")
             violation.add_note("last actions:\n  " + "\n  ".join(self.journal[-12:]))
             raise violation from error
 
-    async def _run(self, clock, folder):
+    async def _run(self, clock: trio.testing.MockClock, folder: Path) -> None:
         self._clock = clock
         conditions, settings = self.random.choice(CONDITIONS), self.random.choice(SETTINGS)
         memory = MemoryCluster(folder, self.count, self.seed, conditions=conditions, **settings)
@@ -151,17 +148,17 @@ class Campaign:
         with (folder / "history.jsonl").open("wb") as history:
             async with memory.running() as cluster:
                 self._cluster = cluster
-                cluster.observe_send = self._overhear
+                cluster.observe_send = self._observe
                 recorder = Recorder(history, lanes=CLIENTS, clock_ns=lambda: int(trio.current_time() * 1e9))
                 workload = ChatWorkload(params, recorder, lambda _: self)
                 await workload.set_up()
-                self._is_calm = False
+                self._is_fault_free = False
                 cluster.observe_timestamp = self._pause_at_stamp
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(workload.run)
-                    await self._break_things(until_s=trio.current_time() + CHAOS_S)
+                    await self._inject_faults(until_s=trio.current_time() + CHAOS_S)
                     workload.stop()
-                await self._mend()
+                await self._recover()
                 if missing := await workload.wait_for_progress() or await workload.read_everything():
                     raise Violation(f"no recovery: {missing}")
                 await cluster.settled()
@@ -170,20 +167,20 @@ class Campaign:
             raise Violation(f"replicas differ: {digests}")
         self.digest = digests[1]
 
-    def _overhear(self, source, message, frame):
+    def _observe(self, source: int, message: WireMessage, frame: bytes) -> None:
         self.trace.append((trio.current_time(), source, frame))
-        self.votes.hear(source, message)
+        self.votes.observe(source, message)
 
-    def _judge(self, history):
+    def _check_history(self, history: Path) -> None:
         result = check(chat_model(), jsonl.read(history).operations)
         if result.verdict is not Verdict.VALID:
             raise Violation(f"not linearizable: {result.reason}")
 
     # --- clients -----------------------------------------------------------------------------------------------------
 
-    async def call(self, f, request, *, node, timeout_s):
-        """One attempt at one node; see ``harness.run.recorded_calls.Caller``."""
-        if not self._is_calm:
+    async def call(self, f: str, request: dict[str, Any], *, node: int | None, timeout_s: float) -> Completion:
+        """Make one attempt at one node; see ``harness.run.recorded_calls.Caller``."""
+        if not self._is_fault_free:
             node = node or self._calls.choice(self.ids)
             timeout_s = self._calls.choice(TIMEOUTS_S)
         node = node or 1
@@ -207,24 +204,24 @@ class Campaign:
 
     # --- faults ------------------------------------------------------------------------------------------------------
 
-    def _pause_at_stamp(self, node_id):
-        """Sometimes the machine pauses just when a write has arrived: its time may be up before it is proposed."""
+    def _pause_at_stamp(self, node_id: int) -> None:
+        """Occasionally pause as a write arrives, so that it can time out before it is proposed."""
         if self.random.random() < 0.02:
             pause_s = self.random.choice((0.02, 0.2, 1.0))
             self._note(f"the machine pauses for {pause_s} s")
             self._paused_s += pause_s
             self._clock.jump(pause_s)
 
-    def _note(self, words):
-        self.journal.append(f"{trio.current_time():.3f} {words}")
+    def _note(self, action: str) -> None:
+        self.journal.append(f"{trio.current_time():.3f} {action}")
 
-    def _victim(self):
+    def _victim(self) -> int:
         leaders = [node_id for node_id, node in self._cluster.nodes.items() if node.status().role == "leader"]
         if leaders and self.random.random() < 0.5:
             return self.random.choice(leaders)
         return self.random.choice(self.ids)
 
-    async def _break_things(self, until_s):
+    async def _inject_faults(self, until_s: float) -> None:
         actions = (
             *(self._cut_off, self._cut_group, self._cut_one_way, self._slow_link, self._slow_disk, self._lose_link),
             *(self._power_cut, self._power_cut, self._power_blink, self._stop, self._power_cut_of_all),
@@ -239,53 +236,53 @@ class Campaign:
             self.events[action.__name__[1:]] += 1
             await action(victim)
 
-    async def _cut_off(self, victim):
+    async def _cut_off(self, victim: int) -> None:
         self._cluster.isolate(victim)
 
-    async def _cut_group(self, victim):
+    async def _cut_group(self, victim: int) -> None:
         others = [node_id for node_id in self.ids if node_id != victim]
         self._cluster.partition({victim, *self.random.sample(others, self.count // 2 - 1)})
 
-    async def _cut_one_way(self, victim):
+    async def _cut_one_way(self, victim: int) -> None:
         outward = self.random.random() < 0.5
         self._cluster.cuts |= {
             ends for ends in self._cluster.links if ends[not outward] == victim and self.random.random() < 0.7
         }
 
-    async def _slow_link(self, victim):
+    async def _slow_link(self, victim: int) -> None:
         for ends, link in self._cluster.links.items():
             if victim in ends:
                 link.extra_s = self.random.choice((0.0, 0.05, 0.2))
 
-    async def _lose_link(self, victim):
+    async def _lose_link(self, victim: int) -> None:
         for node_id, node in self._cluster.nodes.items():
             if node_id != victim:
                 node.raft.on_loss(victim)
 
-    async def _slow_disk(self, victim):
+    async def _slow_disk(self, victim: int) -> None:
         self._cluster.disk_speeds[victim].delay_s = self.random.choice((0.005, 0.03, 0.15, 0.8))
 
-    async def _full_disk(self, victim):
+    async def _full_disk(self, victim: int) -> None:
         self._cluster.disks[victim].capacity_bytes = 0
 
-    async def _power_cut(self, victim):
+    async def _power_cut(self, victim: int) -> None:
         if victim in self._cluster.nodes:
             await self._cluster.crash(victim)
 
-    async def _power_blink(self, victim):
+    async def _power_blink(self, victim: int) -> None:
         await self._power_cut(victim)
         await self._start(victim)
 
-    async def _power_cut_of_all(self, _):
+    async def _power_cut_of_all(self, _: int) -> None:
         for victim in self.ids:
             await self._power_cut(victim)
         await self._start(0)
 
-    async def _stop(self, victim):
+    async def _stop(self, victim: int) -> None:
         if victim in self._cluster.nodes:
             await self._cluster.stop(victim)
 
-    async def _start(self, _):
+    async def _start(self, _: int) -> None:
         for node_id in self.ids:
             if node_id not in self._cluster.nodes:
                 self._cluster.disk_speeds[node_id].delay_s = 0.0
@@ -294,10 +291,10 @@ class Campaign:
                 if term < bound:
                     raise Violation(f"forgotten term: node {node_id} comes back in {term}, and has voted in {bound}")
 
-    async def _transfer(self, victim):
+    async def _transfer(self, victim: int) -> None:
         self._operate(lambda node: node.transfer(victim, timeout_s=ADMIN_TIMEOUT_S))
 
-    async def _join(self, _):
+    async def _join(self, _: int) -> None:
         if len(self.ids) < self.count + JOINS:
             node_id = self.ids[-1] + 1
             self._cluster.format(node_id)
@@ -305,20 +302,20 @@ class Campaign:
             await self._start(node_id)
             self._change(add=[node_id])
 
-    async def _demote(self, victim):
+    async def _demote(self, victim: int) -> None:
         self._change(demote=[victim])
 
-    async def _promote(self, victim):
+    async def _promote(self, victim: int) -> None:
         self._change(promote=[victim])
 
-    def _change(self, **changes):
+    def _change(self, **changes: Any) -> None:
         self._operate(lambda node: self._cluster.change(**changes, through=node, timeout_s=ADMIN_TIMEOUT_S))
 
-    def _operate(self, work):
-        """An operator asks some node for something, and is content with whatever comes of it."""
+    def _operate(self, work: Callable[[ChatNode], Awaitable[object]]) -> None:
+        """Start an administrative request at a random node, and accept any outcome."""
         asked = self.random.choice(self.ids)
 
-        async def operate():
+        async def operate() -> None:
             if asked in self._cluster.nodes:
                 try:
                     await self._cluster.while_up(asked, lambda: work(self._cluster.nodes[asked]))
@@ -328,7 +325,7 @@ class Campaign:
 
         self._cluster.nursery.start_soon(operate)
 
-    async def _heal(self, _):
+    async def _heal(self, _: int) -> None:
         self._cluster.cuts.clear()
         for link in self._cluster.links.values():
             link.extra_s = 0.0
@@ -339,9 +336,9 @@ class Campaign:
 
     # --- the end -----------------------------------------------------------------------------------------------------
 
-    async def _mend(self):
-        self._note("everything is mended")
-        self._is_calm = True
+    async def _recover(self) -> None:
+        self._note("all faults are removed")
+        self._is_fault_free = True
         self._cluster.observe_timestamp = None
         await self._heal(0)
         await self._start(0)
@@ -351,10 +348,10 @@ class Campaign:
             await self._cluster.settled()
         except trio.TooSlowError as error:
             status = [node.status() for node in self._cluster.nodes.values()]
-            raise Violation(f"no recovery: the cluster does not come to rest: {status}") from error
+            raise Violation(f"no recovery: the cluster does not settle: {status}") from error
 
-    async def _make_all_voters(self):
-        """Every node that joined or was demoted is a voter in the end: every change of the group can be undone."""
+    async def _make_all_voters(self) -> None:
+        """Promote every added or demoted node, to show that each membership change can be undone."""
         with trio.fail_after(30):
             while True:
                 try:
@@ -368,15 +365,15 @@ class Campaign:
                     await trio.sleep(0.1)
 
 
-def run(seed):
-    """One run in a folder of its own. Raises ``Violation``."""
+def run(seed: int) -> Campaign:
+    """Run one seed in a temporary folder. Raises ``Violation``."""
     campaign = Campaign(seed)
     with tempfile.TemporaryDirectory() as folder:
         campaign.run(Path(folder))
     return campaign
 
 
-def main(first, count):
+def main(first: int, count: int) -> None:
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(40))
     for seed in range(first, first + count):
         campaign = run(seed)

@@ -139,7 +139,7 @@ async def test_a_log_that_has_lost_what_was_applied_does_not_start(tmp_path, aut
             assert (refused.value.last_index, refused.value.applied_index) == (applied_index - 1, applied_index)
 
 
-async def test_a_node_without_room_that_is_asked_to_take_over_refuses_and_logs_it_once(tmp_path, autojump_clock):
+async def test_a_node_without_space_that_is_asked_to_take_over_refuses_and_logs_it_once(tmp_path, autojump_clock):
     async with chatting(tmp_path) as chat:
         follower = chat.cluster.nodes[chat.followers[0]]
         asked = TimeoutNow(0, chat.leader_id, chat.followers[0], chat.leader.status().term)
