@@ -38,9 +38,9 @@ def mutants_command(
     """Model-check the specification with each injected bug. Exit code: 0 all caught, 1 one missed, 2 usage error."""
     chosen = [bug for bug in SPECIFICATION_BUGS if not name or any(part in bug.name for part in name)]
     if not chosen:
-        raise CommandError(f"no injected bug has {' or '.join(name or ())} in its name; without --name all are tried")
+        raise CommandError(f"no injected bug has {' or '.join(name or ())} in its name; omit --name to run all")
     if page is not None and len(chosen) > 1:
-        raise CommandError(f"--page is for one injected bug, and these are {len(chosen)}: choose with --name")
+        raise CommandError(f"--page is for one injected bug, but {len(chosen)} match; choose one with --name")
     out = sys.stderr if as_json else sys.stdout
     rows = []
     print(f"{'injected bug':<46} {'model':<20} {'property':<34} {'steps':>5} {'s':>6}", file=out)

@@ -91,10 +91,8 @@ class CoreStep(NamedTuple):
 
     @property
     def still_leader(self) -> bool:
-        return self.was_leader and (self.after.role, self.after.current_term) == (
-            state.LEADER,
-            self.before.current_term,
-        )
+        same_term = self.after.current_term == self.before.current_term
+        return self.was_leader and self.after.role == state.LEADER and same_term
 
     @property
     def refused(self) -> set[Token]:
@@ -286,7 +284,8 @@ def check_changes(pending: Pending, step: CoreStep) -> Pending:
         elif one.token == pending.transfer and step.after.current_term > step.before.current_term and not one.index:
             pending = pending._replace(transfer=None)
         else:
-            raise WrongResponse(f"unexpected {one}; committed final configuration: {done}, term: {_terms(step)}")
+            terms = f"{step.after.current_term} after {step.before.current_term}"
+            raise WrongResponse(f"unexpected {one}; committed final configuration: {done}, term: {terms}")
     if pending.change is not None:
         if pending.change in refused and not step.still_leader:
             pending = pending._replace(change=None)
@@ -297,10 +296,6 @@ def check_changes(pending: Pending, step: CoreStep) -> Pending:
     if pending.transfer is not None and not step.still_leader:
         raise WrongResponse(f"the transfer {pending.transfer} has ended without a response")
     return pending
-
-
-def _terms(step: CoreStep) -> str:
-    return f"{step.after.current_term} after {step.before.current_term}"
 
 
 def _is_new(request_id: ReadIndexId, last: ReadIndexId | None) -> bool:

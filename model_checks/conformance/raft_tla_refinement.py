@@ -164,7 +164,7 @@ def tla_server(constants: Constants, server: values.Server, actual: tla.Server) 
         server.current_term,
         server.role,
         server.voted_for or None,
-        tuple(tla.Entry(entry.term, entry.value) for entry in server.log),  # type: ignore[arg-type]
+        tla_log(server.log),
         server.commit_index,
         actual.votes_responded,
         frozenset(server.votes),
@@ -175,34 +175,16 @@ def tla_server(constants: Constants, server: values.Server, actual: tla.Server) 
 
 
 def tla_message(message: values.Message) -> tla.Message:
-    """Convert a message to raft.tla."""
-    match message:
-        case values.RequestVoteRequest():
-            return tla.RequestVoteRequest(
-                message.mtype,
-                message.term,
-                message.last_log_term,
-                message.last_log_index,
-                message.source,
-                message.dest,
-            )
-        case values.RequestVoteResponse():
-            return tla.RequestVoteResponse(
-                message.mtype, message.term, message.vote_granted, message.source, message.dest
-            )
-        case values.AppendEntriesRequest():
-            return tla.AppendEntriesRequest(
-                message.mtype,
-                message.term,
-                message.prev_log_index,
-                message.prev_log_term,
-                tuple(tla.Entry(entry.term, entry.value) for entry in message.entries),  # type: ignore[arg-type]
-                message.commit_index,
-                message.source,
-                message.dest,
-            )
-        case values.AppendEntriesResponse():
-            return tla.AppendEntriesResponse(
-                message.mtype, message.term, message.success, message.match_index, message.source, message.dest
-            )
-    raise NotRefined(f"raft.tla has no {message}")
+    """Convert a message to raft.tla, whose fields have the same names with the prefix ``m``."""
+    if message.mtype not in tla.RECEIVE:
+        raise NotRefined(f"raft.tla has no {message}")
+    fields = {f"m{name}": value for name, value in message._asdict().items()} | {"mtype": message.mtype}
+    if isinstance(message, values.AppendEntriesRequest):
+        fields["mentries"] = tla_log(message.entries)
+    kind = getattr(tla, message.mtype)
+    converted: tla.Message = kind(*(fields[name] for name in kind._fields))
+    return converted
+
+
+def tla_log(log: values.Log) -> tuple[tla.Entry, ...]:
+    return tuple(tla.Entry(entry.term, entry.value) for entry in log)  # type: ignore[arg-type]

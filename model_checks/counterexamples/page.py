@@ -18,7 +18,7 @@ from model_checks.counterexamples.notation import brief_text, fields_of, non_def
 from model_checks.counterexamples.property_results import Outcome, Status
 from model_checks.counterexamples.sequence_diagram import draw
 from model_checks.counterexamples.spec_introspection import Narration
-from model_checks.counterexamples.state_diff import Change
+from model_checks.counterexamples.state_diff import Change, ChangeKind
 from model_checks.counterexamples.text import as_text, ending, headlines, opening, status_when
 from spec.language import Eventually
 
@@ -145,11 +145,11 @@ def change_list(changes: Iterable[Change]) -> str:
 
 
 def _change(change: Change) -> str:
-    match change.kind.value:
-        case "becomes":
+    match change.kind:
+        case ChangeKind.BECOMES:
             before, after = (f"<code>{escaped(brief_text(value))}</code>" for value in (change.before, change.after))
             return f'<span class="before">{before}</span> {ARROW} <span class="after">{after}</span>'
-        case "joins" | "inserted":
+        case ChangeKind.JOINS | ChangeKind.INSERTED:
             return f'<span class="after">+ <code>{escaped(brief_text(change.after))}</code></span>'
         case _:
             return f'<span class="before">− <code>{escaped(brief_text(change.before))}</code></span>'
@@ -196,7 +196,7 @@ def _is_table(value: Any) -> bool:
 
 
 def _table(narration: Narration, field: str, records: tuple[Any, ...], touched: set[tuple[str | int, ...]]) -> str:
-    names = (_column_name(narration, field, number) for number in range(1, len(records) + 1))
+    names = (narration.server_name(n) if field == "servers" else f"{field}[{n}]" for n in range(1, len(records) + 1))
     heads = "".join(f'<th scope="col">{escaped(name)}</th>' for name in names)
     rows = ""
     for name in fields_of(records[0]) or {}:
@@ -207,10 +207,6 @@ def _table(narration: Narration, field: str, records: tuple[Any, ...], touched: 
         rows += f'<tr{quiet}><th scope="row"><code>{escaped(name)}</code></th>{cells}</tr>'
     head = f"<thead><tr><th><code>{escaped(field)}</code></th>{heads}</tr></thead>"
     return f'<div class="scroll"><table class="records">{head}<tbody>{rows}</tbody></table></div>'
-
-
-def _column_name(narration: Narration, field: str, number: int) -> str:
-    return narration.server_name(number) if field == "servers" else f"{field}[{number}]"
 
 
 def _cell(value: Any, touched: bool) -> str:
@@ -232,7 +228,7 @@ def _messages(narration: Narration, state: Any) -> str:
             f"<li>{escaped(narration.server_name(source))} → {escaped(narration.server_name(dest))} "
             f"<code>{escaped(narration.content(message))}</code>{times}</li>"
         )
-    return f'<ul class="under-way">{"".join(lines)}</ul>'
+    return f'<ul class="in-flight">{"".join(lines)}</ul>'
 
 
 # --- properties ------------------------------------------------------------------------------------------------------

@@ -147,18 +147,16 @@ def loads(data: bytes | str, find: Callable[[str], ModelInstance]) -> tuple[Mode
             f"it was written for {record.specification}, but profile {record.profile} now uses "
             f"{model.specification_name()}"
         )
-    own = model.constants
+    profile_constants = model.constants
     model = model._replace(constants=_decode_constants(record, model))
     try:
         path = _replay(record, model)
-        if model.constants != own:
-            evaluate_properties(
-                model.specification, model.constants, to_behavior(path)
-            )  # fail here rather than when rendering
+        if model.constants != profile_constants:  # fail here rather than when rendering
+            evaluate_properties(model.specification, model.constants, to_behavior(path))
     except PathFileError:
         raise
     except Exception as error:
-        if model.constants == own:
+        if model.constants == profile_constants:
             raise  # not caused by the file
         raise PathFileError(
             f"the specification fails with its constants ({type(error).__name__}: {error}); {RECREATE_HINT}"

@@ -101,14 +101,14 @@ def copies_commit_index(step: Step, message: AppendEntriesRequest) -> dict[str, 
     return {"commit_index": min(message.commit_index, response.match_index)}
 
 
-def on_response(handle: Callable[[Step, AppendEntriesResponse], dict[str, object]], *, success: bool) -> Change:
-    """Return a change that a leader applies on successful, or failed, responses of its own term."""
+def on_response(handle: Callable[[Step, AppendEntriesResponse], dict[str, object]], *, success: bool) -> Replacement:
+    """Make a leader apply a change after successful, or failed, responses of its own term."""
 
     def change(step: Step, message: AppendEntriesResponse) -> dict[str, object]:
         is_current = step.server.role == LEADER and message.term == step.server.current_term
         return handle(step, message) if is_current and message.success is success else {}
 
-    return change
+    return receiver(AppendEntriesResponse, change_after(change))
 
 
 def acknowledges_unsynced_entries(original: Callable[..., None]) -> Callable[..., None]:
@@ -305,18 +305,13 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "next index at the match index",
         "replication",
         "next above match",
-        receiver(
-            AppendEntriesResponse,
-            change_after(
-                on_response(
-                    lambda step, message: {
-                        "next_index": with_item(
-                            step.server.next_index, message.source, max(step.server.match_index[message.source - 1], 1)
-                        )
-                    },
-                    success=True,
+        on_response(
+            lambda step, message: {
+                "next_index": with_item(
+                    step.server.next_index, message.source, max(step.server.match_index[message.source - 1], 1)
                 )
-            ),
+            },
+            success=True,
         ),
     ),
     mutant(
@@ -353,16 +348,11 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "match index follows old answers",
         "replication",
         "match index never goes back",
-        receiver(
-            AppendEntriesResponse,
-            change_after(
-                on_response(
-                    lambda step, message: {
-                        "match_index": with_item(step.server.match_index, message.source, message.match_index)
-                    },
-                    success=True,
-                )
-            ),
+        on_response(
+            lambda step, message: {
+                "match_index": with_item(step.server.match_index, message.source, message.match_index)
+            },
+            success=True,
         ),
     ),
     mutant(
@@ -500,10 +490,7 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "next index never moves back",
         "liveness-repair",
         "what is accepted commits",
-        receiver(
-            AppendEntriesResponse,
-            change_after(on_response(lambda step, message: {"next_index": step.before.next_index}, success=False)),
-        ),
+        on_response(lambda step, message: {"next_index": step.before.next_index}, success=False),
     ),
     mutant(
         "nobody promises a vote",

@@ -10,27 +10,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from spec.raft.commitment import reconfigure
+from spec.raft import commitment, durability, elections, reads, replication, snapshots
 from spec.raft.constants import Constants
-from spec.raft.durability import fsync, restart
-from spec.raft.elections import (
-    abandon,
-    disregard,
-    receive_request_vote,
-    receive_request_vote_response,
-    receive_timeout_now,
-    step_down,
-    timeout,
-    transfer,
-)
-from spec.raft.reads import begin_round, lease_read, read_request, tick
-from spec.raft.replication import (
-    append_entries,
-    client_request,
-    receive_append_entries,
-    receive_append_entries_response,
-)
-from spec.raft.snapshots import acknowledge, compact, install, receive_install_snapshot, send_snapshot, store
 from spec.raft.state import (
     Action,
     AppendEntriesRequest,
@@ -61,48 +42,47 @@ def apply_action(constants: Constants, i: Id, server: Server, action: Action, co
 
 
 def receive(step: Step, message: Message) -> None:
-    """A message arrives."""
-    handler: Callable[[Step, Message], None] = RECEIVERS[type(message)]
-    handler(step, message)
+    """Pass an arriving message to the handler for its type."""
+    RECEIVERS[type(message)](step, message)
 
 
 RECEIVERS: dict[type, Callable[..., None]] = {
-    RequestVoteRequest: receive_request_vote,
-    RequestVoteResponse: receive_request_vote_response,
-    AppendEntriesRequest: receive_append_entries,
-    AppendEntriesResponse: receive_append_entries_response,
-    InstallSnapshot: receive_install_snapshot,
-    InstallSnapshotResponse: receive_append_entries_response,
-    TimeoutNow: receive_timeout_now,
+    RequestVoteRequest: elections.receive_request_vote,
+    RequestVoteResponse: elections.receive_request_vote_response,
+    AppendEntriesRequest: replication.receive_append_entries,
+    AppendEntriesResponse: replication.receive_append_entries_response,
+    InstallSnapshot: snapshots.receive_install_snapshot,
+    InstallSnapshotResponse: replication.receive_append_entries_response,
+    TimeoutNow: elections.receive_timeout_now,
 }
 
 RULES: dict[str, Callable[..., None]] = {
-    "Timeout": timeout,
+    "Timeout": elections.timeout,
     "Receive": receive,
-    "Disregard": disregard,
-    "ClientRequest": client_request,
-    "AppendEntries": append_entries,
-    "Reconfigure": reconfigure,
-    "Transfer": transfer,
-    "StepDown": step_down,
-    "Abandon": abandon,
-    "ReadRequest": read_request,
-    "BeginRound": begin_round,
-    "LeaseRead": lease_read,
-    "Tick": tick,
-    "Fsync": fsync,
-    "Restart": restart,
-    "Compact": compact,
-    "SendSnapshot": send_snapshot,
-    "Install": install,
-    "Store": store,
-    "Acknowledge": acknowledge,
+    "Disregard": elections.disregard,
+    "ClientRequest": replication.client_request,
+    "AppendEntries": replication.append_entries,
+    "Reconfigure": commitment.reconfigure,
+    "Transfer": elections.transfer,
+    "StepDown": elections.step_down,
+    "Abandon": elections.abandon,
+    "ReadRequest": reads.read_request,
+    "BeginRound": reads.begin_round,
+    "LeaseRead": reads.lease_read,
+    "Tick": reads.tick,
+    "Fsync": durability.fsync,
+    "Restart": durability.restart,
+    "Compact": snapshots.compact,
+    "SendSnapshot": snapshots.send_snapshot,
+    "Install": snapshots.install,
+    "Store": snapshots.store,
+    "Acknowledge": snapshots.acknowledge,
 }
 """Every action of a server, by name."""
 
 
 def new_server(constants: Constants) -> Server:
-    """A server with an empty log, before its first election."""
+    """Return a server with an empty log, before its first election."""
     machine = Machine() if constants.features.sessions else None
     server = Server(constants.initial_term, snapshot=machine, machine=machine)
     if constants.features.fsync:

@@ -1,4 +1,4 @@
-"""The specification of the chat service: its promises over random programs, and its meaning by hand."""
+"""The chat specification: invariants over random programs, and example scenarios."""
 
 from __future__ import annotations
 
@@ -32,10 +32,10 @@ from spec.chat import (
     Write,
     initial,
 )
-from spec.tests.chat_promises import EXAMPLES, OPENING, PROMISES, Symbol, effects, programs, run
+from spec.tests.chat_invariants import EXAMPLES, OPENING, PROMISES, Symbol, effects, programs, run
 
 
-def test_every_promise_is_kept() -> None:
+def test_every_invariant_holds() -> None:
     outcomes: set[str] = set()
 
     @EXAMPLES
@@ -61,7 +61,7 @@ def test_every_promise_is_kept() -> None:
 
 
 @pytest.mark.parametrize("bug", CHAT_BUGS, ids=[bug.name for bug in CHAT_BUGS])
-def test_a_planted_bug_breaks_a_promise(bug: Bug) -> None:
+def test_an_injected_bug_breaks_an_invariant(bug: Bug) -> None:
     @settings(EXAMPLES, phases=[Phase.generate], report_multiple_bugs=False)  # any failure will do
     @given(programs)
     def keeps_them(program: list[Symbol]) -> None:
@@ -96,7 +96,7 @@ def test_a_command_may_be_repeated_at_any_later_point_within_the_retention(
 # --- by hand -----------------------------------------------------------------------------------------------------
 
 
-def carried_out(*commands: Command) -> tuple[State, list[Reply]]:
+def applied_commands(*commands: Command) -> tuple[State, list[Reply]]:
     state, replies = initial(), []
     for command in commands:
         state, reply = spec.apply(state, command)
@@ -108,8 +108,8 @@ ANN, TEA = 1, 2
 ANN_HAS_TEA = (CreateUser("t", "ann"), CreateChat(ANN, "t", "tea"))
 
 
-def test_an_afternoon_in_a_chat() -> None:
-    state, replies = carried_out(
+def test_a_typical_conversation() -> None:
+    state, replies = applied_commands(
         *ANN_HAS_TEA,
         CreateUser("t", "bob"),
         Send(3, TEA, "s1", "hello?"),
@@ -134,7 +134,7 @@ def test_an_afternoon_in_a_chat() -> None:
 def test_a_user_who_may_not_read_a_chat_does_not_learn_its_length() -> None:
     """A former member knows of the messages up to its leave, other users of none; repeating a command tells no more."""
     bob, cid, nobody = 3, 4, 99
-    state, _ = carried_out(
+    state, _ = applied_commands(
         *ANN_HAS_TEA,
         CreateUser("t", "bob"),
         CreateUser("t", "cid"),
@@ -162,36 +162,36 @@ def test_a_user_who_may_not_read_a_chat_does_not_learn_its_length() -> None:
     assert spec.visible_reply(state, again, reply) == reply == Unchanged(5)
 
 
-def test_the_first_answer_stands_although_things_have_changed() -> None:
+def test_the_stored_response_is_returned_although_the_state_has_changed() -> None:
     send = Send(3, TEA, "s", "hello")
-    _, replies = carried_out(*ANN_HAS_TEA, CreateUser("t", "bob"), send, Join(3, TEA, "j"), send)
+    _, replies = applied_commands(*ANN_HAS_TEA, CreateUser("t", "bob"), send, Join(3, TEA, "j"), send)
     assert replies[-1] == replies[3] == Rejected("not-a-member", 1)
 
 
 def test_a_leave_is_not_a_retry_of_a_join() -> None:
-    _, replies = carried_out(*ANN_HAS_TEA, Join(ANN, TEA, "m"), Leave(ANN, TEA, "m"), Leave(ANN, TEA, "n"))
+    _, replies = applied_commands(*ANN_HAS_TEA, Join(ANN, TEA, "m"), Leave(ANN, TEA, "m"), Leave(ANN, TEA, "n"))
     assert replies[2:] == [Unchanged(1), Rejected("transaction-reused", 1), Posted(2, 3, 2)]
 
 
-def test_an_answer_is_forgotten_one_millisecond_after_the_retention() -> None:
-    _, replies = carried_out(*ANN_HAS_TEA, tick(7), *hourly(7), tick(7 + RETENTION_MS), tick(8 + RETENTION_MS))
+def test_a_stored_response_expires_one_millisecond_after_the_retention() -> None:
+    _, replies = applied_commands(*ANN_HAS_TEA, tick(7), *hourly(7), tick(7 + RETENTION_MS), tick(8 + RETENTION_MS))
     assert isinstance(replies[2], Posted)
     assert replies[-2] == replies[2]
     assert replies[-1] == Posted(3, (8 + RETENTION_MS) << TIME_SHIFT, 3)
 
 
-def test_a_leader_whose_clock_is_a_day_ahead_expires_no_answer() -> None:
+def test_a_leader_whose_clock_is_a_day_ahead_expires_no_response() -> None:
     century_ms = 100 * 365 * RETENTION_MS
     for ahead_ms in (RETENTION_MS + 1, century_ms):
         wrong = (Send(ANN, TEA, f"w{n}", "", (7 + ahead_ms + n) << TIME_SHIFT) for n in range(100))
-        state, replies = carried_out(*ANN_HAS_TEA, tick(7), *wrong, tick(8 + ahead_ms), tick(9))
+        state, replies = applied_commands(*ANN_HAS_TEA, tick(7), *wrong, tick(8 + ahead_ms), tick(9))
         assert replies[-2:] == [replies[2]] * 2
         assert state.time_ms == 7 + LOG_TIME_STEP_MS + 99
 
 
 def test_a_step_of_log_time_is_lost_for_each_clock_that_is_further_ahead() -> None:
     days = [tick(8 + n * RETENTION_MS) for n in range(1, 26)]
-    _, replies = carried_out(*ANN_HAS_TEA, tick(7), *days)
+    _, replies = applied_commands(*ANN_HAS_TEA, tick(7), *days)
     assert replies[2:-1] == [replies[2]] * 25
     assert replies[-1] != replies[2]
 
@@ -207,7 +207,7 @@ def hourly(after_ms: int) -> Iterator[Send]:
 
 
 def test_ids_follow_the_stamp_but_never_go_back() -> None:
-    _, replies = carried_out(*ANN_HAS_TEA, Send(ANN, TEA, "a", "", 900), Send(ANN, TEA, "b", "", 5))
+    _, replies = applied_commands(*ANN_HAS_TEA, Send(ANN, TEA, "a", "", 900), Send(ANN, TEA, "b", "", 5))
     assert replies[2:] == [Posted(2, 900, 2), Posted(3, 901, 3)]
 
 
@@ -215,7 +215,7 @@ def test_ids_follow_the_stamp_but_never_go_back() -> None:
     ("after", "limit", "seqs"), [(0, 9, [1, 2, 3]), (1, 1, [2]), (3, 5, []), (-4, 2, [1, 2]), (0, 0, []), (0, -1, [])]
 )
 def test_what_a_read_returns(after: int, limit: int, seqs: list[int]) -> None:
-    state, _ = carried_out(*ANN_HAS_TEA, Send(ANN, TEA, "a", ""), Send(ANN, TEA, "b", ""))
+    state, _ = applied_commands(*ANN_HAS_TEA, Send(ANN, TEA, "a", ""), Send(ANN, TEA, "b", ""))
     page = spec.query(state, ReadMessages(ANN, TEA, after, limit))
     assert isinstance(page, Messages)
     assert [m.seq for m in page.items] == seqs
@@ -223,7 +223,7 @@ def test_what_a_read_returns(after: int, limit: int, seqs: list[int]) -> None:
 
 
 def test_a_chat_that_stays_is_on_one_page_although_others_are_left_in_between() -> None:
-    state, _ = carried_out(*ANN_HAS_TEA, *(CreateChat(ANN, name, name) for name in ("cocoa", "coffee", "water")))
+    state, _ = applied_commands(*ANN_HAS_TEA, *(CreateChat(ANN, name, name) for name in ("cocoa", "coffee", "water")))
     first = spec.query(state, spec.ListChats(ANN, spec.Page(0, 2)))
     assert isinstance(first, spec.Chats)
     assert [chat.name for chat in first.items] == ["tea", "cocoa"]
@@ -235,12 +235,12 @@ def test_a_chat_that_stays_is_on_one_page_although_others_are_left_in_between() 
 
 
 def test_the_same_transaction_id_is_free_in_another_scope() -> None:
-    _, replies = carried_out(
+    _, replies = applied_commands(
         *ANN_HAS_TEA, CreateChat(ANN, "u", "coffee"), Send(ANN, TEA, "t", "a"), Send(ANN, 3, "t", "b")
     )
     assert [type(reply) for reply in replies[2:]] == [spec.ChatCreated, Posted, Posted]
 
 
 def test_a_command_on_an_unknown_chat_does_not_use_up_the_transaction_of_a_creation() -> None:
-    _, replies = carried_out(*ANN_HAS_TEA, Send(ANN, 0, "u", "a"), CreateChat(ANN, "u", "coffee"))
+    _, replies = applied_commands(*ANN_HAS_TEA, Send(ANN, 0, "u", "a"), CreateChat(ANN, "u", "coffee"))
     assert [type(reply) for reply in replies[2:]] == [spec.Rejected, spec.ChatCreated]

@@ -1,4 +1,4 @@
-"""The specification of Raft by itself: what it says of small cases, and that its two forms are one."""
+"""The Raft specification: small examples, symmetry, and agreement of its plain and decomposed forms."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ def test_renaming_servers_gives_states_that_behave_alike() -> None:
 
 
 @pytest.mark.parametrize("without", Features._fields)
-def test_so_it_does_whatever_features_there_are(without: str) -> None:
+def test_symmetry_holds_with_every_feature(without: str) -> None:
     """A random walk with all of them but one, and others left out by chance."""
     chance = random.Random(without)
     features = Features(*(name != without and chance.random() < 0.8 for name in Features._fields))
@@ -107,7 +107,7 @@ def test_what_is_not_enabled_says_why() -> None:
         raft.step(SMALL, state, Action("Restart", 1, (0, 0)))
 
 
-def test_servers_that_stand_in_turn() -> None:
+def test_servers_that_campaign_in_turn() -> None:
     constants = Constants(standing=(1, 2), in_turn=True, max_term=3, max_log=0, max_messages=2)
     states = reachable(constants)
     assert {leader for state in states for leader in state.history.elections} == {(2, 1), (3, 2)}

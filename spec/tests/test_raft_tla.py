@@ -17,7 +17,7 @@ from spec.raft_tla.definitions import Action, AppendEntriesRequest, Constants, E
 
 TWO = Constants(servers=2, values=1, max_term=2, max_log=1, max_messages=2)
 
-Behaviour: TypeAlias = dict[State, dict[Action, State]]
+Behavior: TypeAlias = dict[State, dict[Action, State]]
 """Each state, and what each enabled action leads to."""
 
 
@@ -38,10 +38,10 @@ def steps(c: Constants, state: State) -> dict[Action, State]:
     return found
 
 
-def behaviour(c: Constants) -> Behaviour:
+def behavior(c: Constants) -> Behavior:
     """Every state within the bounds, with its steps."""
     todo = list(raft_tla.initial(c))
-    found: Behaviour = {state: {} for state in todo}
+    found: Behavior = {state: {} for state in todo}
     while todo:
         state = todo.pop()
         found[state] = steps(c, state)
@@ -53,12 +53,12 @@ def behaviour(c: Constants) -> Behaviour:
 
 
 @pytest.fixture(scope="module")
-def states() -> Behaviour:
-    return behaviour(TWO)
+def states() -> Behavior:
+    return behavior(TWO)
 
 
 @pytest.mark.long
-def test_parts_make_the_state(states: Behaviour) -> None:
+def test_parts_make_the_state(states: Behavior) -> None:
     """The steps of the parts, which the other tests go by, are those of whole states."""
     for state, ours in islice(states.items(), 0, None, 7):
         assert raft_tla.join(TWO, raft_tla.split(TWO, state)) == state
@@ -67,7 +67,7 @@ def test_parts_make_the_state(states: Behaviour) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("every", [4, pytest.param(1, marks=pytest.mark.slow)])
-def test_normal_is_a_bisimulation(states: Behaviour, every: int) -> None:
+def test_normal_is_a_bisimulation(states: Behavior, every: int) -> None:
     """A state and its normal form enable the same actions, which lead to states of the same normal form."""
     changed, normal = 0, functools.cache(decomposition.normal)
     for state, ours in islice(states.items(), 0, None, every):
@@ -85,7 +85,7 @@ def test_normal_is_a_bisimulation(states: Behaviour, every: int) -> None:
     assert changed > 1000 / every, "and it says something"
 
 
-def test_a_variable_that_is_not_dead_is_noticed(states: Behaviour) -> None:
+def test_a_variable_that_is_not_dead_is_detected(states: Behavior) -> None:
     """Forgetting the votes of candidates, too, would be no bisimulation."""
 
     def too_much(state: State) -> State:
@@ -95,7 +95,7 @@ def test_a_variable_that_is_not_dead_is_noticed(states: Behaviour) -> None:
 
 
 @pytest.mark.long
-def test_renaming_keeps_behaviour(states: Behaviour) -> None:
+def test_renaming_keeps_behavior(states: Behavior) -> None:
     c = TWO._replace(values=2)
     for state in islice(states, 0, None, 29):
         ours = steps(c, state).values()

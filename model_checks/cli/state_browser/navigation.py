@@ -119,7 +119,7 @@ class StateBrowser:
 def parse_choices(text: str) -> list[int]:
     """Parse choices such as ``0.3.1``. Raises ``InvalidPath``."""
     if not _CHOICES.fullmatch(text):
-        raise InvalidPath("the path in the address is not numbers with dots between them, like 0.3.1: start over")
+        raise InvalidPath("the path in the address is invalid; expected numbers separated by dots, like 0.3.1")
     return [int(number) for number in text.split(".")]
 
 

@@ -1,4 +1,4 @@
-"""``telegraft model check``: exit codes, the JSON object, and words for what cannot be."""
+"""``telegraft model check``: exit codes, JSON output and usage errors."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def test_raft_tla() -> None:
     assert answer(*RAFT_TLA, "--max-messages", "2", "--symmetry")["distinct"] == 6763
 
 
-def test_constants_and_features_are_told_by_name() -> None:
+def test_constants_and_features_are_reported_by_name() -> None:
     constants = answer("--profile", "prevote", "--max-states", "1")["constants"]
     assert constants["standing"] == [1, 2]
     assert constants["features"]["pre_vote"] is True
@@ -68,7 +68,7 @@ def test_two_phase_of_any_size() -> None:
     assert answer("--profile", "two-phase-4", "--direct")["distinct"] == answer("--profile", "two-phase-4")["distinct"]
 
 
-def test_words() -> None:
+def test_text_report() -> None:
     result = run(*RAFT_TLA, "--max-messages", "1")
     assert result.exit_code == 0
     assert "EXHAUSTIVE" in result.stdout
@@ -81,7 +81,7 @@ def test_words() -> None:
     assert "raft-tla" in result.stdout
 
 
-def test_unknown_is_three() -> None:
+def test_unknown_exits_with_3() -> None:
     for arguments in (
         ("--max-states", "100"),
         ("--deadline", "0"),
@@ -103,7 +103,7 @@ def test_same_seed_same_runs() -> None:
     assert runs("1") != runs("2")
 
 
-def test_a_violation_is_one(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_violation_exits_with_1(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(raft_tla, "properties", lambda c: (NO_LEADER,))
     result = run(*RAFT_TLA, "--max-messages", "2")
     assert result.exit_code == 1
@@ -149,20 +149,20 @@ def test_a_violation_is_one(monkeypatch: pytest.MonkeyPatch) -> None:
         (("--profile", "liveness-membership", "--servers", "2"), "server 3; use more servers"),
     ],
 )
-def test_usage_is_two(arguments: tuple[str, ...], words: str) -> None:
+def test_a_usage_error_exits_with_2(arguments: tuple[str, ...], words: str) -> None:
     result = run(*arguments)
     assert result.exit_code == 2
     assert words in result.stderr
 
 
-def test_more_memory_than_there_is_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_more_memory_than_there_is_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(bounded_memory, "physical_memory_bytes", lambda: 1 << 30)
     result = run("--profile", "two-phase-3", "--memory", "2G")
     assert result.exit_code == 2
     assert "2,147,483,648 bytes of memory requested, but this machine has 1,073,741,824" in result.stderr
 
 
-def test_memory_that_the_system_does_not_give_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_memory_that_the_system_does_not_give_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     def refusing(kind: str, data: bytes) -> Any:
         raise MemoryError
 
@@ -194,7 +194,7 @@ def test_a_worker_that_is_lost_is_unknown(monkeypatch: pytest.MonkeyPatch) -> No
 
 
 @pytest.fixture
-def ctrl_c_counts():
+def default_sigint_handler():
     """Ctrl-C as it is at a terminal, also where the tests themselves run in the background."""
     before = signal.signal(signal.SIGINT, signal.default_int_handler)
     yield
@@ -202,7 +202,7 @@ def ctrl_c_counts():
 
 
 @pytest.mark.usefixtures("ctrl_c_counts")
-def test_what_was_found_is_told_after_ctrl_c(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ctrl_c_reports_the_partial_result(monkeypatch: pytest.MonkeyPatch) -> None:
     def interrupting(constants: Any, state: Any) -> bool:
         if signal.getsignal(signal.SIGINT) is not signal.default_int_handler:
             signal.raise_signal(signal.SIGINT)
@@ -267,14 +267,14 @@ def test_every_bound_of_a_profile_is_an_option() -> None:
     assert bounds - set(re.findall(r"--[a-z-]+", run("--help").stdout)) == set()
 
 
-def test_too_many_renamings_are_refused_at_once() -> None:
+def test_too_many_renamings_are_rejected_at_once() -> None:
     for arguments in (("two-phase-8",), ("election", "--servers", "40"), ("raft-tla", "--servers", "40")):
         result = run("--profile", *arguments, "--symmetry")
         assert result.exit_code == 2
         assert "run without symmetry" in result.stderr
 
 
-def test_only_what_is_not_the_default_is_told() -> None:
+def test_default_constants_are_omitted() -> None:
     assert (
         "(election with features=Features(reordering=True), refinement=True, max_term=3, max_log=0, "
         in run("--profile", "election", "--max-states", "10").stdout

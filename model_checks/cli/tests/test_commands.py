@@ -1,4 +1,4 @@
-"""The sub-commands as a user meets them: words, JSON, exit codes, and what is said of unusable input."""
+"""``telegraft model replay``, ``why`` and ``explore``: text and JSON output, exit codes and invalid input."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from model_checks.counterexamples import disabled_actions
 from model_checks.counterexamples.path_file import write
 from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.counterexamples.tests import lock, paths
-from model_checks.counterexamples.tests.documents import Document
+from model_checks.counterexamples.tests.html_parser import Document
 from model_checks.explorer.result import Path
 from spec import raft, raft_tla
 from spec.raft import state
@@ -65,7 +65,7 @@ def run(*arguments: str | File) -> Result:
 # --- replay ----------------------------------------------------------------------------------------------------------
 
 
-def test_replay_tells_the_story_and_its_exit_code_is_the_verdict(violating: File, election: File) -> None:
+def test_replay_prints_the_trace_and_exits_with_the_verdict(violating: File, election: File) -> None:
     told = run("replay", violating)
     assert told.exit_code == 1
     assert told.stdout.startswith("Violated: MutualExclusion (Dijkstra 1965), at step 5.\n")
@@ -102,7 +102,7 @@ def test_replay_prints_one_object(violating: File) -> None:
     }
 
 
-def test_a_file_that_does_not_fit_is_refused_with_its_step(violating: File) -> None:
+def test_a_file_that_does_not_fit_is_rejected_with_its_step(violating: File) -> None:
     record = json.loads(violating.read_text())
     del record["steps"][2]
     violating.write_text(json.dumps(record))
@@ -115,7 +115,7 @@ def test_a_file_that_does_not_fit_is_refused_with_its_step(violating: File) -> N
         assert f"telegraft: {violating}: step 3: Use(1) leads to another state" in refused.stderr
 
 
-def test_a_file_that_is_not_there_is_named(tmp_path: File) -> None:
+def test_a_file_that_is_not_there_is_reported(tmp_path: File) -> None:
     refused = run("replay", tmp_path / "none.json")
     assert refused.exit_code == 2
     assert "none.json cannot be read: No such file or directory" in refused.stderr
@@ -153,10 +153,10 @@ def test_why_of_the_published_specification(election: File) -> None:
         ("Timeout(0x" + "f" * 3900 + ")", "1", "is too large"),
     ],
 )
-def test_a_question_that_makes_no_sense(election: File, action: str, at: str, said: str) -> None:
+def test_why_rejects_an_invalid_action(election: File, action: str, at: str, explanation: str) -> None:
     refused = run("why", election, action, "--at", at)
     assert refused.exit_code == 2
-    assert said in refused.stderr
+    assert explanation in refused.stderr
 
 
 @pytest.fixture
@@ -173,7 +173,7 @@ def appended(tmp_path: File, monkeypatch: pytest.MonkeyPatch) -> File:
     return tmp_path / "appended.json"
 
 
-def test_a_message_is_told_once(appended: File) -> None:
+def test_a_message_is_reported_once(appended: File) -> None:
     told = run("replay", appended)
     assert (
         "  2  server 2: Receive(2, ...)\n"
@@ -210,12 +210,12 @@ def test_a_message_is_told_once(appended: File) -> None:
         ),
     ],
 )
-def test_why_of_the_specification_of_raft(appended: File, action: str, said: str) -> None:
+def test_why_of_the_specification_of_raft(appended: File, action: str, explanation: str) -> None:
     told = run("why", appended, action, "--at", "4")
-    assert (told.exit_code, told.stdout) == (0, f"At step 4, {said}\n"), told.stderr
+    assert (told.exit_code, told.stdout) == (0, f"At step 4, {explanation}\n"), told.stderr
 
 
-def test_why_of_nobodys_action(appended: File) -> None:
+def test_why_rejects_server_zero(appended: File) -> None:
     refused = run("why", appended, "Timeout(0)")
     assert refused.exit_code == 2
     assert "Timeout takes 1 parameter (server), as in Timeout(1); 0 stands for none" in refused.stderr
@@ -226,12 +226,12 @@ def test_why_of_nobodys_action(appended: File) -> None:
 
 @pytest.fixture
 def _profile_with_a_bug(monkeypatch: pytest.MonkeyPatch) -> None:
-    planted = profiles.Profile("lock", "a planted bug", lock, paths.BUGGY, paths.LOSSY, "seconds")
-    monkeypatch.setitem(profiles.PROFILES, "lock", planted)
+    mutated = profiles.Profile("lock", "a planted bug", lock, paths.BUGGY, paths.LOSSY, "seconds")
+    monkeypatch.setitem(profiles.PROFILES, "lock", mutated)
 
 
 @pytest.mark.usefixtures("_profile_with_a_bug")
-def test_a_counterexample_is_told_kept_and_replayed(tmp_path: File) -> None:
+def test_a_counterexample_is_printed_saved_and_replayed(tmp_path: File) -> None:
     file, page = tmp_path / "path.json", tmp_path / "page.html"
     checked = run("check", "--profile", "lock", "--workers", "1", "--save", file, "--page", page)
     assert checked.exit_code == 1
@@ -245,7 +245,7 @@ def test_a_counterexample_is_told_kept_and_replayed(tmp_path: File) -> None:
 
 @pytest.mark.long
 @pytest.mark.usefixtures("_profile_with_a_bug")
-def test_a_lasso_is_told_kept_and_replayed(tmp_path: File) -> None:
+def test_a_lasso_is_printed_saved_and_replayed(tmp_path: File) -> None:
     file = tmp_path / "path.json"
     checked = run("check", "--profile", "lock", "--size", "deep", "--workers", "1", "--save", file, "--json")
     assert checked.exit_code == 1
@@ -257,7 +257,7 @@ def test_a_lasso_is_told_kept_and_replayed(tmp_path: File) -> None:
 
 
 @pytest.mark.usefixtures("_profile_with_a_bug")
-def test_a_place_that_cannot_be_written_is_named(tmp_path: File) -> None:
+def test_an_unwritable_file_is_reported(tmp_path: File) -> None:
     checked = run("check", "--profile", "lock", "--workers", "1", "--save", tmp_path / "nowhere" / "path.json")
     assert checked.exit_code == 2
     assert "path.json cannot be written: No such file or directory" in checked.stderr
@@ -284,7 +284,7 @@ def test_a_place_that_cannot_be_written_is_named(tmp_path: File) -> None:
         ),
     ],
 )
-def test_no_accident_looks_like_a_violation(
+def test_an_internal_error_never_exits_like_a_violation(
     accident: Exception, exit_code: int, words: str, election: File, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def failing(*arguments: object, **options: object) -> None:
@@ -309,7 +309,7 @@ def test_no_accident_looks_like_a_violation(
         ("cover", "--model", "nonsense"),
     ],
 )
-def test_who_asks_for_json_is_told_in_json_why_there_is_no_answer(arguments: tuple[str, ...]) -> None:
+def test_errors_are_reported_in_json(arguments: tuple[str, ...]) -> None:
     result = run(*arguments, "--json")
     assert result.exit_code == 2
     told = json.loads(result.stdout)
@@ -329,7 +329,7 @@ def test_lists_are_objects_too(arguments: tuple[str, ...], name: str) -> None:
 
 
 @pytest.mark.parametrize("arguments", [[], ["--profile", "lock", "--path", "x"]])
-def test_explore_wants_one_of_two(arguments: list[str]) -> None:
+def test_explore_requires_a_profile_or_a_path(arguments: list[str]) -> None:
     refused = run("explore", *arguments)
     assert refused.exit_code == 2
     assert "give either --profile NAME or --path FILE" in refused.stderr

@@ -1,4 +1,4 @@
-"""A path of every profile is written, read back, run again, told and asked about."""
+"""A path of every profile can be saved, loaded, replayed and queried with ``why``."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ def test_a_path_is_saved_loaded_replayed_and_asked_about(
     ("constant", "value"),
     [("servers", "(1, 2)"), ("servers", 0), ("features", "(1, 2)"), ("features", None), ("voters", "(8,)")],
 )
-def test_constants_that_the_specification_cannot_use_are_refused(constant, value, tmp_path):
+def test_constants_that_the_specification_cannot_use_are_rejected(constant, value, tmp_path):
     """The head of the file is computed anew, as by somebody who knows how."""
     model = find_model("replication")
     file = tmp_path / "path.json"

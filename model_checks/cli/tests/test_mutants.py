@@ -1,4 +1,4 @@
-"""``telegraft model mutants``: each planted bug breaks its property; the table, the story of one, and its page."""
+"""``telegraft model mutants``: each injected bug violates its property; the table, trace and HTML page."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ SLOW = {
     "a lease survives handing over",
     "entries are taken wherever they follow anything",
 }
-"""These take longest. The command that tells the story of older terms is also tested with its page."""
+"""These take longest. The command that tells the trace of older terms is also tested with its page."""
 
 
 @pytest.mark.long
@@ -40,13 +40,13 @@ SLOW = {
         for each in SPECIFICATION_BUGS
     ],
 )
-def test_a_planted_bug_breaks_its_property(bug):
+def test_an_injected_bug_breaks_its_property(bug):
     result = check_mutant(bug)
     assert result.violated == bug.violates
     assert result.path is not None
 
 
-def test_every_property_is_broken_by_a_planted_bug():
+def test_every_property_is_broken_by_an_injected_bug():
     known = {
         one.name
         for profile in PROFILES.values()
@@ -61,7 +61,7 @@ def run(*arguments: str) -> Result:
     return CliRunner().invoke(model_app, ["mutants", *arguments])
 
 
-def test_the_story_is_told_by_the_rules_that_have_the_bug(tmp_path: Path) -> None:
+def test_the_trace_is_built_with_the_bug_injected(tmp_path: Path) -> None:
     page = tmp_path / "page.html"
     result = run("--name", "half of", "--story", "--page", str(page), "--json")
     assert result.exit_code == 0
@@ -71,15 +71,15 @@ def test_the_story_is_told_by_the_rules_that_have_the_bug(tmp_path: Path) -> Non
     assert "election (injected bug: half of the voters are a majority) with " in result.stderr
     written = page.read_text("utf-8")
     assert "violates election safety" in written
-    assert "model replay" not in written  # the rules as they are have no such behaviour
+    assert "model replay" not in written  # the rules as they are have no such behavior
 
 
-def test_what_cannot_be() -> None:
-    for arguments, said in (
+def test_usage_errors() -> None:
+    for arguments, explanation in (
         (("--name", "no such bug"), "no injected bug has no such bug in its name"),
         (("--name", "vote", "--page", "page.html"), "--page is for one injected bug"),
         (("--name", "half of", "--page", "/no/such/folder/page.html"), "/no/such/folder/page.html cannot be written"),
     ):
         result = run(*arguments)
         assert result.exit_code == 2
-        assert said in result.stderr
+        assert explanation in result.stderr

@@ -143,89 +143,61 @@ NO_CRASH = ("Store", "a stored but unreported snapshot is visible only after a c
 
 
 def bounded(features: Features, **bounds: Any) -> Constants:
-    """Return constants that allow no restarts, losses or requests unless ``bounds`` says so."""
-    rare = {"max_restarts": 0, "max_losses": 0, "max_requests": 0}
-    return Constants(initial_term=0, features=features, **{**rare, **bounds})
+    """Return constants that default to two servers, one candidate, one term, and no restarts, losses or requests."""
+    smallest = Constants(2, standing=(1,), initial_term=0, max_term=1, max_restarts=0, max_losses=0, max_requests=0)
+    return smallest._replace(features=features, **bounds)
 
 
 CI: tuple[Model, ...] = (
     Model(
         "elections",
         "two servers, two terms, a message may be lost, a leader may step down",
-        bounded(TERMS._replace(losses=True), servers=2, max_term=2, max_log=1, max_requests=1, max_losses=1),
+        bounded(TERMS._replace(losses=True), max_term=2, max_log=1, max_requests=1, max_losses=1, standing=()),
     ),
     Model(
         "elections-of-3",
         "three servers, any candidate, up to the deciding vote",
-        bounded(CORE, servers=3, max_term=1, max_log=0, max_messages=2),
+        bounded(CORE, servers=3, max_log=0, max_messages=2, standing=()),
     ),
     Model(
         "replication",
         "two servers, one leader, three entries, two writes in flight",
-        bounded(CORE, servers=2, max_term=1, max_log=3, max_writes=2, standing=(1,)),
+        bounded(CORE, max_log=3, max_writes=2),
     ),
     Model(
         "restarts",
         "two servers, two terms, a crash, a lost message",
-        bounded(
-            TERMS._replace(losses=True),
-            servers=2,
-            max_term=2,
-            max_log=2,
-            max_restarts=1,
-            max_losses=1,
-            standing=(1,),
-        ),
+        bounded(TERMS._replace(losses=True), max_term=2, max_log=2, max_restarts=1, max_losses=1),
     ),
     Model(
         "reads",
         "two servers, one leader, two reads in three rounds",
-        bounded(
-            CORE._replace(reads=True),
-            servers=2,
-            max_term=1,
-            max_log=1,
-            max_requests=2,
-            max_rounds=3,
-            standing=(1,),
-        ),
+        bounded(CORE._replace(reads=True), max_log=1, max_requests=2, max_rounds=3),
     ),
     Model(
         "handing-over",
         "two servers, the leader transfers its leadership",
-        bounded(TERMS._replace(transfer=True), servers=2, max_term=2, max_log=2, max_requests=1, standing=(1,)),
+        bounded(TERMS._replace(transfer=True), max_term=2, max_log=2, max_requests=1),
     ),
     Model(
         "snapshots",
         "a single node with a compacted log gets a learner",
-        bounded(
-            MEMBERSHIP._replace(snapshots=True, chunks=True),
-            servers=2,
-            values=0,
-            voters=(1,),
-            max_term=1,
-            max_log=2,
-            max_requests=1,
-            standing=(1,),
-        ),
+        bounded(MEMBERSHIP._replace(snapshots=True, chunks=True), values=0, voters=(1,), max_log=2, max_requests=1),
         (((1,), (2,)),),
         never=(NO_CRASH,),
     ),
     Model(
         "shrinking",
         "two servers, the leader or the other one leaves",
-        bounded(MEMBERSHIP, servers=2, values=0, max_term=1, max_log=3, max_requests=2, standing=(1,)),
+        bounded(MEMBERSHIP, values=0, max_log=3, max_requests=2),
         (((1,), ()), ((2,), ())),
     ),
     Model(
         "growing",
         "a single node gets a learner, which is promoted",
-        bounded(MEMBERSHIP, servers=2, values=0, voters=(1,), max_term=1, max_log=4, max_requests=2, standing=(1,)),
+        bounded(MEMBERSHIP, values=0, voters=(1,), max_log=4, max_requests=2),
         GROWTH,
-        never=(
-            ("Disregard", NEEDS_DIRECT_VOTER),
-            ("Transfer", NEEDS_DIRECT_VOTER),
-        ),
+        never=(("Disregard", NEEDS_DIRECT_VOTER), ("Transfer", NEEDS_DIRECT_VOTER)),
     ),
 )
 
@@ -233,33 +205,30 @@ DEEP: tuple[Model, ...] = (
     Model(
         "replication-of-3",
         "three servers, one leader, two entries, two messages in flight",
-        bounded(CORE, servers=3, values=0, max_term=1, max_log=1, max_messages=2, standing=(1,)),
+        bounded(CORE, servers=3, values=0, max_log=1, max_messages=2),
     ),
     Model(
         "restarts-of-both",
         "two candidates, two terms, a crash, two writes in flight",
-        bounded(TERMS, servers=2, max_term=2, max_log=2, max_restarts=1, max_writes=2),
+        bounded(TERMS, max_term=2, max_log=2, max_restarts=1, max_writes=2, standing=()),
     ),
     Model(
         "snapshots-and-crashes",
         "a single node with a compacted log gets a learner; a crash",
         bounded(
             MEMBERSHIP._replace(snapshots=True, chunks=True, restarts=True),
-            servers=2,
             values=0,
             voters=(1,),
-            max_term=1,
             max_log=2,
             max_requests=1,
             max_restarts=1,
-            standing=(1,),
         ),
         (((1,), (2,)),),
     ),
     Model(
         "leaving",
         "two servers, the leader leaves and transfers its leadership",
-        bounded(MEMBERSHIP, servers=2, max_term=1, max_log=3, max_requests=3, standing=(1,)),
+        bounded(MEMBERSHIP, max_log=3, max_requests=3),
         (((1,), ()), ((2,), ())),
     ),
 )

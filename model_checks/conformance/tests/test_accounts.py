@@ -19,7 +19,7 @@ from impl.chat.rules import accounts as account_rules
 from impl.chat.rules import dispatch, erasure
 from impl.chat.state_machine import ChatStateMachine
 from model_checks.conformance.chat import Divergence
-from model_checks.conformance.tests.program import BothSides
+from model_checks.conformance.tests.lockstep_program import BothSides
 from spec import chat as spec
 from spec.chat import account_types, user_views
 from spec.chat import erasure as spec_erasure
@@ -82,7 +82,7 @@ def _small_parts(monkeypatch):
 
 
 class Program(BothSides):
-    """Both sides, and the steps of a program in words that always mean something."""
+    """Both sides, and the steps of a program with symbolic arguments that are always valid."""
 
     def __init__(self, machine_type: type[ChatStateMachine] = ChatStateMachine, names=NAMES) -> None:
         super().__init__(machine_type)
@@ -425,7 +425,7 @@ def what_is_to_be_forgotten(both: Program) -> None:
     assert len(both.lockstep.state.chat.chats) == 2
 
 
-def a_new_group(both: Program) -> None:
+def a_new_cluster(both: Program) -> None:
     """One that others can reach: it needs sessions from the beginning."""
     both.write(account_types.AskForSessions("claim", both.stamp))
     both.write(account_types.AskForSessions("another", both.stamp))
@@ -443,7 +443,7 @@ def a_new_group(both: Program) -> None:
 
 
 def closed_registration(both: Program) -> None:
-    """Only administrators register others; a repetition gets its first answer."""
+    """Only administrators register others; a repetition gets its stored response."""
     ann, bob, _ = (both.user(which) for which in range(3))
     both.write(account_types.SetRegistration(ann, False, both.stamp))
     both.write(account_types.SetAdministrator(ann, ann, True, both.stamp))
@@ -464,19 +464,19 @@ def closed_registration(both: Program) -> None:
     assert "new-False-None" not in names
 
 
-def tell_rare_cases(machine_type):
+def run_rare_cases(machine_type):
     stories = (the_rare_cases, tokens_of_programs, closed_accounts, what_is_to_be_forgotten, closed_registration)
-    for story in (*stories, a_new_group):
-        both = Program(machine_type, () if story is a_new_group else NAMES)
+    for story in (*stories, a_new_cluster):
+        both = Program(machine_type, () if story is a_new_cluster else NAMES)
         try:
             story(both)
         finally:
             both.end()
 
 
-def test_the_state_machine_does_what_the_specification_says():
+def test_the_state_machine_matches_the_specification():
     Program.reached.clear()
-    tell_rare_cases(ChatStateMachine)
+    run_rare_cases(ChatStateMachine)
 
     @QUICK
     @given(steps)
@@ -501,7 +501,7 @@ def test_beyond_the_greatest_number_of_sessions_the_least_recently_used_ends():
     both.end()
 
 
-def test_one_token_too_many_is_refused_and_ends_no_other():
+def test_one_token_too_many_is_rejected_and_ends_no_other():
     both = Program()
     for number in range(spec_sessions.MAX_TOKENS + 1):
         both.write(account_types.MakeToken(both.user(0), f"secret {number}", "", True, 0, HOUR_MS, both.stamp))
@@ -538,11 +538,11 @@ class TakesEachBatchBack(ChatStateMachine):
 
 
 @pytest.mark.long
-def test_what_was_taken_back_means_the_same_when_it_is_applied_again():
-    tell_rare_cases(TakesEachBatchBack)
+def test_a_rolled_back_batch_gives_the_same_result_when_reapplied():
+    run_rare_cases(TakesEachBatchBack)
 
 
-# --- planted bugs ----------------------------------------------------------------------------------------------
+# --- injected bugs ---------------------------------------------------------------------------------------------
 
 
 def keeps_ended_sessions_cached(right, state, which, values):
@@ -591,10 +591,10 @@ def ignores_closed_registration(right, state, session_id):
         (account_rules, "is_registration_closed", ignores_closed_registration),
     ],
 )
-def test_a_planted_bug_is_caught(module, name, wrong, monkeypatch):
+def test_an_injected_bug_is_caught(module, name, wrong, monkeypatch):
     monkeypatch.setattr(module, name, partial(wrong, getattr(module, name)))
     with pytest.raises(Divergence):
-        tell_rare_cases(ChatStateMachine)
+        run_rare_cases(ChatStateMachine)
 
 
 def test_members_that_stay_in_a_partly_deleted_chat_are_caught(monkeypatch):
@@ -606,4 +606,4 @@ def test_members_that_stay_in_a_partly_deleted_chat_are_caught(monkeypatch):
 
     monkeypatch.setitem(dispatch.HANDLERS, DeleteChat, keeps_members)
     with pytest.raises(Divergence):
-        tell_rare_cases(ChatStateMachine)
+        run_rare_cases(ChatStateMachine)

@@ -1,4 +1,4 @@
-"""The chat state machine against ``spec.chat``, in lockstep, over random logs; and planted bugs that this must catch.
+"""The chat state machine against ``spec.chat``, in lockstep, over random logs; and injected bugs that this must catch.
 
 The pools of names, texts and transaction ids are tiny, so that collisions, repetitions and reuse happen all the time;
 log time stands still, steps back, passes hour by hour around the edge of the retention, and now and then a leader's
@@ -83,7 +83,7 @@ QUICK = settings(
 )
 DEEP = settings(QUICK, max_examples=3_000, stateful_step_count=80)
 HUNT = settings(QUICK, max_examples=400, phases=[Phase.generate], report_multiple_bugs=False, print_blob=False)
-"""For planted bugs: any failure will do, so nothing is shrunk."""
+"""For injected bugs: any failure will do, so nothing is shrunk."""
 
 
 class ChatLockstep(RuleBasedStateMachine):
@@ -371,7 +371,7 @@ TO_BE_REACHED = {
 
 
 @pytest.mark.long
-def test_the_state_machine_does_what_the_specification_says() -> None:
+def test_the_state_machine_matches_the_specification() -> None:
     class Observed(ChatLockstep):
         reached: ClassVar[set[str]] = set()
 
@@ -385,7 +385,7 @@ def test_the_state_machine_does_what_the_specification_says() -> None:
 
 
 @pytest.mark.slow
-def test_the_state_machine_does_what_the_specification_says_for_longer() -> None:
+def test_the_state_machine_matches_the_specification_for_longer() -> None:
     run_state_machine_as_test(ChatLockstep, settings=DEEP)
 
 
@@ -442,7 +442,7 @@ def test_commands_are_translated_by_position() -> None:
     assert to_impl(spec.Send(1, 2, "t", "text", 3)) == Send(1, 2, "t", "text", 3)
 
 
-# --- planted bugs ----------------------------------------------------------------------------------------------
+# --- injected bugs ---------------------------------------------------------------------------------------------
 
 
 class LogTimeNotSaved(ChatStateMachine):
@@ -467,18 +467,18 @@ class SnapshotWithoutAnswers(ChatStateMachine):
 )
 def test_a_bug_in_the_stored_responses_is_caught(name, wrong, monkeypatch) -> None:
     monkeypatch.setattr(idempotency, name, wrong)
-    test_a_planted_bug_is_caught(ChatStateMachine)
+    test_an_injected_bug_is_caught(ChatStateMachine)
 
 
 @pytest.mark.parametrize("mutant", [LogTimeNotSaved, SnapshotWithoutAnswers])
-def test_a_planted_bug_is_caught(mutant: type[ChatStateMachine]) -> None:
-    planted = type(f"Lockstep{mutant.__name__}", (ChatLockstep,), {"machine_type": mutant})
+def test_an_injected_bug_is_caught(mutant: type[ChatStateMachine]) -> None:
+    mutated = type(f"Lockstep{mutant.__name__}", (ChatLockstep,), {"machine_type": mutant})
     # A bug may also violate a constraint of the database before it is seen.
     with pytest.raises((Divergence, sqlite3.IntegrityError)):
-        run_state_machine_as_test(planted, settings=HUNT)
+        run_state_machine_as_test(mutated, settings=HUNT)
 
 
-def test_an_id_that_is_too_great_for_the_tables_is_nobodys():
+def test_an_id_too_large_for_the_database_matches_no_user():
     both = Lockstep(closed_after_test(ChatStateMachine.open(":memory:")))
     ((ann, _),) = both.apply([spec.CreateUser("t1", "ann", 1)])
     ((chat, _),) = both.apply([spec.CreateChat(ann, "t2", "tea", 2)])

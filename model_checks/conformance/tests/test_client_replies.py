@@ -1,4 +1,4 @@
-"""What is too rare for chance: a late answer, a question that is asked twice, two answers that are swapped."""
+"""Cases that random runs rarely reach: late, repeated and swapped read-index responses."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ LEADER = new_server(CONSTANTS)._replace(role=state.LEADER, leader=2)
 ASKED = Pending(request=ReadIndexId(2, 77, 5), requested=(8, 9))
 
 
-def told(
+def check(
     event: Event,
     effects: Effects,
     server: Server = FOLLOWER,
@@ -41,7 +41,7 @@ def told(
     return CoreStep(2, event, effects, server, after or server, founding, (1, 3), arrived, served, changes=False)
 
 
-def answer(context: int, index: int = 4, *, run_id: int = 77, source: int = 1, granted: bool = True) -> Event:
+def response(context: int, index: int = 4, *, run_id: int = 77, source: int = 1, granted: bool = True) -> Event:
     return Receive(ReadIndexResponse(0, source, 2, 1, run_id, context, granted, index))
 
 
@@ -49,42 +49,42 @@ def ready(*answers: tuple[int, int]) -> Effects:
     return Effects(reads=[ReadReady(*one) for one in answers])
 
 
-def question(context: int) -> ReadIndex:
+def request(context: int) -> ReadIndex:
     return ReadIndex(0, 2, 1, 1, 77, context)
 
 
-def test_the_answer_to_the_question_under_way() -> None:
-    pending = check_responses(ASKED, told(answer(5), ready((8, 4), (9, 4))))
+def test_the_response_to_the_request_in_flight_serves_its_reads() -> None:
+    pending = check_responses(ASKED, check(response(5), ready((8, 4), (9, 4))))
     assert pending == ASKED._replace(requested=())
 
 
-@pytest.mark.parametrize("late", [answer(4), answer(5, run_id=76), answer(5, source=7)])
-def test_no_other_answer_is_for_them(late: Event) -> None:
+@pytest.mark.parametrize("late", [response(4), response(5, run_id=76), response(5, source=7)])
+def test_other_responses_serve_no_reads(late: Event) -> None:
     """Of an earlier question, of an earlier process, of somebody who does not count."""
-    assert check_responses(ASKED, told(late, Effects())) == ASKED
+    assert check_responses(ASKED, check(late, Effects())) == ASKED
     with pytest.raises(WrongResponse, match="reads are answered, 8 at 4, 9 at 4, and in the specification none"):
-        check_responses(ASKED, told(late, ready((8, 4), (9, 4))))
+        check_responses(ASKED, check(late, ready((8, 4), (9, 4))))
 
 
-def test_a_refusal_of_the_leader_is_told_to_all() -> None:
+def test_a_denied_read_index_refuses_all_its_reads() -> None:
     with pytest.raises(WrongResponse, match=r"the leader denied the read index, but reads \[8, 9\] are not refused"):
-        check_responses(ASKED, told(answer(5, granted=False), Effects(refused=[Refused(8, "not-leader")])))
+        check_responses(ASKED, check(response(5, granted=False), Effects(refused=[Refused(8, "not-leader")])))
 
 
-def test_one_question_is_under_way_at_a_time() -> None:
-    asks = Effects(send=[question(6)])
+def test_one_request_is_in_flight_at_a_time() -> None:
+    asks = Effects(send=[request(6)])
     with pytest.raises(WrongResponse, match=r"in flight \(8, 9\), queued \(10,\)"):
-        check_responses(ASKED, told(Read((10,)), asks))
+        check_responses(ASKED, check(Read((10,)), asks))
     with pytest.raises(WrongResponse, match=r"unexpected ReadIndex.* after"):
-        check_responses(ASKED._replace(requested=()), told(Read((10,)), Effects(send=[question(5)])))
-    pending = check_responses(ASKED._replace(requested=()), told(Read((10,)), asks))
+        check_responses(ASKED._replace(requested=()), check(Read((10,)), Effects(send=[request(5)])))
+    pending = check_responses(ASKED._replace(requested=()), check(Read((10,)), asks))
     assert pending == Pending(request=ReadIndexId(2, 77, 6), requested=(10,))
 
 
-def test_who_asked_a_leader_that_is_none_any_more_is_told() -> None:
+def test_reads_waiting_for_a_former_leader_are_refused() -> None:
     after = FOLLOWER._replace(leader=3)
     with pytest.raises(WrongResponse, match=r"reads \[8, 9\] still wait for a former leader"):
-        check_responses(ASKED, told(Tick(0), Effects(), after=after))
+        check_responses(ASKED, check(Tick(0), Effects(), after=after))
 
 
 def test_reads_are_served_in_the_order_of_their_arrival() -> None:
@@ -92,16 +92,18 @@ def test_reads_are_served_in_the_order_of_their_arrival() -> None:
     waits = LEADER._replace(reads=(state.Read(2, 6, 0),))
     pending = Pending(readers=(8, 9))
     served = (state.Read(1, 5, 0),)
-    assert check_responses(pending, told(Tick(0), ready((8, 5)), LEADER, waits, served=served)) == Pending(readers=(9,))
+    assert check_responses(pending, check(Tick(0), ready((8, 5)), LEADER, waits, served=served)) == Pending(
+        readers=(9,)
+    )
     with pytest.raises(WrongResponse, match="reads are answered, 9 at 5, and in the specification 8 at 5"):
-        check_responses(pending, told(Tick(0), ready((9, 5)), LEADER, waits, served=served))
+        check_responses(pending, check(Tick(0), ready((9, 5)), LEADER, waits, served=served))
 
 
 def test_a_follower_that_asks_is_answered_once() -> None:
     asks = Receive(ReadIndex(0, 3, 2, 1, 7, 1))
     with pytest.raises(WrongResponse, match=r"are denied a read index; expected"):
-        check_responses(Pending(), told(asks, Effects()))
+        check_responses(Pending(), check(asks, Effects()))
     denied = ReadIndexResponse(0, 2, 3, 1, 7, 1, False, 0)
-    assert check_responses(Pending(), told(asks, Effects(send=[denied]))) == Pending()
+    assert check_responses(Pending(), check(asks, Effects(send=[denied]))) == Pending()
     with pytest.raises(WrongResponse, match="are denied a read index"):
-        check_responses(Pending(), told(asks, Effects(send=[denied, denied])))
+        check_responses(Pending(), check(asks, Effects(send=[denied, denied])))

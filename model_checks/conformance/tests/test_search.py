@@ -156,7 +156,7 @@ def test_words_are_those_of_the_specification(text):
     assert words_in(text) == searching.words_in(text)
 
 
-def test_pieces_and_windows_of_any_size_find_the_same(program, monkeypatch):
+def test_batches_and_windows_of_any_size_find_the_same(program, monkeypatch):
     monkeypatch.setattr(search, "PIECE_MESSAGES", 3)
     monkeypatch.setattr(search, "WINDOW_MESSAGES", 5)
     monkeypatch.setattr(search, "FIND_S", 0.0)  # each page ends as soon as it can
@@ -168,7 +168,7 @@ def test_pieces_and_windows_of_any_size_find_the_same(program, monkeypatch):
 
 
 @pytest.mark.parametrize("damage", ["gone", "garbage", "older"])
-def test_a_file_that_is_of_no_use_is_made_anew(program, damage):
+def test_an_unusable_index_file_is_rebuilt(program, damage):
     program.step("text", False, False, 0, 1)
     program.search(program.user(0), "tea")
     program.index.close()

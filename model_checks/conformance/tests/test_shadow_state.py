@@ -1,4 +1,4 @@
-"""A long log does what a tuple does."""
+"""``LongLog`` behaves like a tuple."""
 
 from __future__ import annotations
 

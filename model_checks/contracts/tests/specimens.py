@@ -1,4 +1,4 @@
-"""Contracts with something wrong in them, for the tests: none may be taken for valid."""
+"""Sample contracts for the tests, most with a flaw that must prevent a valid verdict."""
 
 from __future__ import annotations
 

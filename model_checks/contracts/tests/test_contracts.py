@@ -80,7 +80,7 @@ def test_an_exception_refutes() -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", ["false_counterexample", "false_by_design"])
-def test_a_counterexample_that_is_none_in_plain_python_is_not_reported(name: str) -> None:
+def test_a_spurious_counterexample_is_not_reported(name: str) -> None:
     finding = found(name)
     assert finding.explored.outcome == "unknown"
     assert finding.explored.counterexample is None
@@ -124,14 +124,14 @@ def test_a_module_that_cannot_be_imported_leaves_it_unknown() -> None:
 
 
 @pytest.mark.long
-def test_a_bug_that_goes_by_makes_the_contract_unknown() -> None:
+def test_a_surviving_bug_makes_the_contract_unknown() -> None:
     finding = found("blind")
     assert finding.explored.outcome == "confirmed"
     assert finding.survivors == ("not-doubled",)
     assert finding.verdict == "unknown"
 
 
-def test_a_injected_bug_that_no_longer_fits_the_code_is_not_refuted():
+def test_an_injected_bug_that_no_longer_fits_the_code_is_not_refuted():
     broken = Exploration("refuted", answer="raises TypeError: <lambda>() takes 3 positional arguments but 4 were given")
     finding = Finding(specimen("sound"), Exploration("confirmed", 7), (("bug", broken),))
     assert (finding.survivors, finding.verdict) == (("bug",), "unknown")
@@ -164,7 +164,7 @@ def test_a_contract_without_bugs_proves_nothing() -> None:
 
 
 @pytest.mark.long
-def test_a_bug_that_does_not_fit_is_named() -> None:
+def test_a_bug_that_does_not_fit_is_reported() -> None:
     finding = found("outdated")
     assert finding.verdict == "unknown"
     assert "has no attribute 'twice'" in finding.bugs[0][1].reason
@@ -301,14 +301,14 @@ def test_the_exit_code_is_the_verdict(name: str, code: int, monkeypatch: pytest.
     assert invoke("--target", name).exit_code == code
 
 
-def test_an_unknown_name_is_refused_with_those_that_there_are() -> None:
+def test_an_unknown_name_is_rejected_with_the_valid_ones() -> None:
     result = invoke("--target", "up_to_dat")
     assert result.exit_code == 2
     assert "'up_to_dat'" in result.stderr
     assert "up_to_date" in result.stderr
 
 
-def test_without_crosshair_the_command_says_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_without_crosshair_the_command_reports_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("importlib.util.find_spec", lambda name: None)
     result = invoke()
     assert result.exit_code == 2

@@ -43,7 +43,7 @@ class State(NamedTuple):
     servers: tuple[str, ...]
     heard: tuple[Heard, ...]
     messages: tuple[Message, ...]
-    said: frozenset[str]
+    explanation: frozenset[str]
 
 
 class Action(NamedTuple):
@@ -58,27 +58,27 @@ def initial(constants: Constants) -> Iterator[State]:
 
 def actions(constants: Constants, state: State) -> Iterator[Action]:
     for position, text in enumerate(TEXTS):
-        if text not in state.said:
+        if text not in state.explanation:
             yield Action(f"Say{text}", position % 2 + 1, text)
 
 
 def step(constants: Constants, state: State, action: Action) -> State:
-    if action.text in state.said:
+    if action.text in state.explanation:
         raise Disabled(f"not said yet: {action.text}")
     servers = (*state.servers[: action.server - 1], action.text, *state.servers[action.server :])
     messages = (*state.messages, Message(action.server, 3 - action.server, action.text))
-    return State(servers, (Heard(action.text),), messages, state.said | {action.text})
+    return State(servers, (Heard(action.text),), messages, state.explanation | {action.text})
 
 
 def properties(constants: Constants) -> Sequence[Property]:
     return (
-        Always(f"Silence {ALL}", ALL, lambda _, state: len(state.said) < 2),
-        Sometimes(f"Speech {ALL}", ALL, lambda _, state: bool(state.said)),
+        Always(f"Silence {ALL}", ALL, lambda _, state: len(state.explanation) < 2),
+        Sometimes(f"Speech {ALL}", ALL, lambda _, state: bool(state.explanation)),
     )
 
 
 def within(constants: Constants, state: State) -> str | None:
-    return ALL if len(state.said) > 3 else None
+    return ALL if len(state.explanation) > 3 else None
 
 
 def server_names(constants: Constants) -> Mapping[int, str]:

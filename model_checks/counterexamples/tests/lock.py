@@ -1,4 +1,4 @@
-"""A small specification to tell stories about: servers that ask each other for a lock, with planted bugs.
+"""A small specification for testing traces: servers that ask each other for a lock, with injected bugs.
 
 Theory of operation
 -------------------

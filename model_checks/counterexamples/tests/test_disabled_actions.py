@@ -16,12 +16,12 @@ from spec.language import Disabled
 SUBJECT = ModelInstance("lock", lock, paths.BUGGY)
 
 
-def test_the_first_guard_that_fails_is_named() -> None:
+def test_the_first_guard_that_fails_is_reported() -> None:
     path = paths.two_holders()
-    said = [explain_action(SUBJECT, state, Use(2)).text() for state in path.states]
-    assert said[:3] == ["Use(2) is not enabled; the guard that failed: server has the token"] * 3
-    assert said[3:5] == ["Use(2) is enabled"] * 2
-    assert said[5] == "Use(2) is not enabled; the guard that failed: server does not use the token yet"
+    explanation = [explain_action(SUBJECT, state, Use(2)).text() for state in path.states]
+    assert explanation[:3] == ["Use(2) is not enabled; the guard that failed: server has the token"] * 3
+    assert explanation[3:5] == ["Use(2) is enabled"] * 2
+    assert explanation[5] == "Use(2) is not enabled; the guard that failed: server does not use the token yet"
     # Two guards fail for this one: the request is for another server, which comes first, and there is no token.
     given = Give(2, Request(2, 1))
     assert explain_action(SUBJECT, path.states[1], given).reason == "the request is for this server"
@@ -36,11 +36,11 @@ def test_it_is_what_step_says_in_every_state_of_a_path() -> None:
     for state in states:
         enabled = {action_text(action) for action in lock.actions(paths.LOSSY, state)}
         for action in known:
-            said = explain_action(subject, state, action)
-            kinds.add(said.enablement)
-            assert (said.enablement is Enablement.ENABLED) == (action_text(action) in enabled)
-            if said.enablement is Enablement.DISABLED:
-                with pytest.raises(Disabled, match=said.reason):
+            explanation = explain_action(subject, state, action)
+            kinds.add(explanation.enablement)
+            assert (explanation.enablement is Enablement.ENABLED) == (action_text(action) in enabled)
+            if explanation.enablement is Enablement.DISABLED:
+                with pytest.raises(Disabled, match=explanation.reason):
                     lock.step(paths.LOSSY, state, action)
     assert kinds == {Enablement.ENABLED, Enablement.DISABLED}
 
@@ -54,8 +54,8 @@ def test_a_step_beyond_a_bound_says_so() -> None:
 def test_parameters_that_make_no_sense() -> None:
     start = next(lock.initial(paths.BUGGY))
     assert explain_action(SUBJECT, start, Ask(9, 1)).text().endswith("the guard that failed: there is a server 9")
-    said = explain_action(SUBJECT, start, Ask("x", 1))  # type: ignore[arg-type]
-    assert said.text() == (
+    explanation = explain_action(SUBJECT, start, Ask("x", 1))  # type: ignore[arg-type]
+    assert explanation.text() == (
         "Ask(x, 1) is not an action of this model: its step raises TypeError: "
         "'<=' not supported between instances of 'int' and 'str'"
     )
@@ -70,9 +70,9 @@ def test_an_action_that_step_takes_and_actions_do_not_list() -> None:
             return []
 
     start = next(lock.initial(paths.BUGGY))
-    said = explain_action(ModelInstance("x", Contradicting(), paths.BUGGY), start, Use(1))
-    assert said.enablement is Enablement.NO_ACTION
-    assert "not among the enabled actions" in said.text()
+    explanation = explain_action(ModelInstance("x", Contradicting(), paths.BUGGY), start, Use(1))
+    assert explanation.enablement is Enablement.NO_ACTION
+    assert "not among the enabled actions" in explanation.text()
 
 
 def test_examples_are_found_along_the_path_and_around_the_beginning() -> None:
@@ -84,7 +84,7 @@ def test_examples_are_found_along_the_path_and_around_the_beginning() -> None:
         vocabulary.action("Leav(1)")
 
 
-def test_what_is_found_around_is_in_order() -> None:
+def test_actions_near_the_start_are_sorted() -> None:
     texts = [action_text(action) for action in actions_near_start(SUBJECT)]
     assert texts == sorted(texts)
     assert len(set(texts)) == len(texts)

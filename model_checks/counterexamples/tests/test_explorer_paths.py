@@ -1,4 +1,4 @@
-"""Paths that the explorer finds, told, kept and run again: two independent judges must agree on each."""
+"""The explorer's paths survive saving and replay, and the independent property evaluation agrees with it."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from model_checks.profiles import two_phase
 from spec import raft_tla
 
 
-def told(subject: ModelInstance, path: Path) -> Trace:
-    """The story of a path that went through a file."""
+def replayed_trace(subject: ModelInstance, path: Path) -> Trace:
+    """The trace of a path that went through a file."""
     assert loads(dumps(subject, path), lambda name: subject) == (subject, path)
     return build_trace(subject.specification, subject.constants, path, subject.profile)
 
@@ -31,13 +31,13 @@ def told(subject: ModelInstance, path: Path) -> Trace:
         (paths.LOSSY, "WaitingIsServed", True),
     ],
 )
-def test_a_violation_that_the_explorer_finds_is_one_in_the_story(
+def test_a_violation_that_the_explorer_finds_is_one_in_the_trace(
     constants: lock.Constants, violated: str, is_lasso: bool
 ) -> None:
     result = explore(lock, constants)
     assert result.path is not None
     assert result.violated == violated
-    story = told(ModelInstance("lock", lock, constants), result.path)
+    story = replayed_trace(ModelInstance("lock", lock, constants), result.path)
     assert violated in [status.checked.name for status in story.violated]
     assert (story.path.loop is not None) == is_lasso
 
@@ -48,12 +48,12 @@ def test_a_violation_that_the_explorer_finds_is_one_in_the_story(
     [(raft_tla, raft_tla.Constants(2, 1, 2, 1, 2)), (two_phase, two_phase.Constants(3))],
     ids=["raft-tla", "two-phase"],
 )
-def test_witnesses_are_real_behaviours_also_under_symmetry(specification: Any, constants: Any, symmetry: bool) -> None:
+def test_witnesses_are_real_behaviors_also_under_symmetry(specification: Any, constants: Any, symmetry: bool) -> None:
     result = explore(specification, constants, symmetry=symmetry, witnesses=True)
     assert result.sometimes
     for witness in result.sometimes:
         assert witness.path is not None
-        story = told(ModelInstance("witness", specification, constants), witness.path)
+        story = replayed_trace(ModelInstance("witness", specification, constants), witness.path)
         reached = [status for status in story.statuses if status.checked.name == witness.name]
         assert [(status.outcome, status.since) for status in reached] == [("reached", len(witness.path.actions))]
         assert not story.violated

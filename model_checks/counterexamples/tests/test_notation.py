@@ -1,4 +1,4 @@
-"""Values and their texts: one text each, in every process, and back again."""
+"""Each value has one canonical text, the same in every process, which parses back to it."""
 
 from __future__ import annotations
 
@@ -105,7 +105,7 @@ def test_different_values_have_different_texts(one: Any, other: Any) -> None:
         assert text_of(one) != text_of(other)
 
 
-def test_what_a_record_says_twice_is_written_once() -> None:
+def test_a_tag_that_repeats_the_class_name_is_omitted() -> None:
     """A field ``mtype`` that holds the name of the class is the class."""
     for value, text in (
         (Vote(3), "Vote(term=3)"),
@@ -119,7 +119,7 @@ def test_what_a_record_says_twice_is_written_once() -> None:
     assert HERE.value("Published(Published, 2)") == Published("Published", 2)
 
 
-def test_strings_that_are_words_stand_bare_and_others_do_not() -> None:
+def test_only_identifier_like_strings_are_unquoted() -> None:
     assert text_of(("leader", "None", "True", "a b", "", "é", "\u202e", "\n")) == (
         "(leader, 'None', 'True', 'a b', '', 'é', '\\u202e', '\\n')"
     )
@@ -130,7 +130,7 @@ def test_texts_are_the_same_in_every_process() -> None:
         "from model_checks.counterexamples.notation import text_of; "
         "print(text_of(frozenset({'b', 'a', 'c', ('x', frozenset({'q', 'r'}))})))"
     )
-    said = {
+    explanation = {
         subprocess.run(
             [sys.executable, "-P", "-c", code],
             env={**os.environ, "PYTHONHASHSEED": seed},
@@ -140,7 +140,7 @@ def test_texts_are_the_same_in_every_process() -> None:
         ).stdout
         for seed in ("0", "1", "2")
     }
-    assert said == {"{(x, {q, r}), a, b, c}\n"}
+    assert explanation == {"{(x, {q, r}), a, b, c}\n"}
 
 
 @pytest.mark.parametrize(
@@ -193,16 +193,16 @@ def test_positions_fill_the_fields_that_they_fit_and_then_the_rest() -> None:
     assert vocabulary.action("Drop(Request(1, 2))") == Spread("Drop", 0, (Request(1, 2),))
 
 
-def test_a_value_that_stands_for_none_is_no_parameter() -> None:
+def test_a_default_value_is_not_a_parameter() -> None:
     vocabulary = Vocabulary(lock, [Spread("Timeout", 1), Spread("Append", 2, (1, 0))])
-    for text, said in (
+    for text, explanation in (
         ("Timeout(0)", "Timeout takes 1 parameter (server), as in Timeout(1); 0 stands for none"),
         ("Append(0, 1, 2)", "Append takes 3 parameters, as in Append(2, 1, 0); 0 stands for none"),
         ("Append(2, (1, 0))", "Append takes 3 parameters, as in Append(2, 1, 0)"),
     ):
         with pytest.raises(NotationError) as caught:
             vocabulary.action(text)
-        assert str(caught.value) == said
+        assert str(caught.value) == explanation
 
 
 @pytest.mark.parametrize("text", ["9" * 100_001, "(" * 61 + ")" * 61])
@@ -241,18 +241,18 @@ def test_a_value_that_is_too_long_or_too_deep_is_not_read(text: str) -> None:
         ("Use(\x00)", "cannot be read"),
     ],
 )
-def test_what_is_no_action_is_refused_in_words(text: str, said: str) -> None:
+def test_an_invalid_action_is_rejected_with_a_message(text: str, explanation: str) -> None:
     vocabulary = Vocabulary(lock, [Use(1), Give(1, Request(2, 1)), Ask(1, 2)])
-    if not said:  # odd, and harmless: a word
+    if not explanation:  # odd, and harmless: a word
         vocabulary.action(text)
         return
     with pytest.raises(NotationError) as caught:
         vocabulary.action(text)
-    assert said in str(caught.value)
+    assert explanation in str(caught.value)
     assert len(str(caught.value)) < 300
 
 
-def test_digests_tell_lists_of_texts_apart() -> None:
+def test_digests_distinguish_lists_of_texts() -> None:
     assert digest_of("ab", "c") != digest_of("a", "bc")
     assert digest_of("a") == digest_of("a")
     assert digest_of("\ud800")

@@ -1,4 +1,4 @@
-"""The page of a story: complete without a script, harmless, well formed, and the same every time."""
+"""The HTML page of a trace is complete without JavaScript, escaped, well formed and deterministic."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from model_checks.counterexamples.path_file import dumps
 from model_checks.counterexamples.sequence_diagram import ARROW_COLUMNS, LABEL_COLUMNS, Diagram
 from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.counterexamples.tests import hostile, lock
-from model_checks.counterexamples.tests.documents import Document, check_harmless
+from model_checks.counterexamples.tests.html_parser import Document, check_harmless
 from model_checks.counterexamples.tests.test_text import STORIES, told
 from model_checks.explorer.result import Path
 
@@ -29,14 +29,14 @@ def page(name: str) -> str:
     return render(told(name), dumps(ModelInstance("lock", lock, constants), path()))
 
 
-def hostile_story() -> tuple[Trace, str]:
+def hostile_trace() -> tuple[Trace, str]:
     subject = ModelInstance(hostile.ALL, hostile, hostile.Constants())
     path = hostile.path()
     return build_trace(hostile, subject.constants, path, subject.profile), dumps(subject, path)
 
 
 def hostile_page() -> str:
-    return render(*hostile_story())
+    return render(*hostile_trace())
 
 
 PAGES: dict[str, Callable[[], str]] = {**{name: partial(page, name) for name in STORIES}, "hostile": hostile_page}
@@ -78,7 +78,7 @@ def test_hostile_texts_are_shown_and_do_nothing() -> None:
 def test_without_a_script_everything_is_there() -> None:
     document = Document(page("two_holders"))
     words = document.words()
-    for said in (
+    for explanation in (
         "Violated: MutualExclusion (Dijkstra 1965), at step 5.",
         "servers[2].role",
         "violates MutualExclusion",
@@ -87,7 +87,7 @@ def test_without_a_script_everything_is_there() -> None:
         "keeps_token",
         "HolderHasToken",
     ):
-        assert said in words
+        assert explanation in words
     assert len(document.of("article")) == 6
     assert not [attrs for attrs in document.of("article") if "hidden" in attrs]
     assert len(document.of("path", "arrow")) == 2
@@ -135,7 +135,7 @@ def test_a_lasso_shows_where_it_returns() -> None:
     assert not Document(page("doubled")).of("path", "loop")
 
 
-def test_losses_copies_and_messages_under_way_are_drawn() -> None:
+def test_losses_copies_and_messages_in_flight_are_drawn() -> None:
     document = Document(page("doubled"))
     assert len(document.of("path", "cross")) == 1
     assert len(document.of("path", "lost")) == 1
@@ -143,7 +143,7 @@ def test_losses_copies_and_messages_under_way_are_drawn() -> None:
 
 
 def test_the_drawing_keeps_within_its_frame_and_its_labels_within_their_room() -> None:
-    story, _ = hostile_story()
+    story, _ = hostile_trace()
     document = Document(Diagram(story, "#step-{}".format).svg())
     _, rows = document.of("svg")
     width, height = float(rows["width"] or 0), float(rows["height"] or 0)

@@ -1,4 +1,4 @@
-"""Files of paths: written, read by running again, and refused at the very step where they part."""
+"""Path files round-trip, and a changed file or specification is rejected at the first differing step."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def test_the_file_reads_well_and_says_what_it_shows() -> None:
 
 
 @pytest.mark.parametrize("name", PATHS)
-def test_a_dropped_step_is_refused(name: str) -> None:
+def test_a_dropped_step_is_rejected(name: str) -> None:
     steps = len(written(name)["steps"])
     for position in range(steps):
         record = written(name)
@@ -79,7 +79,7 @@ def test_a_dropped_step_is_refused(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", PATHS)
-def test_swapped_steps_are_refused_where_they_stand(name: str) -> None:
+def test_swapped_steps_are_rejected_where_they_stand(name: str) -> None:
     for position in range(len(written(name)["steps"]) - 1):
         record = written(name)
         steps = record["steps"]
@@ -87,7 +87,7 @@ def test_swapped_steps_are_refused_where_they_stand(name: str) -> None:
         assert refused(record).step == position + 1
 
 
-def test_swapped_actions_are_refused_even_if_both_orders_are_possible() -> None:
+def test_swapped_actions_are_rejected_even_if_both_orders_are_possible() -> None:
     record = written("two_holders")
     first, second = record["steps"][3], record["steps"][4]  # Use(1) and Use(2) commute
     first["action"], second["action"] = second["action"], first["action"]
@@ -98,14 +98,14 @@ def test_swapped_actions_are_refused_even_if_both_orders_are_possible() -> None:
 
 @pytest.mark.parametrize("name", PATHS)
 @pytest.mark.parametrize("constant", Constants._fields)
-def test_a_changed_constant_is_refused(name: str, constant: str) -> None:
+def test_a_changed_constant_is_rejected(name: str, constant: str) -> None:
     record = written(name)
     value = record["constants"][constant]
     record["constants"][constant] = (not value) if isinstance(value, bool) else value + 1
     assert "were changed after it was written" in str(refused(record))
 
 
-def test_a_specification_that_changed_is_named_with_its_step(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_specification_that_changed_is_reported_with_its_step(monkeypatch: pytest.MonkeyPatch) -> None:
     record = json.dumps(written("doubled"))
     step = lock.step
 
@@ -122,7 +122,7 @@ def test_a_specification_that_changed_is_named_with_its_step(monkeypatch: pytest
     assert "step 5: Use(2) leads to another state" in str(error)
 
 
-def test_a_guard_that_was_added_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_guard_that_was_added_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     record = json.dumps(written("two_holders"))
     step = lock.step
 
@@ -136,7 +136,7 @@ def test_a_guard_that_was_added_is_named(monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 def test_a_constant_that_came_later_is_that_of_the_profile() -> None:
-    """The file is from before the bug ``forgets_log`` could be planted."""
+    """The file is from before the bug ``forgets_log`` could be injected."""
 
     class Before(NamedTuple):
         servers: int = 2
@@ -168,7 +168,7 @@ def test_a_constant_may_be_of_a_class_that_the_specification_does_not_know() -> 
 
 
 @pytest.mark.parametrize("function", ["initial", "step", "properties"])
-def test_constants_that_the_specification_stumbles_over_are_the_fault_of_the_file(
+def test_constants_that_break_the_specification_are_a_file_error(
     function: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """But what it stumbles over with its own constants is its own."""
@@ -199,8 +199,8 @@ def test_constants_that_the_specification_stumbles_over_are_the_fault_of_the_fil
         (json.dumps({**written("doubled"), "steps": [{"action": 1, "digest": ""}]}), "$.steps[0].action"),
     ],
 )
-def test_what_is_no_path_is_refused(text: str, said: str) -> None:
-    assert said in str(refused(text))
+def test_an_invalid_file_is_rejected(text: str, explanation: str) -> None:
+    assert explanation in str(refused(text))
 
 
 def test_a_file_that_is_too_large_is_not_read(tmp_path: File, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -210,7 +210,7 @@ def test_a_file_that_is_too_large_is_not_read(tmp_path: File, monkeypatch: pytes
         read(tmp_path / "f", find)
 
 
-def test_an_unknown_profile_is_named() -> None:
+def test_an_unknown_profile_is_reported() -> None:
     subject = SUBJECT._replace(profile="lok", constants=paths.BUGGY)
     with pytest.raises(PathFileError, match="no profile is named lok: there are lock"):
         loads(dumps(subject, paths.two_holders()), find)

@@ -1,4 +1,4 @@
-"""How properties stand on a path: each kind kept, broken, reached and open, and fairness by its definition."""
+"""The outcomes of each kind of property on a path, and weak fairness."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ from model_checks.counterexamples.tests.paths import (
 from model_checks.explorer.result import Path, to_behavior
 
 
-def standings(constants: Constants, path: Path) -> dict[str, tuple[Outcome, int | None]]:
+def outcomes(constants: Constants, path: Path) -> dict[str, tuple[Outcome, int | None]]:
     statuses = evaluate_properties(lock, constants, to_behavior(path))
     return {status.checked.name: (status.outcome, status.since) for status in statuses}
 
 
 def test_invariants_of_states_and_pairs() -> None:
-    found = standings(BUGGY, two_holders())
+    found = outcomes(BUGGY, two_holders())
     assert found["MutualExclusion"] == (Outcome.VIOLATED, 5)
     assert found["OneToken"] == (Outcome.VIOLATED, 2)
     assert found["HolderHasToken"] == (Outcome.HOLDS, None)
@@ -36,39 +36,39 @@ def test_invariants_of_states_and_pairs() -> None:
 
 
 def test_invariants_of_steps_and_of_steps_of_one_server() -> None:
-    found = standings(FORGETFUL, overwritten())
+    found = outcomes(FORGETFUL, overwritten())
     assert found["LogOnlyGrows"] == (Outcome.VIOLATED, 3)
     assert found["OneWritesAtATime"] == (Outcome.HOLDS, None)
     first, *_, last = overwritten().states
     assert isinstance(first, lock.State)
     assert isinstance(last, lock.State)
     both = last._replace(servers=(last.servers[0], last.servers[1]._replace(log=(lock.Entry(1, 2),))))
-    assert standings(FORGETFUL, Path((first, both), (lock.Use(1),)))["OneWritesAtATime"] == (Outcome.VIOLATED, 1)
+    assert outcomes(FORGETFUL, Path((first, both), (lock.Use(1),)))["OneWritesAtATime"] == (Outcome.VIOLATED, 1)
 
 
 def test_invariants_of_one_server() -> None:
     start = next(lock.initial(Constants()))
     broken = start._replace(servers=(start.servers[0]._replace(role=lock.Role.HOLDING, uses=None), start.servers[1]))
-    assert standings(Constants(), Path((broken,), ()))["HolderHasToken"] == (Outcome.VIOLATED, 0)
+    assert outcomes(Constants(), Path((broken,), ()))["HolderHasToken"] == (Outcome.VIOLATED, 0)
 
 
 def test_liveness_is_broken_only_by_a_lasso() -> None:
-    assert standings(LOSSY, never_served())["WaitingIsServed"] == (Outcome.VIOLATED, 1)
+    assert outcomes(LOSSY, never_served())["WaitingIsServed"] == (Outcome.VIOLATED, 1)
     finite = walk(LOSSY, Ask(2, 1), Drop(REQUEST), Ask(2, 1))
-    assert standings(LOSSY, finite)["WaitingIsServed"] == (Outcome.OPEN, 1)
-    assert standings(LOSSY, doubled())["WaitingIsServed"] == (Outcome.OPEN, 7)
-    assert standings(LOSSY, walk(LOSSY, Ask(2, 1), Drop(REQUEST)))["Server2Holds"] == (Outcome.NOT_REACHED, None)
+    assert outcomes(LOSSY, finite)["WaitingIsServed"] == (Outcome.OPEN, 1)
+    assert outcomes(LOSSY, doubled())["WaitingIsServed"] == (Outcome.OPEN, 7)
+    assert outcomes(LOSSY, walk(LOSSY, Ask(2, 1), Drop(REQUEST)))["Server2Holds"] == (Outcome.NOT_REACHED, None)
 
 
 def test_a_loop_that_is_not_fair_breaks_nothing() -> None:
-    """Give stays enabled all around the loop, and is never taken: weak fairness forbids this behaviour."""
+    """Give stays enabled all around the loop, and is never taken: weak fairness forbids this behavior."""
     unfair = walk(LOSSY, Ask(2, 1), Duplicate(REQUEST), Drop(REQUEST), Ask(2, 1), loop=2)
-    assert standings(LOSSY, unfair)["WaitingIsServed"] == (Outcome.OPEN, 1)
+    assert outcomes(LOSSY, unfair)["WaitingIsServed"] == (Outcome.OPEN, 1)
 
 
 @pytest.mark.parametrize("taken", [False, True])
-def test_staying_for_ever_is_fair_where_nothing_fair_is_enabled(taken: bool) -> None:
+def test_stuttering_is_fair_if_no_fair_action_is_enabled(taken: bool) -> None:
     lost = walk(LOSSY, Ask(2, 1), *([] if taken else [Drop(REQUEST)]))
     staying = Path(lost.states, (*lost.actions, None), len(lost.states) - 1)
     expected = Outcome.OPEN if taken else Outcome.VIOLATED  # with the request in flight, Give is enabled
-    assert standings(LOSSY, staying)["WaitingIsServed"] == (expected, 1)
+    assert outcomes(LOSSY, staying)["WaitingIsServed"] == (expected, 1)

@@ -1,5 +1,4 @@
-"""Differences, against two definitions that leave no doubt: what they say leads from one value to the other, and
-nothing that they say could be left out."""
+"""State differences are complete (applying them gives the second value) and minimal."""
 
 from __future__ import annotations
 
@@ -120,5 +119,5 @@ def test_beginning_and_end_never_overlap(before: tuple[int, ...], after: tuple[i
         (None, (1,), ["None -> (1,)"]),
     ],
 )
-def test_in_words(before: Any, after: Any, said: list[str]) -> None:
-    assert [change.text() for change in difference(before, after)] == said
+def test_changes_as_text(before: Any, after: Any, explanation: list[str]) -> None:
+    assert [change.text() for change in difference(before, after)] == explanation

@@ -1,4 +1,4 @@
-"""Golden stories: the text of a path, to the letter; and the point of each, which no regeneration can change."""
+"""Golden texts of traces, with assertions that regenerating the files cannot change."""
 
 from __future__ import annotations
 
@@ -46,14 +46,14 @@ STORIES: dict[str, tuple[Constants, Callable[[], Path], tuple[str, ...]]] = {
 }
 
 
-def told(name: str) -> Trace:
+def trace_text(name: str) -> Trace:
     constants, path, _ = STORIES[name]
     return build_trace(lock, constants, path(), "lock")
 
 
 @pytest.mark.parametrize("name", STORIES)
 def test_golden(name: str, request: pytest.FixtureRequest) -> None:
-    text = as_text(told(name))
+    text = as_text(trace_text(name))
     for point in STORIES[name][2]:
         assert point in text
     file = FOLDER / f"{name}.txt"
@@ -63,7 +63,7 @@ def test_golden(name: str, request: pytest.FixtureRequest) -> None:
     assert text == file.read_text(encoding="utf-8"), "if this is as it should be: pytest --regenerate-golden"
 
 
-def test_every_golden_file_is_a_story() -> None:
+def test_every_golden_file_is_a_trace() -> None:
     assert {file.stem for file in FOLDER.glob("*.txt")} == set(STORIES)
 
 
@@ -85,8 +85,8 @@ def test_the_same_text_in_every_process() -> None:
         assert run.stdout == (FOLDER / "doubled.txt").read_text(encoding="utf-8")
 
 
-def test_only_what_changed_is_told() -> None:
-    story = told("two_holders")
+def test_only_what_changed_is_reported() -> None:
+    story = trace_text("two_holders")
     assert [change.text() for change in story.steps[3].changes] == [
         "servers[1].role: Role.IDLE -> Role.HOLDING",
         "servers[1].uses: 0 -> 1",
@@ -109,7 +109,7 @@ def test_a_step_that_changes_nothing_says_so() -> None:
 
 
 def test_equal_messages_arrive_in_the_order_of_departure() -> None:
-    story = told("doubled")
+    story = trace_text("doubled")
     first, second = story.flights[0], story.flights[1]
     assert (first.sent_at, first.arrived_at, second.sent_at, second.copy_of, second.lost_at) == (1, 3, 2, 0, 8)
 

@@ -1,4 +1,4 @@
-"""What is wrong where a property of Raft is violated, in words: for each one state, or one step, that violates it."""
+"""The description of a violation of each Raft property."""
 
 from __future__ import annotations
 
@@ -169,7 +169,7 @@ CASES: dict[str, tuple[State, State, str]] = {
 
 
 @pytest.mark.parametrize("name", BY_NAME)
-def test_a_violation_is_told_in_the_words_of_its_property(name: str) -> None:
+def test_each_property_describes_its_violation(name: str) -> None:
     before, state, words = CASES[name]
     features = Features(fsync=name == "durable promises stand", sessions=name == "machines follow the one log")
     constants, checked = Constants(features=features), BY_NAME[name]

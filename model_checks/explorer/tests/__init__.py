@@ -1,1 +1,1 @@
-"""Tests of the explorer: exact counts, and bugs planted in it that they must find."""
+"""Tests of the explorer."""

@@ -1,4 +1,4 @@
-"""Random small graphs: what the explorer says must be what trying everything says."""
+"""On random small graphs, the explorer agrees with brute force."""
 
 from __future__ import annotations
 

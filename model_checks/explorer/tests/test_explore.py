@@ -1,4 +1,4 @@
-"""The model checker counts, judges and tells what it should: exact counts that others found, and small models."""
+"""The model checker's state counts, verdicts and counterexamples, on published and small models."""
 
 from __future__ import annotations
 
@@ -141,7 +141,7 @@ def test_a_counterexample_is_shortest_and_real():
     assert found[0].path == found[1].path == found[2].path
 
 
-def test_bounds_cut_and_are_not_judged():
+def test_bounds_cut_and_are_not_checked():
     """What lies outside is neither counted nor wrong."""
     never_four = (
         Always("AtMostThree", "", lambda c, state: all(server.number <= 3 for server in state.servers)),
@@ -159,7 +159,7 @@ def test_bounds_cut_and_are_not_judged():
 
 
 @single_threaded
-def test_every_kind_of_property_is_judged():
+def test_every_kind_of_property_is_checked():
     wrong: dict[str, Property] = {
         "state": Always("state", "", lambda c, state: sum(server.number for server in state.servers) < 5),
         "server": EachServer("server", "", lambda c, i, server: not (i == 2 and server.number == 3)),
@@ -195,7 +195,7 @@ def test_nothing_explored_is_unknown():
     assert explore(Walk({0: (("go", 1),)}, starts=(7,), fence=5), None).verdict is Verdict.UNKNOWN
 
 
-def test_missed_is_unknown():
+def test_an_unreached_goal_is_unknown():
     wanted = Sometimes("nine", "", lambda c, state: state == 9)
     path = {n: (("go", n + 1),) for n in range(9)}
     result = explore(Walk(path, judged=(wanted,)), None, witnesses=True)
@@ -235,7 +235,7 @@ def test_steps_to_be_taken_are_found():
     assert [len(path.actions) for path in paths[:4]] == [3] * 4
 
 
-def test_the_step_that_is_told_is_the_one_that_violates():
+def test_the_reported_step_is_the_violating_one():
     """Under symmetry, too, where another step of the same name may lead into the same orbit."""
     kept = EachStep(
         "kept", "", lambda c, before, action, after: all(a <= b for a, b in zip(before, after, strict=True))
@@ -246,7 +246,7 @@ def test_the_step_that_is_told_is_the_one_that_violates():
         assert not kept.holds(None, path.states[-2], path.actions[-1], path.states[-1])
 
 
-def test_an_ended_search_is_unknown():
+def test_an_incomplete_search_is_unknown():
     path = Walk({n: (("go", n + 1),) for n in range(50)})
     for how in (
         {"limits": Limits(max_states=10)},
@@ -274,7 +274,7 @@ def test_a_full_table_ends_the_search():
 
 
 @pytest.mark.long
-def test_fingerprints_tell_states_apart():
+def test_fingerprints_distinguish_states():
     for symmetry, distinct in ((False, 13479), (True, 6763)):
         result = explore(raft_tla, SMALL, symmetry=symmetry, limits=Limits(memory_bytes=1 << 20))
         assert shape(result)[0] == distinct
@@ -302,7 +302,7 @@ def test_fairness_is_kept():
     assert lasso.verdict is Verdict.INVALID
 
 
-def test_staying_is_a_behaviour():
+def test_stuttering_is_a_behavior():
     """A state that one may leave, but need not; and one from which nothing leads on."""
     may_stay = {0: (("idle", 2),), 2: (("idle", 0),)}
     result = explore(Walk(may_stay, judged=(at_two(fair=True),)), None)
@@ -313,7 +313,7 @@ def test_staying_is_a_behaviour():
     assert explore(Walk(must_go, judged=(at_two(fair=True),)), None).verdict is Verdict.VALID
 
 
-def test_leaving_the_bounds_is_not_judged():
+def test_leaving_the_bounds_is_not_checked():
     """The only fair way on leads outside: nothing is shown, and nothing is blamed."""
     out = {0: (("go", 9), ("idle", 1)), 1: (("idle", 0), ("go", 9))}
     assert explore(Walk(out, judged=(at_two(fair=True),), fence=5), None).verdict is Verdict.VALID

@@ -1,4 +1,4 @@
-"""Exact counts of models that take their time."""
+"""Exact state counts of large models."""
 
 from __future__ import annotations
 

@@ -54,12 +54,12 @@ def test_liveness_needs_the_whole_graph(how: dict[str, Any], words: str) -> None
         {"weights": {"go": 1.0}},
     ],
 )
-def test_refused(how: dict[str, Any]) -> None:
+def test_invalid_options_are_rejected(how: dict[str, Any]) -> None:
     with pytest.raises(ExplorerError):
         explore(Walk(STEPS), None, **how)
 
 
-def test_a_weight_of_an_action_that_there_is_none_of_is_refused() -> None:
+def test_a_weight_for_an_unknown_action_is_rejected() -> None:
     weights = {"Timeout": 2.0, "Timeouts": 1.0}
     with pytest.raises(ExplorerError, match="unknown action Timeouts; expected one of Restart, Timeout, "):
         explore(raft_tla, SMALL, search="simulation", runs=1, weights=weights)
@@ -90,7 +90,7 @@ def test_an_interrupt_that_one_worker_notices_ends_the_search_of_all() -> None:
 
 
 @single_threaded
-def test_memory_is_told_of_several_workers() -> None:
+def test_memory_is_reported_for_several_workers() -> None:
     with mock.patch("model_checks.explorer.explore.MIN_STATES_FOR_MEMORY", 100):
         result = explore(Counting(2, 30), None, workers=2, fork_threshold=50)
     assert result.workers == 2
@@ -107,14 +107,14 @@ def test_a_process_with_another_thread_searches_without_forking() -> None:
 
 
 @pytest.mark.parametrize("limits", [Limits(max_states=10), Limits(max_states=10, memory_bytes=1 << 16)])
-def test_what_is_counted_is_judged(limits: Limits) -> None:
+def test_every_counted_state_is_checked(limits: Limits) -> None:
     """Also the states in which a search ends."""
     few = Always("few", "", lambda c, state: sum(server.number for server in state.servers) < 3)
     result = explore(Counting(2, 30), None, properties=(few,), limits=limits)
     assert (result.violated, result.depth) == ("few", 4)
 
 
-def test_liveness_is_judged_of_no_more_than_was_visited() -> None:
+def test_liveness_is_checked_on_visited_states_only() -> None:
     """The states behind the last level are as many as there may be."""
 
     class Endless(Walk):
@@ -145,7 +145,7 @@ def test_paths_fit() -> None:
             Path(*wrong)
 
 
-def test_content_tells_values_apart() -> None:
+def test_canonical_bytes_distinguish_values() -> None:
     values: list[Any] = [0, 1, True, False, None, "", "1", b"1", (), (1,), ((1,),), (1, 1), frozenset(), frozenset({1})]
     values += [frozenset({(1, "a"), (2, "b")}), "i1;", ("a", "b"), ("ab",)]
     assert len({canonical_bytes(value) for value in values}) == len(values)
@@ -155,7 +155,7 @@ def test_content_tells_values_apart() -> None:
         canonical_bytes([])
 
 
-def test_an_action_can_be_refused_by_name_of_its_guard() -> None:
+def test_a_disabled_action_names_its_guard() -> None:
     with pytest.raises(Disabled, match="edge"):
         Walk(STEPS).step(None, 0, Edge("go", 5))
 

@@ -1,4 +1,4 @@
-"""Specifications small enough to know by heart."""
+"""Tiny specifications for testing the explorer."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A planted bug is there inside the block, and nowhere afterwards."""
+"""An injected bug is active only inside the ``with`` block."""
 
 from __future__ import annotations
 

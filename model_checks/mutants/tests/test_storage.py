@@ -1,4 +1,4 @@
-"""Each planted bug of the storage is found by a test of the real code."""
+"""Each injected bug of the storage is found by a test of the real code."""
 
 from pathlib import Path
 
@@ -32,6 +32,6 @@ def test_a_bug_of_log_or_snapshots_is_found(bug, check):
         check()
 
 
-def test_an_applied_index_apart_from_the_effects_is_found(tmp_path: Path):
+def test_a_non_atomic_applied_index_is_found(tmp_path: Path):
     with injected(storage.INDEX_NOT_ATOMIC), pytest.raises(AssertionError):
         check_every_transaction(tmp_path)

@@ -22,7 +22,7 @@ QUICK = (
 IDLE = {
     "raft-tla": ("DropStaleResponse",),  # an answer of an older term: this small, there is none
     "liveness": ("Disregard",),  # only one server stands
-    "liveness-membership": ("StepDown",),  # who leads stays in the group
+    "liveness-membership": ("StepDown",),  # who leads stays in the cluster
 }
 """What a model has and never comes to."""
 
@@ -84,7 +84,7 @@ def test_symmetry_counts_orbits(constants: Constants) -> None:
 
 
 def test_symmetry_and_both_compilations_agree() -> None:
-    """The model of changing groups names no server as special but two: few renamings are left, and they count."""
+    """The model of membership changes names no server as special but two: few renamings are left, and they count."""
     profile = PROFILES["prevote"]
     constants = profile.ci._replace(refinement=False, features=Features())
     plain = explore(profile.specification, constants, grouped=False)

@@ -1,4 +1,4 @@
-"""The state browser: every choice is a link, every answer is harmless, and nobody else is answered."""
+"""The state browser: navigation by links, escaping, security headers, and rejection of foreign hosts."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from model_checks.cli.state_browser.page import url_for
 from model_checks.counterexamples.path_file import loads
 from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.counterexamples.tests import hostile, lock, paths
-from model_checks.counterexamples.tests.documents import Document, check_harmless
+from model_checks.counterexamples.tests.html_parser import Document, check_harmless
 from model_checks.counterexamples.tests.lock import Constants
 
 BUGGY = ModelInstance("lock", lock, paths.BUGGY)
@@ -86,7 +86,7 @@ async def test_back_goes_to_every_earlier_step() -> None:
     assert not [attrs for attrs in (await get(BUGGY, "/")).of("a") if attrs.get("id") == "back"]
 
 
-async def test_the_standing_of_every_property_is_shown() -> None:
+async def test_the_outcome_of_every_property_is_shown() -> None:
     document = await get(BUGGY, at(BUGGY, paths.two_holders()))
     rows = [attrs["class"] for attrs in document.of("tr") if attrs.get("class")]
     assert rows == ["violated", "violated", "holds", "holds", "holds", "reached", "holds"]
@@ -102,7 +102,7 @@ async def test_steps_that_lead_back_or_outside_say_so() -> None:
     assert "This state is outside the bound max_uses" in (await get(LOSSY, at(LOSSY, outside))).words()
 
 
-async def test_a_step_back_to_a_state_of_the_path_is_named() -> None:
+async def test_a_step_back_to_a_state_of_the_path_is_reported() -> None:
     path = paths.walk(paths.LOSSY, lock.Ask(2, 1), lock.Drop(paths.REQUEST))
     assert "leads back to the state of step 1" in (await get(LOSSY, at(LOSSY, path))).words()
 
@@ -138,7 +138,7 @@ async def test_every_link_of_the_toolbar_is_served() -> None:
         assert [(await http.get(target)).status_code for target in targets] == [200] * 3
 
 
-async def test_the_story_of_a_path_is_the_whole_page_with_its_own_policy() -> None:
+async def test_the_trace_of_a_path_is_the_whole_page_with_its_own_policy() -> None:
     choices = format_choices(StateBrowser(BUGGY).choices_of(paths.two_holders()))
     async with client(BUGGY) as http:
         response = await http.get(f"/story.html?path={choices}")
@@ -160,8 +160,8 @@ async def test_the_story_of_a_path_is_the_whole_page_with_its_own_policy() -> No
         ("9" * 4001, "an action has at most 4,000 characters"),
     ],
 )
-async def test_why_not(action: str, said: str) -> None:
-    assert said in (await get(BUGGY, f"/?path=0&why={quote(action, safe='')}")).words()
+async def test_why_not(action: str, explanation: str) -> None:
+    assert explanation in (await get(BUGGY, f"/?path=0&why={quote(action, safe='')}")).words()
 
 
 async def test_what_is_not_enabled_is_listed_with_its_guard() -> None:
@@ -184,12 +184,12 @@ NO_PATHS = ["x", "0.", ".0", "-1", "0..1", "0.x", "0 1", "٠", "0.99999999", "1e
 
 
 @pytest.mark.parametrize("path", NO_PATHS)
-async def test_a_path_that_is_none_is_refused(path: str) -> None:
+async def test_an_invalid_path_is_rejected(path: str) -> None:
     assert "Invalid path" in (await get(BUGGY, f"/?path={quote(path)}", status=400)).words()
 
 
 @pytest.mark.parametrize("page", ["/", "/story.html", "/path.json"])
-async def test_choices_that_are_not_there_are_refused(page: str) -> None:
+async def test_choices_that_are_not_there_are_rejected(page: str) -> None:
     assert "there is no initial state 1: there are 1" in (await get(BUGGY, f"{page}?path=1", 400)).words()
     assert "step 1 of the path chooses action 99" in (await get(BUGGY, f"{page}?path=0.99", 400)).words()
     assert "chooses action 2, and 2 are enabled there" in (await get(BUGGY, f"{page}?path=0.2", 400)).words()
@@ -271,7 +271,7 @@ class Failing:
 
 
 @pytest.mark.long
-async def test_a_specification_that_fails_is_named() -> None:
+async def test_a_specification_that_fails_is_reported() -> None:
     browser = StateBrowser(BUGGY)
     browser.model = BUGGY._replace(specification=Failing())
     async with httpx2.AsyncClient(transport=httpx2.ASGITransport(app=create_app(browser)), base_url=BASE) as http:
@@ -296,7 +296,7 @@ class Several:
         return list(lock.actions(constants, state)) * 3
 
 
-async def test_where_to_begin_is_asked_if_there_is_a_choice(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_several_initial_states_are_offered(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(page_module, "MAX_NEXT_STEPS", 4)
     model = BUGGY._replace(specification=Several())
     document = await get(model, "/")
@@ -310,7 +310,7 @@ async def test_where_to_begin_is_asked_if_there_is_a_choice(monkeypatch: pytest.
 # --- on a port -------------------------------------------------------------------------------------------------------
 
 
-async def test_it_is_served_on_loopback_and_ends_when_told() -> None:
+async def test_it_serves_on_loopback_until_shutdown() -> None:
     urls: list[str] = []
     started, shutdown = trio.Event(), trio.Event()
 

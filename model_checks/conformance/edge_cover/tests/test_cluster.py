@@ -1,4 +1,4 @@
-"""A trial leaves everything else as it is."""
+"""``copy_core`` returns an independent copy that behaves like the original."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ from model_checks.conformance.edge_cover.models import MODELS, build_graph
 
 
 def leader() -> Core:
-    """That of a group of two, out of a model, with entries under way."""
+    """That of a cluster of two, out of a model, with entries in flight."""
     reached = cover(build_graph(MODELS["replication"].constants))
     cores = [node.core for clusters in reached.clusters.values() for each in clusters for node in each.nodes]
     return max((core for core in cores if core.leader is not None), key=lambda core: core.log.last_index)
 
 
-def test_a_copy_goes_its_own_way() -> None:
+def test_a_copy_is_independent() -> None:
     core = leader()
-    before, beside = core.statistics(), copy_core(core)
-    assert beside.statistics() == before
+    before, copied = core.statistics(), copy_core(core)
+    assert copied.statistics() == before
     for event in (Propose(((7, b"x"),)), Tick(0), Tick(0), Tick(0), Persisted(1)):
-        beside.step(event)
-    assert beside.leader is None or beside.log.last_index > core.log.last_index
+        copied.step(event)
+    assert copied.leader is None or copied.log.last_index > core.log.last_index
     assert core.statistics() == before
 
 

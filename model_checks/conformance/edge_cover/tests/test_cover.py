@@ -1,4 +1,4 @@
-"""The core is driven over the edges of every model, and planted bugs are no edges."""
+"""Cores cover the edges of every model, and injected bugs cause steps that are not edges."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def reports() -> list[Report]:
 
 
 @pytest.mark.long
-def test_every_step_is_an_edge_and_what_is_missing_is_meant(reports: list[Report]) -> None:
+def test_every_step_is_an_edge_and_uncovered_edges_are_intended(reports: list[Report]) -> None:
     assert {report.model.name: report.verdict for report in reports} == {model.name: "valid" for model in CI}
     assert verdict(reports) == "valid"
 
@@ -99,11 +99,11 @@ SEEN = {
     "read-at-0": "reads",
     "accepted-at-1": "replication",
 }
-"""Planted bugs, and a model in which a step of a core is no edge any more."""
+"""Injected bugs, and a model in which a step of a core is no edge any more."""
 
 
 @pytest.mark.parametrize(("name", "model"), SEEN.items())
-def test_a_injected_bug_is_no_edge(name: str, model: str) -> None:
+def test_an_injected_bug_is_not_an_edge(name: str, model: str) -> None:
     with injected(BUGS[name]):
         report = cover_model(MODELS[model])
     assert report.verdict == "invalid"
@@ -113,7 +113,7 @@ def test_a_injected_bug_is_no_edge(name: str, model: str) -> None:
     assert report.failure.problem in told
 
 
-def test_a_core_that_breaks_down_is_no_edge(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_core_that_breaks_down_is_not_an_edge(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Follower, "append_entries", lambda follower, message: 1 / 0)
     report = cover_model(MODELS["replication"])
     assert report.failure is not None
@@ -162,7 +162,7 @@ LAZY: dict[str, tuple[Replacement, str, tuple[str, str]]] = {
 
 
 @pytest.mark.parametrize("name", LAZY)
-def test_an_excuse_holds_only_where_it_is_one(name: str) -> None:
+def test_a_reason_applies_only_under_its_condition(name: str) -> None:
     replacement, model, excuse = LAZY[name]
     with injected(Bug(name, "", (replacement,))):
         report = cover_model(MODELS[model])
@@ -182,7 +182,7 @@ def test_an_action_that_is_never_taken_needs_a_reason() -> None:
     assert (report.verdict, report.untaken, report.unexplained) == ("unknown", ("Disregard",), ())
 
 
-def test_a_core_that_covers_little_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_core_that_covers_little_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(report_module, "MIN_COVERAGE", 1.1)
     report = cover_model(MODELS["elections-of-3"])
     assert (report.verdict, report.below) == ("unknown", (("all", 150, 165),))
@@ -191,7 +191,7 @@ def test_a_core_that_covers_little_is_told(monkeypatch: pytest.MonkeyPatch) -> N
     assert sent["below"] == {"all": {"covered": 150, "floor": 165}}
 
 
-def test_a_path_that_leads_elsewhere_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_path_that_leads_elsewhere_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     """Even if lockstep had let the step pass: what it says was done is followed in the graph, and compared there."""
 
     def nothing(trial: Trial, event: Event) -> bool:
@@ -207,7 +207,7 @@ def test_a_path_that_leads_elsewhere_is_noticed(monkeypatch: pytest.MonkeyPatch)
 # --- the command -----------------------------------------------------------------------------------------------------
 
 
-def test_json_and_words() -> None:
+def test_json_and_text_reports() -> None:
     result = CliRunner().invoke(model_app, ["cover", "--model", "elections-of-3", "--json"])
     assert result.exit_code == 0
     assert result.stdout.count("\n") == 1
@@ -222,7 +222,7 @@ def test_models_are_listed() -> None:
 
 
 @pytest.mark.parametrize("arguments", [["--model", "nonsense"], ["--size", "huge"]])
-def test_bad_input_is_named(arguments: list[str]) -> None:
+def test_bad_input_is_reported(arguments: list[str]) -> None:
     result = CliRunner().invoke(model_app, ["cover", *arguments, "--json"])
     assert result.exit_code == 2
     assert arguments[1] in result.stderr

@@ -1,4 +1,4 @@
-"""The graph is the specification's: walked here in parts, and there as a whole."""
+"""The graph built from state parts equals the one given by the specification's five functions."""
 
 from __future__ import annotations
 
@@ -39,6 +39,6 @@ def test_a_path_leads_to_its_state() -> None:
     assert state == graph.state(len(graph.keys) - 1)
 
 
-def test_a_model_that_is_too_large_is_refused() -> None:
+def test_a_model_that_is_too_large_is_rejected() -> None:
     with pytest.raises(TooLarge, match="more than 100 states"):
         build_graph(MODELS["elections"].constants, max_states=100)

@@ -1,4 +1,4 @@
-"""A recorded trace as plain values, to be spoilt and written again."""
+"""Helpers that load a recorded trace as plain values, corrupt it and write it back."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ def loaded(lines: dict[int, list[bytes]]) -> Recorded:
 
 
 def judged(recorded: Recorded, folder: Path, spoil: Callable[[Recorded], None] | None = None) -> Result:
-    """The verdict on these records after they were spoilt; their numbers are made right again."""
-    spoilt = recorded
+    """The verdict on these records after they were corrupted; their numbers are made right again."""
+    corrupted = recorded
     if spoil is not None:
-        spoilt = deepcopy(recorded)
-        spoil(spoilt)
-        renumber(spoilt)
-    return validate(written(spoilt, folder))
+        corrupted = deepcopy(recorded)
+        spoil(corrupted)
+        renumber(corrupted)
+    return validate(written(corrupted, folder))
 
 
 def written(recorded: Recorded, folder: Path) -> list[Path]:

@@ -1,4 +1,4 @@
-"""What can be read of damaged files, and what is said of the rest; the command and its exit codes."""
+"""Reading damaged trace files, and the output and exit codes of ``telegraft model trace``."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def starts(lines: list[bytes]) -> list[int]:
     return [at for at, line in enumerate(lines) if b'"record":"start"' in line]
 
 
-def spoilt(world: RecordedWorld, folder: Path, spoil: Callable[[list[bytes]], Any]) -> Path:
+def corrupted(world: RecordedWorld, folder: Path, spoil: Callable[[list[bytes]], Any]) -> Path:
     """The trace files, with something done to that of the node that has had most lives. Returns that file."""
     world.write(folder)
     node = max(world.lines, key=lambda node: len(starts(world.lines[node])))
@@ -37,20 +37,20 @@ def spoilt(world: RecordedWorld, folder: Path, spoil: Callable[[list[bytes]], An
     return path
 
 
-def test_a_line_that_a_kill_has_cut_short_is_passed_over(world: RecordedWorld, tmp_path: Path) -> None:
+def test_a_line_torn_by_a_kill_is_skipped(world: RecordedWorld, tmp_path: Path) -> None:
     """At the end of the file, and where the next life begins: what it told had not left the process."""
 
     def tear(lines: list[bytes]) -> None:
         lines.append(lines[-1].replace(b'"seq":', b'"seq":1')[:50])
         lines.insert(starts(lines)[1], lines[1][:40] + b"\n")
 
-    spoilt(world, tmp_path, tear)
+    corrupted(world, tmp_path, tear)
     result = validate([tmp_path])
     assert (result.verdict, result.torn_lines) == ("valid", 2)
 
 
-def test_a_torn_line_elsewhere_is_named(world: RecordedWorld, tmp_path: Path) -> None:
-    path = spoilt(world, tmp_path, lambda lines: lines.insert(7, lines[7][:40] + b"\n"))
+def test_a_torn_line_elsewhere_is_reported(world: RecordedWorld, tmp_path: Path) -> None:
+    path = corrupted(world, tmp_path, lambda lines: lines.insert(7, lines[7][:40] + b"\n"))
     with pytest.raises(InvalidTraceFile, match=rf"{path}:8: invalid JSON.*not followed by a restart"):
         validate([tmp_path])
 
@@ -67,8 +67,8 @@ def test_a_torn_line_elsewhere_is_named(world: RecordedWorld, tmp_path: Path) ->
         (b'"type":"Tick"', b'"type":"Persisted","sequence":"x"', "Expected `int`, got `str`"),
     ],
 )
-def test_nonsense_is_named_with_file_and_line(
-    world: RecordedWorld, old: bytes, new: bytes, said: str, tmp_path: Path
+def test_nonsense_is_reported_with_file_and_line(
+    world: RecordedWorld, old: bytes, new: bytes, explanation: str, tmp_path: Path
 ) -> None:
     at = 0
 
@@ -77,23 +77,23 @@ def test_nonsense_is_named_with_file_and_line(
         at = next(at for at, line in enumerate(lines) if at > 5 and b'"type":"Tick"' in line)
         lines[at] = lines[at].replace(old, new, 1)
 
-    path = spoilt(world, tmp_path, spoil)
+    path = corrupted(world, tmp_path, spoil)
     with pytest.raises(InvalidTraceFile) as raised:
         validate([tmp_path])
     assert str(raised.value).startswith(f"{path}:{at + 1}: ")
-    assert said in str(raised.value)
+    assert explanation in str(raised.value)
 
 
-def test_a_format_of_another_time_is_named(world: RecordedWorld, tmp_path: Path) -> None:
+def test_an_unsupported_format_is_reported(world: RecordedWorld, tmp_path: Path) -> None:
     def spoil(lines: list[bytes]) -> None:
         lines[0] = lines[0].replace(b'"format":1', b'"format":2')
 
-    spoilt(world, tmp_path, spoil)
+    corrupted(world, tmp_path, spoil)
     with pytest.raises(InvalidTraceFile, match="unsupported format 2; expected 1"):
         validate([tmp_path])
 
 
-def test_files_that_do_not_belong_together_are_refused(world: RecordedWorld, tmp_path: Path) -> None:
+def test_files_that_do_not_belong_together_are_rejected(world: RecordedWorld, tmp_path: Path) -> None:
     one, two, *_ = world.write(tmp_path)
     one.rename(tmp_path / "a.jsonl")
     (tmp_path / "b.jsonl").write_bytes((tmp_path / "a.jsonl").read_bytes())
@@ -107,17 +107,17 @@ def test_files_that_do_not_belong_together_are_refused(world: RecordedWorld, tmp
         validate([two])
 
 
-def test_a_founder_that_names_nobody_is_refused(world: RecordedWorld, tmp_path: Path) -> None:
+def test_an_initial_member_without_voters_is_rejected(world: RecordedWorld, tmp_path: Path) -> None:
     def spoil(lines: list[bytes]) -> None:
         lines[0] = lines[0].replace(b'"voters":[1,2,3]', b'"voters":[]')
 
-    path = spoilt(world, tmp_path, spoil)
+    path = corrupted(world, tmp_path, spoil)
     with pytest.raises(InvalidTraceFile, match=rf"{path}:1: group.voters is empty, but node \d is an initial member"):
         validate([tmp_path])
 
 
 def test_the_beginning_must_be_there(world: RecordedWorld, tmp_path: Path) -> None:
-    spoilt(world, tmp_path, lambda lines: lines.pop(0))
+    corrupted(world, tmp_path, lambda lines: lines.pop(0))
     with pytest.raises(InvalidTraceFile, match="the beginning is missing"):
         validate([tmp_path])
 
@@ -146,10 +146,10 @@ def test_folders_stand_for_their_traces(world: RecordedWorld, tmp_path: Path) ->
         ("telegraft harness day --seed 7", "a day records no traces"),
     ],
 )
-def test_a_run_without_traces_says_how_to_get_some(command: str, said: str, tmp_path: Path) -> None:
+def test_a_run_without_traces_says_how_to_get_some(command: str, explanation: str, tmp_path: Path) -> None:
     (tmp_path / "replay.txt").write_text(f"{command}\n\nRuns it again\n")
     (tmp_path / "history.jsonl").write_text('{"index":0,"time":1}\n')
-    with pytest.raises(InvalidTraceFile, match=said):
+    with pytest.raises(InvalidTraceFile, match=explanation):
         find_trace_files([tmp_path])
     with pytest.raises(InvalidTraceFile, match="cannot be read"):
         validate([tmp_path / "nothing.jsonl"])
@@ -174,19 +174,19 @@ def run(*arguments: str) -> tuple[int, str, str]:
     return done.exit_code, done.stdout, done.stderr
 
 
-def test_the_command_says_valid(world: RecordedWorld, tmp_path: Path) -> None:
+def test_the_command_reports_valid(world: RecordedWorld, tmp_path: Path) -> None:
     world.write(tmp_path)
     code, out, _ = run(str(tmp_path))
     assert (code, out.startswith("valid: every record is a step")) == (0, True)
     code, out, err = run(str(tmp_path), "--json")
-    said = json.loads(out)
-    assert (code, said["verdict"], said["frontier"]) == (0, "valid", [])
-    assert said["explained"] == said["records"] == sum(len(lines) for lines in world.lines.values())
+    explanation = json.loads(out)
+    assert (code, explanation["verdict"], explanation["frontier"]) == (0, "valid", [])
+    assert explanation["explained"] == explanation["records"] == sum(len(lines) for lines in world.lines.values())
     assert err.startswith("valid: ")
 
 
-def test_the_command_says_invalid(world: RecordedWorld, tmp_path: Path) -> None:
-    path = spoilt(
+def test_the_command_reports_invalid(world: RecordedWorld, tmp_path: Path) -> None:
+    path = corrupted(
         world, tmp_path, lambda lines: lines.__setitem__(10, lines[10].replace(b'"after":{', b'"after":{"round":9,'))
     )
     code, out, _ = run(str(tmp_path))
@@ -195,21 +195,21 @@ def test_the_command_says_invalid(world: RecordedWorld, tmp_path: Path) -> None:
     assert f"{path}:11" in out
     assert "actions that it might be, and why each does not fit:" in out
     code, out, _ = run(str(tmp_path), "--json")
-    said = json.loads(out)
-    assert (code, said["verdict"]) == (1, "invalid")
-    (wrong,) = [stop for stop in said["frontier"] if stop["kind"] == "wrong"]
+    explanation = json.loads(out)
+    assert (code, explanation["verdict"]) == (1, "invalid")
+    (wrong,) = [stop for stop in explanation["frontier"] if stop["kind"] == "wrong"]
     assert {refusal["action"] for refusal in wrong["refusals"]} > {"no action"}
     assert all(refusal["why"] for refusal in wrong["refusals"])
 
 
-def test_the_command_says_unknown(tmp_path: Path) -> None:
+def test_the_command_reports_unknown(tmp_path: Path) -> None:
     (tmp_path / "node-1.jsonl").touch()
     assert run(str(tmp_path))[0] == 3
     code, out, _ = run(str(tmp_path), "--json")
     assert (code, json.loads(out)["verdict"]) == (3, "unknown")
 
 
-def test_the_command_says_what_it_cannot_read(tmp_path: Path) -> None:
+def test_the_command_reports_what_it_cannot_read(tmp_path: Path) -> None:
     code, out, err = run(str(tmp_path / "nothing.jsonl"), "--json")
     assert (code, json.loads(out)["verdict"]) == (2, "unknown")
     assert "nothing.jsonl: cannot be read" in err

@@ -1,4 +1,4 @@
-"""Traces that a cluster in memory has recorded are valid; spoilt ones, and those of planted bugs, are not."""
+"""Traces that a cluster in memory has recorded are valid; corrupted ones, and those of injected bugs, are not."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ SHOWING = (
     "follower-acknowledges-before-fsync",
     "applied-before-durable",
 )
-"""Planted bugs that make a core do what the specification never does, whatever happens to it."""
+"""Injected bugs that make a core do what the specification never does, whatever happens to it."""
 
 
 @pytest.fixture(scope="module")
@@ -104,7 +104,8 @@ def test_the_order_of_the_search_decides_nothing(trace: Recorded, seed: int, tmp
     assert (first.verdict, first.frontier) == ("invalid", other.frontier)
 
 
-# --- spoilt traces ---------------------------------------------------------------------------------------------------
+# --- corrupted traces
+# ---------------------------------------------------------------------------------------------------
 
 
 def rejected(trace: Recorded, folder: Path, spoil: Callable[[Recorded], None]) -> Result:
@@ -140,12 +141,12 @@ def test_a_dropped_record_is_missed_by_what_it_did(trace: Recorded, stride: int,
             if ("persist" in did or "apply" in did) and changes(records, at) and records[at + 1]["seq"] > 0:
                 tried += 1
                 if tried % stride == 0:
-                    rejected(trace, tmp_path, lambda spoilt, node=node, at=at: spoilt[node].pop(at))  # type: ignore[misc]
+                    rejected(trace, tmp_path, lambda corrupted, node=node, at=at: corrupted[node].pop(at))  # type: ignore[misc]
     assert tried > 50
 
 
 @every(80, 9)
-def test_swapped_records_are_noticed(trace: Recorded, stride: int, tmp_path: Path) -> None:
+def test_swapped_records_are_detected(trace: Recorded, stride: int, tmp_path: Path) -> None:
     """Two neighbours of which each changed something, even where the numbers do not tell."""
     tried = 0
     for node, records in trace.items():
@@ -155,20 +156,20 @@ def test_swapped_records_are_noticed(trace: Recorded, stride: int, tmp_path: Pat
                 tried += 1
                 if tried % stride == 0:
 
-                    def swap(spoilt: Recorded, node: int = node, at: int = at) -> None:
-                        spoilt[node][at : at + 2] = reversed(spoilt[node][at : at + 2])
+                    def swap(corrupted: Recorded, node: int = node, at: int = at) -> None:
+                        corrupted[node][at : at + 2] = reversed(corrupted[node][at : at + 2])
 
                     rejected(trace, tmp_path, swap)
     assert tried > 50
 
 
 @every(250, 29)
-def test_a_commit_index_that_is_one_too_great_is_noticed(trace: Recorded, stride: int, tmp_path: Path) -> None:
+def test_a_commit_index_that_is_one_too_great_is_detected(trace: Recorded, stride: int, tmp_path: Path) -> None:
     for node, records in trace.items():
         for at in range(1, len(records), stride):
 
-            def raise_it(spoilt: Recorded, node: int = node, at: int = at) -> None:
-                after = spoilt[node][at]["after"]
+            def raise_it(corrupted: Recorded, node: int = node, at: int = at) -> None:
+                after = corrupted[node][at]["after"]
                 after["commit_index"] = after.get("commit_index", 0) + 1
 
             result = rejected(trace, tmp_path, raise_it)
@@ -182,7 +183,7 @@ def test_a_commit_index_that_is_one_too_great_is_noticed(trace: Recorded, stride
 
 
 @pytest.mark.parametrize("place", ["persist", "apply", "received", "proposed", "recovered"])
-def test_another_entry_is_noticed(trace: Recorded, place: str, tmp_path: Path) -> None:
+def test_another_entry_is_detected(trace: Recorded, place: str, tmp_path: Path) -> None:
     def entries(record: Record) -> list[Any]:
         match place:
             case "persist":
@@ -200,8 +201,8 @@ def test_another_entry_is_noticed(trace: Recorded, place: str, tmp_path: Path) -
 
     node, at = find(trace, entries)
 
-    def spoil(spoilt: Recorded) -> None:
-        entries(spoilt[node][at])[0][-1] = "0123456789abcdef"
+    def spoil(corrupted: Recorded) -> None:
+        entries(corrupted[node][at])[0][-1] = "0123456789abcdef"
 
     rejected(trace, tmp_path, spoil)
 
@@ -265,38 +266,38 @@ ANSWERS: dict[str, tuple[Callable[[Record], Any], Callable[[Record], None], str]
 
 
 @pytest.mark.parametrize("name", ANSWERS)
-def test_what_clients_are_told_is_compared(answering: Recorded, name: str, tmp_path: Path) -> None:
-    wanted, spoil, said = ANSWERS[name]
+def test_client_responses_are_compared(answering: Recorded, name: str, tmp_path: Path) -> None:
+    wanted, spoil, explanation = ANSWERS[name]
     node, at = position(answering, wanted)
-    result = rejected(answering, tmp_path, lambda spoilt: spoil(spoilt[node][at]))
+    result = rejected(answering, tmp_path, lambda corrupted: spoil(corrupted[node][at]))
     (stop,) = (stop for stop in result.frontier if stop.kind is StopKind.WRONG)
     assert (stop.node, stop.where.rpartition(":")[2]) == (node, str(at + 1))
-    assert said in stop.problem
+    assert explanation in stop.problem
 
 
-def test_a_read_index_that_is_changed_on_both_ends_is_noticed(answering: Recorded, tmp_path: Path) -> None:
+def test_a_read_index_that_is_changed_on_both_ends_is_detected(answering: Recorded, tmp_path: Path) -> None:
     """What the leader grants is what the specification serves, whatever comes in at the follower."""
     node, at = position(answering, lambda record: not leads(record) and effects_of(record, "reads"))
     answer = dict(answering[node][at]["event"]["message"])
 
-    def spoil(spoilt: Recorded) -> None:
-        record = spoilt[node][at]
+    def spoil(corrupted: Recorded) -> None:
+        record = corrupted[node][at]
         record["event"]["message"]["index"] = 0
         record["effects"]["reads"] = [[token, 0] for token, _ in record["effects"]["reads"]]
-        for other in spoilt[answer["source"]]:
-            for said in effects_of(other, "send"):
-                if said == answer:
-                    said["index"] = 0
+        for other in corrupted[answer["source"]]:
+            for explanation in effects_of(other, "send"):
+                if explanation == answer:
+                    explanation["index"] = 0
 
     assert "reads are answered" in rejected(answering, tmp_path, spoil).why
 
 
-def test_a_round_that_nobody_can_have_come_to_is_refused_at_once(answering: Recorded, tmp_path: Path) -> None:
+def test_an_unreachable_round_is_rejected_at_once(answering: Recorded, tmp_path: Path) -> None:
     """A step begins a few rounds at most, each with an append at least, or one when it is alone."""
     node, at = position(answering, leads)
 
-    def spoil(spoilt: Recorded) -> None:
-        spoilt[node][at]["after"]["round"] = 10**9
+    def spoil(corrupted: Recorded) -> None:
+        corrupted[node][at]["after"]["round"] = 10**9
 
     assert "round 1000000000 is beyond" in rejected(answering, tmp_path, spoil).why
 
@@ -307,7 +308,9 @@ def received(record: Record) -> list[Any]:
 
 
 def sent_entries(record: Record) -> list[Any]:
-    return next((said["entries"] for said in effects_of(record, "send") if said.get("entries")), [])
+    return next(
+        (explanation["entries"] for explanation in effects_of(record, "send") if explanation.get("entries")), []
+    )
 
 
 def written_batch(record: Record) -> Record:
@@ -353,34 +356,34 @@ NUMBERS: dict[str, tuple[Callable[[Record], Any], Callable[[Record], None], str]
 def test_numbers_that_the_specification_does_not_have_are_compared(
     answering: Recorded, name: str, tmp_path: Path
 ) -> None:
-    wanted, spoil, said = NUMBERS[name]
+    wanted, spoil, explanation = NUMBERS[name]
     node, at = position(answering, wanted)
-    result = rejected(answering, tmp_path, lambda spoilt: spoil(spoilt[node][at]))
-    assert said in result.why
+    result = rejected(answering, tmp_path, lambda corrupted: spoil(corrupted[node][at]))
+    assert explanation in result.why
 
 
 def test_the_index_of_an_entry_that_was_recovered_is_compared(trace: Recorded, tmp_path: Path) -> None:
     node, at = find(trace, lambda record: record.get("entries"))
-    result = rejected(trace, tmp_path, lambda spoilt: add(spoilt[node][at]["entries"][-1], 0, 5))
+    result = rejected(trace, tmp_path, lambda corrupted: add(corrupted[node][at]["entries"][-1], 0, 5))
     assert "does not follow entry" in result.why
 
 
-def test_a_message_that_nobody_sent_is_noticed(trace: Recorded, tmp_path: Path) -> None:
+def test_a_message_that_nobody_sent_is_detected(trace: Recorded, tmp_path: Path) -> None:
     node, at = position(trace, lambda record: record["event"].get("message", {}).get("type") == "AppendEntriesResponse")
 
-    def spoil(spoilt: Recorded) -> None:
-        spoilt[node][at]["event"]["message"]["round"] += 1000
+    def spoil(corrupted: Recorded) -> None:
+        corrupted[node][at]["event"]["message"]["round"] += 1000
 
     result = rejected(trace, tmp_path, spoil)
     assert "has never sent" in result.why
 
 
-def test_who_waits_for_whom_is_told(trace: Recorded, tmp_path: Path) -> None:
+def test_waiting_nodes_are_reported(trace: Recorded, tmp_path: Path) -> None:
     """A node that is stuck holds up the others; they are not what is wrong."""
     node, at = position(trace, lambda record: "send" in record.get("effects", {}))
 
-    def spoil(spoilt: Recorded) -> None:
-        spoilt[node][at]["after"]["current_term"] = 99
+    def spoil(corrupted: Recorded) -> None:
+        corrupted[node][at]["after"]["current_term"] = 99
 
     result = rejected(trace, tmp_path, spoil)
     kinds = {stop.node: stop.kind for stop in result.frontier}
@@ -412,7 +415,7 @@ def test_an_empty_trace_shows_nothing(tmp_path: Path) -> None:
     assert validate([tmp_path]).verdict == "unknown"
 
 
-def test_a_node_without_a_trace_leaves_doubt(trace: Recorded, tmp_path: Path) -> None:
+def test_a_node_without_a_trace_is_unknown(trace: Recorded, tmp_path: Path) -> None:
     for node in trace:
         others = {other: records for other, records in trace.items() if other != node}
         folder = tmp_path / str(node)
@@ -422,7 +425,7 @@ def test_a_node_without_a_trace_leaves_doubt(trace: Recorded, tmp_path: Path) ->
         assert f"node {node}, of which there is no trace" in result.why
 
 
-def test_a_trace_that_ends_early_leaves_doubt(trace: Recorded, tmp_path: Path) -> None:
+def test_a_trace_that_ends_early_is_unknown(trace: Recorded, tmp_path: Path) -> None:
     node = find(trace, lambda record: record["after"]["role"] == "Leader")[0]
     cut = trace[node][: len(trace[node]) // 2]
     result = judged({**trace, node: [*cut, end_after(cut[-1], "the disk is full")]}, tmp_path)
@@ -431,7 +434,7 @@ def test_a_trace_that_ends_early_leaves_doubt(trace: Recorded, tmp_path: Path) -
     assert result.ended == {node: "the disk is full"}
 
 
-def test_a_trace_that_goes_on_after_its_end_leaves_doubt(trace: Recorded, tmp_path: Path) -> None:
+def test_a_trace_that_goes_on_after_its_end_is_unknown(trace: Recorded, tmp_path: Path) -> None:
     """All that can be explained is, but a part of that node's life is not known."""
 
     def restarted(seed: int) -> tuple[Recorded, list[int]] | None:
@@ -448,14 +451,14 @@ def test_a_trace_that_goes_on_after_its_end_leaves_doubt(trace: Recorded, tmp_pa
     assert (result.verdict, "ends early" in result.why) == ("unknown", True)
 
 
-def test_a_node_with_a_past_leaves_doubt(trace: Recorded, tmp_path: Path) -> None:
+def test_a_node_with_unrecorded_state_is_unknown(trace: Recorded, tmp_path: Path) -> None:
     node, at = find(trace, lambda record: record["record"] == "start" and record.get("term"))
     result = judged({**trace, node: trace[node][at:]}, tmp_path)
     assert result.verdict == "unknown"
     assert "starts with unrecorded state" in result.why
 
 
-def test_a_node_that_lost_its_disk_leaves_doubt(tmp_path: Path) -> None:
+def test_a_node_that_lost_its_disk_is_unknown(tmp_path: Path) -> None:
 
     def wiped(seed: int) -> RecordedWorld | None:
         world, _ = recorded("membership", seed, 3)
@@ -467,11 +470,11 @@ def test_a_node_that_lost_its_disk_leaves_doubt(tmp_path: Path) -> None:
     assert "lost its data directory" in result.why
 
 
-# --- planted bugs ----------------------------------------------------------------------------------------------------
+# --- injected bugs ---------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("name", SHOWING)
-def test_a_planted_bug_shows_in_a_trace(name: str, tmp_path: Path) -> None:
+def test_an_injected_bug_shows_in_a_trace(name: str, tmp_path: Path) -> None:
 
     def shown(seed: int) -> bool | None:
         with injected(BUGS[name]):

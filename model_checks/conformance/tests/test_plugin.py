@@ -90,7 +90,7 @@ def process(tmp_path):
 
 
 def lockstep(process: CustomProcess, script) -> None:
-    """Carry out a script on both sides."""
+    """Run a script on both sides."""
     state, machine = spec.State(), ChatStateMachine.open(":memory:")
     machine.custom = process
     try:
@@ -100,12 +100,12 @@ def lockstep(process: CustomProcess, script) -> None:
                 if process._process is not None:
                     os.kill(process._process.pid, signal.SIGKILL)
             elif what == "read":
-                assert told(machine.query(impl.CustomQuery(0, text))) == spec.query(state, text, program)
+                assert response_of(machine.query(impl.CustomQuery(0, text))) == spec.query(state, text, program)
             else:
                 index = machine.applied_index + 1
                 command = impl.CustomCommand(0, f"t{txn}", text, index << TIME_SHIFT)
                 state, wanted = spec.apply(state, spec.Command(0, f"t{txn}", text), program)
-                assert told(machine.apply([Entry(index, 1, impl.encode_command(command))])[0]) == wanted
+                assert response_of(machine.apply([Entry(index, 1, impl.encode_command(command))])[0]) == wanted
             rows = machine.database.conn.execute("SELECT key, value FROM custom_rows ORDER BY key").fetchall()
             assert tuple((key, json.loads(value)) for key, value in rows) == state.rows
     finally:
@@ -113,7 +113,7 @@ def lockstep(process: CustomProcess, script) -> None:
         machine.close()
 
 
-def told(reply: impl.Reply) -> spec.Reply | spec.Error | Rejected:
+def response_of(reply: impl.Reply) -> spec.Reply | spec.Error | Rejected:
     match reply:
         case impl.CustomReply(value):
             return spec.Reply(json.dumps(json.loads(value)))
@@ -125,7 +125,7 @@ def told(reply: impl.Reply) -> spec.Reply | spec.Error | Rejected:
 
 
 @pytest.mark.long
-def test_the_state_machine_does_what_the_specification_says(process):
+def test_the_state_machine_matches_the_specification(process):
     @QUICK
     @given(steps)
     def compare(script):

@@ -14,7 +14,7 @@ from impl.chat.commands import ListMentions, ListOwnChats, MoveMarker, ReadAroun
 from impl.chat.rules import chats, dispatch
 from impl.chat.state_machine import ChatStateMachine
 from model_checks.conformance.chat import Divergence
-from model_checks.conformance.tests.program import STRANGER, BothSides
+from model_checks.conformance.tests.lockstep_program import STRANGER, BothSides
 from spec import chat as spec
 from spec.chat import user_views
 
@@ -48,7 +48,7 @@ QUICK = settings(
 
 
 class Program(BothSides):
-    """Both sides, and the steps of a program in words that always mean something."""
+    """Both sides, and the steps of a program with symbolic arguments that are always valid."""
 
     def __init__(self, machine_type: type[ChatStateMachine] = ChatStateMachine) -> None:
         super().__init__(machine_type)
@@ -202,10 +202,10 @@ def old_messages(both: Program) -> None:
             both.ask(user_views.ReadAround(ann, tea, seq, limit))
 
 
-def test_the_state_machine_does_what_the_specification_says():
+def test_the_state_machine_matches_the_specification():
     Program.reached.clear()
     for story in (a_long_chat, many_mentions, old_messages):
-        tell(story, ChatStateMachine)
+        run_scenario(story, ChatStateMachine)
 
     @QUICK
     @given(steps)
@@ -243,7 +243,7 @@ def forgets_edits(right, state, query, membership):
     return chats.read_messages(state, ReadMessages(query.actor, query.chat_id, first - 1, query.limit), membership)
 
 
-def tell(story, machine_type):
+def run_scenario(story, machine_type):
     both = Program(machine_type)
     try:
         story(both)
@@ -261,7 +261,7 @@ def tell(story, machine_type):
         (ReadAround, forgets_edits, old_messages),
     ],
 )
-def test_a_planted_bug_is_caught(command, wrong, story, monkeypatch):
+def test_an_injected_bug_is_caught(command, wrong, story, monkeypatch):
     monkeypatch.setitem(dispatch.HANDLERS, command, partial(wrong, dispatch.HANDLERS[command]))
     with pytest.raises(Divergence):
-        tell(story, ChatStateMachine)
+        run_scenario(story, ChatStateMachine)

@@ -1,4 +1,4 @@
-"""Reads a page as strictly as tests want it: elements nest, and what they hold can be looked at."""
+"""A strict HTML parser for tests: checks nesting and gives access to elements and text."""
 
 from __future__ import annotations
 

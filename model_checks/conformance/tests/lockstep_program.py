@@ -1,4 +1,4 @@
-"""What random programs have in common that are run on the state machine and its specification in lockstep."""
+"""Base class for random programs that run on the state machine and its specification in lockstep."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A cluster moved by hand: its picture, and the page that teaches Raft with it."""
+"""``spec.raft.interactive``, and the examples in the Raft tutorial that use it."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""The feed against ``spec.chat.subscriptions``: listeners who come and go, read now and then, and fall behind; and
-planted bugs."""
+"""Subscriptions against ``spec.chat.subscriptions``, with subscribers that reconnect and lag, and injected bugs."""
 
 from __future__ import annotations
 
@@ -44,7 +43,7 @@ HUNT = settings(QUICK, max_examples=300, phases=[Phase.generate], report_multipl
 
 
 class World:
-    """A state machine with a feed, and listeners that are compared with the specification whenever they read."""
+    """A state machine with a feed, and subscribers that are compared with the specification whenever they read."""
 
     def __init__(self):
         self.lockstep = Lockstep(closed_after_test(ChatStateMachine.open(":memory:")))
@@ -154,7 +153,7 @@ async def run(program):
 
 @pytest.fixture
 def small_bounds(monkeypatch):
-    """Listeners fall behind, and messages are forgotten, all the time."""
+    """Subscribers fall behind, and messages are forgotten, all the time."""
     monkeypatch.setattr(listener_module, "QUEUE_EVENTS", 3)
     monkeypatch.setattr(listener_module, "READ_EVENTS", 2)
     monkeypatch.setattr(listener_module, "SKIP_EVENTS", 6)
@@ -170,11 +169,11 @@ def check(examples):
     listening()
 
 
-def test_listeners_read_what_the_specification_says(small_bounds):
+def test_subscribers_read_what_the_specification_says(small_bounds):
     check(QUICK)
 
 
-# --- planted bugs ----------------------------------------------------------------------------------------------------
+# --- injected bugs ---------------------------------------------------------------------------------------------------
 
 
 def _keeps_what_was_missed_by_a_former_member(patch):
@@ -222,7 +221,7 @@ def _lives_on_after_the_session(patch):
         _lives_on_after_the_session,
     ],
 )
-def test_a_planted_bug_is_found(plant, small_bounds, monkeypatch):
-    plant(monkeypatch)
+def test_an_injected_bug_is_found(inject, small_bounds, monkeypatch):
+    inject(monkeypatch)
     with pytest.raises(AssertionError):
         check(HUNT)

@@ -1,4 +1,4 @@
-"""What the specification of the chat service promises, as functions of one step; and random programs to hold them to.
+"""What the specification of the chat service invariants, as functions of one step; and random programs to hold them to.
 
 A program is a list of commands in symbols (the second user, the first chat), so that it always makes sense. ``run``
 carries it out and checks every promise after every step.
@@ -68,7 +68,7 @@ OPENING = (
 
 
 class Transition(NamedTuple):
-    """One command carried out."""
+    """One command applied."""
 
     before: State
     command: spec.Command
@@ -108,7 +108,7 @@ def command_of(symbol: Symbol, state: State, written: list[Write], now_ms: int) 
     return made(**{name: fields[name] for name in made._fields if name in fields})
 
 
-def spelt_out(program: tuple[Symbol, ...]) -> Iterator[Symbol]:
+def resolved(program: tuple[Symbol, ...]) -> Iterator[Symbol]:
     """On a quiet day one command is repeated in each step of log time."""
     for symbol in program:
         if symbol.kind == "quiet_day":
@@ -118,11 +118,11 @@ def spelt_out(program: tuple[Symbol, ...]) -> Iterator[Symbol]:
 
 
 def run(program: tuple[Symbol, ...], promises: tuple[Callable[[Transition], None], ...]) -> list[Transition]:
-    """Carry out a program from the beginning and hold every step against the promises."""
+    """Run a program from the beginning and hold every step against the invariants."""
     state, now_ms = spec.initial(), FIRST_STAMP_MS
     written: list[Write] = []
     steps = []
-    for symbol in spelt_out(program):
+    for symbol in resolved(program):
         now_ms = max(now_ms + symbol.pause_ms, 1)
         command = command_of(symbol, state, written, now_ms)
         after, reply = spec.apply(state, command)
@@ -156,7 +156,7 @@ def is_repeated(step: Transition) -> bool:
     return bool(kept) and not reused
 
 
-# --- the promises ----------------------------------------------------------------------------------------------
+# --- the invariants ----------------------------------------------------------------------------------------------
 
 
 def sequence_numbers_are_dense(step: Transition) -> None:
@@ -269,12 +269,12 @@ def two_people_have_one_direct_chat_for_good(step: Transition) -> None:
 
 def a_chat_is_called_as_it_was_called_last(step: Transition) -> None:
     for chat in step.after.chats:
-        said = {"name": chat.messages[0].text if chat.messages[0].kind == "create" else "", "topic": ""}
+        explanation = {"name": chat.messages[0].text if chat.messages[0].kind == "create" else "", "topic": ""}
         for message in chat.messages:
-            if message.kind in said:
-                assert message.text != said[message.kind]
-                said[message.kind] = message.text
-        assert said == {"name": chat.name, "topic": chat.topic}
+            if message.kind in explanation:
+                assert message.text != explanation[message.kind]
+                explanation[message.kind] = message.text
+        assert explanation == {"name": chat.name, "topic": chat.topic}
 
 
 def a_rejection_has_no_effect(step: Transition) -> None:
@@ -314,7 +314,7 @@ def no_clock_takes_more_than_a_step_from_the_retention(step: Transition) -> None
         assert set(young) <= set(state.responses)
 
 
-def a_retry_gets_the_first_answer(step: Transition) -> None:
+def a_retry_gets_the_stored_response(step: Transition) -> None:
     """Every answer in the table, rejections included, is given again at any stamp that does not expire it."""
     for answer in step.after.responses:
         left_ms = answer.time_ms + RETENTION_MS - step.after.time_ms
@@ -420,7 +420,7 @@ PROMISES = (
     log_time_never_goes_back,
     log_time_counts_what_passes,
     no_clock_takes_more_than_a_step_from_the_retention,
-    a_retry_gets_the_first_answer,
+    a_retry_gets_the_stored_response,
     what_was_answered_is_remembered,
     a_write_says_what_it_did,
     reads_show_the_log,
