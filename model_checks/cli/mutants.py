@@ -14,7 +14,7 @@ from impl.cli.options import JsonOption
 from linearizability.verdict import ExitCode
 from model_checks import profiles
 from model_checks.cli.common import CommandError, write_file
-from model_checks.counterexamples.narrative import Trace, build_trace
+from model_checks.counterexamples.annotated_trace import Trace, build_trace
 from model_checks.counterexamples.page import render
 from model_checks.counterexamples.text import as_text
 from model_checks.explorer.explore import explore

@@ -13,8 +13,8 @@ from impl.cli.options import JsonOption
 from linearizability.verdict import ExitCode
 from model_checks import profiles
 from model_checks.cli.common import CommandError, write_file
+from model_checks.counterexamples.annotated_trace import Trace, build_trace
 from model_checks.counterexamples.disabled_actions import explain_action, vocabulary_of
-from model_checks.counterexamples.narrative import Trace, build_trace
 from model_checks.counterexamples.notation import NotationError, action_text, fields_of, text_of
 from model_checks.counterexamples.page import render
 from model_checks.counterexamples.path_file import PathFileError, dumps, read

@@ -1,7 +1,7 @@
 """Contract for client sessions: a command is applied once, however often it appears in the log.
 
 The core has no sessions, so the specification's rule is compared with its definition. The chat uses transaction ids
-instead, which ``conformance.chat`` checks.
+instead, which ``conformance.chat_lockstep`` checks.
 """
 
 from __future__ import annotations

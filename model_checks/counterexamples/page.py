@@ -13,7 +13,7 @@ from typing import Any
 from linearizability.report import html_document
 from linearizability.report.formatting import escaped
 from linearizability.report.html_document import block, document, sentence
-from model_checks.counterexamples.narrative import Arrow, Step, Trace
+from model_checks.counterexamples.annotated_trace import Arrow, Step, Trace
 from model_checks.counterexamples.notation import brief_text, fields_of, non_default_fields, text_of
 from model_checks.counterexamples.property_results import Outcome, Status
 from model_checks.counterexamples.sequence_diagram import draw

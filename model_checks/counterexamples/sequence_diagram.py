@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from linearizability.report.formatting import escaped, shortened, visible
+from model_checks.counterexamples.annotated_trace import Step, Trace
 from model_checks.counterexamples.message_tracking import Flight
-from model_checks.counterexamples.narrative import Step, Trace
 from model_checks.counterexamples.notation import action_name, brief_text, fields_of
 from model_checks.counterexamples.spec_introspection import Log
 

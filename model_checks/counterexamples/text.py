@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from linearizability.report.formatting import visible
-from model_checks.counterexamples.narrative import Step, Trace
+from model_checks.counterexamples.annotated_trace import Step, Trace
 from model_checks.counterexamples.notation import brief_text, fields_of, non_default_fields, text_of
 from model_checks.counterexamples.property_results import Outcome, Status
 from spec.language import Eventually

@@ -26,8 +26,8 @@ from linearizability.report import html_document
 from model_checks.cli.state_browser import page
 from model_checks.cli.state_browser.navigation import InvalidPath, StateBrowser, parse_choices, state_digest
 from model_checks.counterexamples import page as trace_page
+from model_checks.counterexamples.annotated_trace import build_trace
 from model_checks.counterexamples.disabled_actions import Explanation
-from model_checks.counterexamples.narrative import build_trace
 from model_checks.counterexamples.path_file import dumps
 from model_checks.explorer.result import Path
 

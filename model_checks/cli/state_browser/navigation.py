@@ -12,6 +12,7 @@ from collections.abc import Iterator, Sequence, Set
 from dataclasses import dataclass, replace
 from typing import Any
 
+from model_checks.counterexamples.annotated_trace import Step, build_trace
 from model_checks.counterexamples.disabled_actions import (
     Enablement,
     Explanation,
@@ -19,7 +20,6 @@ from model_checks.counterexamples.disabled_actions import (
     explain_action,
     vocabulary_of,
 )
-from model_checks.counterexamples.narrative import Step, build_trace
 from model_checks.counterexamples.notation import NotationError, action_text, digest_of, text_of
 from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.explorer.result import Path

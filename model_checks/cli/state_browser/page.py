@@ -14,8 +14,8 @@ from linearizability.report import html_document
 from linearizability.report.formatting import escaped
 from linearizability.report.html_document import document
 from model_checks.cli.state_browser.navigation import NextStep, StateBrowser, format_choices, state_digest
+from model_checks.counterexamples.annotated_trace import build_trace
 from model_checks.counterexamples.disabled_actions import Enablement, Explanation
-from model_checks.counterexamples.narrative import build_trace
 from model_checks.counterexamples.notation import action_name, action_text
 from model_checks.counterexamples.page import banner, constants, headline, state_tables, status_table, step_body
 from model_checks.counterexamples.property_results import Outcome

@@ -6,7 +6,7 @@ from typing import ClassVar
 
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.snapshots import prepare_state
-from model_checks.conformance.chat import Lockstep
+from model_checks.conformance.chat_lockstep import Lockstep
 from spec import chat as spec
 
 STRANGER = 77

@@ -18,7 +18,7 @@ from impl.chat.commands import DeleteChat
 from impl.chat.rules import accounts as account_rules
 from impl.chat.rules import dispatch, erasure
 from impl.chat.state_machine import ChatStateMachine
-from model_checks.conformance.chat import Divergence
+from model_checks.conformance.chat_lockstep import Divergence
 from model_checks.conformance.tests.lockstep_program import BothSides
 from spec import chat as spec
 from spec.chat import account_types, user_views

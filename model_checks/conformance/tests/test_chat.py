@@ -33,7 +33,7 @@ from impl.chat.store.logical_state import Progress
 from impl.chat.store.snapshots import PreparedState, prepare_state
 from impl.storage.disk import Disk
 from impl.tests.cleanup import closed_after_test
-from model_checks.conformance.chat import NO_OP, Divergence, Lockstep, LogCommand, same, to_impl, to_spec
+from model_checks.conformance.chat_lockstep import NO_OP, Divergence, Lockstep, LogCommand, same, to_impl, to_spec
 from spec import chat as spec
 from spec.chat import user_views
 

@@ -10,7 +10,7 @@ from impl.api.openapi import OPERATIONS, template
 from impl.chat import commands
 from impl.chat.commands import DECLARATIONS
 from impl.chat.rules.dispatch import HANDLERS
-from model_checks.conformance.chat import SPEC_TYPES, SPECIFIED_ELSEWHERE, pair_with_spec
+from model_checks.conformance.chat_lockstep import SPEC_TYPES, SPECIFIED_ELSEWHERE, pair_with_spec
 
 each_command = pytest.mark.parametrize("command", DECLARATIONS, ids=lambda command: command.__name__)
 

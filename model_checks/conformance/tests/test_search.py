@@ -13,7 +13,7 @@ from impl.chat import search_index as search
 from impl.chat.search_index import Question, SearchIndex, words_in
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.snapshots import prepare_state
-from model_checks.conformance.chat import Lockstep
+from model_checks.conformance.chat_lockstep import Lockstep
 from spec import chat as spec
 from spec.chat import account_types
 from spec.chat import search as searching

@@ -16,7 +16,7 @@ from impl.chat.subscriptions.dispatcher import Feed
 from impl.chat.subscriptions.subscriber import Ended, Gap, Listener
 from impl.http.wire import ID_MAX
 from impl.tests.cleanup import closed_after_test
-from model_checks.conformance.chat import Lockstep, to_spec
+from model_checks.conformance.chat_lockstep import Lockstep, to_spec
 from spec import chat
 from spec.chat import account_types
 from spec.chat.subscriptions import Event, events_after

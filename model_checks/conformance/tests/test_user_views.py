@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from impl.chat.commands import ListMentions, ListOwnChats, MoveMarker, ReadAround, ReadMessages
 from impl.chat.rules import chats, dispatch
 from impl.chat.state_machine import ChatStateMachine
-from model_checks.conformance.chat import Divergence
+from model_checks.conformance.chat_lockstep import Divergence
 from model_checks.conformance.tests.lockstep_program import STRANGER, BothSides
 from spec import chat as spec
 from spec.chat import user_views

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from model_checks.counterexamples.narrative import Trace, build_trace
+from model_checks.counterexamples.annotated_trace import Trace, build_trace
 from model_checks.counterexamples.path_file import dumps, loads
 from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.counterexamples.tests import lock, paths

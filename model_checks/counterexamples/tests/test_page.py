@@ -13,7 +13,7 @@ from functools import partial
 import pytest
 
 from linearizability.report import formatting as markup
-from model_checks.counterexamples.narrative import Trace, build_trace
+from model_checks.counterexamples.annotated_trace import Trace, build_trace
 from model_checks.counterexamples.page import asset, render
 from model_checks.counterexamples.path_file import dumps
 from model_checks.counterexamples.sequence_diagram import ARROW_COLUMNS, LABEL_COLUMNS, Diagram

@@ -10,7 +10,7 @@ from pathlib import Path as File
 
 import pytest
 
-from model_checks.counterexamples.narrative import Trace, build_trace
+from model_checks.counterexamples.annotated_trace import Trace, build_trace
 from model_checks.counterexamples.tests import lock, paths
 from model_checks.counterexamples.tests.lock import Ask, Constants, Take, Token, Use
 from model_checks.counterexamples.text import as_text
