@@ -32,8 +32,7 @@ from harness.run.params import (
     CustomParams,
     RunParams,
 )
-from impl.cli.options import JsonOption
-from impl.cli.plain_help import PlainGroup
+from impl.cli.options import JsonOption, PlainGroup
 from impl.runtime.output import EXIT_INTERRUPTED, EXIT_USAGE
 from linearizability.ci_report import JUNIT_HELP, MARKDOWN_HELP, CheckResult, write_ci_reports
 from linearizability.verdict import Verdict

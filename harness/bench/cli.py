@@ -20,10 +20,9 @@ import msgspec
 import typer
 
 from harness.bench.framework import BenchmarkError, Figure, InputError, Table, figure_table, summary
-from impl.cli.options import JsonOption
-from impl.cli.plain_help import PlainGroup
+from impl.cli.options import JsonOption, PlainGroup
 from impl.runtime.output import EXIT_FAILED, EXIT_USAGE
-from impl.runtime.shutdown import ended_in_order
+from impl.runtime.shutdown import sigterm_as_interrupt
 from linearizability.verdict import EXIT_CODES, ExitCode
 
 if TYPE_CHECKING:
@@ -71,7 +70,7 @@ bench_app = typer.Typer(
 @bench_app.callback()
 def bench(context: typer.Context) -> None:
     """Stop child processes and remove temporary files when a benchmark ends, also on SIGTERM."""
-    context.with_resource(ended_in_order())
+    context.with_resource(sigterm_as_interrupt())
 
 
 def register(app: typer.Typer) -> None:
@@ -292,11 +291,11 @@ def core_command(
     from harness.bench import failover, raft_core, storage
     from harness.cluster.interface import NodeFailed
     from impl.node.state_machine import SnapshotAbandoned
-    from impl.runtime.checksum import HOW_TO_BE_FAST, slowness
+    from impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
     from impl.storage.errors import StorageError
 
-    if problem := slowness():
-        log(f"telegraft: {problem}, which affects all log benchmarks: {HOW_TO_BE_FAST}.")
+    if problem := slow_checksum_warning():
+        log(f"telegraft: {problem}, which affects all log benchmarks: {SLOW_CHECKSUM_ADVICE}.")
     if trials is None:
         trials = failover.QUICK_TRIALS if quick else failover.TRIALS
     require_folder(directory, "--directory")

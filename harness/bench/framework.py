@@ -23,7 +23,7 @@ import rich.table
 from rich.console import Console
 from rich.text import Text
 
-from impl.runtime.shutdown import ending_with_this_process
+from impl.runtime.shutdown import parent_death_hook
 
 Case = TypeVar("Case", bound=Hashable)
 Sample = TypeVar("Sample")
@@ -94,7 +94,7 @@ def launch(
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         errors="replace",
-        preexec_fn=ending_with_this_process(),
+        preexec_fn=parent_death_hook(),
     ) as process:
         try:
             yield process

@@ -15,10 +15,10 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from impl.cli.startup import quick_imports
+from impl.cli.startup import fast_imports
 from impl.runtime.shutdown import end_with_parent
 
-with quick_imports():
+with fast_imports():
     from harness.chat.faulty_disk import Faults, FaultyDisk
     from impl.chat.state_machine import ChatStateMachine
     from impl.chat.store.logical_state import Progress

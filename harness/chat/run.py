@@ -40,7 +40,7 @@ from harness.run.recorded_calls import Caller, SetUpFailed
 from harness.run.run_folder import RunFolder
 from harness.run.runner import Run
 from harness.run.verdict import Findings, SanityRow
-from impl.cli.connection_hints import view_of_nodes, ways_in
+from impl.cli.connection_hints import cluster_view_instructions, connection_instructions
 from impl.client.accounts import user_header
 from impl.client.connections import open_http, status_of
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
@@ -205,7 +205,7 @@ class ChatRun(Run[Cluster]):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(redirect.serve)
             url = f"http://{host}:{port}"
-            self.view.status_page = view_of_nodes(url)
+            self.view.status_page = cluster_view_instructions(url)
             yield url
             self.fault_feed.note_unscheduled("all nodes are stopped, because the run is over", lasts=True)
             nursery.cancel_scope.cancel()
@@ -218,7 +218,7 @@ class ChatRun(Run[Cluster]):
                 with self.machine.move_on_after(INVITE_S), suppress(NotDone, OutcomeUnknown):
                     await workload.people[0].caller.call("create_user", HOST_CREATION, timeout_s=INVITE_S)
                     chat_id = await open_chat(list(cluster.client_urls().values()))
-                    self.view.invitation = ways_in(f"{url}/#{chat_id}")
+                    self.view.invitation = connection_instructions(f"{url}/#{chat_id}")
             yield
 
     def _announce(self, plan: FaultPlan, description: str, started: bool) -> None:

@@ -30,12 +30,12 @@ from impl.runtime.supervisor import (
     REAP_TIMEOUT_S,
     Process,
     TimeLimit,
-    exit_words,
-    family_of,
+    describe_exit,
     send_signal,
     spawn,
     terminate,
     wait_for_exit,
+    with_descendants,
 )
 
 HOST = "127.0.0.1"
@@ -229,7 +229,7 @@ class SupervisedNode:
         return next((code for process in self.processes if (code := process.poll()) is not None), None)
 
     def _note(self, failure: str) -> str:
-        how = "" if self._returncode is None else f" ({exit_words(self._returncode)})"
+        how = "" if self._returncode is None else f" ({describe_exit(self._returncode)})"
         message = f"node {self.node_id} {failure}{how}; its log ends:\n{self.log_tail()}"
         self.failures.append(message)
         return message
@@ -310,7 +310,7 @@ class SupervisedCluster(Generic[N]):
         """Raise ``FaultUnsupported`` if a process of a node bypasses a library that the faults depend on."""
         for number, node in self.nodes.items():
             for option, preload in (("--lose-unsynced", node.journal), ("--faults clock-step", node.clock)):
-                processes = family_of(process.pid for process in node.processes)
+                processes = with_descendants(process.pid for process in node.processes)
                 if preload is not None and (reason := await trio.to_thread.run_sync(preload.bypass_reason, processes)):
                     raise FaultUnsupported(f"{option} is not supported for this program: node {number}: {reason}")
 

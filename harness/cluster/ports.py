@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import random
 
-from impl.runtime.ports import DEFAULT_OUTGOING, outgoing_ports, taken_by
+from impl.runtime.ports import DEFAULT_OUTGOING, ephemeral_ports, port_conflict
 
 LOWEST_PORT = 10240
 """Skips the well-known ports and most registered ones."""
@@ -37,12 +37,12 @@ def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
 
 def is_free(port: int, host: str) -> bool:
     try:
-        return not taken_by(host, port)
+        return not port_conflict(host, port)
     except OSError:
         return False
 
 
 def ephemeral_start() -> int:
     """Return the first port of the ephemeral range."""
-    start = outgoing_ports().start
+    start = ephemeral_ports().start
     return start if start > LOWEST_PORT + 1024 else DEFAULT_OUTGOING.start

@@ -19,7 +19,7 @@ import trio
 from harness.mutation.mutants import Mutant
 from harness.mutation.runner import Trial, all_mutants, draw, run_mutants
 from impl.runtime.output import crash_guard
-from impl.runtime.shutdown import ended_in_order
+from impl.runtime.shutdown import sigterm_as_interrupt
 
 FOLDERS = ("impl/raft", "impl/node", "impl/storage", "impl/http", "impl/api", "linearizability")
 DEVIATIONS = 3.0
@@ -52,7 +52,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         drawn = draw(root, paths, seed, options.changes)
     if not drawn:
         parser.error("no mutants match the given paths and ids")
-    with ended_in_order():
+    with sigterm_as_interrupt():
         trials = trio.run(run_mutants, root, drawn, options.minutes, options.workers, _print_progress)
     for trial in trials:
         if trial.killed_by is None:

@@ -49,7 +49,7 @@ from harness.run.recorded_calls import SetUpFailed
 from harness.run.run_folder import RunFolder, create, replay_command
 from harness.run.summary import headline
 from harness.run.verdict import Findings, verdict_record
-from impl.runtime.output import EXIT_INTERRUPTED, leaves
+from impl.runtime.output import EXIT_INTERRUPTED, leaf_exceptions
 from linearizability.verdict import EXIT_CODES
 
 START_ATTEMPTS = 2
@@ -215,9 +215,9 @@ class Run(ABC, Generic[C]):
             with trio.CancelScope() as self._scope:
                 await self._with_cluster()
         except BaseException as raised:  # also sys.exit() in an adapter, which must not set the exit code
-            if any(isinstance(error, trio.Cancelled | KeyboardInterrupt) for error in leaves(raised)):
+            if any(isinstance(error, trio.Cancelled | KeyboardInterrupt) for error in leaf_exceptions(raised)):
                 raise
-            for error in leaves(raised):
+            for error in leaf_exceptions(raised):
                 self._note_failure(error)
         finally:
             if self.cluster is not None:

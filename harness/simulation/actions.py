@@ -22,7 +22,7 @@ from itertools import product
 from harness.simulation.invariants import InvariantChecker, Violation
 from harness.simulation.member import STATE_BYTES, Member, Partial, Snapshot, content_of, state_of
 from impl.raft import Core, Settings, invariants
-from impl.raft.configuration import founding
+from impl.raft.configuration import initial_configuration
 from impl.raft.events import (
     ANY_COMMITTED,
     ChunkStored,
@@ -93,7 +93,7 @@ class Actions(InvariantChecker):
     def __post_init__(self) -> None:
         ids = range(1, self.size + 1)
         self.links = {(a, b): [] for a in ids for b in ids if a != b}
-        self.founding = founding(ids)
+        self.founding = initial_configuration(ids)
         self.members = {}
         for i in ids:
             self._add(i, 1, Base(configuration=self.founding))

@@ -28,7 +28,7 @@ from impl.chat.commands import Command, Reply
 from impl.chat.node.node import ChatNode
 from impl.node.node import RUN_ID_BITS
 from impl.node.service import OutcomeUnknown
-from impl.raft.configuration import founding
+from impl.raft.configuration import initial_configuration
 from impl.raft.messages import Base, Member
 from impl.runtime.config import NodeConfig
 from impl.storage.identity import Identity
@@ -108,7 +108,7 @@ class MemoryCluster(MemoryNetwork):
 
     def format(self, node_id: int) -> None:
         """Format the disk of an initial member or a joining node."""
-        founding_base = Base(configuration=founding(tuple(range(1, self.count + 1))))
+        founding_base = Base(configuration=initial_configuration(tuple(range(1, self.count + 1))))
         joins = node_id > self.count
         incarnation = self.random.getrandbits(62) + 2 if joins else 1
         identity = Identity("memory", node_id, incarnation=incarnation)

@@ -26,7 +26,7 @@ import trio
 from harness.cluster.proxy import Address
 from harness.systems import sockets
 from harness.systems.system import HOST, Site
-from impl.runtime.supervisor import family_of
+from impl.runtime.supervisor import with_descendants
 
 UNKNOWN = 0
 """Node id for a process that is unknown or belongs to no node."""
@@ -72,7 +72,7 @@ class BypassDetector:
         listening = sockets.tcp_sockets(
             sockets.LISTENING
         )  # first, or a node's new listener would seem to have no owner
-        held = {node: sockets.descriptors(family_of(self._processes(node))) for node in self._sites}
+        held = {node: sockets.descriptors(with_descendants(self._processes(node))) for node in self._sites}
         owners = {inode: node for node, inodes in held.items() for inode in inodes}
         listeners = _by_address(listening, owners)
         found = {*self._open_tcp(listeners, owners), *self._closed_tcp(listeners)}

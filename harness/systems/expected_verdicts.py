@@ -21,7 +21,7 @@ from harness.faults.schedule import GAP_S, LEAD_IN_S, LEAD_OUT_S
 from harness.run.params import RUNS
 from harness.systems import registry
 from impl.runtime.output import crash_guard
-from impl.runtime.shutdown import ending_with_this_process
+from impl.runtime.shutdown import parent_death_hook
 from linearizability.explanation import DRAWN_MOST
 
 ROUNDS = 5
@@ -88,7 +88,7 @@ def run_once(name: str, option: str, seed: int, duration_s: float, out: Path) ->
     command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", "--system", name]
     command += ["--option", option] if option else []
     command += ["--name", name, "--seed", str(seed), "--duration", f"{duration_s:g}", "--out", str(out)]
-    done = subprocess.run(command, capture_output=True, text=True, check=False, preexec_fn=ending_with_this_process())
+    done = subprocess.run(command, capture_output=True, text=True, check=False, preexec_fn=parent_death_hook())
     try:
         return dict(json.loads(done.stdout))
     except ValueError:

@@ -22,7 +22,7 @@ from harness.cluster.proxy import close_with_reset
 from harness.systems import sockets
 from harness.systems.bypass_detection import Bypass, BypassDetector
 from harness.systems.system import HOST, Site
-from impl.runtime.supervisor import family_of
+from impl.runtime.supervisor import with_descendants
 
 POLL_S = 0.05
 """Maximum lag between the node's listener and its advertised address."""
@@ -121,7 +121,7 @@ class SharedProxies(Links):
         return next((node for node in self._sites if end in self._held(node)), CLIENTS)
 
     def _held(self, node: int) -> set[int]:
-        return sockets.inodes(family_of(self._processes(node)))
+        return sockets.inodes(with_descendants(self._processes(node)))
 
     async def _poll_bypasses(self) -> None:
         detector = BypassDetector(self._sites, self._processes)

@@ -37,7 +37,7 @@ def test_every_name_of_a_moved_module_gives_the_same_object(old: str, new: str):
         "impl.chat.snapshot:SnapshotAbandoned",
         "impl.network.security:PeerSecurity",
         "impl.operate.members:Group",
-        "impl.quick_loop:IS_KNOWN",
+        "impl.quick_loop:IS_SUPPORTED",
         "impl.tls.certificates:CertificateFiles",
     ],
 )

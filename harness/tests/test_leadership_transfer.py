@@ -48,7 +48,7 @@ class Ended:
 def handed_over_to(log: str) -> tuple[int, int] | None:
     """Return the target and the term of the leadership transfer in a node's log, or None."""
     records = [json.loads(line) for line in log.splitlines() if line.startswith("{")]
-    output = [record for record in records if record["event"] == "leadership handed over"]
+    output = [record for record in records if record["event"] == "leadership transferred"]
     return (output[-1]["to"], output[-1]["term"]) if output else None
 
 

@@ -189,7 +189,7 @@ def test_a_node_that_is_killed_is_started_again(running: Cluster) -> None:
     os.kill(first, signal.SIGKILL)
     running.wait(lambda: running.pids()[2] != first)
     assert running.persist(2, "GET", "/v1/status")["node_id"] == 2
-    assert "node 2  killed by SIGKILL; starts again in 3 s" in running.output.read_text()
+    assert "node 2  killed by SIGKILL; restarts in 3 s" in running.output.read_text()
 
 
 def test_a_node_does_not_start_on_the_data_of_one_that_runs(running: Cluster) -> None:
@@ -205,7 +205,7 @@ def test_a_node_whose_data_goes_while_others_run_is_named_with_the_steps_that_re
     (running.folder / "cluster" / "node-2" / "data").rename(running.folder / "lost")
     os.kill(running.pids()[2], signal.SIGKILL)
     running.wait(lambda: "telegraft member remove 2 --cluster" in running.output.read_text())
-    assert "node 2  has ended: its data in" in running.output.read_text()
+    assert "node 2  exited: its data in" in running.output.read_text()
 
 
 def telegraft(*words: str, **environment: str) -> str:

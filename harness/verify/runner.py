@@ -28,8 +28,8 @@ import trio
 
 from harness.run.run_folder import make_unique
 from impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, answer
-from impl.runtime.shutdown import ended_in_order
-from impl.runtime.supervisor import exit_words
+from impl.runtime.shutdown import sigterm_as_interrupt
+from impl.runtime.supervisor import describe_exit
 from linearizability.ci_report import CheckResult, overall_verdict, write_ci_reports
 from linearizability.verdict import EXIT_CODES, Verdict
 
@@ -109,7 +109,7 @@ def _interpret(check: Check, exit_code: int, output: bytes, log: list[str]) -> t
             record = json.loads(output)
             if record["verdict"] == verdict:
                 return verdict, check.summarize(record)
-    return Verdict.UNKNOWN, Summary(f"ended without a verdict ({exit_words(exit_code)}): {last_line}")
+    return Verdict.UNKNOWN, Summary(f"ended without a verdict ({describe_exit(exit_code)}): {last_line}")
 
 
 def _tail(path: Path) -> list[str]:
@@ -176,12 +176,12 @@ class Results:
 
     def progress(self, message: str) -> None:
         minutes, seconds = divmod(int(time.monotonic() - self._started), 60)
-        ERROR.say(f"[{minutes}:{seconds:02}] {message}")
+        ERROR.write_line(f"[{minutes}:{seconds:02}] {message}")
 
     def collect(self, run_checks: Callable[[], Awaitable[None]]) -> None:
         """Call ``run_checks``. Ctrl-C and SIGTERM stop it and keep the results so far."""
         try:
-            with ended_in_order():
+            with sigterm_as_interrupt():
                 trio.run(run_checks)
         except* KeyboardInterrupt:
             self._interrupted = True
@@ -197,13 +197,13 @@ class Results:
         last_line = f"{verdict.upper()}: {totals}; {seconds:.0f} s; logs in {self.folder}"
         text = "\n".join([*_table(results), "", *self.notes, last_line])
         if as_json:
-            ERROR.say(text)
+            ERROR.write_line(text)
             checks = [asdict(result) | {"seconds": round(result.seconds, 3)} for result in results]
             record = {"verdict": verdict, "seconds": round(seconds, 3), "folder": str(self.folder), "checks": checks}
             text = json.dumps(record)
         exit_code = answer(text, EXIT_INTERRUPTED if self._interrupted else EXIT_CODES[verdict])
         for error in errors:
-            ERROR.say(f"telegraft: {error}")
+            ERROR.write_line(f"telegraft: {error}")
         return EXIT_USAGE if errors else exit_code
 
 

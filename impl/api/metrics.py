@@ -45,7 +45,7 @@ class NodeCollector(Collector):
     def collect(self) -> Iterator[Metric]:
         node, status = self.node(), self.status()
         raft = node.raft
-        driver, applying, snapshots, persistence = node.driver, node.applying, node.snapshots, node.persistence
+        driver, applier, snapshots, persistence = node.driver, node.applier, node.snapshots, node.persistence
         counters = {
             "telegraft_server_leader_changes_seen": ("Leader changes seen by this node.", driver.leader_changes),
             "telegraft_server_proposals_committed": ("The commit index.", raft.commit_index),
@@ -62,12 +62,12 @@ class NodeCollector(Collector):
             "telegraft_server_changes_completed": ("Member or leader changes completed.", node.membership.completed),
             "telegraft_server_changes_refused": ("Member or leader changes rejected.", node.membership.refused),
             "telegraft_server_changes_overtaken": ("Changes with an unknown outcome.", node.membership.overtaken),
-            "telegraft_server_reads": ("Queries answered from this node's state.", applying.queries),
+            "telegraft_server_reads": ("Queries answered from this node's state.", applier.queries),
             "telegraft_server_forwarded_requests": ("Requests forwarded to the leader.", node.requests.forwarded),
             "telegraft_server_snapshots_taken": ("Snapshots taken here.", snapshots.taken),
             "telegraft_server_snapshots_failed": ("Snapshots that failed.", snapshots.failed),
             "telegraft_server_snapshots_lost": ("Latest snapshots found corrupt or missing.", snapshots.lost),
-            "telegraft_server_snapshots_restored": ("States replaced by a received snapshot.", applying.restored),
+            "telegraft_server_snapshots_restored": ("States replaced by a received snapshot.", applier.restored),
             "telegraft_server_snapshot_sent_bytes": ("Snapshot bytes sent.", node.transfers.sent_bytes),
             "telegraft_server_snapshot_received_bytes": ("Snapshot bytes received.", node.transfers.received_bytes),
             "telegraft_server_messages_told": ("Messages queued for subscribers.", node.feed.delivered),
@@ -89,7 +89,7 @@ class NodeCollector(Collector):
             "telegraft_disk_full": ("1 while writes are blocked by a full disk.", int(node.disk_full)),
             "telegraft_server_term": ("The term of this node.", raft.term),
             "telegraft_server_proposals_pending": ("Entries in the log and not committed.", raft.uncommitted_entries),
-            "telegraft_server_apply_backlog": ("Committed entries to be applied.", applying.backlog),
+            "telegraft_server_apply_backlog": ("Committed entries to be applied.", applier.backlog),
             "telegraft_server_open_requests": ("Requests in progress.", node.requests.open),
             "telegraft_server_listeners": ("Current subscribers.", node.feed.listeners),
             "telegraft_server_snapshot_index": ("Last index in the newest snapshot.", snapshots.newest_index),
@@ -135,7 +135,7 @@ class NodeCollector(Collector):
         counters = {
             "telegraft_network_refused_streams": (
                 "Streams rejected because the peer's data directory is not the known one: replace that peer.",
-                node.admission.refused,
+                node.peer_verifier.refused,
             ),
             "telegraft_network_peer_sent_bytes": ("Bytes sent to a peer.", sent),
             "telegraft_network_peer_received_bytes": ("Bytes received from a peer.", network.received_bytes),

@@ -14,7 +14,7 @@ from typing import Annotated
 import typer
 
 from impl.cli import operator_commands as commands
-from impl.cli.plain_help import PlainGroup
+from impl.cli.options import PlainGroup
 from impl.cli.startup import run_node, run_state_machine
 from impl.runtime.output import EXIT_INTERRUPTED, EXIT_USAGE, crash_guard
 

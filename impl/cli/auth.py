@@ -11,8 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from impl.cli.options import DEFAULT_CLUSTER, TOKEN_VARIABLE, ClusterOption, operate, token
-from impl.cli.plain_help import PlainGroup
+from impl.cli.options import DEFAULT_CLUSTER, TOKEN_VARIABLE, ClusterOption, PlainGroup, operate, token
 from impl.http.wire import USER_HEADER
 
 if TYPE_CHECKING:

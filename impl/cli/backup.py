@@ -15,7 +15,7 @@ from impl.client.operator import NodeApi, OperatorError, error_from_response
 from impl.http import wire
 from impl.raft.log import RaftLog
 from impl.runtime.config import ConfigError, NodeConfig, load_config
-from impl.runtime.output import done, explain
+from impl.runtime.output import print_confirmation, report_errors
 from impl.storage.disk import RealDisk, RealFile
 from impl.storage.errors import DiskFull, FormatTooNew, SnapshotDamaged, StorageError, StorageFailed
 from impl.storage.snapshot_file import verify_snapshot
@@ -119,6 +119,6 @@ def save_offline(config_path: Path, file: Path) -> int:
     try:
         saved = save(load_config(config_path), file)
     except Exception as raised:
-        return explain(raised, (ConfigError, StorageError, StateUnusable, OSError), (StorageFailed, DiskFull))
-    done(f"{file}: everything up to entry {saved.base.index}, {saved.size_bytes:,} bytes")
+        return report_errors(raised, (ConfigError, StorageError, StateUnusable, OSError), (StorageFailed, DiskFull))
+    print_confirmation(f"{file}: everything up to entry {saved.base.index}, {saved.size_bytes:,} bytes")
     return 0

@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from impl.runtime.node_ids import MAX_NODE_ID
-from impl.runtime.output import ERROR, EXIT_USAGE, done
+from impl.runtime.output import ERROR, EXIT_USAGE, print_confirmation
 from impl.transport.peer_tls import node_name
 
 CA_DAYS = 3650
@@ -191,11 +191,11 @@ def main(folder: Path, cluster: str, nodes: list[str], *, renew: bool) -> int:
         authority = Authority(folder, cluster)
         made = [authority.renew(node_id) if renew else authority.certify(node_id, hosts) for node_id, hosts in wanted]
     except (CannotCertify, OSError) as error:
-        ERROR.say(f"telegraft: {error}")
+        ERROR.write_line(f"telegraft: {error}")
         return EXIT_USAGE
-    done("\n".join([f"{file}: {'renewed' if renew else 'certificate and key'}" for file in made]))
+    print_confirmation("\n".join([f"{file}: {'renewed' if renew else 'certificate and key'}" for file in made]))
     if not renew:
-        done(
+        print_confirmation(
             f"{authority.file}: the CA certificate, for every node (peer_ca) and client (TELEGRAFT_CA). Keep "
             f"{folder / 'ca.key'} private: it signs new node certificates"
         )

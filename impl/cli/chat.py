@@ -10,7 +10,7 @@ import trio
 from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.client.node_selection import NodeSelector
-from impl.runtime.output import ERROR, explain
+from impl.runtime.output import ERROR, report_errors
 from impl.ui.terminal.tty import CannotTalk, chat
 
 FIND_TIMEOUT_S = 5.0
@@ -32,11 +32,11 @@ def main(urls: list[str], username: str, chat_id: int | None) -> int:
     try:
         NodeSelector(urls)
     except ValueError as error:
-        return explain(error, (ValueError,), ())
+        return report_errors(error, (ValueError,), ())
     try:
         trio.run(run)
     except BaseException as error:
-        return explain(error, (CannotTalk, RequestInvalid, RequestRejected), (NotDone, OutcomeUnknown, OSError))
+        return report_errors(error, (CannotTalk, RequestInvalid, RequestRejected), (NotDone, OutcomeUnknown, OSError))
     return 0
 
 
@@ -52,7 +52,7 @@ async def all_nodes(urls: list[str], timeout_s: float) -> list[str]:
                 if trio.current_time() >= give_up_s:
                     raise
                 if not is_reported:
-                    ERROR.say(f"{error}\ntrying again; --cluster URL names other nodes")
+                    ERROR.write_line(f"{error}\ntrying again; --cluster URL names other nodes")
                 is_reported = True
                 await trio.sleep(PAUSE_S)
             else:

@@ -15,7 +15,7 @@ from impl.runtime.output import OUT
 DEFAULT_USERNAME = "ann"
 
 
-def ways_in(link: str) -> str:
+def connection_instructions(link: str) -> str:
     """Return instructions for opening a chat link or node URL, with each item to copy on its own line."""
     option = "--join" if "#" in link else "--cluster"
     return (
@@ -24,7 +24,7 @@ def ways_in(link: str) -> str:
     )
 
 
-def view_of_nodes(url: str) -> str:
+def cluster_view_instructions(url: str) -> str:
     """Return instructions for opening the cluster view in the web UI."""
     return f"See the nodes in a browser\n{url}/#nodes"
 
@@ -48,9 +48,9 @@ class ConnectionHints:
         if not self._is_printed and self._tried == self._urls.keys() and 2 * len(self._up) > len(self._urls):
             self._is_printed = True
             url = self._urls[min(self._up)]
-            OUT.say(f"{ways_in(url)}\n{view_of_nodes(url)}")
+            OUT.write_line(f"{connection_instructions(url)}\n{cluster_view_instructions(url)}")
             if self._has_program:
-                OUT.say(f"Send commands to your state machine at\n{url}/v1/state-machine/commands")
+                OUT.write_line(f"Send commands to your state machine at\n{url}/v1/state-machine/commands")
 
 
 def program() -> str:

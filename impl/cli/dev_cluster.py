@@ -33,7 +33,7 @@ from impl.cli.dev_cluster_layout import (
 )
 from impl.cli.options import URL_VARIABLE
 from impl.runtime.config import ConfigError, NodeConfig
-from impl.runtime.output import OUT, explain
+from impl.runtime.output import OUT, report_errors
 from impl.runtime.supervisor import spawn, terminate, wait_for_exit
 from impl.storage.errors import StorageError
 
@@ -91,7 +91,7 @@ async def _keep_running(
                 worked, reported = True, ""
                 ready = json.loads(line)
                 scheme = "http" if configs[node_id].http_certificate is None else "https"
-                OUT.say(f"node {node_id}  {scheme}://{ready['http']}  pid {ready['pid']}")
+                OUT.write_line(f"node {node_id}  {scheme}://{ready['http']}  pid {ready['pid']}")
                 hints.tried(node_id, is_up=True)
             await wait_for_exit([process], POLL_S)
         except BaseException:
@@ -103,19 +103,19 @@ async def _keep_running(
         if status > 0 or (status == 0 and not worked):
             why = lost_data_advice(node_id, configs) or _exit_reason(folder / "node.log", log_begins)
             if why != reported:
-                OUT.say(f"node {node_id}  {'exited' if worked else 'cannot be started'}: {why}")
+                OUT.write_line(f"node {node_id}  {'exited' if worked else 'cannot be started'}: {why}")
                 hints.tried(node_id, is_up=False)
             if not worked and why == reported:  # the same startup failure twice: give up
-                OUT.say(f"node {node_id}  stays down; once that is fixed, start it with: {start_command}")
+                OUT.write_line(f"node {node_id}  stays down; once that is fixed, start it with: {start_command}")
                 return
             if why == reported and restart:
                 await trio.sleep(RESTART_PAUSE_S)
                 continue
             reported = why
         if not restart:
-            OUT.say(f"node {node_id}  {how}; start it again with: {start_command}")
+            OUT.write_line(f"node {node_id}  {how}; start it again with: {start_command}")
             return
-        OUT.say(f"node {node_id}  {how}; restarts in {RESTART_PAUSE_S:g} s")
+        OUT.write_line(f"node {node_id}  {how}; restarts in {RESTART_PAUSE_S:g} s")
         await trio.sleep(RESTART_PAUSE_S)
 
 
@@ -125,7 +125,7 @@ async def _until_ports_are_free(config: NodeConfig, hints: ConnectionHints) -> N
     pause_s = PORT_PAUSE_MIN_S
     while why := port_in_use(config):
         if why != reported:
-            OUT.say(f"node {config.node_id}  is waiting for a port: {why}")
+            OUT.write_line(f"node {config.node_id}  is waiting for a port: {why}")
             hints.tried(config.node_id, is_up=False)
         reported = why
         await trio.sleep(pause_s)
@@ -180,13 +180,13 @@ async def run(
             f"--state-machine is for a new cluster, and the one in {data_dir} has another, or none: use another "
             "--data-dir, or change `state_machine` in every node.toml"
         )
-    OUT.say(f"{nodes} nodes, data in {data_dir}; Ctrl-C stops them")
+    OUT.write_line(f"{nodes} nodes, data in {data_dir}; Ctrl-C stops them")
     if tls:
         url, authority = next(iter(configs.values())).url, (data_dir / CERTIFICATES / "ca.pem").resolve()
-        OUT.say(f"for commands and clients: export {URL_VARIABLE}={url} TELEGRAFT_CA={authority}")
-        OUT.say("browsers warn about the nodes' certificates until they trust that CA")
+        OUT.write_line(f"for commands and clients: export {URL_VARIABLE}={url} TELEGRAFT_CA={authority}")
+        OUT.write_line("browsers warn about the nodes' certificates until they trust that CA")
     if warning := ephemeral_port_warning(configs):
-        OUT.say(warning)
+        OUT.write_line(warning)
     urls = {node_id: config.url for node_id, config in configs.items()}
     hints = ConnectionHints(urls, has_program=any(config.state_machine for config in configs.values()))
     # Keep the receiver open throughout, so that a second signal cannot interrupt shutdown and leave nodes running.
@@ -195,7 +195,7 @@ async def run(
 
             async def stop_on_signal() -> None:
                 await anext(aiter(signals))
-                OUT.say("stopping")
+                OUT.write_line("stopping")
                 nursery.cancel_scope.cancel()
 
             nursery.start_soon(stop_on_signal)
@@ -203,7 +203,7 @@ async def run(
                 for node_id in configs:
                     folder = node_folder(data_dir, node_id)
                     if why := lost_data_advice(node_id, configs):
-                        OUT.say(f"node {node_id}  cannot be started: {why}")
+                        OUT.write_line(f"node {node_id}  cannot be started: {why}")
                         hints.tried(node_id, is_up=False)
                     else:
                         supervisors.start_soon(
@@ -217,5 +217,5 @@ def main(nodes: int, data_dir: Path, http_port: int | None, peer_port: int | Non
     try:
         trio.run(partial(run, nodes, data_dir, http_port, peer_port, **options))
     except Exception as raised:
-        return explain(raised, (ClusterError, ConfigError, StorageError, OSError), ())
+        return report_errors(raised, (ClusterError, ConfigError, StorageError, OSError), ())
     return 0

@@ -17,7 +17,7 @@ import tomli_w
 
 from impl.cli.init import format_node
 from impl.runtime.config import NodeConfig, load_config, parse_address
-from impl.runtime.ports import TIME_WAIT_MESSAGE, outgoing_ports, taken_by
+from impl.runtime.ports import TIME_WAIT_MESSAGE, ephemeral_ports, port_conflict
 from impl.storage.identity import IDENTITY_FILE
 
 HOST = "127.0.0.1"
@@ -114,7 +114,7 @@ def check_ports(configs: Mapping[int, Mapping[str, Any]], http_port: int, peer_p
     for config in configs.values():
         for use, option in (("http", "--http-port"), ("peer", "--peer-port")):
             try:
-                taken = taken_by(*parse_address(config[use]))
+                taken = port_conflict(*parse_address(config[use]))
                 why = f"it is {taken}, or" if taken not in ("", TIME_WAIT_MESSAGE) else ""
             except OSError as error:
                 why = f"{error.strerror}:"
@@ -130,14 +130,14 @@ def port_in_use(config: NodeConfig) -> str:
     errors with an address."""
     for use, address in (("http", config.http), ("peer", config.peer)):
         with suppress(OSError):
-            if taken := taken_by(*parse_address(address)):
+            if taken := port_conflict(*parse_address(address)):
                 return f"its {use} address {address} is {taken}"
     return ""
 
 
 def ephemeral_port_warning(configs: Mapping[int, NodeConfig]) -> str:
     """Return a warning for the first node port in the ephemeral port range, or an empty string."""
-    outgoing = outgoing_ports()
+    outgoing = ephemeral_ports()
     for config in configs.values():
         for address in (config.http, config.peer):
             if (port := parse_address(address)[1]) in outgoing:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from impl.raft.configuration import founding
+from impl.raft.configuration import initial_configuration
 from impl.raft.messages import Base
 from impl.runtime.config import ConfigError, NodeConfig, load_config
-from impl.runtime.output import done, explain
+from impl.runtime.output import print_confirmation, report_errors
 from impl.storage.disk import RealDisk
 from impl.storage.errors import DiskFull, StorageError, StorageFailed
 from impl.storage.identity import Identity, new_incarnation
@@ -25,7 +25,7 @@ def format_node(config: NodeConfig, *, join: bool, segment_bytes: int = DEFAULT_
         advice = "start it, then add it: telegraft member add --cluster URL-OF-ANY-MEMBER URL-OF-THIS-NODE"
     else:
         owner = Identity(config.cluster, config.node_id)
-        base = Base(configuration=founding(config.voters))
+        base = Base(configuration=initial_configuration(config.voters))
         others = ", ".join(str(voter) for voter in config.voters if voter != config.node_id)
         advice = f"it bootstraps cluster {config.cluster!r} " + (
             f"together with nodes {others}" if others else "alone; to join an existing cluster, format with --join"
@@ -37,7 +37,7 @@ def format_node(config: NodeConfig, *, join: bool, segment_bytes: int = DEFAULT_
 def main(config_path: Path, *, join: bool) -> int:
     """Run ``telegraft init`` and return the exit status."""
     try:
-        done(format_node(load_config(config_path), join=join))
+        print_confirmation(format_node(load_config(config_path), join=join))
     except Exception as raised:
-        return explain(raised, (ConfigError, StorageError), (StorageFailed, DiskFull))
+        return report_errors(raised, (ConfigError, StorageError), (StorageFailed, DiskFull))
     return 0

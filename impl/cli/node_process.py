@@ -37,11 +37,11 @@ from impl.http.limits import REQUEST_TIMEOUT_S
 from impl.http.server import CONNECTIONS_MAX, REFUSALS_MAX, STREAMS_MAX, CannotListen, serve
 from impl.raft import ProtocolViolation
 from impl.runtime import event_loop
-from impl.runtime.checksum import HOW_TO_BE_FAST, slowness
+from impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
 from impl.runtime.config import ConfigError, NodeConfig, is_loopback, load_config
-from impl.runtime.file_limit import OWN_FILES, open_file_limit
+from impl.runtime.file_limit import RESERVED_FILES, open_file_limit
 from impl.runtime.log_config import configure_logging
-from impl.runtime.output import OUT, explain
+from impl.runtime.output import OUT, report_errors
 from impl.storage.disk import RealDisk
 from impl.storage.errors import DiskFull, SnapshotMissing, StorageError, StorageFailed
 from impl.transport.peer_tls import PeerSecurity, peer_security
@@ -91,7 +91,7 @@ class SteadyClock:
         return (self._offset_ns + self._monotonic_ns()) // 1_000_000
 
 
-def raise_open_file_limit(wanted: int = CONNECTIONS_MAX + STREAMS_MAX + REFUSALS_MAX + OWN_FILES) -> None:
+def raise_open_file_limit(wanted: int = CONNECTIONS_MAX + STREAMS_MAX + REFUSALS_MAX + RESERVED_FILES) -> None:
     """Raise the open-file limit to ``wanted``, and log a warning if that fails."""
     limit = open_file_limit(wanted)
     if limit < wanted:
@@ -105,8 +105,8 @@ def raise_open_file_limit(wanted: int = CONNECTIONS_MAX + STREAMS_MAX + REFUSALS
 
 def warn_about_slow_checksums() -> None:
     """Log an error if the checksum implementation is too slow for a busy cluster."""
-    if problem := slowness():
-        log.error(problem, do=HOW_TO_BE_FAST)
+    if problem := slow_checksum_warning():
+        log.error(problem, do=SLOW_CHECKSUM_ADVICE)
 
 
 def hand_over_timeout_s(config: NodeConfig) -> float:
@@ -225,7 +225,7 @@ def _print_ready(config: NodeConfig) -> None:
         "peer": config.peer,
         "pid": os.getpid(),
     }
-    OUT.say(json.dumps(ready))
+    OUT.write_line(json.dumps(ready))
     gc.freeze()  # startup objects are permanent, and scanning them would pause the node for 50 ms or more
     gc.set_threshold(*GARBAGE_THRESHOLDS)
 
@@ -246,5 +246,5 @@ def main(config_path: Path, *, node_class: type[ChatNode] = ChatNode) -> int:
         warn_about_plaintext(config)
         trio.run(run_node, config, node_class)
     except BaseException as raised:
-        return explain(raised, OPERATOR_ERRORS, FATAL_ERRORS)
+        return report_errors(raised, OPERATOR_ERRORS, FATAL_ERRORS)
     return 0

@@ -10,11 +10,10 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from impl.cli import auth
-from impl.cli.options import DEFAULT_CLUSTER, URL_VARIABLE, ClusterOption, JsonOption, operate
-from impl.cli.plain_help import PlainGroup
+from impl.cli.options import DEFAULT_CLUSTER, URL_VARIABLE, ClusterOption, JsonOption, PlainGroup, operate
 from impl.runtime.node_ids import MAX_NODE_ID
-from impl.runtime.output import ERROR, EXIT_USAGE, answer, done
-from impl.runtime.shutdown import ended_in_order
+from impl.runtime.output import ERROR, EXIT_USAGE, print_confirmation, print_result
+from impl.runtime.shutdown import sigterm_as_interrupt
 
 if TYPE_CHECKING:
     from impl.cli.members import ClusterAdmin
@@ -74,7 +73,7 @@ def _require_cryptography() -> None:
     from importlib.util import find_spec
 
     if find_spec("cryptography") is None:
-        ERROR.say("telegraft: creating certificates requires an optional package: pip install cryptography")
+        ERROR.write_line("telegraft: creating certificates requires an optional package: pip install cryptography")
         raise typer.Exit(EXIT_USAGE)
 
 
@@ -149,7 +148,7 @@ def _operate(url: str, work: Callable[[ClusterAdmin], Awaitable[object]], *, for
     """Run a membership operation against a running cluster."""
     from impl.cli.members import ClusterAdmin
 
-    operate(url, lambda api: work(ClusterAdmin(api, ERROR.say, force=force)))
+    operate(url, lambda api: work(ClusterAdmin(api, ERROR.write_line, force=force)))
 
 
 @member_app.command("list")
@@ -159,7 +158,7 @@ def list_members(cluster: ClusterOption = DEFAULT_CLUSTER, as_json: JsonOption =
 
     async def work(group: ClusterAdmin) -> None:
         seen = await group.look()
-        raise typer.Exit(answer(json.dumps(seen) if as_json else table(seen)))
+        raise typer.Exit(print_result(json.dumps(seen) if as_json else table(seen)))
 
     _operate(cluster, work)
 
@@ -226,14 +225,14 @@ def backup(
     from impl.cli.backup import download, save_offline
 
     if file.exists():
-        ERROR.say(f"telegraft: {file} exists: choose another name")
+        ERROR.write_line(f"telegraft: {file} exists: choose another name")
         raise typer.Exit(EXIT_USAGE)
     if config is not None:
         raise typer.Exit(save_offline(config, file))
 
     async def work(api: NodeApi) -> None:
         index, size_bytes = await download(api, file, fresh=fresh)
-        done(f"{file}: everything up to entry {index}, {size_bytes:,} bytes")
+        print_confirmation(f"{file}: everything up to entry {index}, {size_bytes:,} bytes")
 
     operate(cluster, work)
 
@@ -303,7 +302,7 @@ def doctor(
         return
     from impl.cli.doctor import report as doctor
 
-    with ended_in_order():  # so that a signal removes the temporary copy of the state
+    with sigterm_as_interrupt():  # so that a signal removes the temporary copy of the state
         status = doctor.main(data_dir, as_json=as_json, aside=set_aside, config=config, compare_state=compare_state)
     raise typer.Exit(status)
 

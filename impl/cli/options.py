@@ -1,12 +1,14 @@
-"""Options and helpers shared by the commands that connect to a running cluster."""
+"""Options, help formatting and cluster access that several commands share."""
 
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
+from typer.core import TyperGroup
 
 from impl.runtime.output import ERROR, EXIT_FAILED, EXIT_USAGE
 
@@ -54,7 +56,7 @@ def operate(url: str, work: Callable[[NodeApi], Awaitable[object]], *, in_sessio
     try:
         trio.run(run)
     except (InvalidUrl, CertificateUnusable) as error:
-        ERROR.say(f"telegraft: {error}")
+        ERROR.write_line(f"telegraft: {error}")
         raise typer.Exit(EXIT_USAGE) from error
     except OperatorError as error:
         words = str(error)
@@ -63,5 +65,17 @@ def operate(url: str, work: Callable[[NodeApi], Awaitable[object]], *, in_sessio
             words = f"{NO_SESSION[error.reason]}: export {TOKEN_VARIABLE}=$(telegraft auth log-in USERNAME{named})"
         elif url == DEFAULT_CLUSTER:
             words += f". The default node is {url}; use `--cluster URL` to choose another"
-        ERROR.say(f"telegraft: {words}")
+        ERROR.write_line(f"telegraft: {words}")
         raise typer.Exit(EXIT_FAILED) from error
+
+
+class PlainGroup(TyperGroup):
+    """A command group that shows each subcommand's first sentence in full, where Typer would truncate it.
+
+    Its help is plain text, because importing ``rich`` would double the time that ``--help`` takes.
+    """
+
+    def format_commands(self, ctx: Any, formatter: Any) -> None:
+        commands = ((name, self.get_command(ctx, name)) for name in self.list_commands(ctx))
+        with formatter.section("Commands"):
+            formatter.write_dl([(name, one.get_short_help_str(sys.maxsize)) for name, one in commands if one])

@@ -25,10 +25,10 @@ from impl.chat.node.data_directory import DATABASE
 from impl.chat.store.database import Origin, StateUnusable, check_sqlite_version, open_reader
 from impl.chat.store.logical_state import RETENTION_MS
 from impl.chat.store.snapshots import SnapshotUnusable, StateSnapshot, prepare_state
-from impl.raft.configuration import founding
+from impl.raft.configuration import initial_configuration
 from impl.raft.messages import Base, Configuration, HardState, NodeId
 from impl.runtime.config import ConfigError, NodeConfig, load_config
-from impl.runtime.output import done, explain
+from impl.runtime.output import print_confirmation, report_errors
 from impl.storage.disk import Disk, RealDisk
 from impl.storage.errors import DiskFull, SnapshotDamaged, StorageError, StorageFailed
 from impl.storage.identity import IDENTITY_FILE, LOCK_FILE, Identity
@@ -160,7 +160,7 @@ def digest_of(backup: Path) -> bytes:
 
 def members_of(config: NodeConfig, digest: bytes) -> Configuration:
     """Return the new cluster's configuration, with incarnations derived from its name and the backup's digest."""
-    group = founding(config.voters)
+    group = initial_configuration(config.voters)
 
     def incarnation(node_id: NodeId) -> int:
         named = hashlib.blake2b(f"{config.cluster} {node_id} ".encode() + digest, digest_size=8).digest()
@@ -202,10 +202,12 @@ def main(config_path: Path, backup: Path, *, same_name: bool) -> int:
         config = load_config(config_path)
         made = restore(config, backup, same_name=same_name)
     except Exception as raised:
-        return explain(raised, (CannotRestore, ConfigError, StateUnusable, StorageError), (StorageFailed, DiskFull))
+        return report_errors(
+            raised, (CannotRestore, ConfigError, StateUnusable, StorageError), (StorageFailed, DiskFull)
+        )
     others = [voter for voter in made.voters if voter != config.node_id]
     also = f"; do the same for nodes {', '.join(map(str, others))} with the same backup" if others else ""
-    done(
+    print_confirmation(
         f"{config.data_dir} holds the state of cluster {made.cluster_before!r} up to entry {made.index}, as node "
         f"{config.node_id} of cluster {config.cluster!r}{also}; then start"
     )

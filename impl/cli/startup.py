@@ -26,7 +26,7 @@ def without_garbage_collection() -> Iterator[None]:
 
 
 @contextmanager
-def quick_imports() -> Iterator[None]:
+def fast_imports() -> Iterator[None]:
     """Speed up the imports of a node: no garbage collection, and no search for pydantic plugins."""
     os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")  # it would scan every installed distribution
     with without_garbage_collection():
@@ -35,7 +35,7 @@ def quick_imports() -> Iterator[None]:
 
 def run_node(config: str, *, end_with_parent: bool = False, parent_id: int | None = None) -> int:
     """Run a node from its configuration file until it stops, and return the exit code."""
-    with quick_imports():
+    with fast_imports():
         from impl.cli import node_process
         from impl.runtime import shutdown
     if end_with_parent:
@@ -45,7 +45,7 @@ def run_node(config: str, *, end_with_parent: bool = False, parent_id: int | Non
 
 def run_state_machine(data_dir: str, *, parent_id: int | None = None) -> int:
     """Run a node's state machine in this process until it or the parent stops, and return the exit code."""
-    with quick_imports():
+    with fast_imports():
         from impl.chat.out_of_process import server
         from impl.runtime import shutdown
     if parent_id is not None:

@@ -32,7 +32,7 @@ import structlog
 import trio
 
 from impl.node.admission_control import count_within_bytes
-from impl.node.disk_io import RETRY_S, DiskRoom, RunBlocking
+from impl.node.disk_io import RETRY_S, DiskMonitor, RunBlocking
 from impl.node.futures import DeadlineExceeded, Future, Futures, Tokens
 from impl.node.service import NotDone
 from impl.node.state_machine import Application, StateMachine
@@ -60,14 +60,14 @@ COMMIT_PERIOD_S = 0.25
 """Maximum time that a transaction stays open."""
 
 WRITER = "state machine"
-"""The state machine's name in ``DiskRoom``."""
+"""The state machine's name in ``DiskMonitor``."""
 
 T = TypeVar("T")
 M = TypeVar("M", bound=StateMachine)
 log = structlog.get_logger()
 
 
-class ApplyingStatistics(msgspec.Struct, frozen=True):
+class ApplierStatistics(msgspec.Struct, frozen=True):
     """Counters since the start of the process."""
 
     queries: int  # answered
@@ -85,7 +85,7 @@ class _WaitingQuery(msgspec.Struct, frozen=True, order=True):
     future: Future[Any]
 
 
-class Applying(Generic[M]):
+class Applier(Generic[M]):
     """The state machine, and the entries, queries and jobs that wait for it."""
 
     def __init__(
@@ -93,7 +93,7 @@ class Applying(Generic[M]):
         machine: M,
         restore: Callable[[M, Base], None],
         run_blocking: RunBlocking,
-        room: DiskRoom,
+        room: DiskMonitor,
         tokens: Tokens,
         applied: Callable[[Sequence[Entry], Sequence[Any]], None],
         restored: Callable[[Base], None],
@@ -356,8 +356,8 @@ class Applying(Generic[M]):
         """Close the state machine, flushing all applied entries to its file."""
         self.machine.close()
 
-    def statistics(self) -> ApplyingStatistics:
-        return ApplyingStatistics(
+    def statistics(self) -> ApplierStatistics:
+        return ApplierStatistics(
             queries=self._answered,
             restored=self._restored,
             backlog=len(self._entries),

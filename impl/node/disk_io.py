@@ -2,7 +2,7 @@
 
 When the log or the state machine finds the disk full, it keeps its data and retries; reads of applied entries continue.
 The core is notified when the first writer runs out of space and when all have recovered. Code that reads files on the
-event loop must check ``DiskRoom.may_hang`` first, or a hanging disk would stall the whole node.
+event loop must check ``DiskMonitor.may_hang`` first, or a hanging disk would stall the whole node.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class RunBlocking(Protocol):
     async def __call__(self, function: Callable[..., T], /, *arguments: Any) -> T: ...
 
 
-class InThread:
+class ThreadPool:
     """A thread pool for the node's files. In trio's shared pool, other work such as DNS lookups may hang."""
 
     def __init__(self, threads: int) -> None:
@@ -43,7 +43,7 @@ class InThread:
         return await trio.to_thread.run_sync(function, *arguments, limiter=self._limiter)
 
 
-class DiskRoom:
+class DiskMonitor:
     """Tracks which writers wait for disk space, and whether the disk is responsive."""
 
     def __init__(self, post: Callable[[Event], None]) -> None:

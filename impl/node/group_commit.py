@@ -21,7 +21,7 @@ import msgspec
 import structlog
 
 from impl.node.admission_control import MAX_GROUP_BYTES, count_within_bytes
-from impl.node.disk_io import DiskRoom
+from impl.node.disk_io import DiskMonitor
 from impl.node.worker_thread import Worker
 from impl.raft.events import Event, Persist, Persisted
 from impl.raft.messages import Base, Entry, HardState
@@ -53,7 +53,7 @@ class LogWriter:
         self,
         wal: Wal,
         disk: Worker,
-        room: DiskRoom,
+        room: DiskMonitor,
         post: Callable[[Event], None],
         clock_s: Callable[[], float] = time.monotonic,
     ) -> None:

@@ -80,7 +80,7 @@ def member_at(index: int, configuration: Configuration, node_id: NodeId) -> Memb
     return MemberAt(index, member.incarnation if member is not None else 0)
 
 
-class AdmissionStatistics(msgspec.Struct, frozen=True):
+class PeerVerifierStatistics(msgspec.Struct, frozen=True):
     """Counters since the start of the process."""
 
     pins: int  # recorded directories (gauge)
@@ -88,7 +88,7 @@ class AdmissionStatistics(msgspec.Struct, frozen=True):
     superseded: bool  # peers know another directory for this node
 
 
-class Admission:
+class PeerVerifier:
     """Accepts or rejects incoming peer streams."""
 
     def __init__(
@@ -209,7 +209,7 @@ class Admission:
                 do=REPLACE_ADVICE.format(node_id=own[0]),
             )
 
-    def statistics(self) -> AdmissionStatistics:
-        return AdmissionStatistics(
+    def statistics(self) -> PeerVerifierStatistics:
+        return PeerVerifierStatistics(
             pins=len(self._pins.all), refused=dict(sorted(self._refused.items())), superseded=self.superseded
         )

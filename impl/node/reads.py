@@ -19,7 +19,7 @@ from typing import Any, Final, TypeAlias
 import msgspec
 import trio
 
-from impl.node.applier import Applying
+from impl.node.applier import Applier
 from impl.node.driver import Driver
 from impl.node.futures import DeadlineExceeded, Futures, Tokens
 from impl.node.service import Consistency, NotDone
@@ -48,10 +48,10 @@ class ReadsStatistics(msgspec.Struct, frozen=True):
 class Reads:
     """The reads in progress on this node."""
 
-    def __init__(self, driver: Driver, applying: Applying[Any], tokens: Tokens) -> None:
+    def __init__(self, driver: Driver, applier: Applier[Any], tokens: Tokens) -> None:
         self._stored = Wakeup()
         self._driver = driver
-        self._applying = applying
+        self._applier = applier
         self._futures: Futures[int] = Futures(tokens)
         self._confirmed = self._refused = self._stale = 0
 
@@ -65,7 +65,7 @@ class Reads:
         else:
             index = await self.read_index(deadline, lease=consistency == "lease")
         try:
-            return await self._applying.query(query, index, deadline)
+            return await self._applier.query(query, index, deadline)
         except DeadlineExceeded:
             problem = "this node is behind and did not reach the read index in time"
             raise NotDone("read-timeout", problem) from None

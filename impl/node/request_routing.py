@@ -147,7 +147,7 @@ class RequestRouter:
 
     # --- client requests ---------------------------------------------------------------------------------------------
 
-    def at_leader(
+    def run_on_leader(
         self, kind: RequestKind[Q, A], request: Q, deadline: float, failed: Exception | None = None
     ) -> Coroutine[Any, Any, A]:
         """Execute a request on the leader, with retries. Raises ``NotDone`` or ``OutcomeUnknown``. ``failed`` is the
@@ -172,7 +172,7 @@ class RequestRouter:
 
         An attempt may raise ``NotDone``, ``OutcomeUnknown`` or ``LeaderChanged``; with ``has_effect``, an overtaken one
         may have been applied. ``count`` is the number of client requests represented. For ``failed``, see
-        ``at_leader``.
+        ``run_on_leader``.
         """
         # A request that has failed once was admitted before. It may be in a log, and must not be refused as not done.
         if failed is None and self.open + count > self.max_open:

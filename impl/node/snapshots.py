@@ -24,7 +24,7 @@ import msgspec
 import structlog
 import trio
 
-from impl.node.applier import Applying
+from impl.node.applier import Applier
 from impl.node.disk_io import RunBlocking
 from impl.node.driver import Driver
 from impl.node.service import NotDone
@@ -64,7 +64,7 @@ class SnapshotStatistics(msgspec.Struct, frozen=True):
     entries_since: int  # applied since the newest
 
 
-class Snapshotting:
+class Snapshotter:
     """Takes, retains and reads the snapshots of one node."""
 
     def __init__(
@@ -72,7 +72,7 @@ class Snapshotting:
         store: SnapshotStore,
         policy: SnapshotPolicy,
         driver: Driver,
-        applying: Applying[Any],
+        applier: Applier[Any],
         run_blocking: RunBlocking,
         transfers: SnapshotTransfers,
         newest: Snapshot | None,
@@ -80,12 +80,12 @@ class Snapshotting:
         self._store = store
         self._policy = policy
         self._driver = driver
-        self._applying = applying
+        self._applier = applier
         self._run_blocking = run_blocking
         self._transfers = transfers
         self.newest = newest
         """The newest snapshot that is complete on this node."""
-        self._entries_since = applying.applied_index - (newest.base.index if newest is not None else 0)
+        self._entries_since = applier.applied_index - (newest.base.index if newest is not None else 0)
         self._bytes_since = 0
         self._due = trio.Event()
         self._taking = trio.Lock()
@@ -141,7 +141,7 @@ class Snapshotting:
         """Take a snapshot and compact the log. Return the newest snapshot, or None on failure."""
         async with self._taking:
             started = trio.current_time()
-            state = await self._applying.between_batches(
+            state = await self._applier.between_batches(
                 lambda machine: machine.open_snapshot(), lambda unread: unread.close()
             )
             try:
@@ -208,7 +208,7 @@ class Snapshotting:
         self.newest = snapshot
         self._is_lost = False
         self._transfers.reverify_all()
-        self._entries_since = max(self._applying.applied_index - snapshot.base.index, 0)
+        self._entries_since = max(self._applier.applied_index - snapshot.base.index, 0)
         self._bytes_since = 0
 
     async def remove_older(self) -> None:
@@ -231,7 +231,7 @@ class Snapshotting:
         error the background task is made to retry and hit it too."""
         try:
             return await self.take()
-        except self._applying.storage_errors:
+        except self._applier.storage_errors:
             self._schedule_snapshot()
             return None
 

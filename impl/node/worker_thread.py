@@ -38,7 +38,7 @@ class Worker(Protocol):
         ...
 
 
-class OwnThread:
+class WorkerThread:
     """A ``Worker`` and ``RunBlocking`` backed by one thread, which starts on first use."""
 
     def __init__(self, name: str, cancel_timeout_s: float = math.inf) -> None:

@@ -14,7 +14,7 @@ number.
 """
 
 from impl.raft.core import Core
-from impl.raft.errors import ProtocolViolation
+from impl.raft.events import ProtocolViolation
 from impl.raft.invariants import CheckedCore
 from impl.raft.messages import NO_OP
 from impl.raft.settings import PeerStatistics, Role, Settings, Statistics

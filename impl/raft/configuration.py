@@ -24,7 +24,7 @@ class BadChange(ValueError):
     """The requested configuration is never valid; the message says why."""
 
 
-def founding(voters: Iterable[NodeId]) -> Configuration:
+def initial_configuration(voters: Iterable[NodeId]) -> Configuration:
     """Return the bootstrap configuration: voters only, with first incarnations and no addresses."""
     ids = tuple(sorted(voters))
     return Configuration(tuple(Member(node_id) for node_id in ids), ids)

@@ -10,8 +10,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 
-from impl.raft.errors import ProtocolViolation
-from impl.raft.events import Persist
+from impl.raft.events import Persist, ProtocolViolation
 from impl.raft.messages import Base, Entry, HardState, Message
 
 MAX_HELD_MESSAGES = 1024

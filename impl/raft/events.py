@@ -261,3 +261,10 @@ class Effects(msgspec.Struct):
     chunks: list[SendChunk] = []
     store: list[StoreChunk] = []
     configuration: Configuration | None = None  # in force from now on
+
+
+class ProtocolViolation(AssertionError):
+    """A Raft safety rule is broken: two leaders in a term, or a committed entry about to be replaced.
+
+    The node must stop: otherwise it would serve from a state that is known to be wrong.
+    """

@@ -16,8 +16,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from impl.raft.errors import ProtocolViolation
-from impl.raft.events import ChunkStored, ReadReady, StoreChunk, Token
+from impl.raft.events import ChunkStored, ProtocolViolation, ReadReady, StoreChunk, Token
 from impl.raft.messages import (
     NO_ROUND,
     NOBODY,
@@ -29,7 +28,7 @@ from impl.raft.messages import (
     ReadIndex,
     ReadIndexResponse,
 )
-from impl.raft.read_index_requests import Questions
+from impl.raft.read_index_requests import ReadIndexRequests
 
 if TYPE_CHECKING:
     from impl.raft.core import Core
@@ -42,7 +41,7 @@ class Follower:
         self._core = core
         self._log = core.log
         self._settings = core.settings
-        self._questions = Questions(core.settings)
+        self._read_requests = ReadIndexRequests(core.settings)
         self.receiving: InstallSnapshot | None = None
         """The latest chunk of an incomplete snapshot, without its data."""
 
@@ -193,19 +192,19 @@ class Follower:
 
     @property
     def pending_reads(self) -> int:
-        return self._questions.pending
+        return self._read_requests.pending
 
     def read(self, tokens: Sequence[Token]) -> None:
         if self._core.leader_id == NOBODY:
             for token in tokens:
                 self._core.refuse(token, "not-leader")
             return
-        for token in self._questions.add(tokens):
+        for token in self._read_requests.add(tokens):
             self._core.refuse(token, "overloaded")
         self._ask_leader()
 
     def _ask_leader(self) -> None:
-        context = self._questions.begin()
+        context = self._read_requests.begin()
         if context is not None:
             self._core.effects.send.append(
                 ReadIndex(
@@ -222,7 +221,7 @@ class Follower:
         """Handle a read-index response, ignoring those meant for an earlier process of this node."""
         if message.run_id != self._settings.run_id:
             return
-        tokens = self._questions.answered(message.context)
+        tokens = self._read_requests.answered(message.context)
         if message.granted:
             self._core.effects.reads.extend(ReadReady(token, message.index) for token in tokens)
         else:
@@ -233,12 +232,12 @@ class Follower:
     @property
     def ticks_to_read_timeout(self) -> int:
         """The number of ticks after which a read is refused if the leader does not answer."""
-        return self._questions.remaining_ticks
+        return self._read_requests.remaining_ticks
 
     def tick(self, count: int) -> None:
-        for token in self._questions.tick(count):
+        for token in self._read_requests.tick(count):
             self._core.refuse(token, "read-timeout")
 
     def leader_changed(self) -> None:
-        for token in self._questions.drop():
+        for token in self._read_requests.drop():
             self._core.refuse(token, "lost-leadership")

@@ -14,8 +14,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from impl.raft.core import Core
-from impl.raft.errors import ProtocolViolation
-from impl.raft.events import Effects, Event
+from impl.raft.events import Effects, Event, ProtocolViolation
 from impl.raft.messages import CONFIGURATION, NOBODY, NodeId
 
 

@@ -18,6 +18,7 @@ from collections.abc import Sequence
 from itertools import accumulate
 
 from impl.raft.configuration import configuration_of
+from impl.raft.events import ProtocolViolation
 from impl.raft.messages import CONFIGURATION, Base, Configuration, Entry
 
 
@@ -219,3 +220,31 @@ class RaftLog:
         while self._open and self._open[0][0] <= sequence:
             _, last = self._open.popleft()
             self.stable = max(self.stable, last)
+
+
+def check_recovered(log: RaftLog, term: int, applied_index: int, snapshot: Base | None) -> None:
+    """Raise ``ProtocolViolation`` if the recovered log, term, applied index and snapshot are inconsistent.
+
+    A partial restore, or one from backups of different ages, yields a state that no correct member ever had. Starting
+    from it could contradict earlier votes and acknowledgments.
+    """
+    if applied_index > log.last_index:
+        raise ProtocolViolation(
+            f"the state machine has applied entry {applied_index} but the log ends at {log.last_index}: "
+            "the log was lost or replaced; restore both from the same backup, or rejoin as a new node"
+        )
+    if applied_index < log.base.index:
+        raise ProtocolViolation(
+            f"the state machine has applied entry {applied_index} but the log begins after {log.base.index}: "
+            "rebuild the state from the newest snapshot, or rejoin as a new node"
+        )
+    if log.last_term > term:
+        raise ProtocolViolation(
+            f"the log ends with an entry of term {log.last_term} but the node remembers only term "
+            f"{term}: its vote may be lost too; restore both from the same backup, or rejoin as a new node"
+        )
+    if log.base.index > (snapshot.index if snapshot else 0):
+        raise ProtocolViolation(
+            f"the log begins after entry {log.base.index}, and no snapshot holds what was before: restore both "
+            "from the same backup, or rejoin as a new node"
+        )

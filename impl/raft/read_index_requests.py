@@ -13,7 +13,7 @@ from impl.raft.events import Token
 from impl.raft.settings import Settings
 
 
-class Questions:
+class ReadIndexRequests:
     """The reads of one follower that wait for its leader."""
 
     def __init__(self, settings: Settings) -> None:

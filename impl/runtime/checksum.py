@@ -1,7 +1,7 @@
 """Provides CRC-32C, the checksum of all files and messages. No other module imports the library.
 
 ``google-crc32c`` uses the CPU's instruction if its C extension is installed. Otherwise it falls back to Python, which
-is about 1,000 times slower; commands for which this matters print the warning of ``slowness`` once.
+is about 1,000 times slower; commands for which this matters print the warning of ``slow_checksum_warning`` once.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import warnings
 from collections.abc import Callable
 
 with warnings.catch_warnings():
-    warnings.simplefilter("ignore", RuntimeWarning)  # ``slowness`` gives a better message
+    warnings.simplefilter("ignore", RuntimeWarning)  # ``slow_checksum_warning`` gives a better message
     import google_crc32c
 
 crc32c: Callable[[bytes], int] = google_crc32c.value
@@ -19,13 +19,13 @@ crc32c: Callable[[bytes], int] = google_crc32c.value
 extend_crc32c: Callable[[int, bytes], int] = google_crc32c.extend
 """Return the checksum after appending bytes to data with the given checksum."""
 
-HOW_TO_BE_FAST = (
+SLOW_CHECKSUM_ADVICE = (
     "install google-crc32c with its C extension: use a Python for which it has a wheel, or build it with a C "
     "compiler and libcrc32c"
 )
 
 
-def slowness() -> str:
+def slow_checksum_warning() -> str:
     """Return a warning if checksums use the slow Python fallback, otherwise an empty string."""
     if google_crc32c.implementation == "c":
         return ""

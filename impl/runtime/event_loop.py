@@ -53,7 +53,7 @@ _WAIT = object()
 
 _wait_for_trio = trio.lowlevel.wait_task_rescheduled
 
-IS_KNOWN = hasattr(select, "epoll") and trio.__version__.startswith(TRIO_RELEASES)
+IS_SUPPORTED = hasattr(select, "epoll") and trio.__version__.startswith(TRIO_RELEASES)
 """Whether this platform and trio release support the inner loop."""
 
 _run: Any = threading.local()
@@ -63,7 +63,7 @@ _run: Any = threading.local()
 current_time = trio.current_time
 """A faster ``trio.current_time``, which takes four function calls and is needed several times per request."""
 
-if IS_KNOWN:
+if IS_SUPPORTED:
     from trio._core._run import GLOBAL_RUN_CONTEXT as _run  # private API, see the module docstring
     from trio._core._run import SystemClock
 
@@ -81,12 +81,12 @@ def install() -> bool:
             trio=trio.__version__,
             supported=[f"{release}*" for release in TRIO_RELEASES],
         )
-    elif IS_KNOWN and _current_loop() is None:
+    elif IS_SUPPORTED and _current_loop() is None:
         _run.inner_loop = InnerLoop()
         if isinstance(_run.runner.clock, SystemClock):
             _run.clock_offset_s = _run.runner.clock.offset
         trio.lowlevel.add_instrument(_run.inner_loop)
-    return IS_KNOWN
+    return IS_SUPPORTED
 
 
 def _current_loop() -> InnerLoop | None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 import sys
 
-OWN_FILES = 128
+RESERVED_FILES = 128
 """File descriptors that a node needs in addition to client connections: two streams for each of 32 members, log
 segments, snapshots, the database, the standard streams and the event loop."""
 

@@ -6,8 +6,8 @@ running in that case (``impl.node.disk_io``). So nodes and supervisors write thr
 counts lines that cannot be written. It bypasses Python's buffers, so a failed write is not retried at interpreter exit.
 A truncated line is terminated before the next one, so that a reader of JSON lines loses only that line.
 
-A command whose purpose is its output fails if that cannot be written (``answer``). A command that has changed something
-falls back to standard error (``done``).
+A command whose purpose is its output fails if that cannot be written (``print_result``). A command that has changed
+something falls back to standard error (``print_confirmation``).
 
 A stream without a file descriptor, such as one captured by a test, is written through its ``write`` method.
 """
@@ -64,7 +64,7 @@ class Stream:
     def flush(self) -> None:
         """Do nothing, since the stream is unbuffered."""
 
-    def say(self, line: str) -> None:
+    def write_line(self, line: str) -> None:
         """Write one line."""
         self.write(line + "\n")
 
@@ -80,43 +80,43 @@ EXIT_CRASHED = 3
 EXIT_INTERRUPTED = 130
 
 
-def answer(text: str, status: int = 0) -> int:
+def print_result(text: str, status: int = 0) -> int:
     """Print a command's result. Return ``status``, or ``EXIT_USAGE`` if the result cannot be written."""
     lost = OUT.lost
-    OUT.say(text)
+    OUT.write_line(text)
     if OUT.lost == lost:
         return status
-    ERROR.say(f"telegraft: cannot write the result to standard output: {OUT.why}")
+    ERROR.write_line(f"telegraft: cannot write the result to standard output: {OUT.why}")
     return EXIT_USAGE
 
 
-def done(text: str) -> None:
+def print_confirmation(text: str) -> None:
     """Print a confirmation on standard output, or on standard error if that fails."""
     lost = OUT.lost
-    OUT.say(text)
+    OUT.write_line(text)
     if OUT.lost > lost:
-        ERROR.say(text)
+        ERROR.write_line(text)
 
 
 Errors = tuple[type[BaseException], ...]
 
 
-def explain(raised: BaseException, usage_errors: Errors, failures: Errors) -> int:
+def report_errors(raised: BaseException, usage_errors: Errors, failures: Errors) -> int:
     """Print the errors that ended a process and return its exit code: ``EXIT_FAILED`` for an interrupt or a
     ``failures`` error, ``EXIT_USAGE`` if all are ``usage_errors``. Re-raise any other error."""
-    errors = leaves(raised)
+    errors = leaf_exceptions(raised)
     if not all(isinstance(error, (*usage_errors, *failures, KeyboardInterrupt)) for error in errors):
         raise raised
     for error in errors:
         if not isinstance(error, KeyboardInterrupt):
-            ERROR.say(f"telegraft: {error}")
+            ERROR.write_line(f"telegraft: {error}")
     return EXIT_FAILED if any(isinstance(error, (*failures, KeyboardInterrupt)) for error in errors) else EXIT_USAGE
 
 
-def leaves(raised: BaseException) -> list[BaseException]:
+def leaf_exceptions(raised: BaseException) -> list[BaseException]:
     """Flatten nested exception groups into a list of exceptions."""
     if isinstance(raised, BaseExceptionGroup):
-        return [leaf for inner in raised.exceptions for leaf in leaves(inner)]
+        return [leaf for inner in raised.exceptions for leaf in leaf_exceptions(inner)]
     return [raised]
 
 

@@ -26,7 +26,7 @@ TIME_WAIT = "06"
 TIME_WAIT_MESSAGE = "in use by an outgoing connection that has ended (TIME-WAIT): wait a minute"
 
 
-def taken_by(host: str, port: int) -> str:
+def port_conflict(host: str, port: int) -> str:
     """Return a message of the form "in use by ...: ..." if the port is taken, otherwise an empty string. Raise
     ``OSError`` if binding fails for another reason."""
     with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
@@ -60,7 +60,7 @@ def _lines(table: Path) -> list[str]:
     return table.read_text(encoding="ascii").splitlines()
 
 
-def outgoing_ports() -> range:
+def ephemeral_ports() -> range:
     """Return the ephemeral port range, which the system uses for outgoing connections."""
     try:
         first, last = map(int, OUTGOING_RANGE.read_text().split())

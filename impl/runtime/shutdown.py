@@ -1,7 +1,7 @@
 """Shuts a command down gracefully on SIGTERM, and keeps child processes from outliving their parent.
 
 By default SIGTERM kills Python without running ``finally`` blocks, which leaves child processes and temporary files
-behind. ``ended_in_order`` turns it into Ctrl-C. SIGKILL cannot be handled, but a child that has called
+behind. ``sigterm_as_interrupt`` turns it into Ctrl-C. SIGKILL cannot be handled, but a child that has called
 ``end_with_parent`` is killed too: by the kernel on Linux, and by a watchdog thread elsewhere.
 """
 
@@ -24,7 +24,7 @@ PARENT_POLL_S = 0.5
 
 
 @contextmanager
-def ended_in_order() -> Iterator[None]:
+def sigterm_as_interrupt() -> Iterator[None]:
     """Handle SIGTERM like Ctrl-C within this block. Main thread only.
 
     A background command of a shell script inherits an ignored SIGINT, and keeps ignoring it. But trio unwinds its tasks
@@ -50,7 +50,7 @@ def ended_in_order() -> Iterator[None]:
             signal.pthread_sigmask(signal.SIG_UNBLOCK, interrupts)
 
 
-def ending_with_this_process() -> Callable[[], None]:
+def parent_death_hook() -> Callable[[], None]:
     """Return a ``preexec_fn`` that makes Linux kill the child when this process exits."""
     return partial(_set_parent_death_signal, os.getpid())
 

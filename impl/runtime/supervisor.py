@@ -12,7 +12,7 @@ from typing import TypeAlias
 
 import trio
 
-from impl.runtime.shutdown import ending_with_this_process
+from impl.runtime.shutdown import parent_death_hook
 
 PROC = Path("/proc")
 
@@ -53,14 +53,14 @@ def spawn(
             stderr=output,
             process_group=0,
             env=environment,
-            preexec_fn=ending_with_this_process() if end_with_parent else None,
+            preexec_fn=parent_death_hook() if end_with_parent else None,
         )
 
 
 def send_signal(processes: Iterable[Process], number: signal.Signals, *, descendants: bool = False) -> None:
     """Signal the processes that are still running, and optionally their descendants."""
     running = [process.pid for process in processes if process.poll() is None]  # a reaped id may have been reused
-    for pid in family_of(running) if descendants else running:
+    for pid in with_descendants(running) if descendants else running:
         with suppress(ProcessLookupError):
             os.kill(pid, number)
 
@@ -85,7 +85,7 @@ async def terminate(
     return False
 
 
-def exit_words(returncode: int) -> str:
+def describe_exit(returncode: int) -> str:
     """Describe a return code as ``exit code 1`` or ``signal SIGKILL``."""
     if returncode >= 0:
         return f"exit code {returncode}"
@@ -103,7 +103,7 @@ def children_of(pid: int) -> list[int]:
     return []
 
 
-def family_of(processes: Iterable[int]) -> list[int]:
+def with_descendants(processes: Iterable[int]) -> list[int]:
     """Return the ids of these processes and their descendants, parents first."""
     found = list(processes)
     for pid in found:  # the list grows during the loop

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import typer
 
-from impl.cli.plain_help import PlainGroup
+from impl.cli.options import PlainGroup
 from model_checks.cli.check import check_command
 from model_checks.cli.common import with_exit_codes
 from model_checks.cli.conformance import contracts_command, cover_command, trace_command

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from impl.raft.configuration import founding
+from impl.raft.configuration import initial_configuration
 from impl.raft.core import Core
 from impl.raft.events import Event, Persisted
 from impl.raft.leader import Leader
@@ -36,7 +36,7 @@ def contents(log: RaftLog) -> state.Log:
 
 
 def base(index: int, term: int) -> Base:
-    return Base(index, term, founding(VOTERS))
+    return Base(index, term, initial_configuration(VOTERS))
 
 
 def follower(

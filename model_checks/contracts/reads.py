@@ -5,7 +5,7 @@ from __future__ import annotations
 from impl.raft.events import Read, Receive, Tick
 from impl.raft.leader import Leader
 from impl.raft.messages import AppendEntriesResponse
-from impl.raft.read_index_requests import Questions
+from impl.raft.read_index_requests import ReadIndexRequests
 from impl.raft.reads import PendingReads
 from impl.raft.settings import Settings
 from model_checks.contracts.contract import bug, contract
@@ -93,7 +93,7 @@ def lease(start1: int, start2: int, confirmed: int, now: int, lease_ms: int, han
     "dissertation 6.4",
     bug(
         "any-late-answer",
-        Questions,
+        ReadIndexRequests,
         "answered",
         lambda original: lambda questions, context: original(questions, questions._context),
     ),
@@ -104,7 +104,7 @@ def question(context1: int, context2: int) -> bool:
     pre: 0 <= context1 <= 3 and 0 <= context2 <= 3
     post: _
     """
-    questions = Questions(Settings(node_id=1, voters=VOTERS))
+    questions = ReadIndexRequests(Settings(node_id=1, voters=VOTERS))
     questions.add((1,))
     first = questions.begin()
     questions.add((2,))

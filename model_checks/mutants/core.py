@@ -16,8 +16,7 @@ from msgspec.structs import replace
 from impl.raft import core, leader, quorum
 from impl.raft.core import Core
 from impl.raft.durability import Durability
-from impl.raft.errors import ProtocolViolation
-from impl.raft.events import Effects, Event, Persist, ReadReady, Refused, Token
+from impl.raft.events import Effects, Event, Persist, ProtocolViolation, ReadReady, Refused, Token
 from impl.raft.follower import Follower
 from impl.raft.leader import Leader
 from impl.raft.log import RaftLog
@@ -37,7 +36,7 @@ from impl.raft.messages import (
     TimeoutNow,
 )
 from impl.raft.progress import Progress
-from impl.raft.read_index_requests import Questions
+from impl.raft.read_index_requests import ReadIndexRequests
 from impl.raft.reads import PendingReads
 from model_checks.mutants import Bug, Replacement
 
@@ -536,8 +535,8 @@ def old_append_confirms_reads(original: Original, self: Follower, message: Appen
     self._answer_append(message, success=False, index=0)
 
 
-@bug("C3", (Questions, "answered"))
-def late_read_index_believed(original: Original, self: Questions, context: int) -> Any:
+@bug("C3", (ReadIndexRequests, "answered"))
+def late_read_index_believed(original: Original, self: ReadIndexRequests, context: int) -> Any:
     """The response to a follower's earlier read-index request serves its later reads."""
     return original(self, self._context)
 

@@ -40,7 +40,7 @@ from impl.client.client import Client
 from impl.client.outcomes import Attempt, AttemptOutcome, of_response
 from impl.client.requests import request_of
 from impl.http.limits import PAGE_MAX_ITEMS
-from impl.runtime.file_limit import OWN_FILES, open_file_limit
+from impl.runtime.file_limit import RESERVED_FILES, open_file_limit
 
 Progress: TypeAlias = Callable[[str, Load, Stats], None]
 """Called during a run, with the system, the load, and the measurements so far."""
@@ -101,7 +101,7 @@ def run_load(system: System, load: Load, seconds: float, warm_up_s: float, progr
     """Run one load once on one system."""
     endpoints, workload = system.endpoints(), system.workloads[load.workload]
     workload.leader = endpoints.leader
-    open_file_limit(load.clients * len(endpoints.ids) + OWN_FILES)
+    open_file_limit(load.clients * len(endpoints.ids) + RESERVED_FILES)
     use_tls = endpoints.tls is not None
     before = [fetch_counters(address, use_tls=use_tls) for address in endpoints.addresses]
     began_s = perf_counter()

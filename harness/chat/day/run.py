@@ -37,7 +37,7 @@ from harness.run.verdict import Findings
 from impl.client.client import Client
 from impl.client.connections import open_http
 from impl.client.operator import REQUEST_TIMEOUT_S
-from impl.runtime.output import leaves
+from impl.runtime.output import leaf_exceptions
 from linearizability import Outcome
 from linearizability.formats import jsonl
 
@@ -153,7 +153,7 @@ class DayRun(ChatRun):
             if scope.cancelled_caught:
                 why = f"not done within {phase.timeout_s:g} s; last error: {maintenance.operator.last_error}"
         except* (NodeFailed, BulkWriteFailed) as failures:
-            why = "; ".join(str(failure) for failure in leaves(failures))
+            why = "; ".join(str(failure) for failure in leaf_exceptions(failures))
         if phase.family:
             self.recorder.nemesis(phase.family, {"phase": "end", **value})
         duration_s = trio.current_time() - began

@@ -35,7 +35,7 @@ PROPOSAL_TIMEOUT_S: Final = 5.0
 async def make_checkpoints(node: Node[AnyMachine]) -> None:
     """Background task: checkpoint the database on a worker thread when due, while entries are being applied."""
     while True:
-        await node.applying.wait_for_commit()
+        await node.applier.wait_for_commit()
         if node.machine.needs_checkpoint:
             await node.run_blocking(node.machine.checkpoint)
 
@@ -52,7 +52,7 @@ async def advance_log_time(node: Node[AnyMachine], clock_ms: Callable[[], int]) 
         await trio.sleep(LOG_TIME_CHECK_S)
         if node.driver.core.role != "leader" or clock_ms() - EPOCH_MS - node.machine.stamp_ms < MAX_IDLE_MS:
             continue
-        if await node.applying.between_batches(lambda machine: machine.has_sessions()):
+        if await node.applier.between_batches(lambda machine: machine.has_sessions()):
             with suppress(NotDone, OutcomeUnknown):  # the next check is early enough
                 await node.execute(UseSession(NEVER_AN_ID), trio.current_time() + PROPOSAL_TIMEOUT_S)
 
@@ -72,7 +72,7 @@ class Erasure:
     def __init__(self, node: Node[AnyMachine], clock_ms: Callable[[], int]) -> None:
         self._hours = node.config.erase_hours  # 0: no limit
         self._driver = node.driver
-        self._snapshotting = node.snapshotting
+        self._snapshotting = node.snapshotter
         self._persistence = node.persistence
         self._clock_ms = clock_ms
         self.age_ms: Final = self._hours * HOUR_MS * 6 // 16

@@ -59,8 +59,8 @@ from impl.chat.state_machine import StateMachineStatistics
 from impl.chat.store.database import is_corruption
 from impl.chat.subscriptions.dispatcher import Feed, FeedStatistics
 from impl.node.admission_control import MAX_GROUP_BYTES
-from impl.node.applier import Applying
-from impl.node.disk_io import InThread, RunBlocking
+from impl.node.applier import Applier
+from impl.node.disk_io import RunBlocking, ThreadPool
 from impl.node.node import Network, Node, NodeStatistics, monotonic_ms
 from impl.node.request_routing import RequestKind
 from impl.node.service import EARLIER_RELEASE, Consistency, NodeStatus, NotDone, OutcomeUnknown
@@ -159,7 +159,7 @@ class ChatNode:
         self._versions: VersionGate = VersionGate(raft.driver, config.node_id, has_program=has_program)
         self._auth: AuthBootstrap = AuthBootstrap(raft, disk, opened.snapshots)
         self._erasure = Erasure(raft, clock_ms)
-        self._search = SearchWorker(raft.applying, run_blocking or InThread(1))
+        self._search = SearchWorker(raft.applier, run_blocking or ThreadPool(1))
         self._batches = RequestKind(
             BATCH_KIND,
             self.write_batch,
@@ -235,7 +235,7 @@ class ChatNode:
         deadline = trio.current_time() + timeout_s
         try:
             self._versions.check_schema(BATCH_SCHEMA)
-            return [*await self.raft.requests.at_leader(self._batches, BatchEntry(tuple(commands)), deadline)]
+            return [*await self.raft.requests.run_on_leader(self._batches, BatchEntry(tuple(commands)), deadline)]
         except (NotDone, OutcomeUnknown) as error:
             if isinstance(error, NotDone) and error.reason == EARLIER_RELEASE:
                 return await execute_each(self, commands, timeout_s=timeout_s)
@@ -319,11 +319,11 @@ class SearchWorker:
     while it is indexing new messages, the next one continues from there.
     """
 
-    def __init__(self, applying: Applying[AnyMachine], run_blocking: RunBlocking) -> None:
+    def __init__(self, applier: Applier[AnyMachine], run_blocking: RunBlocking) -> None:
         """``run_blocking`` must not share a thread with the state machine."""
-        self._applying = applying
+        self._applier = applier
         self._run_blocking = run_blocking
-        self._index = SearchIndex(applying.machine.path)
+        self._index = SearchIndex(applier.machine.path)
         self._turn = trio.Lock()
 
     async def search(self, question: Question, deadline: float) -> FoundMessages:
@@ -331,7 +331,7 @@ class SearchWorker:
         with trio.move_on_at(deadline):
             async with self._turn:
                 while True:
-                    state = await self._applying.between_batches(_open_reader, _release)
+                    state = await self._applier.between_batches(_open_reader, _release)
                     if isinstance(state, sqlite3.Error):
                         raise NotDone("search-failed", f"cannot open the state for searching: {state}")
                     try:

@@ -57,7 +57,7 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import StateUnusable
 from impl.chat.store.snapshots import StateSnapshot
 from impl.runtime.log_config import configure_logging
-from impl.runtime.output import explain
+from impl.runtime.output import report_errors
 from impl.storage.initialization import STATE_FILE
 
 SOCKET_SUFFIX: Final = ".socket"
@@ -225,5 +225,5 @@ def main(data_dir: Path) -> int:
     try:
         listen(data_dir / STATE_FILE)
     except BaseException as raised:
-        return explain(raised, (StateUnusable, OSError), ())
+        return report_errors(raised, (StateUnusable, OSError), ())
     return 0

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from impl.client.operator import NodeApi, OperatorError
-from impl.runtime.output import ERROR, answer
+from impl.runtime.output import ERROR, print_result
 
 ADVICE = (
     "The program is not deterministic: see docs/your_own_state_machine.md for alternatives to clocks and random "
@@ -51,7 +51,7 @@ async def ask(api: NodeApi) -> Comparison:
         try:
             found = await api.at(member["url"]).request("GET", "/v1/state-machine/digests", None)
         except OperatorError as error:
-            ERROR.say(f"telegraft: node {member['node_id']} is skipped: {error}")
+            ERROR.write_line(f"telegraft: node {member['node_id']} is skipped: {error}")
         else:
             digests[member["node_id"]] = {one["index"]: (one["digest"], one["command"]) for one in found["items"]}
     return compare(digests)
@@ -61,12 +61,12 @@ def print_comparison(found: Comparison, *, as_json: bool) -> int:
     """Print the result and return the exit status: 0 if nodes agree, 1 if they differ, 2 if nothing was compared."""
     status = 1 if found.entry else 0 if found.compared else 2
     if as_json:
-        return answer(json.dumps(found._asdict()), status)
+        return print_result(json.dumps(found._asdict()), status)
     if not found.compared:
-        return answer("Nothing to compare: no two nodes have a digest of the same state-machine command.", 2)
+        return print_result("Nothing to compare: no two nodes have a digest of the same state-machine command.", 2)
     if not found.entry:
-        return answer(f"All nodes agree on the recent commands ({found.compared:,} compared).")
-    return answer(f"{difference(found)}\n{ADVICE}.", status)
+        return print_result(f"All nodes agree on the recent commands ({found.compared:,} compared).")
+    return print_result(f"{difference(found)}\n{ADVICE}.", status)
 
 
 def difference(found: Comparison) -> str:

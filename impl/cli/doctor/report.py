@@ -9,9 +9,9 @@ import msgspec
 from impl.chat.store.database import StateUnusable, check_sqlite_version
 from impl.cli.doctor.inspection import CertificateReport, Compare, Report, Verdict, examine
 from impl.raft.messages import Configuration
-from impl.runtime.checksum import HOW_TO_BE_FAST, slowness
+from impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
 from impl.runtime.config import ConfigError, NodeConfig, is_reachable, load_config
-from impl.runtime.output import ERROR, EXIT_FAILED, EXIT_USAGE, answer, done
+from impl.runtime.output import ERROR, EXIT_FAILED, EXIT_USAGE, print_confirmation, print_result
 from impl.storage.disk import RealDisk
 from impl.storage.errors import DiskFull, StorageError
 from impl.storage.quarantine import SetAside, set_aside
@@ -139,39 +139,39 @@ def main(
     try:
         check_sqlite_version()
     except StateUnusable as error:
-        ERROR.say(f"telegraft: {error}")
+        ERROR.write_line(f"telegraft: {error}")
         return EXIT_USAGE
-    if problem := slowness():
-        ERROR.say(f"telegraft: {problem}, and so is this inspection: {HOW_TO_BE_FAST}.")
+    if problem := slow_checksum_warning():
+        ERROR.write_line(f"telegraft: {problem}, and so is this inspection: {SLOW_CHECKSUM_ADVICE}.")
     if aside:
         found = examine(directory)
         if found.verdict in ("healthy", "torn tail", "in use"):
-            ERROR.say(f"telegraft: {directory} is {found.verdict}: nothing was set aside.")
+            ERROR.write_line(f"telegraft: {directory} is {found.verdict}: nothing was set aside.")
             return EXIT_USAGE
         try:
             steps = next_steps(set_aside(RealDisk(), directory))
         except DiskFull as error:
-            ERROR.say(
+            ERROR.write_line(
                 f"telegraft: there is no space in {directory} for a new log ({error.needed_bytes:,} bytes). The old "
                 "files are kept. Free some space on this file system, and repeat the command to finish."
             )
             return EXIT_USAGE
         except StorageError as error:
-            ERROR.say(f"telegraft: {error}")
+            ERROR.write_line(f"telegraft: {error}")
             return EXIT_USAGE
-        done("\n".join(steps))
+        print_confirmation("\n".join(steps))
         return 0
     try:
         loaded = load_config(config) if config is not None else None
         report = examine(directory, _comparison(loaded) if compare_state else None)
     except ConfigError as error:
-        ERROR.say(f"telegraft: {error}")
+        ERROR.write_line(f"telegraft: {error}")
         return EXIT_USAGE
     if loaded is not None:
         report.certificates = certificates_of(loaded)
         report.is_reachable = is_reachable(loaded)
     words = msgspec.json.encode(report).decode() if as_json else "\n".join(format_report(report))
-    return answer(words, EXIT_STATUS[report.verdict])
+    return print_result(words, EXIT_STATUS[report.verdict])
 
 
 def _comparison(config: NodeConfig | None) -> Compare:

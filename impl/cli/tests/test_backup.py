@@ -12,7 +12,7 @@ from impl.api.tests.fake_service import STATUS
 from impl.cli.backup import download
 from impl.client.connections import open_http
 from impl.client.operator import REQUEST_TIMEOUT_S, NodeApi, OperatorError
-from impl.raft.configuration import founding
+from impl.raft.configuration import initial_configuration
 from impl.raft.messages import Base
 from impl.storage.disk import RealFile
 from impl.storage.identity import Identity
@@ -24,7 +24,9 @@ def a_snapshot():
     """The bytes of one, as a node sends them."""
     disk = SimulatedDisk()
     disk.make_directory(Path("/d"))
-    writer = SnapshotStore(disk, Path("/d/snapshots"), Identity("tea", 1)).create(Base(12, 1, founding((1, 2, 3)), 0))
+    writer = SnapshotStore(disk, Path("/d/snapshots"), Identity("tea", 1)).create(
+        Base(12, 1, initial_configuration((1, 2, 3)), 0)
+    )
     writer.write(b"state" * 100)
     return disk.read_file(writer.finish().path)
 

@@ -9,7 +9,7 @@ import trio
 
 from harness.cluster.ports import free_ports
 from impl.cli import dev_cluster
-from impl.cli.connection_hints import ConnectionHints, ways_in
+from impl.cli.connection_hints import ConnectionHints, connection_instructions
 from impl.cli.dev_cluster_layout import bootstrap, node_folder, resume
 
 SERVES = """echo '{"http": "127.0.0.1:1", "pid": 7}'; kill -9 $$"""
@@ -75,11 +75,11 @@ def test_one_is_informed_once_how_to_talk_when_it_is_possible(capfd):
     for node_id in (2, 1, 3):
         hints.tried(node_id, is_up=True)
     assert capfd.readouterr().out.splitlines() == [
-        *ways_in("http://b").splitlines(),
+        *connection_instructions("http://b").splitlines(),
         "See the nodes in a browser",
         "http://b/#nodes",
     ]
-    assert ways_in("http://b").endswith("--cluster http://b")
+    assert connection_instructions("http://b").endswith("--cluster http://b")
     ConnectionHints({1: "http://a"}, has_program=True).tried(1, is_up=True)
     assert capfd.readouterr().out.endswith("commands to your state machine at\nhttp://a/v1/state-machine/commands\n")
 

@@ -108,7 +108,7 @@ def test_ranges_of_ports_that_overlap_are_refused(tmp_path):
 
 def test_a_port_in_the_range_of_outgoing_connections_is_warned_of(data_dir, monkeypatch):
     configs = resume(data_dir, 3, None, None)
-    monkeypatch.setattr(dev_cluster_layout, "outgoing_ports", lambda: range(32768, 61000))
+    monkeypatch.setattr(dev_cluster_layout, "ephemeral_ports", lambda: range(32768, 61000))
     assert ephemeral_port_warning(configs) == ""
-    monkeypatch.setattr(dev_cluster_layout, "outgoing_ports", lambda: range(9103, 61000))
+    monkeypatch.setattr(dev_cluster_layout, "ephemeral_ports", lambda: range(9103, 61000))
     assert ephemeral_port_warning(configs).startswith("port 9103 of node 3 is in the ephemeral")

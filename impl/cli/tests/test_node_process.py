@@ -24,7 +24,7 @@ from impl.raft import ProtocolViolation
 from impl.runtime import shutdown
 from impl.runtime.config import ConfigError, NodeConfig
 from impl.runtime.log_config import configure_logging
-from impl.runtime.output import EXIT_FAILED, EXIT_USAGE, explain
+from impl.runtime.output import EXIT_FAILED, EXIT_USAGE, report_errors
 from impl.storage.errors import LogDamaged, StorageFailed
 
 ENDS = (OPERATOR_ERRORS, FATAL_ERRORS)
@@ -50,13 +50,13 @@ def test_a_clock_that_is_set_while_the_node_runs_changes_nothing():
     ],
 )
 def test_an_end_is_explained_with_a_message(error, status, capsys):
-    assert explain(BaseExceptionGroup("nursery", [BaseExceptionGroup("inner", [error])]), *ENDS) == status
+    assert report_errors(BaseExceptionGroup("nursery", [BaseExceptionGroup("inner", [error])]), *ENDS) == status
     assert str(error) in capsys.readouterr().err
 
 
 def test_what_nobody_planned_for_is_not_explained_away():
     with pytest.raises(ExceptionGroup):
-        explain(ExceptionGroup("nursery", [ZeroDivisionError(), ConfigError("x")]), *ENDS)
+        report_errors(ExceptionGroup("nursery", [ZeroDivisionError(), ConfigError("x")]), *ENDS)
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ from impl.cli.backup import save
 from impl.cli.restore import CannotRestore, main, restore
 from impl.node.disk_io import InThread
 from impl.node.peer_verification import Admission
-from impl.raft.configuration import founding
+from impl.raft.configuration import initial_configuration
 from impl.raft.messages import Base, Entry
 from impl.runtime.config import NodeConfig
 from impl.storage.disk import RealDisk
@@ -39,7 +39,7 @@ def backup(tmp_path):
     machine = ChatStateMachine.open(tmp_path / "old" / "chat.db", Origin("before", 0, 1))
     machine.apply([entry(index, f"user-{index}") for index in range(1, 11)])
     writer = SnapshotStore(RealDisk(), tmp_path / "old" / "snapshots", identity).create(
-        Base(10, 3, founding((7, 8, 9)), 0)
+        Base(10, 3, initial_configuration((7, 8, 9)), 0)
     )
     machine.export_snapshot(writer.write)
     machine.close()

@@ -21,7 +21,7 @@ from impl.http.connection_limiter import IDLE_MIN_S, WAIT_S
 from impl.http.counters import HttpCounters
 from impl.http.server import HEAD_MAX_BYTES, REFUSALS_MAX, ServerLimits, serve_on, within_open_files
 from impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
-from impl.runtime.file_limit import OWN_FILES
+from impl.runtime.file_limit import RESERVED_FILES
 
 LIMITS = ServerLimits(send_timeout_s=7.0, graceful_timeout_s=3.0, keep_alive_timeout_s=20.0)
 
@@ -391,7 +391,7 @@ async def test_a_process_without_descriptors_goes_on_and_closes_idle_connections
 def test_connections_stay_within_what_the_process_may_have_open(open_files, connections, for_address):
     fitting = within_open_files(ServerLimits(backlog=7), open_files)
     assert (fitting.connections_max, fitting.address_connections_max, fitting.backlog) == (connections, for_address, 7)
-    assert connections + REFUSALS_MAX + OWN_FILES <= max(open_files, 1 + REFUSALS_MAX + OWN_FILES)
+    assert connections + REFUSALS_MAX + RESERVED_FILES <= max(open_files, 1 + REFUSALS_MAX + RESERVED_FILES)
 
 
 # --- what is counted ---------------------------------------------------------------------------------------------

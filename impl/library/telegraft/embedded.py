@@ -34,10 +34,10 @@ from impl.node import node as core
 from impl.node.data_directory import OpenDirectory, open_directory
 from impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown
 from impl.node.state_machine import Application
-from impl.raft.configuration import founding
+from impl.raft.configuration import initial_configuration
 from impl.raft.messages import NORMAL, Base, Entry
 from impl.runtime.config import ConfigError, NodeConfig
-from impl.runtime.output import leaves
+from impl.runtime.output import leaf_exceptions
 from impl.storage.disk import RealDisk
 from impl.storage.errors import AlreadyFormatted, NotFormatted, StorageError
 from impl.storage.identity import Identity
@@ -338,7 +338,7 @@ class Node:
 
     async def digest(self) -> tuple[int, str]:
         """Return the applied index and a hash of the state. Replicas at one index must have the same hash."""
-        job = partial(self._node.applying.between_batches, lambda replica: (replica.applied_index, replica.digest()))
+        job = partial(self._node.applier.between_batches, lambda replica: (replica.applied_index, replica.digest()))
         result: tuple[int, str] = await self._call(job, NotDone("stopped", "The node has stopped"))
         return result
 
@@ -387,7 +387,10 @@ def _configure(node_id: int, peers: Mapping[int, str], data_dir: Path, options: 
 def _recover(machine: StateMachine, config: _Config, bootstrap: bool) -> OpenDirectory[_Replica]:
     if bootstrap:
         with suppress(AlreadyFormatted):
-            identity, base = Identity(config.cluster, config.node_id), Base(configuration=founding(config.voters))
+            identity, base = (
+                Identity(config.cluster, config.node_id),
+                Base(configuration=initial_configuration(config.voters)),
+            )
             format_directory(RealDisk(), config.data_dir, identity, base)
     try:
         return open_directory(RealDisk(), config, lambda identity, base, entries, read: _Replica(machine, read()))
@@ -436,7 +439,7 @@ async def open_node(
             await member.hand_over(HAND_OVER_ELECTION_TIMEOUTS * config.election_ticks * config.tick_ms / 1000)
             nursery.cancel_scope.cancel()
     except BaseExceptionGroup as group:
-        if failure is not None or len(errors := set(leaves(group))) > 1:
+        if failure is not None or len(errors := set(leaf_exceptions(group))) > 1:
             raise group from failure
         (failure,) = errors
     finally:

@@ -90,8 +90,8 @@ async def test_a_leader_refuses_what_it_cannot_do_in_time_and_leaves_nothing_unk
     """It takes 0.4 s for 10 messages, so no more than 60 of 200 are done before others have waited for too long."""
     monkeypatch.setattr(driver, limit, room)
     async with chatting(tmp_path) as chat:
-        chat.leader.raft.applying._can_run_inline = lambda queries: False
-        chat.leader.raft.applying._run_blocking = InlineRunner(0.4)
+        chat.leader.raft.applier._can_run_inline = lambda queries: False
+        chat.leader.raft.applier._run_blocking = InlineRunner(0.4)
         nodes = [chat.leader] if asked == "leader" else list(chat.cluster.nodes.values())
         refused_before = chat.leader.statistics().writes.refused
         outcomes, done, waited = await sent_at_once(chat, nodes, 20, 10, send)
@@ -105,8 +105,8 @@ async def test_a_leader_refuses_what_it_cannot_do_in_time_and_leaves_nothing_unk
 async def test_a_leader_into_whose_log_nothing_gets_refuses_at_once(tmp_path, autojump_clock, monkeypatch):
     monkeypatch.setattr(driver, "MAX_UNAPPLIED_ENTRIES", 10)
     async with chatting(tmp_path) as chat:
-        chat.leader.raft.applying._can_run_inline = lambda queries: False
-        chat.leader.raft.applying._run_blocking = InlineRunner(10.0)
+        chat.leader.raft.applier._can_run_inline = lambda queries: False
+        chat.leader.raft.applier._run_blocking = InlineRunner(10.0)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(sent_at_once, chat, [chat.leader], 2, 10, alone)
             await trio.sleep(admission_control.LONG_WAIT_S + 0.3)

@@ -32,7 +32,7 @@ from impl.chat.commands import (
 )
 from impl.chat.node.data_directory import is_disk_full
 from impl.chat.node.node import MAX_ITEMS_IN_PLACE, is_short
-from impl.chat.out_of_process.tests.in_thread import InThread, opened, served
+from impl.chat.out_of_process.tests.in_thread import ThreadPool, opened, served
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.logical_state import Progress
 from impl.node.applier import (
@@ -41,9 +41,9 @@ from impl.node.applier import (
     MAX_APPLY_ENTRIES,
     MAX_BATCH_DELAY_S,
     MAX_INLINE_ENTRIES,
-    Applying,
+    Applier,
 )
-from impl.node.disk_io import HANGS_AFTER_S, DiskRoom
+from impl.node.disk_io import HANGS_AFTER_S, DiskMonitor
 from impl.node.futures import Tokens
 from impl.node.service import NotDone
 from impl.node.tests.chatting import application
@@ -95,7 +95,7 @@ def places(request, tmp_path):
         yield in_memory
         return
     path = tmp_path / "chat.db"
-    machine = opened(InThread(path, machine_class=FullDiskStateMachine), path)
+    machine = opened(ThreadPool(path, machine_class=FullDiskStateMachine), path)
     yield lambda: machine
     machine.close()
 
@@ -106,9 +106,9 @@ class Task:
     def __init__(self, run_blocking=InlineRunner(), places=in_memory):  # noqa: B008
         self.posted: list[Event] = []
         self.replies: list[Reply | None] = []
-        self.room = DiskRoom(self.posted.append)
+        self.room = DiskMonitor(self.posted.append)
         self.machine = places()
-        self.applying = Applying(
+        self.applier = Applier(
             self.machine,
             self._restore,
             run_blocking,
@@ -135,17 +135,17 @@ async def test_a_batch_that_found_no_space_is_applied_once_when_there_is(places,
     task = Task(places=places)
     served(task.machine).full_batches = 3
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applying.run)
-        task.applying.take([ANN])
+        nursery.start_soon(task.applier.run)
+        task.applier.take([ANN])
         with pytest.raises(NotDone) as refused:
-            await task.applying.query(ListChats(1), 1)
+            await task.applier.query(ListChats(1), 1)
         assert refused.value.reason == "disk-full"
-        assert task.applying.is_blocked_by_full_disk
+        assert task.applier.is_blocked_by_full_disk
         await trio.sleep(10.0)
-        assert not task.applying.is_blocked_by_full_disk
+        assert not task.applier.is_blocked_by_full_disk
         (created,) = task.replies
         assert isinstance(created, UserCreated)
-        assert await task.applying.query(ListChats(created.user_id), 1) == Chats((), 1)
+        assert await task.applier.query(ListChats(created.user_id), 1) == Chats((), 1)
         assert task.posted == [DiskSpace(True), DiskSpace(False)]
         nursery.cancel_scope.cancel()
 
@@ -155,17 +155,17 @@ async def test_entries_whose_commit_found_no_space_are_in_the_state_all_the_time
     task = Task(places=places)
     served(task.machine).full_commits = 3
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applying.run)
-        task.applying.take([ANN])
+        nursery.start_soon(task.applier.run)
+        task.applier.take([ANN])
         await trio.sleep(COMMIT_PERIOD_S * 2)
         assert task.posted == [DiskSpace(True)]
         (ann,) = task.replies
-        assert await task.applying.query(FindUser("ann"), 1) == Users((User(ann.user_id, "ann"),), 1)
-        assert not task.applying.is_blocked_by_full_disk, "nothing waits for it"
-        task.applying.take([Entry(2, 1, encode_command(CreateUser("t", "bob", proposed_id=2 << 22)), NORMAL)])
+        assert await task.applier.query(FindUser("ann"), 1) == Users((User(ann.user_id, "ann"),), 1)
+        assert not task.applier.is_blocked_by_full_disk, "nothing waits for it"
+        task.applier.take([Entry(2, 1, encode_command(CreateUser("t", "bob", proposed_id=2 << 22)), NORMAL)])
         with pytest.raises(NotDone):
-            await task.applying.query(FindUser("bob"), 2)
-        assert task.applying.is_blocked_by_full_disk
+            await task.applier.query(FindUser("bob"), 2)
+        assert task.applier.is_blocked_by_full_disk
         await trio.sleep(10.0)
         assert task.posted == [DiskSpace(True), DiskSpace(False)]
         assert [reply.as_of for reply in task.replies] == [1, 2]
@@ -177,13 +177,13 @@ async def test_a_query_that_finds_no_space_is_refused_and_its_batch_not_applied_
     task = Task(places=places)
     served(task.machine).full_queries = 1
     async with trio.open_nursery() as nursery:
-        task.applying.take([ANN])
-        nursery.start_soon(task.applying.run)
+        task.applier.take([ANN])
+        nursery.start_soon(task.applier.run)
         with pytest.raises(NotDone) as refused:
-            await task.applying.query(ListChats(1), 1)
+            await task.applier.query(ListChats(1), 1)
         assert refused.value.reason == "disk-full"
         assert len(task.replies) == 1
-        assert task.applying.applied_index == 1
+        assert task.applier.applied_index == 1
         nursery.cancel_scope.cancel()
 
 
@@ -203,21 +203,21 @@ async def test_what_may_wait_for_the_disk_runs_in_a_worker(autojump_clock):
     """Commits and long answers always; anything that reads the file, once the log waits for a disk that may hang."""
     task = Task(worker := Worker())
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applying.run)
-        task.applying.take([ANN])
-        await task.applying.query(FindUser("ann"), 1)
-        await task.applying.query(FindUser("ann"), 1)
+        nursery.start_soon(task.applier.run)
+        task.applier.take([ANN])
+        await task.applier.query(FindUser("ann"), 1)
+        await task.applier.query(FindUser("ann"), 1)
         assert worker.names == []
         await trio.sleep(COMMIT_PERIOD_S * 2)
         assert worker.names == ["commit"]
-        await task.applying.query(ListChats(1), 1)  # all of them, however many
+        await task.applier.query(ListChats(1), 1)  # all of them, however many
         task.room.log_writes_since_s = trio.current_time()
-        await task.applying.query(FindUser("ann"), 1)
+        await task.applier.query(FindUser("ann"), 1)
         assert worker.names == ["commit", "_apply_and_query"]
         await trio.sleep(HANGS_AFTER_S * 2)
-        await task.applying.query(FindUser("ann"), 1)
-        task.applying.take([Entry(2, 1, NO_OP, NORMAL)])
-        await task.applying.query(FindUser("ann"), 2)
+        await task.applier.query(FindUser("ann"), 1)
+        task.applier.take([Entry(2, 1, NO_OP, NORMAL)])
+        await task.applier.query(FindUser("ann"), 2)
         assert worker.names == ["commit", *["_apply_and_query"] * 3]
         nursery.cancel_scope.cancel()
 
@@ -225,9 +225,9 @@ async def test_what_may_wait_for_the_disk_runs_in_a_worker(autojump_clock):
 async def test_many_entries_are_applied_in_chunks_without_a_worker(autojump_clock):
     task = Task(worker := Worker())
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applying.run)
-        task.applying.take([ANN, *(Entry(index, 1, NO_OP, NORMAL) for index in range(2, 3 * MAX_APPLY_ENTRIES + 1))])
-        await task.applying.query(FindUser("ann"), 3 * MAX_APPLY_ENTRIES)
+        nursery.start_soon(task.applier.run)
+        task.applier.take([ANN, *(Entry(index, 1, NO_OP, NORMAL) for index in range(2, 3 * MAX_APPLY_ENTRIES + 1))])
+        await task.applier.query(FindUser("ann"), 3 * MAX_APPLY_ENTRIES)
         assert task.machine.statistics().batches == 3
         assert worker.names == []
         nursery.cancel_scope.cancel()
@@ -236,14 +236,14 @@ async def test_many_entries_are_applied_in_chunks_without_a_worker(autojump_cloc
 async def test_a_few_entries_are_applied_at_once_and_more_when_the_task_has_its_turn(autojump_clock):
     task = Task()
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applying.run)
+        nursery.start_soon(task.applier.run)
         await trio.testing.wait_all_tasks_blocked()
-        task.applying.take(no_ops(1, MAX_INLINE_ENTRIES))
-        assert len(task.replies) == task.applying.applied_index == MAX_INLINE_ENTRIES
-        task.applying.take(no_ops(MAX_INLINE_ENTRIES + 1, 2 * MAX_INLINE_ENTRIES + 1))
-        assert task.applying.statistics().backlog == MAX_INLINE_ENTRIES + 1
+        task.applier.take(no_ops(1, MAX_INLINE_ENTRIES))
+        assert len(task.replies) == task.applier.applied_index == MAX_INLINE_ENTRIES
+        task.applier.take(no_ops(MAX_INLINE_ENTRIES + 1, 2 * MAX_INLINE_ENTRIES + 1))
+        assert task.applier.statistics().backlog == MAX_INLINE_ENTRIES + 1
         await trio.testing.wait_all_tasks_blocked()
-        assert len(task.replies) == task.applying.applied_index == 2 * MAX_INLINE_ENTRIES + 1
+        assert len(task.replies) == task.applier.applied_index == 2 * MAX_INLINE_ENTRIES + 1
         nursery.cancel_scope.cancel()
 
 
@@ -258,22 +258,22 @@ async def test_entries_that_nobody_waits_for_are_applied_together(autojump_clock
         return task.machine.applied_index
 
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applying.run)
+        nursery.start_soon(task.applier.run)
         await trio.testing.wait_all_tasks_blocked()
-        task.applying.take(log[:1], may_delay=True)
-        task.applying.take(log[1:2], may_delay=True)
+        task.applier.take(log[:1], may_delay=True)
+        task.applier.take(log[1:2], may_delay=True)
         assert [await applied_after(0.9 * MAX_BATCH_DELAY_S), await applied_after(0.2 * MAX_BATCH_DELAY_S)] == [0, 2]
-        task.applying.take(log[2:3], may_delay=True)
-        assert await task.applying.query(FindUser("ann"), 3)
+        task.applier.take(log[2:3], may_delay=True)
+        assert await task.applier.query(FindUser("ann"), 3)
         assert task.machine.applied_index == 3
-        task.applying.take(log[3:4], may_delay=True)
-        task.applying.take(log[4:5])
+        task.applier.take(log[3:4], may_delay=True)
+        task.applier.take(log[4:5])
         assert await applied_after(0) == 5
-        task.applying.take(log[5 : 5 + MAX_APPLY_ENTRIES], may_delay=True)
+        task.applier.take(log[5 : 5 + MAX_APPLY_ENTRIES], may_delay=True)
         assert await applied_after(0) == 5 + MAX_APPLY_ENTRIES
         assert task.machine.statistics().batches == 4
-        task.applying.take([Entry(6 + MAX_APPLY_ENTRIES, 1, NO_OP, NORMAL)], may_delay=True)
-        assert await task.applying.query(FindUser("ann"), 0)
+        task.applier.take([Entry(6 + MAX_APPLY_ENTRIES, 1, NO_OP, NORMAL)], may_delay=True)
+        assert await task.applier.query(FindUser("ann"), 0)
         assert task.machine.applied_index == 6 + MAX_APPLY_ENTRIES, "a stale read ends the wait for a batch"
         nursery.cancel_scope.cancel()
 
@@ -283,13 +283,13 @@ async def test_entries_that_wait_when_a_snapshot_arrives_are_in_it_and_not_appli
 ):
     task = Task(places=places)
     log = [ANN, *(Entry(index, 1, NO_OP, NORMAL) for index in range(2, 8))]
-    monkeypatch.setattr(task.applying, "_restore", lambda machine, base: machine.apply(log[: base.index]))
+    monkeypatch.setattr(task.applier, "_restore", lambda machine, base: machine.apply(log[: base.index]))
     async with trio.open_nursery() as nursery:
-        task.applying.take(log[:3])
-        task.applying.take_snapshot(Base(5, 1))
-        task.applying.take(log[5:])
-        nursery.start_soon(task.applying.run)
-        assert await task.applying.query(ListChats(1), 7)
+        task.applier.take(log[:3])
+        task.applier.take_snapshot(Base(5, 1))
+        task.applier.take(log[5:])
+        nursery.start_soon(task.applier.run)
+        assert await task.applier.query(ListChats(1), 7)
         assert task.replies == [None, None], "of the two entries behind the snapshot"
         nursery.cancel_scope.cancel()
 
@@ -299,7 +299,7 @@ def no_ops(first, last):
 
 
 async def until_answered(task, query, index, answered):
-    await task.applying.query(query, index)
+    await task.applier.query(query, index)
     answered.append((index, trio.current_time()))
 
 
@@ -308,16 +308,16 @@ async def test_queries_are_answered_as_soon_as_their_entry_is_applied(places, au
     task = Task(places=places)
     answered = []
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applying.run)
+        nursery.start_soon(task.applier.run)
         for index in (1, 5, 2, 7, 6, 3, 4):
             nursery.start_soon(until_answered, task, FindUser("ann"), index, answered)
             await trio.testing.wait_all_tasks_blocked()
             if index == 1:
                 with trio.move_on_after(1.0):  # a client that leaves
-                    await task.applying.query(FindUser("ann"), 1)
-        assert task.applying.statistics().waiting_queries == 7
+                    await task.applier.query(FindUser("ann"), 1)
+        assert task.applier.statistics().waiting_queries == 7
         for index in range(1, 8):
-            task.applying.take(no_ops(index, index))
+            task.applier.take(no_ops(index, index))
             await trio.testing.wait_all_tasks_blocked()
             await trio.sleep(COMMIT_PERIOD_S / 100)
         assert answered == [(index, pytest.approx(1.0 + (index - 1) * COMMIT_PERIOD_S / 100)) for index in range(1, 8)]
@@ -328,13 +328,13 @@ async def test_a_client_that_leaves_takes_its_query_along_and_no_other(places, a
     task = Task(places=places)
     answered = []
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applying.run)
+        nursery.start_soon(task.applier.run)
         async with trio.open_nursery() as clients:
             for index in (1, 5, 2, 6, 7, 3):
                 clients.start_soon(until_answered, task, FindUser("ann"), index, answered)
                 await trio.testing.wait_all_tasks_blocked()
             clients.cancel_scope.cancel()
-        assert (answered, task.applying.statistics().waiting_queries) == ([], 0)
+        assert (answered, task.applier.statistics().waiting_queries) == ([], 0)
         nursery.cancel_scope.cancel()
 
 
@@ -372,25 +372,25 @@ async def test_nobody_touches_the_state_machine_while_a_worker_has_it(autojump_c
     for name in ("apply", "query", "commit"):
         monkeypatch.setattr(task.machine, name, worker.unless_busy(getattr(task.machine, name)))
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applying.run)
+        nursery.start_soon(task.applier.run)
         async with trio.open_nursery() as clients:
             for index in range(1, 60):
-                task.applying.take(no_ops(index, index))
-                clients.start_soon(task.applying.query, FindUser("ann"), 0)
-                clients.start_soon(task.applying.query, FindUser("ann"), index)
-                clients.start_soon(task.applying.query, LookUpUsers(1, tuple(range(1, 200))), index - 1)
+                task.applier.take(no_ops(index, index))
+                clients.start_soon(task.applier.query, FindUser("ann"), 0)
+                clients.start_soon(task.applier.query, FindUser("ann"), index)
+                clients.start_soon(task.applier.query, LookUpUsers(1, tuple(range(1, 200))), index - 1)
                 if index % 10 == 0:
-                    clients.start_soon(task.applying.between_batches, lambda machine: machine.applied_index)
+                    clients.start_soon(task.applier.between_batches, lambda machine: machine.applied_index)
                 await trio.sleep(0.004)
-        assert task.applying.statistics().queries == 3 * 59
+        assert task.applier.statistics().queries == 3 * 59
         nursery.cancel_scope.cancel()
 
 
 async def test_many_entries_are_committed_without_waiting_for_the_time_to_come(places, autojump_clock):
     task = Task(places=places)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applying.run)
-        task.applying.take(no_ops(1, COMMIT_ENTRIES))
+        nursery.start_soon(task.applier.run)
+        task.applier.take(no_ops(1, COMMIT_ENTRIES))
         await trio.testing.wait_all_tasks_blocked()
         await trio.sleep(COMMIT_PERIOD_S / 2)
         assert (task.machine.applied_index, task.machine.uncommitted) == (COMMIT_ENTRIES, 0)
@@ -406,20 +406,20 @@ async def test_a_snapshot_for_which_there_is_no_space_is_restored_once_there_is(
             raise OSError(errno.ENOSPC, "No space left on device")
         machine.apply(no_ops(1, base.index))
 
-    monkeypatch.setattr(task.applying, "_restore", restore)
-    monkeypatch.setattr(task.applying, "_on_restored", restored.append)
+    monkeypatch.setattr(task.applier, "_restore", restore)
+    monkeypatch.setattr(task.applier, "_on_restored", restored.append)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.applying.run)
-        task.applying.take_snapshot(Base(5, 1))
+        nursery.start_soon(task.applier.run)
+        task.applier.take_snapshot(Base(5, 1))
         await trio.sleep(1.0)
-        assert task.applying.is_blocked_by_full_disk
+        assert task.applier.is_blocked_by_full_disk
         assert restored == []
         await trio.sleep(2.0)
-        assert not task.applying.is_blocked_by_full_disk
-        task.applying.take_snapshot(Base(5, 1))  # the machine holds that much already
+        assert not task.applier.is_blocked_by_full_disk
+        task.applier.take_snapshot(Base(5, 1))  # the machine holds that much already
         await trio.sleep(1.0)
         assert restored == [Base(5, 1)]
-        assert task.applying.statistics().restored == 1
+        assert task.applier.statistics().restored == 1
         nursery.cancel_scope.cancel()
 
 

@@ -15,9 +15,9 @@ import trio.testing
 
 from harness.simulation.disk import SimulatedDisk
 from impl.node import group_commit as persistence_module
-from impl.node.disk_io import RETRY_S, DiskRoom
+from impl.node.disk_io import RETRY_S, DiskMonitor
 from impl.node.group_commit import SYNC_BUCKETS_S, LogWriter, merged
-from impl.node.worker_thread import InlineWorker, OwnThread
+from impl.node.worker_thread import InlineWorker, WorkerThread
 from impl.raft.events import DiskSpace, Event, Persist, Persisted
 from impl.raft.messages import Base, Configuration, Entry, HardState
 from impl.storage.identity import Identity
@@ -49,7 +49,9 @@ class FullDisk:
         self.wal.sync()
         self.disk.capacity_bytes = 0
         self.posted: list[Event] = []
-        self.persistence = LogWriter(self.wal, InlineWorker(at_once), DiskRoom(self.posted.append), self.posted.append)
+        self.persistence = LogWriter(
+            self.wal, InlineWorker(at_once), DiskMonitor(self.posted.append), self.posted.append
+        )
 
     def recovered(self) -> tuple[HardState, Base | None, int]:
         self.disk.kill()
@@ -97,7 +99,7 @@ async def test_a_base_begins_a_frame_of_its_own(autojump_clock):
     disk = SimulatedDisk()
     wal, _ = Wal.open(disk, DIRECTORY, IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
     posted: list[Event] = []
-    persistence = LogWriter(wal, InlineWorker(at_once), DiskRoom(posted.append), posted.append)
+    persistence = LogWriter(wal, InlineWorker(at_once), DiskMonitor(posted.append), posted.append)
     base = Base(20, 1, Configuration(), 0)
     persistence.take(Persist(1, HardState(1, 1), entries(1, 3, 10)))
     persistence.take(Persist(2, None, (), base))
@@ -117,7 +119,7 @@ async def test_batches_that_pile_up_are_one_frame_without_what_later_ones_replac
     disk = SimulatedDisk()
     wal, _ = Wal.open(disk, DIRECTORY, IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
     posted = []
-    persistence = LogWriter(wal, InlineWorker(at_once), DiskRoom(posted.append), posted.append)
+    persistence = LogWriter(wal, InlineWorker(at_once), DiskMonitor(posted.append), posted.append)
     replacing = (Entry(2, 2, b"new"), Entry(3, 2, b"new"))
     persistence.take(Persist(1, HardState(2, 3), entries(1, 4, 10)))
     persistence.take(Persist(2, None, replacing))
@@ -155,7 +157,7 @@ async def test_a_frame_holds_what_fits_and_at_least_one_batch(autojump_clock, mo
     wal, _ = Wal.open(SimulatedDisk(), DIRECTORY, IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
     clock_s = iter((0.0, 0.003, 10.0, 10.003, 20.0, 30.0)).__next__
     posted = []
-    persistence = LogWriter(wal, InlineWorker(at_once), DiskRoom(posted.append), posted.append, clock_s)
+    persistence = LogWriter(wal, InlineWorker(at_once), DiskMonitor(posted.append), posted.append, clock_s)
     for number, size_bytes in enumerate((10, 10, 10, 40, 10), 1):
         persistence.take(Persist(number, None, entries(number, 1, size_bytes)))
     assert persistence.statistics().waiting_batches == 5
@@ -173,7 +175,7 @@ async def test_a_frame_holds_what_fits_and_at_least_one_batch(autojump_clock, mo
 
 def test_a_disk_is_full_until_every_writer_has_found_space():
     posted = []
-    room = DiskRoom(posted.append)
+    room = DiskMonitor(posted.append)
     full = OSError("No space left on device")
     with structlog.testing.capture_logs() as logged:
         for writer in ("log", "state machine", "log"):
@@ -196,7 +198,7 @@ def test_a_log_that_was_never_written_is_closed_like_any_other():
     disk = SimulatedDisk()
     for _ in range(2):
         wal, _ = Wal.open(disk, DIRECTORY, IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
-        LogWriter(wal, InlineWorker(at_once), DiskRoom(lambda _: None), lambda _: None).close()
+        LogWriter(wal, InlineWorker(at_once), DiskMonitor(lambda _: None), lambda _: None).close()
 
 
 class HangingFile:
@@ -218,9 +220,9 @@ class HangingFile:
 async def test_a_batch_reaches_an_idle_disk_before_any_task_has_its_turn():
     wal, _ = Wal.open(SimulatedDisk(), DIRECTORY, IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
     hanging = wal._file = HangingFile(wal._file)
-    thread = OwnThread("log", 5.0)
+    thread = WorkerThread("log", 5.0)
     posted = []
-    persistence = LogWriter(wal, thread, DiskRoom(posted.append), posted.append)
+    persistence = LogWriter(wal, thread, DiskMonitor(posted.append), posted.append)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(persistence.run)
         await trio.testing.wait_all_tasks_blocked()
@@ -239,9 +241,9 @@ async def test_a_batch_reaches_an_idle_disk_before_any_task_has_its_turn():
 async def test_a_disk_that_hangs_keeps_neither_the_loop_nor_an_orderly_end_waiting(autojump_clock):
     wal, _ = Wal.open(SimulatedDisk(), DIRECTORY, IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
     hanging = wal._file = HangingFile(wal._file)
-    thread = OwnThread("log", 5.0)
+    thread = WorkerThread("log", 5.0)
     posted = []
-    room = DiskRoom(posted.append)
+    room = DiskMonitor(posted.append)
     persistence = LogWriter(wal, thread, room, posted.append)
     persistence.take(Persist(1, HardState(1, 1), entries(1, 3, 10)))
     assert not room.may_hang
@@ -259,7 +261,7 @@ async def test_a_disk_that_hangs_keeps_neither_the_loop_nor_an_orderly_end_waiti
 
 
 async def test_a_thread_gives_back_what_a_function_returns_or_raises_and_ends_when_it_is_closed():
-    thread = OwnThread("arithmetic")
+    thread = WorkerThread("arithmetic")
     assert await thread(divmod, 7, 2) == (3, 1)
     with pytest.raises(ZeroDivisionError):
         await thread(divmod, 7, 0)
@@ -276,7 +278,7 @@ async def test_a_thread_gives_back_what_a_function_returns_or_raises_and_ends_wh
 
 
 async def test_a_thread_without_work_lets_its_caller_end_at_once(autojump_clock):
-    thread = OwnThread("idle", cancel_timeout_s=5.0)
+    thread = WorkerThread("idle", cancel_timeout_s=5.0)
     await thread(divmod, 7, 2)
     with trio.move_on_after(1.0):
         await thread.result()

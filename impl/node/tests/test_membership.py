@@ -263,9 +263,9 @@ async def test_an_initial_member_that_was_formatted_again_helps_nobody_to_a_majo
         assert await chat.texts(leader) == sent
         await trio.sleep(1.0)
         for node_id in (late, behind):
-            assert cluster.nodes[node_id].statistics().admission.refused[twice] > 0
+            assert cluster.nodes[node_id].statistics().peer_verifier.refused[twice] > 0
         assert cluster.nodes[twice].status().membership == "superseded"
-        assert not leader.statistics().admission.superseded
+        assert not leader.statistics().peer_verifier.superseded
         await cluster.stop(behind)
         with pytest.raises((NotDone, OutcomeUnknown)):
             await chat.send(leader, "not with two of three")

@@ -19,7 +19,7 @@ from harness.cluster.ports import free_ports
 from harness.simulation.disk import SimulatedDisk
 from harness.simulation.memory_cluster import MemoryCluster
 from impl.node import peer_verification as admission_module
-from impl.node.peer_verification import UNKNOWN, Admission, AdmissionStatistics, MemberAt
+from impl.node.peer_verification import UNKNOWN, MemberAt, PeerVerifier, PeerVerifierStatistics
 from impl.node.tests.chatting import chatting
 from impl.raft.messages import AppendEntriesResponse, Configuration, Member
 from impl.storage.errors import DiskFull
@@ -37,11 +37,11 @@ async def run_inline(function: Callable[..., Any], /, *arguments: Any) -> Any:
     return function(*arguments)
 
 
-def admission(node_id: int, incarnation: int = 1) -> Admission:
+def peer_verifier(node_id: int, incarnation: int = 1) -> PeerVerifier:
     disk, folder = SimulatedDisk(), Path("/d")
     disk.make_directory(folder)
     owner = Owner("tea", node_id, incarnation=incarnation)
-    return Admission(owner, f"{node_id}-{incarnation}", Pins(disk, folder), run_inline)
+    return PeerVerifier(owner, f"{node_id}-{incarnation}", Pins(disk, folder), run_inline)
 
 
 def hello(incarnation: int, configuration_index: int = 0, **fields: Any) -> Hello:
@@ -68,7 +68,7 @@ async def test_of_two_incarnations_the_one_with_the_newer_configuration_is_heard
     """Node 1 was away while node 3 was replaced: its own configuration still names the old one."""
     presented = {OLD: hello(OLD, 49, expects=1), PRESENT: hello(PRESENT, 52, expects=1)}
     here = group(40, OLD)
-    one = admission(1)
+    one = peer_verifier(1)
     await one.admit(presented[first], *here)
     await one.admit(presented[PRESENT], *here)
     for _ in range(2):
@@ -80,7 +80,7 @@ async def test_of_two_incarnations_the_one_with_the_newer_configuration_is_heard
 
 async def test_an_incarnation_that_is_being_added_is_heard_before_that_is_committed():
     """It knows no configuration yet, and the old one has seen the one that removed it."""
-    one = admission(1)
+    one = peer_verifier(1)
     await one.admit(hello(OLD, 50, expects=1), *group(50))
     with pytest.raises(NotAdmitted):
         await one.admit(hello(PRESENT), *group(50))
@@ -111,7 +111,7 @@ async def test_an_incarnation_that_is_being_added_is_heard_before_that_is_commit
     ],
 )
 async def test_an_operator_learns_once_why_a_peer_is_refused(refused, words, known):
-    one = admission(1)
+    one = peer_verifier(1)
     await one.admit(hello(PRESENT, 52, expects=1), *group(52, PRESENT))
     with structlog.testing.capture_logs() as logged:
         for _ in range(2):
@@ -121,12 +121,12 @@ async def test_an_operator_learns_once_why_a_peer_is_refused(refused, words, kno
     assert all(word in said["event"] + said["do"] for word in words)
     assert known.items() <= said.items()
     assert (said["peer"], said["incarnation"]) == (refused.source, refused.incarnation)
-    assert one.statistics() == AdmissionStatistics(1, {refused.source: 2}, superseded=False)
+    assert one.statistics() == PeerVerifierStatistics(1, {refused.source: 2}, superseded=False)
 
 
 async def test_not_every_refused_directory_is_logged(monkeypatch):
     monkeypatch.setattr(admission_module, "MAX_REMEMBERED_WARNINGS", 2)
-    one = admission(1)
+    one = peer_verifier(1)
     with structlog.testing.capture_logs() as logged:
         for incarnation in range(10, 15):
             with pytest.raises(NotAdmitted):
@@ -135,7 +135,7 @@ async def test_not_every_refused_directory_is_logged(monkeypatch):
 
 
 async def test_a_node_whose_peers_know_another_directory_in_its_place_reports_it_once():
-    one = admission(1)
+    one = peer_verifier(1)
     pins = (Pin(2, 1, "2-1"), Pin(1, 2, "of another incarnation"), Pin(1, 1, "1-1"))
     await one.admit(hello(PRESENT, pins=pins))
     assert not one.superseded
@@ -148,7 +148,7 @@ async def test_a_node_whose_peers_know_another_directory_in_its_place_reports_it
 
 
 async def test_a_peer_is_let_in_only_once_its_directory_is_recorded(monkeypatch):
-    one = admission(1)
+    one = peer_verifier(1)
 
     async def without_room(*_):
         raise DiskFull(Path("pins"), 100, OSError(errno.ENOSPC, "No space left on device"))
@@ -213,7 +213,7 @@ async def test_an_old_process_that_comes_back_neither_disturbs_the_present_one_n
     """Over real connections, where a node id has one stream at a time."""
     ports = dict(zip([(1, 1), (3, PRESENT), (3, OLD)], free_ports(3), strict=True))
     into, received = trio.open_memory_channel[WireMessage](1000)
-    one, old = admission(1), admission(3, OLD)
+    one, old = peer_verifier(1), peer_verifier(3, OLD)
 
     async def admit_to_one(presented: Hello):
         await one.admit(presented, *group(52, PRESENT))
@@ -241,7 +241,10 @@ async def test_an_old_process_that_comes_back_neither_disturbs_the_present_one_n
         )
 
     listener = network(1, 1, (3, PRESENT), admit_to_one)
-    present, returned = network(3, PRESENT, (1, 1), admission(3, PRESENT).admit), network(3, OLD, (1, 1), admit_to_old)
+    present, returned = (
+        network(3, PRESENT, (1, 1), peer_verifier(3, PRESENT).admit),
+        network(3, OLD, (1, 1), admit_to_old),
+    )
     async with trio.open_nursery() as nursery:
         for node in (listener, present, returned):
             await nursery.start(node.run)

@@ -88,7 +88,7 @@ async def through(follower, leader, kind, timeout_s=0.25):
 
     async def ask():
         deadline = trio.current_time() + timeout_s
-        outcomes.append(await ended(follower.requests.at_leader(getattr(follower, kind), "what", deadline)))
+        outcomes.append(await ended(follower.requests.run_on_leader(getattr(follower, kind), "what", deadline)))
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(ask)
@@ -110,7 +110,7 @@ async def test_a_request_and_its_answer_are_the_same_on_the_other_side(follower,
         answers = []
 
         async def ask():
-            answers.append(await follower.requests.at_leader(follower.alone, "what", 5.25))
+            answers.append(await follower.requests.run_on_leader(follower.alone, "what", 5.25))
 
         nursery.start_soon(ask)
         await trio.testing.wait_all_tasks_blocked()
@@ -147,7 +147,7 @@ async def test_what_became_of_a_request_is_reported_exactly(
 ):
     """Whether the leader itself is asked or another node. What the next attempt may change is tried again."""
     leader.answers = list(answers)
-    assert await ended(leader.requests.at_leader(getattr(leader, kind), "what", 0.25)) == outcome
+    assert await ended(leader.requests.run_on_leader(getattr(leader, kind), "what", 0.25)) == outcome
     leader.answers = list(answers)
     assert await through(follower, leader, kind) == outcome
     assert len(leader.done) == 2 * attempts
@@ -203,23 +203,23 @@ async def test_a_request_that_cannot_be_executed_is_refused(asked, kind, body, r
 
 async def test_a_request_that_may_be_in_a_log_is_tried_again_however_many_are_open(leader, autojump_clock):
     leader.requests.max_open = 0
-    assert (await ended(leader.requests.at_leader(leader.alone, "what", 1.0)))[:2] == (NotDone, "overloaded")
-    assert await leader.requests.at_leader(leader.alone, "what", 1.0, failed=LeaderChanged()) == "WHAT"
-    too_late = await ended(leader.requests.at_leader(leader.alone, "what", 0.0, failed=LeaderChanged()))
+    assert (await ended(leader.requests.run_on_leader(leader.alone, "what", 1.0)))[:2] == (NotDone, "overloaded")
+    assert await leader.requests.run_on_leader(leader.alone, "what", 1.0, failed=LeaderChanged()) == "WHAT"
+    too_late = await ended(leader.requests.run_on_leader(leader.alone, "what", 0.0, failed=LeaderChanged()))
     assert too_late[0] is OutcomeUnknown
     assert leader.requests.statistics().open == 0
 
 
 async def test_a_leader_without_a_connection_is_no_leader(follower, autojump_clock):
     follower.is_connected = False
-    outcome = await ended(follower.requests.at_leader(follower.alone, "what", 0.1))
+    outcome = await ended(follower.requests.run_on_leader(follower.alone, "what", 0.1))
     assert outcome == (NotDone, "no-leader", "node 1 has no connection to the leader, node 2")
     assert len(follower.sent) == 5
 
 
 async def test_only_what_was_sent_to_the_lost_peer_is_sent_again(follower, autojump_clock):
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(follower.requests.at_leader, follower.alone, "what", 1.0)
+        nursery.start_soon(follower.requests.run_on_leader, follower.alone, "what", 1.0)
         await trio.testing.wait_all_tasks_blocked()
         follower.requests.lost(3)
         await trio.sleep(2 * RETRY_PAUSE_S)
@@ -239,7 +239,7 @@ async def test_who_waits_for_a_leader_waits_until_there_is_one_and_not_for_long(
         assert (await ended(place.requests.leader(started + deadline)))[:2] == (NotDone, "no-leader")
         assert trio.current_time() - started == pytest.approx(waited_s)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(place.requests.at_leader, place.alone, "what", trio.current_time() + 1.0)
+        nursery.start_soon(place.requests.run_on_leader, place.alone, "what", trio.current_time() + 1.0)
         await trio.sleep(0.5)
         assert place.sent == []
         place.driver.core.leader_id = LEADER
@@ -257,6 +257,6 @@ async def test_who_is_refused_after_an_attempt_that_may_be_done_does_not_know_it
     ended = Rejected("session-ended", 0)
     refusal = (Posted(1, 1, 1), ended) if shared else ended
     leader.answers = [refusal, LeaderChanged(), refusal]
-    assert await leader.requests.at_leader(leader.alone, "a", 5.0) == refusal
+    assert await leader.requests.run_on_leader(leader.alone, "a", 5.0) == refusal
     with pytest.raises(OutcomeUnknown, match="earlier attempt"):
-        await leader.requests.at_leader(leader.alone, "a", 5.0)
+        await leader.requests.run_on_leader(leader.alone, "a", 5.0)

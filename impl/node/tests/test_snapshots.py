@@ -49,7 +49,7 @@ async def download(node, *, fresh=True):
 
 def damage(cluster, node):
     """Flip a bit in the middle of the newest snapshot of a node."""
-    newest = node.raft.snapshotting.newest
+    newest = node.raft.snapshotter.newest
     cluster.disks[node.config.node_id].flip_bit(newest.path, newest.size_bytes // 2, 3)
 
 
@@ -86,8 +86,8 @@ async def test_the_larger_the_state_the_fewer_snapshots(tmp_path, autojump_clock
         for number in range(100):
             await chat.send(chat.leader, f"{number}".ljust(1000, "x"))
             await trio.sleep(0.1)
-            if chat.leader.raft.snapshotting.newest != newest:
-                newest = chat.leader.raft.snapshotting.newest
+            if chat.leader.raft.snapshotter.newest != newest:
+                newest = chat.leader.raft.snapshotter.newest
                 written += newest.size_bytes
         assert newest.size_bytes > 60_000
         assert 200_000 < written < 500_000
@@ -128,7 +128,7 @@ async def test_a_snapshot_holds_what_was_applied_up_to_the_index_that_it_names(t
             for number in range(300):
                 nursery.start_soon(chat.send, chat.leader, f"{number}", 30.0)
                 await trio.sleep(0.003)
-        snapshots = chat.leader.raft.snapshotting
+        snapshots = chat.leader.raft.snapshotter
         base = snapshots.newest.base
         header = decode_header(next(iter(read_blocks(snapshots._store.open(base)))))
         assert (header.applied_index, header.applied_term) == (base.index, base.term)
@@ -224,7 +224,7 @@ async def test_a_node_that_was_away_goes_on_from_a_snapshot_and_keeps_it_through
         sent = await chat.send_many(chat.leader, "a", 100)
         node = await cluster.start(away)
         await cluster.settled()
-        assert node.statistics().applying.restored == 1
+        assert node.statistics().applier.restored == 1
         await cluster.crash(away)
         node = await cluster.start(away)
         await cluster.settled()
@@ -264,7 +264,7 @@ async def test_no_snapshot_is_taken_while_one_is_sent(tmp_path, autojump_clock):
         node = await cluster.start(away)
         while not leader.statistics().transfers.sent_chunks:
             await trio.sleep(0.01)
-        while not node.statistics().applying.restored:
+        while not node.statistics().applier.restored:
             assert leader.statistics().snapshots.taken == taken
             await chat.send_many(leader, f"{trio.current_time()} ", 10)
             await trio.sleep(0.1)
@@ -335,12 +335,12 @@ async def test_a_snapshot_that_is_done_after_a_newer_one_was_received_is_not_the
                     await trio.sleep(1.0)
                 return result
 
-        monkeypatch.setattr(node.raft.snapshotting, "_run_blocking", PausesAfterWriting())
+        monkeypatch.setattr(node.raft.snapshotter, "_run_blocking", PausesAfterWriting())
         async with trio.open_nursery() as nursery:
             got = []
 
             async def take():
-                got.append((await node.raft.snapshotting.take()).base.index)
+                got.append((await node.raft.snapshotter.take()).base.index)
 
             nursery.start_soon(take)
             await written.wait()
@@ -489,11 +489,11 @@ async def test_who_needs_a_damaged_snapshot_gets_another_one_at_once(written_sin
         cluster, leader = chat.cluster, chat.leader
         away, _ = await stop_one_behind_a_snapshot(chat)
         await chat.send_many(leader, "b", written_since)
-        leader.raft.snapshotting._store._verified.clear()  # as after a start
+        leader.raft.snapshotter._store._verified.clear()  # as after a start
         damage(cluster, leader)
         node = await cluster.start(away)
         await cluster.settled(within_s=3.0)
-        assert node.statistics().applying.restored == 1
+        assert node.statistics().applier.restored == 1
         snapshots = leader.statistics().snapshots
         assert (snapshots.lost, snapshots.taken, snapshots.newest_index) == (1, 2, leader.status().applied_index)
         assert len(set(cluster.digests().values())) == 1
@@ -515,7 +515,7 @@ async def test_a_snapshot_is_read_through_for_each_who_needs_it_and_when_a_trans
         assert leader.statistics().snapshots.lost == 1
         damage(cluster, leader)  # the new one, half-way: it arrives, is refused at its end, and starts over
         await cluster.settled(within_s=6.0)
-        assert node.statistics().applying.restored == 1
+        assert node.statistics().applier.restored == 1
         assert leader.statistics().snapshots.lost == 2
         assert len(set(cluster.digests().values())) == 1
 
@@ -537,7 +537,7 @@ async def test_a_snapshot_of_one_chunk_is_read_through_again_when_it_was_refused
         await cluster.settled(within_s=6.0)
         assert len(content) < leader.statistics().transfers.sent_bytes < 3 * len(content)
         assert leader.statistics().snapshots.lost == 1
-        assert node.statistics().applying.restored == 1
+        assert node.statistics().applier.restored == 1
 
 
 async def test_another_snapshot_is_taken_for_a_backup_when_the_newest_is_damaged(tmp_path, autojump_clock):

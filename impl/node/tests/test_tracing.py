@@ -15,7 +15,7 @@ from harness.simulation.memory_cluster import MemoryCluster, ask
 from impl.chat.commands import CreateUser
 from impl.node.tracing import DEFAULT_LIMIT_BYTES, Trace
 from impl.raft import Core, Settings
-from impl.raft.configuration import founding
+from impl.raft.configuration import initial_configuration
 from impl.raft.events import Propose, Tick
 from impl.raft.messages import Base, HardState
 from impl.raft.step_record import DIGEST_BYTES, MAX_KNOWN_DIGESTS, digest
@@ -26,7 +26,7 @@ SECRET = b"meet me at the old bridge"
 
 def single() -> Core:
     """A node that stands for election, and waits for its disk."""
-    return Core(Settings(node_id=1, run_id=1), base=Base(configuration=founding([1])))
+    return Core(Settings(node_id=1, run_id=1), base=Base(configuration=initial_configuration([1])))
 
 
 def trace_of(path: Path, life: str = "a", **options: Any) -> tuple[Trace, Core]:

@@ -22,7 +22,7 @@ from impl.node.driver import DriverStatistics
 from impl.node.group_commit import SYNC_BUCKETS_S
 from impl.node.membership import MembershipStatistics, role_in
 from impl.node.node import monotonic_ms
-from impl.node.peer_verification import AdmissionStatistics
+from impl.node.peer_verification import PeerVerifierStatistics
 from impl.node.reads import ReadsStatistics
 from impl.node.request_routing import RequestRouterStatistics
 from impl.node.service import ClusterView, MemberView, OutcomeUnknown
@@ -57,7 +57,7 @@ async def test_nothing_is_counted_before_it_happens(tmp_path, autojump_clock):
     node = ChatNode(
         cluster.config(1), cluster.disks[1], Random(1), int, database=":memory:", run_blocking=InlineRunner()
     )
-    closed_after_test(node.raft.applying)
+    closed_after_test(node.raft.applier)
     now = node.statistics()
     assert now.driver == DriverStatistics(proposals=0, reads=0, leader_changes=0, inbox=0)
     assert now.snapshots == SnapshotStatistics(0, 0, 0, 0, 0, 0.0, 0)
@@ -66,12 +66,12 @@ async def test_nothing_is_counted_before_it_happens(tmp_path, autojump_clock):
     assert now.reads == ReadsStatistics(0, 0, 0, 0)
     assert now.writes == WritesStatistics(0, 0, 0, 0, 0, 0)
     assert now.membership == MembershipStatistics(0, 0, 0, 0)
-    assert now.admission == AdmissionStatistics(0, {}, superseded=False)
+    assert now.peer_verifier == PeerVerifierStatistics(0, {}, superseded=False)
     disk = now.persistence
     assert (disk.syncs, disk.written_bytes, disk.sync_seconds, disk.waiting_batches) == (0, 0, 0.0, 0)
     assert disk.sync_counts == (0,) * (len(SYNC_BUCKETS_S) + 1)
-    applying = now.applying
-    assert (applying.queries, applying.restored, applying.backlog, applying.waiting_queries) == (0, 0, 0, 0)
+    applier = now.applier
+    assert (applier.queries, applier.restored, applier.backlog, applier.waiting_queries) == (0, 0, 0, 0)
     assert not now.disk_full
 
 
@@ -80,7 +80,7 @@ async def test_a_node_introduces_itself_with_all_that_others_verify_it_by(tmp_pa
         node = await cluster.join(3, votes=False)
         await cluster.settled()
         status = node.status()
-        directories = {node_id: cluster.nodes[node_id].raft.admission.directory_id for node_id in (1, 2, 3)}
+        directories = {node_id: cluster.nodes[node_id].raft.peer_verifier.directory_id for node_id in (1, 2, 3)}
         assert node.raft.introduce(2) == Hello(
             version=WIRE_VERSION,
             cluster="memory",
@@ -233,5 +233,5 @@ async def test_a_node_that_cannot_be_made_lets_its_directory_go(tmp_path, monkey
         with pytest.raises(ProtocolViolation, match="the log is not one"):
             node()
     second = node(run_id=7)
-    closed_after_test(second.raft.applying)
+    closed_after_test(second.raft.applier)
     assert second.raft.run_id == "0000000000000007"

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from impl.raft.configuration import all_voters, encode_configuration, founding
+from impl.raft.configuration import all_voters, encode_configuration, initial_configuration
 from impl.raft.core import Core
 from impl.raft.events import Effects, Persisted, Receive, Reconfigure, Tick
 from impl.raft.messages import (
@@ -54,7 +54,7 @@ def started(
 ) -> Core:
     """Node 1, recovered with a log of these terms (or ``entries``) behind ``base``. Without a base it founds a group of
     ``nodes``. With a log behind nothing but terms it is as one that has run for a while: free to vote."""
-    base = base or Base(configuration=founding(range(1, nodes + 1)))
+    base = base or Base(configuration=initial_configuration(range(1, nodes + 1)))
     log = entries_of(*terms, after=base.index) if entries is None else tuple(entries)
     last = log[-1].term if log else base.term
     core = Core(

@@ -13,7 +13,7 @@ from impl.raft.configuration import (
     configuration_of,
     encode_configuration,
     final,
-    founding,
+    initial_configuration,
 )
 from impl.raft.messages import CONFIGURATION, Configuration, Entry, Member
 from impl.raft.quorum import has_quorum
@@ -65,7 +65,7 @@ def test_any_two_quorums_of_adjacent_configurations_share_a_member() -> None:
 
 def test_the_old_and_the_new_voters_alone_could_decide_apart() -> None:
     """Why there is a joint configuration at all: without it, two disjoint majorities exist."""
-    old, new = founding((1, 2, 3)), founding((3, 4, 5))
+    old, new = initial_configuration((1, 2, 3)), initial_configuration((3, 4, 5))
     assert has_quorum(old, (1, 2))
     assert has_quorum(new, (4, 5))
     joint = changed(old, members(3, 4, 5), (3, 4, 5))
@@ -87,7 +87,7 @@ def test_the_old_and_the_new_voters_alone_could_decide_apart() -> None:
 )
 def test_wishes_that_make_no_sense(wanted: tuple[Member, ...], voters: tuple[int, ...], complaint: str) -> None:
     with pytest.raises(BadChange, match=complaint):
-        changed(founding((1, 2, 3)), wanted, voters)
+        changed(initial_configuration((1, 2, 3)), wanted, voters)
 
 
 def test_a_learner_may_come_back_as_another_incarnation_and_addresses_may_change() -> None:

@@ -8,7 +8,7 @@ from collections.abc import Callable
 import pytest
 
 from impl.raft import Core, ProtocolViolation, Settings
-from impl.raft.configuration import encode_configuration, founding
+from impl.raft.configuration import encode_configuration, initial_configuration
 from impl.raft.events import Tick
 from impl.raft.invariants import (
     STATE_INVARIANTS,
@@ -141,7 +141,7 @@ def test_a_cut_below_the_commit_index_is_seen() -> None:
 def test_steps_are_checked_by_what_the_core_shows() -> None:
     joint = Configuration(members(1, 2, 3), (1, 2), (1, 2, 3))
     log = [*entries_of(1, after=3), configuration_entry(5, 2, joint), *entries_of(2, after=5)]
-    core = started(entries=log, applied=4, base=Base(3, 1, founding((1, 2, 3))))
+    core = started(entries=log, applied=4, base=Base(3, 1, initial_configuration((1, 2, 3))))
     assert view(core) == View("follower", 2, 0, 4, 4, 6, 6, 1, {}, {}, 3, 3, True, 5, 2)
     led = committed(leader(started(1, base=Base(configuration=Configuration((Member(1), Member(2, 5)), (1,))))))
     assert view(led) == View("leader", 2, 1, 2, 2, 2, 2, 2, {2: 0}, {2: 5})

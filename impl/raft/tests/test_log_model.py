@@ -20,13 +20,13 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
-from impl.raft.configuration import configuration_of, founding
+from impl.raft.configuration import configuration_of, initial_configuration
 from impl.raft.log import RaftLog
 from impl.raft.messages import Base, Configuration, Entry
 from impl.raft.progress import Progress
 from impl.raft.tests.single_member import configuration_entry, entries_of
 
-GROUPS = [founding(range(1, size + 1)) for size in range(1, 6)]
+GROUPS = [initial_configuration(range(1, size + 1)) for size in range(1, 6)]
 
 
 class LogModel(RuleBasedStateMachine):
@@ -227,8 +227,11 @@ def test_two_logs_find_their_agreement_in_one_round_trip_per_term() -> None:
 
 def test_a_configuration_that_another_follows_is_committed() -> None:
     log = RaftLog(
-        [configuration_entry(2, 1, founding((1, 2))), configuration_entry(4, 1, founding((1,)))],
-        Base(configuration=founding((1, 2, 3))),
+        [
+            configuration_entry(2, 1, initial_configuration((1, 2))),
+            configuration_entry(4, 1, initial_configuration((1,))),
+        ],
+        Base(configuration=initial_configuration((1, 2, 3))),
     )
     assert [log.committed_configuration(index)[0] for index in (0, 2, 3, 4)] == [2, 2, 2, 4]
     assert RaftLog().committed_configuration(0)[0] == 0

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from impl.raft.configuration import founding
+from impl.raft.configuration import initial_configuration
 from impl.raft.core import Core
 from impl.raft.events import Propose, Read, Receive, Reconfigure, Tick, Transfer, Unreachable
 from impl.raft.messages import (
@@ -36,7 +36,7 @@ from impl.raft.tests.single_member import (
     started,
 )
 
-THREE = founding((1, 2, 3))
+THREE = initial_configuration((1, 2, 3))
 
 
 def group(voters: tuple[int, ...], outgoing: tuple[int, ...] = (), learners: tuple[int, ...] = ()) -> Configuration:
@@ -300,6 +300,6 @@ def test_6_a_cluster_of_one_grows_and_shrinks_to_another_one() -> None:
     assert core.configuration.joint
     acknowledge(core, 2)
     flushed(core)
-    assert core.configuration == founding((2,))
+    assert core.configuration == initial_configuration((2,))
     acknowledge(core, 2)
     assert core.role == "follower"

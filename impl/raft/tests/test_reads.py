@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from impl.raft.configuration import founding
+from impl.raft.configuration import initial_configuration
 from impl.raft.core import Core
 from impl.raft.events import Propose, Read, ReadReady, Receive, Tick
 from impl.raft.messages import (
@@ -21,7 +21,7 @@ from impl.raft.messages import (
     RequestVoteResponse,
     TimeoutNow,
 )
-from impl.raft.read_index_requests import Questions
+from impl.raft.read_index_requests import ReadIndexRequests
 from impl.raft.reads import PendingReads
 from impl.raft.settings import Settings
 from impl.raft.tests.single_member import (
@@ -146,7 +146,7 @@ def test_d6_4_who_does_not_lead_grants_nothing() -> None:
 
 
 def test_questions_bound_and_number_themselves() -> None:
-    questions = Questions(Settings(1, (1,), max_pending_reads=2, election_ticks=3))
+    questions = ReadIndexRequests(Settings(1, (1,), max_pending_reads=2, election_ticks=3))
     assert questions.begin() is None
     assert list(questions.add([1, 2, 3])) == [3]
     assert questions.begin() == 1
@@ -330,6 +330,6 @@ def test_d6_4_1_who_was_asked_to_stand_may_do_so_after_a_change_of_the_cluster()
 
 
 def test_d6_4_1_a_single_member_holds_a_lease_by_itself() -> None:
-    alone = Base(configuration=founding((1,)))
+    alone = Base(configuration=initial_configuration((1,)))
     core = committed(leader(started(base=alone, lease_ms=LEASE_MS)))
     assert core.step(Read((7,), lease=True, now_ms=0)).reads == ready(7, index=1)

@@ -7,15 +7,15 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from impl.raft.configuration import founding
+from impl.raft.configuration import initial_configuration
 from impl.raft.core import Core
-from impl.raft.errors import ProtocolViolation
 from impl.raft.events import (
     ChunkStored,
     Compact,
     Effects,
     Persisted,
     Propose,
+    ProtocolViolation,
     Read,
     Receive,
     SendChunk,
@@ -51,7 +51,7 @@ from impl.raft.tests.single_member import (
     started,
 )
 
-THREE = founding((1, 2, 3))
+THREE = initial_configuration((1, 2, 3))
 
 
 def base(index: int, term: int, configuration: Configuration = THREE, at: int = 0) -> Base:
@@ -148,15 +148,15 @@ def test_7_figure_13_8_the_state_is_replaced_before_anything_is_applied() -> Non
 
 def test_7_a_configuration_that_was_dropped_at_the_same_index_is_news() -> None:
     """Two leaders wrote one each at this index; that of the snapshot is the committed one."""
-    other = founding((1, 2, 3, 4))
-    core = started(entries=[*entries_of(1), configuration_entry(2, 2, founding((1, 2)))], term=5)
+    other = initial_configuration((1, 2, 3, 4))
+    core = started(entries=[*entries_of(1), configuration_entry(2, 2, initial_configuration((1, 2)))], term=5)
     heard(core, chunk(5, base(9, 4, other, 2)))
     effects = core.step(ChunkStored(base(9, 4, other, 2), 9, complete=True))
     assert effects.configuration == other
 
 
 def test_7_a_configuration_behind_the_snapshot_stays_in_force() -> None:
-    later = founding((1, 2))
+    later = initial_configuration((1, 2))
     core = started(entries=[*entries_of(1, 1), configuration_entry(3, 1, later)])
     heard(core, chunk(5, base(2, 1)))
     effects = core.step(ChunkStored(base(2, 1), 9, complete=True))

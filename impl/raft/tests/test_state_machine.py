@@ -145,10 +145,10 @@ class ClusterMachine(RuleBasedStateMachine):
         self.world.propose(self.world.leader() or self.pick_up(index), count)
 
     @precondition(any_up)
-    @rule(index=SMALL, at_leader=st.booleans())
-    def read(self, index: int, at_leader: bool) -> None:
+    @rule(index=SMALL, run_on_leader=st.booleans())
+    def read(self, index: int, run_on_leader: bool) -> None:
         leader = self.world.leader()
-        self.world.read(leader if leader and at_leader else self.pick_up(index))
+        self.world.read(leader if leader and run_on_leader else self.pick_up(index))
 
     @precondition(any_up)
     @rule(index=SMALL, survive=st.integers(0, 3), forget=st.integers(0, 3))

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from impl.raft.configuration import founding
+from impl.raft.configuration import initial_configuration
 from impl.raft.events import (
     Accepted,
     ChunkStored,
@@ -38,7 +38,7 @@ from impl.raft.tests.single_member import (
 
 JOINT = Configuration((Member(1, 5, "peer", "url"), Member(2), Member(4)), (1, 4), (1, 2), (2,))
 JOINT_JSON = {"members": [[1, 5], [2, 1], [4, 1]], "voters": [1, 4], "outgoing": [1, 2], "leaving": [2]}
-BASE = Base(9, 4, founding((1, 2, 3)), 7)
+BASE = Base(9, 4, initial_configuration((1, 2, 3)), 7)
 ENTRIES = (Entry(3, 2, b""), Entry(4, 2, b"x"), configuration_entry(5, 2, JOINT))
 ENTRIES_JSON = [[3, 2, ""], [4, 2, digest(b"x")], [5, 2, JOINT_JSON]]
 PIECE = InstallSnapshot(0, 2, 1, 5, BASE, 6, b"abc", 20, 8)

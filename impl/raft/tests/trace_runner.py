@@ -20,8 +20,7 @@ from msgspec.structs import replace
 
 from harness.simulation.invariants import Violation
 from impl.raft.core import Core
-from impl.raft.errors import ProtocolViolation
-from impl.raft.events import Token
+from impl.raft.events import ProtocolViolation, Token
 from impl.raft.messages import Entry, HardState, Message, NodeId
 from impl.raft.tests import trace_formatting as words
 from impl.raft.tests.trace_expectations import Expectations

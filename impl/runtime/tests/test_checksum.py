@@ -5,7 +5,7 @@ from structlog.testing import capture_logs
 
 from impl.cli import node_process
 from impl.cli.doctor import report
-from impl.runtime.checksum import crc32c, extend_crc32c, slowness
+from impl.runtime.checksum import crc32c, extend_crc32c, slow_checksum_warning
 
 
 def test_the_checksum_is_that_of_the_standard():
@@ -15,7 +15,7 @@ def test_the_checksum_is_that_of_the_standard():
 
 
 def test_slow_checksums_are_reported_by_a_node_and_by_doctor(tmp_path, capsys, monkeypatch):
-    assert slowness() == ""
+    assert slow_checksum_warning() == ""
     for implementation, times in (("c", 0), ("python", 1)):
         monkeypatch.setattr(google_crc32c, "implementation", implementation)
         with capture_logs() as logged:

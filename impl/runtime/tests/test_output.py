@@ -5,7 +5,7 @@ import resource
 import signal
 from contextlib import contextmanager
 
-from impl.runtime.output import ERROR, EXIT_USAGE, OUT, Stream, answer, done
+from impl.runtime.output import ERROR, EXIT_USAGE, OUT, Stream, print_confirmation, print_result
 
 
 @contextmanager
@@ -26,12 +26,12 @@ def test_a_line_that_was_cut_short_is_ended_before_the_next(tmp_path):
     with path.open("a") as file:
         stream = Stream("stderr", file)
         with room_for(10):
-            stream.say("first")
-            stream.say("second")
-            stream.say("third")
+            stream.write_line("first")
+            stream.write_line("second")
+            stream.write_line("third")
         assert stream.lost == 2
-        stream.say("fourth")
-        stream.say("fifth")
+        stream.write_line("fourth")
+        stream.write_line("fifth")
     assert path.read_text() == "first\nseco\nfourth\nfifth\n"
 
 
@@ -40,26 +40,26 @@ def test_a_pipe_that_nobody_reads_is_no_error():
     os.close(reader)
     with os.fdopen(writer, "w") as pipe:
         stream = Stream("stdout", pipe)
-        stream.say("ready")
+        stream.write_line("ready")
     assert stream.lost == 1
 
 
 def test_a_closed_stream_is_no_error(tmp_path):
     with (tmp_path / "log").open("w") as file:
         stream = Stream("stderr", file)
-    stream.say("too late")
+    stream.write_line("too late")
     assert stream.lost == 1
 
 
 def test_the_standard_streams_are_those_of_the_moment(capsys):
-    OUT.say("out")
-    ERROR.say("error")
+    OUT.write_line("out")
+    ERROR.write_line("error")
     assert capsys.readouterr() == ("out\n", "error\n")
 
 
 def test_what_cannot_be_encoded_is_written_in_other_characters(tmp_path):
     with (tmp_path / "log").open("w") as file:
-        Stream("stderr", file).say("a lone surrogate \ud800")
+        Stream("stderr", file).write_line("a lone surrogate \ud800")
     assert (tmp_path / "log").read_text() == "a lone surrogate \\ud800\n"
 
 
@@ -69,7 +69,7 @@ def test_an_answer_that_cannot_be_written_is_no_success_and_no_verdict(monkeypat
     os.close(reader)
     with os.fdopen(writer, "w") as pipe:
         monkeypatch.setattr("impl.runtime.output.OUT", Stream("stdout", pipe))
-        assert answer("healthy", 1) == EXIT_USAGE
-        done("formatted")
+        assert print_result("healthy", 1) == EXIT_USAGE
+        print_confirmation("formatted")
     said = "telegraft: cannot write the result to standard output: Broken pipe\nformatted\n"
     assert capsys.readouterr().err == said

@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 
 from impl.runtime import ports
-from impl.runtime.ports import TIME_WAIT_MESSAGE, holder, outgoing_ports, taken_by
+from impl.runtime.ports import TIME_WAIT_MESSAGE, ephemeral_ports, holder, port_conflict
 
 HEAD = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n"
 
@@ -32,12 +32,12 @@ def test_the_holder_of_a_port_is_named(states, words, tmp_path, monkeypatch):
 def test_a_port_is_in_use_while_a_socket_has_it():
     with closing(socket.create_server(("127.0.0.1", 0))) as busy:
         port = busy.getsockname()[1]
-        assert taken_by("127.0.0.1", port).startswith("in use by another process")
-    assert taken_by("127.0.0.1", port) == ""
+        assert port_conflict("127.0.0.1", port).startswith("in use by another process")
+    assert port_conflict("127.0.0.1", port) == ""
 
 
 def test_a_system_that_reports_no_range_has_the_usual_one(tmp_path, monkeypatch):
     monkeypatch.setattr(ports, "OUTGOING_RANGE", tmp_path / "range")
-    assert 32768 in outgoing_ports()
+    assert 32768 in ephemeral_ports()
     (tmp_path / "range").write_text("1024\t60999\n")
-    assert outgoing_ports() == range(1024, 61000)
+    assert ephemeral_ports() == range(1024, 61000)

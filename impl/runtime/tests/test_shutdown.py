@@ -8,7 +8,7 @@ import sys
 import pytest
 import trio
 
-from impl.runtime.shutdown import ended_in_order
+from impl.runtime.shutdown import sigterm_as_interrupt
 
 
 @pytest.fixture(params=[signal.default_int_handler, signal.SIG_IGN], ids=["terminal", "background"])
@@ -29,7 +29,7 @@ def test_tasks_end_in_order_at_sigterm(ctrl_c):
             ended.append("in order")
 
     before = signal.getsignal(signal.SIGTERM)
-    with pytest.raises(KeyboardInterrupt), ended_in_order():
+    with pytest.raises(KeyboardInterrupt), sigterm_as_interrupt():
         trio.run(work)
     assert ended == ["in order"]
     assert signal.getsignal(signal.SIGTERM) == before
@@ -38,10 +38,10 @@ def test_tasks_end_in_order_at_sigterm(ctrl_c):
 
 IGNORING = """
 import os, signal
-from impl.runtime.shutdown import ended_in_order
+from impl.runtime.shutdown import sigterm_as_interrupt
 
 signal.signal(signal.SIGINT, signal.SIG_IGN)
-with ended_in_order():
+with sigterm_as_interrupt():
     os.kill(os.getpid(), signal.SIGINT)
 assert signal.getsignal(signal.SIGINT) is signal.SIG_IGN
 assert signal.SIGINT not in signal.pthread_sigmask(signal.SIG_BLOCK, ())

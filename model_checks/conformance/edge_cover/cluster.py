@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import Any
 
-from impl.raft.configuration import founding as initial_configuration
+from impl.raft.configuration import initial_configuration as initial_configuration
 from impl.raft.core import Core
 from impl.raft.events import ChunkStored, Compact, Effects, Event, Receive, Token
 from impl.raft.messages import Base, HardState, InstallSnapshot, Message

@@ -361,7 +361,7 @@ async def wrong_after_a_snapshot(folder):
             nursery.cancel_scope.cancel()
         with trio.move_on_after(0.1):  # it comes back
             await read()
-        assert node.statistics().applying.restored
+        assert node.statistics().applier.restored
         logs = {chat.chat: (await ask(chat.leader, ReadMessages(chat.user, chat.chat, 0, 100))).items}
         return delivery_error(received, chat.user, logs) or missing_delivery(received, chat.user, logs)
 

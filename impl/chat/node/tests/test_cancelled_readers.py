@@ -57,11 +57,11 @@ async def test_the_result_of_a_job_is_returned_or_released_whenever_it_is_cancel
 
     async def ask():
         with scope:
-            settled.append(await task.applying.between_batches(job, settled.append))
+            settled.append(await task.applier.between_batches(job, settled.append))
 
     async with trio.open_nursery() as nursery:
         scope = trio.CancelScope()
-        nursery.start_soon(task.applying.run)
+        nursery.start_soon(task.applier.run)
         nursery.start_soon(ask)
         for _ in range(turns):
             await trio.lowlevel.checkpoint()

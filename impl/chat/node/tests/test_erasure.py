@@ -100,6 +100,6 @@ async def test_without_room_for_another_file_the_log_goes_on_in_the_old_one(tmp_
 async def test_a_log_that_is_empty_already_does_not_keep_the_file(tmp_path, autojump_clock):
     async with chatting(tmp_path, 1, erase_hours=LIMIT_H, keep_entries=0) as chat:
         await deleted(chat, "a secret")
-        await chat.leader.raft.snapshotting.take()
+        await chat.leader.raft.snapshotter.take()
         await pass_time(chat.cluster, 2)
         assert kept(chat.cluster, b"a secret") == []

@@ -13,12 +13,12 @@ from harness.simulation.memory_cluster import InlineRunner, MemoryCluster, ask, 
 from impl.chat.commands import CustomCommand, CustomQuery, CustomReply, ListCustomDigests
 from impl.chat.out_of_process.tests.in_thread import served
 from impl.chat.tests.custom import KV
-from impl.node.applier import Applying
+from impl.node.applier import Applier
 from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.worker_thread import OwnThread
+from impl.node.worker_thread import WorkerThread
 from impl.plugin import process
 from impl.runtime.config import ConfigError
-from impl.runtime.output import leaves
+from impl.runtime.output import leaf_exceptions
 
 
 def command(asked, txn_id):
@@ -108,7 +108,7 @@ def test_each_command_counts_once_whatever_is_killed_while_snapshots_are_taken(t
                     await cluster.start(down)
             await cluster.settled()
             assert len(set(cluster.digests().values())) == 1
-            assert any(node.statistics().applying.restored for node in cluster.nodes.values())
+            assert any(node.statistics().applier.restored for node in cluster.nodes.values())
 
     run_in_virtual_time(scene)
     assert len(list((tmp_path / "deaths").iterdir())) == 13
@@ -121,7 +121,7 @@ def test_a_new_node_gets_the_rows_with_a_snapshot(tmp_path):
             for number in range(20):
                 await ask(cluster.nodes[1], command({"put": f"k{number}", "value": number}, f"t{number}"))
             await cluster.join(2)
-            assert cluster.nodes[2].statistics().applying.restored == 1
+            assert cluster.nodes[2].statistics().applier.restored == 1
             assert await got(cluster.nodes[2], "k3") == 3
             await cluster.settled()
             assert len(set(cluster.digests().values())) == 1
@@ -166,7 +166,7 @@ def test_a_program_that_does_not_start_is_a_mistake_of_the_configuration(tmp_pat
 
     with pytest.raises(BaseExceptionGroup) as raised:
         run_in_virtual_time(scene)
-    (error,) = leaves(raised.value)
+    (error,) = leaf_exceptions(raised.value)
     assert isinstance(error, ConfigError)
     assert "cannot be run: No such file or directory" in str(error)
 
@@ -184,14 +184,14 @@ run(apply, None)
 """
     )
     monkeypatch.setattr(process, "SILENCE_S", 600)
-    thread = OwnThread("state machine")
-    make = Applying.__init__
+    thread = WorkerThread("state machine")
+    make = Applier.__init__
 
     def with_thread(self, machine, restore, run_blocking, *others):
         assert isinstance(run_blocking, InlineRunner)
         make(self, machine, restore, thread, *others)
 
-    monkeypatch.setattr(Applying, "__init__", with_thread)
+    monkeypatch.setattr(Applier, "__init__", with_thread)
     with trio.fail_after(60):
         async with MemoryCluster(tmp_path, 1, seed=1, state_machine=tmp_path / "hangs.py").running() as cluster:
             leader = await cluster.leader()
