@@ -95,7 +95,9 @@ def remove_the_leader(cluster: Cluster, *, through_itself: bool) -> None:
         assert f"node {leader} is no longer a member" in done.stderr
         heir = cluster.wait(lambda: cluster.call(stay[0], "GET", "/v1/status")["leader_id"])
         assert heir in stay
-        asked_to = [record for record in logged(cluster.folder, heir) if record["event"] == "leadership transfer accepted"]
+        asked_to = [
+            record for record in logged(cluster.folder, heir) if record["event"] == "leadership transfer accepted"
+        ]
         assert [(record["peer"], record["term"]) for record in asked_to] == [(leader, term)]
         assert cluster.call(heir, "GET", "/v1/status")["term"] == term + 1
         cluster.wait(lambda: cluster.call(leader, "GET", "/v1/status")["membership"] == "removed")

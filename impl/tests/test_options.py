@@ -1,4 +1,4 @@
-"""What the configuration of a node says reaches the part that it is about, and can be changed while clients go on."""
+"""Each configuration option reaches its component, and can be changed while clients continue."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A cluster that a test plays: three initial members, nodes 1 to 3, and node 4 at http://new, which is to join."""
+"""A fake cluster API: initial members 1 to 3, and node 4 at http://new, which waits to join."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""`telegraft backup`: the whole snapshot under its name, or nothing."""
+"""``telegraft backup`` saves a complete snapshot or no file."""
 
 from functools import cache
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""What `telegraft doctor --cluster` finds when a program is not deterministic."""
+"""``telegraft doctor --cluster`` detects a nondeterministic state machine."""
 
 import httpx2
 import pytest

@@ -1,4 +1,4 @@
-"""How ``telegraft cluster up`` keeps its nodes running: scripts of the shell stand for the nodes, in virtual time."""
+"""Supervision by ``telegraft cluster up``, in virtual time, with shell scripts as nodes."""
 
 import socket
 from collections.abc import Awaitable, Callable

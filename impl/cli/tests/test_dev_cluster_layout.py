@@ -1,4 +1,4 @@
-"""What ``telegraft cluster up`` makes, and what it never makes again."""
+"""The directories of ``telegraft cluster up`` are created once and never bootstrapped again."""
 
 import shutil
 import socket

@@ -1,4 +1,4 @@
-"""What ``telegraft doctor`` says of directories in every condition; it changes none of them."""
+"""``telegraft doctor`` diagnoses healthy and damaged directories without changing them."""
 
 import datetime
 import errno

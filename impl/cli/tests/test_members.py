@@ -1,4 +1,4 @@
-"""The commands `telegraft member` and `transfer` against a played group: what they ask for, and what they refuse."""
+"""The requests and errors of ``telegraft member`` and ``transfer``, against a fake cluster."""
 
 import httpx2
 import pytest

@@ -1,4 +1,4 @@
-"""What a process adds to a node: its clock, and the words for its end."""
+"""The node process: its clock, startup warnings and exit messages."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""A backup becomes the beginning of a new cluster: the same on each member, with the old state and new names."""
+"""``telegraft restore`` bootstraps a new cluster with the same state on every member."""
 
 import shutil
 import sqlite3

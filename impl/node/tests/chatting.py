@@ -1,4 +1,4 @@
-"""A chat in a cluster in memory: how nearly every test of complete nodes begins."""
+"""Sets up a chat on an in-memory cluster, for tests of complete nodes."""
 
 from __future__ import annotations
 

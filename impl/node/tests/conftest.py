@@ -1,4 +1,4 @@
-"""What holds for all tests of complete nodes."""
+"""Fixtures for tests of complete nodes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How many functions of ours, and of the system, a chunk of work calls: a cost that no busy machine changes."""
+"""Counts function calls and system calls, a cost measure that does not depend on machine load."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The state machine's task where its disk fails in ways that complete nodes do not reach."""
+"""The applier: batching, threads and disk failures that tests of complete nodes do not reach."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Listeners at a follower hear of a message before the leader's next heartbeat; without any, nobody asks for it."""
+"""Subscribers on a follower get a message before the next heartbeat; without subscribers there is no polling."""
 
 from __future__ import annotations
 

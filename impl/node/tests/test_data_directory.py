@@ -1,4 +1,4 @@
-"""A data directory whose log, snapshot and state a crash has left apart."""
+"""Recovery of a data directory whose log, snapshot and state disagree after a crash."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""When the driver of a core lets it take an event."""
+"""When the driver steps the core."""
 
 from random import Random
 

@@ -1,4 +1,4 @@
-"""The node where something does not fit: large pages, odd replies, a foreign database, a log that has lost its end."""
+"""Edge cases of the node: large pages, invalid replies, a foreign database and a truncated log."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The futures of requests: one outcome for each, and the end of its time is one."""
+"""Request futures: each gets one outcome, which may be a timeout."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the node's writer of the log does on a full disk: the scripts of complete nodes do not reach these corners."""
+"""The log writer, including full-disk cases that tests of complete nodes do not reach."""
 
 from __future__ import annotations
 

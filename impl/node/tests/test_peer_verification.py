@@ -1,4 +1,4 @@
-"""Which peers a node listens to where two incarnations of one node run at the same time."""
+"""Which peers a node accepts while two incarnations of one node are running."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Pieces of snapshots between the core, the disk and the network: what is read and sent, and what is stored."""
+"""Sending and storing snapshot chunks."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Time as a node tells it to its core: the same ticks as ever, and few wake-ups."""
+"""The driver delivers every tick with few wake-ups."""
 
 from collections import Counter
 from random import Random

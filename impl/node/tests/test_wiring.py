@@ -1,4 +1,4 @@
-"""What a node hands on to its parts and tells others of itself: every value at its place."""
+"""A node passes the right values to its components and reports them to peers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The leader tells how long a write takes there, by one write at a time."""
+"""The leader samples and reports write latency."""
 
 import pytest
 import trio

@@ -1,4 +1,4 @@
-"""Options of this room's tests."""
+"""Command-line options of the Raft tests."""
 
 from __future__ import annotations
 

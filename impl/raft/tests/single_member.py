@@ -52,7 +52,7 @@ def started(
     snapshot: Base | None = None,
     **settings: int,
 ) -> Core:
-    """Node 1, recovered with a log of these terms (or ``entries``) behind ``base``. Without a base it founds a group of
+    """Node 1, recovered with a log of these terms (or ``entries``) behind ``base``. Without a base its cluster has
     ``nodes``. With a log behind nothing but terms it is as one that has run for a while: free to vote."""
     base = base or Base(configuration=initial_configuration(range(1, nodes + 1)))
     log = entries_of(*terms, after=base.index) if entries is None else tuple(entries)

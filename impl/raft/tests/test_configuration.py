@@ -1,4 +1,4 @@
-"""Changes of the cluster as arithmetic: every change between small groups, against a model too naive to be wrong."""
+"""Compares every membership change between small clusters with a naive model."""
 
 from __future__ import annotations
 

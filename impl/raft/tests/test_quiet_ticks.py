@@ -1,4 +1,4 @@
-"""A core says how many of the coming ticks do nothing but count: a node sleeps through them."""
+"""The core predicts how many ticks have no effect, so that a node can sleep through them."""
 
 from collections import Counter
 from copy import deepcopy

@@ -1,4 +1,4 @@
-"""Majorities against a definition too naive to be wrong, for every group of up to seven members."""
+"""Compares majorities with a naive definition, for every cluster of up to seven members."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a member tells of itself: the names in its messages, its statistics, and how long its driver may sleep."""
+"""What a member reports: the ids in its messages, its statistics, and how long its driver may sleep."""
 
 from __future__ import annotations
 

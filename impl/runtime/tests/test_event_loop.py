@@ -1,4 +1,4 @@
-"""The loop inside trio's: its tasks are ordinary ones of trio, and none of both kinds is left out."""
+"""The inner event loop runs ordinary trio tasks and starves neither its own nor trio's."""
 
 import os
 import socket

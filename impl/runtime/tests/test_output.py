@@ -1,4 +1,4 @@
-"""What is said where it cannot be heard: nothing happens, and what comes later is whole."""
+"""Output that cannot be written is dropped, and later lines stay intact."""
 
 import os
 import resource

@@ -1,4 +1,4 @@
-"""Which kind of socket keeps a listener from a port."""
+"""Diagnosing which kind of socket occupies a port."""
 
 import socket
 from contextlib import closing

@@ -1,4 +1,4 @@
-"""What several tests of a log need."""
+"""Fixtures for tests of the log."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The bytes of the log, one by one."""
+"""The byte format of the log."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Damage to what was durable: refused by name and place, never read as something shorter or something else."""
+"""Corruption of durable data is reported with its file and offset, and never read as a different log."""
 
 from collections import Counter
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""Both disks behave alike while nothing goes wrong; the simulated one goes wrong as it says."""
+"""The real and the simulated disk behave alike, and the simulated one fails as specified."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A log on a full disk: it says so, votes go on, and it continues once there is space."""
+"""On a full disk the log reports the error, still stores votes, and resumes once there is space."""
 
 from __future__ import annotations
 

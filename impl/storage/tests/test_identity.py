@@ -1,4 +1,4 @@
-"""Whose directory it is."""
+"""The identity file of a data directory."""
 
 from __future__ import annotations
 

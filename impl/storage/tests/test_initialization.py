@@ -1,4 +1,4 @@
-"""Whose directory it is: formatted once, used by one process of one node, and never taken for an empty one."""
+"""A directory is formatted once, used by one process of one node, and never mistaken for an empty one."""
 
 from __future__ import annotations
 

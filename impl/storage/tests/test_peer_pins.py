@@ -1,4 +1,4 @@
-"""What a node remembers of its peers' data directories."""
+"""Pinning the data directories of peers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A damaged directory is kept beside and formatted anew, for another incarnation, whatever comes between."""
+"""A damaged directory is set aside and formatted for a new incarnation, even after interruptions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The files of the operating system: what it refuses, does in part, or is asked for."""
+"""The real disk: errors, partial writes and the system calls that it makes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What may follow what."""
+"""The rules for consecutive log records."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a store of snapshots may remember from one call to the next, and what it makes durable."""
+"""Caching and durability in the snapshot store."""
 
 from __future__ import annotations
 

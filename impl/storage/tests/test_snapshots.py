@@ -1,4 +1,4 @@
-"""Snapshots on the simulated disk: whole and durable or not there; damage found by block; received chunk by chunk."""
+"""Snapshots on the simulated disk: atomic creation, corruption detection and chunked transfer."""
 
 from __future__ import annotations
 
