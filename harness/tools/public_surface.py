@@ -44,7 +44,7 @@ MODULES = (
     "linearizability.pytest_plugin",
     "linearizability.log.online",
     "telegraft.model_checks.explorer.explore",
-    "telegraft.model_checks.counterexamples.narrative",
+    "telegraft.model_checks.counterexamples.annotated_trace",
     "telegraft.model_checks.counterexamples.text",
     "telegraft.spec.raft.interactive",
     "telegraft.spec.raft.constants",

@@ -34,7 +34,7 @@ MOVED = {
     "impl.tls.certificates": "impl.transport.tls.certificates",
     "model_checks.conformance.tests.lockstep_campaign": "harness.simulation.campaigns.lockstep",
     "model_checks.models.two_phase": "model_checks.profiles.two_phase",
-    "model_checks.story.telling": "model_checks.counterexamples.narrative",
+    "model_checks.story.telling": "model_checks.counterexamples.annotated_trace",
     "model_checks.story.text": "model_checks.counterexamples.text",
     "spec.by_hand": "spec.raft.interactive",
     "spec.constants": "spec.raft.constants",

@@ -143,7 +143,7 @@ def test_why_of_the_published_specification(election: File) -> None:
 
 
 @pytest.mark.parametrize(
-    ("action", "at", "said"),
+    ("action", "at", "explanation"),
     [
         ("Becomeleader(1)", "1", "no action is named Becomeleader: did you mean BecomeLeader"),
         ("BecomeLeader(1, 2)", "1", "BecomeLeader takes"),
@@ -184,7 +184,7 @@ def test_a_message_is_reported_once(appended: File) -> None:
 
 
 @pytest.mark.parametrize(
-    ("action", "said"),
+    ("action", "explanation"),
     [
         ("AppendEntries(1, 2, 0, 1)", "AppendEntries(1, 2, 0, 1) is enabled."),
         ("AppendEntries(1, 3, 0, 1)", "AppendEntries(1, 3, 0, 1) is enabled."),

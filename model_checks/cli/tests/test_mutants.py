@@ -36,7 +36,7 @@ SLOW = {
 @pytest.mark.parametrize(
     "bug",
     [
-        pytest.param(each, id=each.name, property_badges=[pytest.mark.slow] if each.name in SLOW else [])
+        pytest.param(each, id=each.name, marks=[pytest.mark.slow] if each.name in SLOW else [])
         for each in SPECIFICATION_BUGS
     ],
 )

@@ -212,7 +212,7 @@ def _lives_on_after_the_session(patch):
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    "plant",
+    "inject",
     [
         _keeps_what_was_missed_by_a_former_member,
         _shows_a_chat_after_the_removal,

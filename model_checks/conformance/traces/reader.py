@@ -192,7 +192,8 @@ def _message(raw: Any) -> Message:
     elif name == "InstallSnapshot":
         fields["base"] = msgspec.to_builtins(_base(raw["base"]))
         fields["data"] = ""
-    return convert([TAGS[name], *(fields[field] for field in FIELDS[name])], Message)  # type: ignore[arg-type]
+    message: Message = convert([TAGS[name], *(fields[field] for field in FIELDS[name])], Message)
+    return message
 
 
 # --- events and effects --------------------------------------------------------------------------------------------

@@ -212,7 +212,7 @@ def test_a_value_that_is_too_long_or_too_deep_is_not_read(text: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "explanation"),
     [
         ("Usee(1)", "did you mean Use?"),
         ("use(1)", "did you mean Use?"),

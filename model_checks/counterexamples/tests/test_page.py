@@ -20,13 +20,13 @@ from model_checks.counterexamples.sequence_diagram import ARROW_COLUMNS, LABEL_C
 from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.counterexamples.tests import hostile, lock
 from model_checks.counterexamples.tests.html_parser import Document, check_harmless
-from model_checks.counterexamples.tests.test_text import STORIES, told
+from model_checks.counterexamples.tests.test_text import TRACES, golden_trace
 from model_checks.explorer.result import Path
 
 
 def page(name: str) -> str:
-    constants, path, _ = STORIES[name]
-    return render(told(name), dumps(ModelInstance("lock", lock, constants), path()))
+    constants, path, _ = TRACES[name]
+    return render(golden_trace(name), dumps(ModelInstance("lock", lock, constants), path()))
 
 
 def hostile_trace() -> tuple[Trace, str]:
@@ -39,7 +39,7 @@ def hostile_page() -> str:
     return render(*hostile_trace())
 
 
-PAGES: dict[str, Callable[[], str]] = {**{name: partial(page, name) for name in STORIES}, "hostile": hostile_page}
+PAGES: dict[str, Callable[[], str]] = {**{name: partial(page, name) for name in TRACES}, "hostile": hostile_page}
 
 
 @pytest.mark.parametrize("name", PAGES)
@@ -112,7 +112,7 @@ def test_the_banner_says_what_the_property_misses() -> None:
 
 def test_logs_stand_in_the_diagram_where_they_change_and_at_the_end() -> None:
     document = Document(page("two_holders"))
-    uses = [step for step in told("two_holders").steps if any("log" in change.where for change in step.changes)]
+    uses = [step for step in golden_trace("two_holders").steps if any("log" in change.where for change in step.changes)]
     assert len(uses) == 2
     assert len(document.of("g", "log")) == len(uses) + 1, "the last step changes one log, and shows both"
     assert "log, 1: Entry(use=1, by=1)" in document.words()

@@ -187,7 +187,7 @@ def test_constants_that_break_the_specification_are_a_file_error(
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "explanation"),
     [
         ("", "not a path file"),
         ("{", "not a path file"),

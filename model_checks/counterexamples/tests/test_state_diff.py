@@ -102,7 +102,7 @@ def test_beginning_and_end_never_overlap(before: tuple[int, ...], after: tuple[i
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "said"),
+    ("before", "after", "explanation"),
     [
         ((1, 2), (1, 2), []),
         (Server(1, frozenset(), ()), Server(2, frozenset({3}), ()), ["term: 1 -> 2", "votes: + 3"]),

@@ -24,7 +24,7 @@ def staying() -> Path:
     return Path(lost.states, (*lost.actions, None), 2)
 
 
-STORIES: dict[str, tuple[Constants, Callable[[], Path], tuple[str, ...]]] = {
+TRACES: dict[str, tuple[Constants, Callable[[], Path], tuple[str, ...]]] = {
     "two_holders": (
         paths.BUGGY,
         paths.two_holders,
@@ -46,15 +46,15 @@ STORIES: dict[str, tuple[Constants, Callable[[], Path], tuple[str, ...]]] = {
 }
 
 
-def trace_text(name: str) -> Trace:
-    constants, path, _ = STORIES[name]
+def golden_trace(name: str) -> Trace:
+    constants, path, _ = TRACES[name]
     return build_trace(lock, constants, path(), "lock")
 
 
-@pytest.mark.parametrize("name", STORIES)
+@pytest.mark.parametrize("name", TRACES)
 def test_golden(name: str, request: pytest.FixtureRequest) -> None:
-    text = as_text(trace_text(name))
-    for point in STORIES[name][2]:
+    text = as_text(golden_trace(name))
+    for point in TRACES[name][2]:
         assert point in text
     file = FOLDER / f"{name}.txt"
     if request.config.getoption("regenerate_golden", default=False):
@@ -64,7 +64,7 @@ def test_golden(name: str, request: pytest.FixtureRequest) -> None:
 
 
 def test_every_golden_file_is_a_trace() -> None:
-    assert {file.stem for file in FOLDER.glob("*.txt")} == set(STORIES)
+    assert {file.stem for file in FOLDER.glob("*.txt")} == set(TRACES)
 
 
 @pytest.mark.long
@@ -86,7 +86,7 @@ def test_the_same_text_in_every_process() -> None:
 
 
 def test_only_what_changed_is_reported() -> None:
-    story = trace_text("two_holders")
+    story = golden_trace("two_holders")
     assert [change.text() for change in story.steps[3].changes] == [
         "servers[1].role: Role.IDLE -> Role.HOLDING",
         "servers[1].uses: 0 -> 1",
@@ -109,7 +109,7 @@ def test_a_step_that_changes_nothing_says_so() -> None:
 
 
 def test_equal_messages_arrive_in_the_order_of_departure() -> None:
-    story = trace_text("doubled")
+    story = golden_trace("doubled")
     first, second = story.flights[0], story.flights[1]
     assert (first.sent_at, first.arrived_at, second.sent_at, second.copy_of, second.lost_at) == (1, 3, 2, 0, 8)
 

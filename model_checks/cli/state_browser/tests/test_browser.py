@@ -151,7 +151,7 @@ async def test_the_trace_of_a_path_is_the_whole_page_with_its_own_policy() -> No
 
 
 @pytest.mark.parametrize(
-    ("action", "said"),
+    ("action", "explanation"),
     [
         ("Use(2)", "Use(2) is not enabled; the guard that failed: server has the token."),
         ("Ask(2, 1)", "Ask(2, 1) is enabled."),

@@ -56,7 +56,7 @@ def test_a_torn_line_elsewhere_is_reported(world: RecordedWorld, tmp_path: Path)
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "said"),
+    ("old", "new", "explanation"),
     [
         (b'"type":"Tick"', b'"type":"Tock"', "unknown event 'Tock'"),
         (b'"record":"step"', b'"record":"stop"', "Invalid value 'stop'"),
@@ -139,7 +139,7 @@ def test_folders_stand_for_their_traces(world: RecordedWorld, tmp_path: Path) ->
 
 
 @pytest.mark.parametrize(
-    ("command", "said"),
+    ("command", "explanation"),
     [
         ("telegraft demo --seed 7", "Run it again with --trace: telegraft demo --seed 7 --trace$"),
         ("telegraft demo --seed 7 --trace", "have written no traces; their logs are in nodes/"),
