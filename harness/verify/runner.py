@@ -27,7 +27,7 @@ from typing import Any, NamedTuple
 import trio
 
 from harness.run.run_folder import make_unique
-from impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, answer
+from impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_result
 from impl.runtime.shutdown import sigterm_as_interrupt
 from impl.runtime.supervisor import describe_exit
 from linearizability.ci_report import CheckResult, overall_verdict, write_ci_reports
@@ -201,7 +201,7 @@ class Results:
             checks = [asdict(result) | {"seconds": round(result.seconds, 3)} for result in results]
             record = {"verdict": verdict, "seconds": round(seconds, 3), "folder": str(self.folder), "checks": checks}
             text = json.dumps(record)
-        exit_code = answer(text, EXIT_INTERRUPTED if self._interrupted else EXIT_CODES[verdict])
+        exit_code = print_result(text, EXIT_INTERRUPTED if self._interrupted else EXIT_CODES[verdict])
         for error in errors:
             ERROR.write_line(f"telegraft: {error}")
         return EXIT_USAGE if errors else exit_code

@@ -106,7 +106,7 @@ class Applier(Generic[M]):
         self._run_blocking = run_blocking
         self._application = application
         self.storage_errors = application.storage_errors
-        self._disk_errors = OSError, *application.storage_errors
+        self._disk_errors: tuple[type[Exception], ...] = (OSError, *application.storage_errors)
         self._disk_monitor = room
         self._futures: Futures[Any] = Futures(tokens)
         self._on_applied = applied

@@ -360,7 +360,8 @@ class Campaign:
                     missing = [node_id for node_id in self.ids if roles.get(node_id) != "voter"]
                     if not missing:
                         return
-                    await self._cluster.change(**{"promote" if missing[0] in roles else "add": missing[:1]})
+                    change: dict[str, Any] = {"promote" if missing[0] in roles else "add": missing[:1]}
+                    await self._cluster.change(**change)
                 except (NotDone, OutcomeUnknown):
                     await trio.sleep(0.1)
 

@@ -24,7 +24,7 @@ from impl.node.data_directory import OpenDirectory, last_index, open_directory
 from impl.raft.messages import Base, Entry
 from impl.runtime.config import ConfigError, NodeConfig
 from impl.storage.disk import FILE_MODE, Disk
-from impl.storage.errors import lacks_room
+from impl.storage.errors import is_out_of_space
 from impl.storage.identity import Identity, read_identity_file
 from impl.storage.initialization import STATE_FILE
 
@@ -118,7 +118,7 @@ def is_disk_full(error: Exception, database: Path | None = None) -> bool:
     temporary probe file next to ``database``.
     """
     if isinstance(error, OSError):
-        return lacks_room(error)
+        return is_out_of_space(error)
     code = getattr(error, "sqlite_errorcode", None)
     return code in FULL_CODES or (code in UNCLEAR_CODES and database is not None and not _can_grow(database))
 
@@ -142,5 +142,5 @@ def _can_grow(database: Path) -> bool:
             os.close(descriptor)
             os.unlink(probe)
     except OSError as error:
-        return not lacks_room(error)
+        return not is_out_of_space(error)
     return True
