@@ -12,7 +12,7 @@ from impl.runtime.shutdown import end_with_parent
 
 class NodeWithoutTransfer(ChatNode):
     async def hand_over(self, timeout_s: float) -> None:
-        self.feed.close("stopping")
+        self.subscriptions.close("stopping")
 
 
 if __name__ == "__main__":

@@ -15,7 +15,7 @@ import trio
 
 from impl.api import schemas
 from impl.chat.commands import Message
-from impl.chat.subscriptions.subscriber import Ended, Gap, InChat, Listener, Live
+from impl.chat.subscriptions.subscriber import ChatPresence, Ended, Gap, SharedMessage, Subscriber
 from impl.http.stream import ClientStream
 from impl.node.service import NotDone
 
@@ -30,7 +30,7 @@ KEEP_ALIVE: Final = b":\n\n"
 class EventStream:
     """The event stream of one client."""
 
-    def __init__(self, listener: Listener, first: Sequence[Live] | Gap, position: int) -> None:
+    def __init__(self, listener: Subscriber, first: Sequence[SharedMessage] | Gap, position: int) -> None:
         """Start the stream with ``first``, the events already read after the client's ``position``."""
         position = min(position, listener.position)
         self._listener = listener
@@ -43,16 +43,16 @@ class EventStream:
         listener.wake = stream.wake
         try:
             await stream.send(head + self._preamble)
-            while listener.has_news or listener.in_chats or await stream.pause():
+            while listener.is_readable or listener.presence_updates or await stream.pause():
                 events = await listener.read()
-                presence, listener.in_chats = listener.in_chats, {}
+                presence, listener.presence_updates = listener.presence_updates, {}
                 if events or presence:
                     await stream.send(_encoded(events) + b"".join([_presence_event(one) for one in presence.values()]))
-                elif listener.is_quiet:
+                elif listener.needs_keep_alive:
                     await stream.send(KEEP_ALIVE)
                 else:
                     continue
-                listener.quiet_since = trio.current_time()
+                listener.last_write_at = trio.current_time()
         except Ended as end:
             await stream.send(_event("end", listener.position, {"reason": end.reason}))
         except NotDone as error:
@@ -61,19 +61,19 @@ class EventStream:
             listener.close()
 
 
-def _encoded(events: Sequence[Live] | Gap) -> bytes:
+def _encoded(events: Sequence[SharedMessage] | Gap) -> bytes:
     if isinstance(events, Gap):
         return _event("gap", events.position, {"after": str(events.after), "position": str(events.position)})
     return b"".join([event.encoded(_message) for event in events])
 
 
-def encode_presence(presence: InChat) -> bytes:
+def encode_presence(presence: ChatPresence) -> bytes:
     """Encode a chat's present and typing users as JSON."""
     here, typing = (b",".join([b'"%d"' % user_id for user_id in users]) for users in (presence.here, presence.typing))
     return b'{"chat_id":"%d","here":[%b],"typing":[%b]}' % (presence.chat_id, here, typing)
 
 
-def _presence_event(presence: InChat) -> bytes:
+def _presence_event(presence: ChatPresence) -> bytes:
     """Encode a presence event. It has no id, so the client's position does not change."""
     return b"event: people\ndata: %b\n\n" % encode_presence(presence)
 

@@ -70,8 +70,8 @@ class NodeCollector(Collector):
             "telegraft_server_snapshots_restored": ("States replaced by a received snapshot.", applier.restored),
             "telegraft_server_snapshot_sent_bytes": ("Snapshot bytes sent.", node.transfers.sent_bytes),
             "telegraft_server_snapshot_received_bytes": ("Snapshot bytes received.", node.transfers.received_bytes),
-            "telegraft_server_messages_told": ("Messages queued for subscribers.", node.feed.delivered),
-            "telegraft_server_listeners_behind": ("Times that a subscriber fell behind.", node.feed.fallen_behind),
+            "telegraft_server_messages_told": ("Messages queued for subscribers.", node.subscriptions.delivered),
+            "telegraft_server_listeners_behind": ("Times a subscriber fell behind.", node.subscriptions.fallen_behind),
             "telegraft_disk_wal_write_bytes": ("Payload of entries written to the log.", persistence.written_bytes),
         }  # fmt: skip
         gauges = {
@@ -91,7 +91,7 @@ class NodeCollector(Collector):
             "telegraft_server_proposals_pending": ("Entries in the log and not committed.", raft.uncommitted_entries),
             "telegraft_server_apply_backlog": ("Committed entries to be applied.", applier.backlog),
             "telegraft_server_open_requests": ("Requests in progress.", node.requests.open),
-            "telegraft_server_listeners": ("Current subscribers.", node.feed.listeners),
+            "telegraft_server_listeners": ("Current subscribers.", node.subscriptions.subscribers),
             "telegraft_server_snapshot_index": ("Last index in the newest snapshot.", snapshots.newest_index),
             "telegraft_server_snapshot_bytes": ("Size of the newest snapshot.", snapshots.newest_bytes),
             "telegraft_server_snapshot_seconds": ("Duration of the last snapshot.", snapshots.last_seconds),

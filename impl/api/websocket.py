@@ -27,7 +27,7 @@ from wsproto.utilities import RemoteProtocolError
 from impl.api import error_mapping, schemas
 from impl.api.event_stream import encode_presence
 from impl.api.request_body import validation_problem
-from impl.chat.subscriptions.subscriber import Ended, Gap, Listener
+from impl.chat.subscriptions.subscriber import Ended, Gap, Subscriber
 from impl.http.limits import BATCH_MAX_BYTES
 from impl.http.problems import Problem
 from impl.http.stream import ClientStream
@@ -46,7 +46,7 @@ def accept_of(key: str) -> str:
 class WebSocket:
     """The WebSocket of one client."""
 
-    def __init__(self, listener: Listener, send: Send) -> None:
+    def __init__(self, listener: Subscriber, send: Send) -> None:
         """Use ``send`` to execute the messages in each frame."""
         self._listener = listener
         self._send = send
@@ -126,25 +126,25 @@ class WebSocket:
         listener = self._listener
         try:
             while True:
-                if listener.why_ended or (self._credits and listener.has_news):
+                if listener.end_reason or (self._credits and listener.is_readable):
                     events = await listener.read(self._credits)
                     assert not isinstance(events, Gap)
                     if events:
                         self._credits -= len(events)
                         items = [event.encoded(schemas.event) for event in events]
-                        news = schemas.news(items, listener.position, listener.has_news)
+                        news = schemas.news(items, listener.position, listener.is_readable)
                         await self._write(stream, TextMessage(news.decode("utf-8")))
-                        listener.quiet_since = trio.current_time()
-                elif listener.may_have_ended:
+                        listener.last_write_at = trio.current_time()
+                elif listener.needs_auth_check:
                     await listener.check()
-                elif listener.in_chats:
-                    presence, listener.in_chats = listener.in_chats, {}
+                elif listener.presence_updates:
+                    presence, listener.presence_updates = listener.presence_updates, {}
                     text = b'{"people":[%b]}' % b",".join([encode_presence(one) for one in presence.values()])
                     await self._write(stream, TextMessage(text.decode("ascii")))
-                    listener.quiet_since = trio.current_time()
-                elif listener.is_quiet:
+                    listener.last_write_at = trio.current_time()
+                elif listener.needs_keep_alive:
                     await self._write(stream, Ping())
-                    listener.quiet_since = trio.current_time()
+                    listener.last_write_at = trio.current_time()
                 else:
                     woken = trio.Event()
                     listener.wake = woken.set

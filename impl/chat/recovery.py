@@ -65,7 +65,7 @@ from impl.raft.messages import Entry
 from impl.storage.disk import Disk, RealDisk
 
 if TYPE_CHECKING:
-    from impl.plugin.process import CustomProcess  # few nodes have one
+    from impl.plugin.process import PluginProcess  # few nodes have one
 
 
 # --- replacing the database -------------------------------------------------------------------------------------
@@ -213,17 +213,17 @@ def verify(
     blocks: Iterable[bytes] | None,
     entries: Iterable[Entry],
     path: Path | None = None,
-    custom: CustomProcess | None = None,
+    plugin: PluginProcess | None = None,
 ) -> list[str]:
     """Rebuild the state from a snapshot and the log, compare it with the database ``ours``, and describe each
     difference.
 
     ``blocks`` is a snapshot at or before the applied index of ``ours``, or None for the initial state, and ``entries``
-    follow it. The copy is built next to ``path``, or in memory if that is None. ``custom`` applies plug-in commands.
+    follow it. The copy is built next to ``path``, or in memory if that is None. ``plugin`` applies plug-in commands.
     Nothing may write to ``ours`` meanwhile.
 
     Raises ``SnapshotUnusable`` for a corrupt snapshot, ``ValueError`` if it is ahead of the state or ``entries`` do not
-    reach the state, ``UnusableEntry`` for a plug-in command without ``custom``, and ``sqlite3.Error`` or ``OSError`` if
+    reach the state, ``UnusableEntry`` for a plug-in command without ``plugin``, and ``sqlite3.Error`` or ``OSError`` if
     the copy cannot be written.
     """
     wanted = progress_of(ours).applied_index
@@ -239,7 +239,7 @@ def verify(
             copy = ChatStateMachine(Database(prepared.database, execute_plugins=False), None, origin)
         else:
             copy = ChatStateMachine(open_database(prepared.path, origin), prepared.path, origin)
-        copy.custom = custom
+        copy.plugin = plugin
         try:
             for batch in _batches(entries, prepared.applied_index, wanted):
                 copy.apply(batch)
@@ -249,7 +249,7 @@ def verify(
                 )
             return _compare(ours, copy)
         finally:
-            copy.custom = None  # it belongs to the caller
+            copy.plugin = None  # it belongs to the caller
             copy.close()
     finally:
         prepared.discard()

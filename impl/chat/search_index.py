@@ -63,7 +63,7 @@ _WITHOUT_SPACES = re.compile(
 _ASCII_WORD = re.compile("[a-z0-9]+")
 
 
-class Question(NamedTuple):
+class SearchQuery(NamedTuple):
     """A user's search for one page of messages that contain all ``words`` and have ids below ``before``."""
 
     actor: int
@@ -101,7 +101,7 @@ class SearchIndex:
                 self._connection.close()
                 self._connection = None
 
-    def answer(self, state: sqlite3.Connection, question: Question) -> FoundMessages | None:
+    def answer(self, state: sqlite3.Connection, question: SearchQuery) -> FoundMessages | None:
         """Index the next batch of messages. Return the results if the index has caught up, or None to be called again.
 
         ``state`` must be a consistent view. Raises ``sqlite3.Error``; the next call rebuilds a damaged file.
@@ -238,7 +238,7 @@ class SearchIndex:
 
     # --- searching ---------------------------------------------------------------------------------------------
 
-    def _find(self, connection: sqlite3.Connection, state: sqlite3.Connection, question: Question) -> FoundMessages:
+    def _find(self, connection: sqlite3.Connection, state: sqlite3.Connection, question: SearchQuery) -> FoundMessages:
         ends = time.monotonic() + FIND_S
         (users,) = state.execute("SELECT users FROM progress").fetchone()
         of_user = state.execute("SELECT chat_id FROM members WHERE user_id = ?", (question.actor,))
@@ -255,7 +255,7 @@ class SearchIndex:
         return FoundMessages(tuple(items), 0, users)
 
     def _windows(
-        self, connection: sqlite3.Connection, question: Question
+        self, connection: sqlite3.Connection, question: SearchQuery
     ) -> Iterator[tuple[int, Iterator[tuple[int, int | None]]]]:
         """Yield each window's first id and its matching messages, newest first."""
         match = " ".join(f'"{word}"' for word in sorted(question.words))

@@ -11,7 +11,7 @@ from impl.chat.commands import Command, FoundMessages, Reply, Write, in_session
 from impl.node.service import Consistency, Leadership, NodeStatus, NotDone, OutcomeUnknown
 
 if TYPE_CHECKING:
-    from impl.chat.search_index import Question  # clients have no use for a database
+    from impl.chat.search_index import SearchQuery  # clients have no use for a database
 
 
 class ChatService(Protocol):
@@ -62,7 +62,7 @@ def overload(service: ChatService, count: int) -> NotDone | None:
     return refusal
 
 
-async def search(service: ChatService, question: Question, *, timeout_s: float) -> FoundMessages:
+async def search(service: ChatService, question: SearchQuery, *, timeout_s: float) -> FoundMessages:
     """Return one page of matching messages that the user may read, using the optional method of the same name.
 
     Authenticate the user with ``MaySearch`` first. Raises ``NotDone``.

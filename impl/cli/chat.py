@@ -11,7 +11,7 @@ from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.client.node_selection import NodeSelector
 from impl.runtime.output import ERROR, report_errors
-from impl.ui.terminal.tty import CannotTalk, chat
+from impl.ui.terminal.tty import ChatStartError, chat
 
 FIND_TIMEOUT_S = 5.0
 
@@ -36,7 +36,9 @@ def main(urls: list[str], username: str, chat_id: int | None) -> int:
     try:
         trio.run(run)
     except BaseException as error:
-        return report_errors(error, (CannotTalk, RequestInvalid, RequestRejected), (NotDone, OutcomeUnknown, OSError))
+        return report_errors(
+            error, (ChatStartError, RequestInvalid, RequestRejected), (NotDone, OutcomeUnknown, OSError)
+        )
     return 0
 
 

@@ -20,7 +20,7 @@ import msgspec
 import trio
 
 from impl.chat.commands import Event, Missed, Rejected
-from impl.chat.subscriptions.subscriber import InChat
+from impl.chat.subscriptions.subscriber import ChatPresence
 from impl.client import outcomes
 from impl.client.errors import NotDone, RequestInvalid, RequestRejected
 from impl.client.outcomes import AttemptOutcome
@@ -74,7 +74,7 @@ class Events(trio.abc.AsyncResource):
         source: StreamSource,
         request: Callable[[int | None], Request],
         position: int | None,
-        people: Callable[[InChat], object] | None = None,
+        people: Callable[[ChatPresence], object] | None = None,
         link: Callable[[Link], object] | None = None,
     ) -> None:
         self.position = position
@@ -124,7 +124,7 @@ class Events(trio.abc.AsyncResource):
         position = self.position or 0
         if name == "people":
             if self._people is not None:
-                self._people(msgspec.json.decode(data, type=InChat, strict=False))  # ids come as strings
+                self._people(msgspec.json.decode(data, type=ChatPresence, strict=False))  # ids come as strings
         elif name == "gap":
             try:
                 missed = await self._source.missed(position)

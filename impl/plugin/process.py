@@ -79,7 +79,7 @@ _lines = msgspec.json.Decoder(_Line)
 _quoted = msgspec.json.encode
 
 
-class CustomProcess:
+class PluginProcess:
     """Manages the plug-in's process. Not thread-safe, except for ``give_up``."""
 
     def __init__(self, program: Path) -> None:

@@ -19,8 +19,8 @@ from impl.chat.state_machine import ChatStateMachine, EntryReply
 from impl.chat.store.cache import TableCache
 from impl.chat.store.change_log import Change
 from impl.chat.store.snapshots import StateSnapshot
-from impl.chat.subscriptions.dispatcher import Feed
-from impl.chat.subscriptions.subscriber import Gap, Listener, Live
+from impl.chat.subscriptions.dispatcher import Dispatcher
+from impl.chat.subscriptions.subscriber import Gap, SharedMessage, Subscriber
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.writes import Writes
 from impl.raft import Core
@@ -36,9 +36,9 @@ Read = Callable[..., Any]
 def _skipping_one_message(catch_up: Read) -> Read:
     """Skip the first message after a reconnecting subscriber's position."""
 
-    async def wrong(self: Listener, limit: int) -> Sequence[Live] | Gap:
+    async def wrong(self: Subscriber, limit: int) -> Sequence[SharedMessage] | Gap:
         reconnects = self.position > 0 and not self._has_begun
-        found: Sequence[Live] | Gap = await catch_up(self, limit)
+        found: Sequence[SharedMessage] | Gap = await catch_up(self, limit)
         return found[1:] if reconnects and not isinstance(found, Gap) else found
 
     return wrong
@@ -58,23 +58,23 @@ def _recording_snapshots(
     return wrong
 
 
-def _repeating_one_message(listen: Callable[..., Listener]) -> Callable[..., Listener]:
-    def wrong(self: Feed, user_id: int, *, position: int, **options: Any) -> Listener:
+def _repeating_one_message(listen: Callable[..., Subscriber]) -> Callable[..., Subscriber]:
+    def wrong(self: Dispatcher, user_id: int, *, position: int, **options: Any) -> Subscriber:
         return listen(self, user_id, position=max(position - (self._machine in _snapshotted), 0), **options)
 
     return wrong
 
 
 def _ignoring_limit(read: Read) -> Read:
-    async def wrong(self: Listener, limit: int = 0) -> Sequence[Live] | Gap:
-        found: Sequence[Live] | Gap = await read(self)
+    async def wrong(self: Subscriber, limit: int = 0) -> Sequence[SharedMessage] | Gap:
+        found: Sequence[SharedMessage] | Gap = await read(self)
         return found
 
     return wrong
 
 
 def _without_logouts(dispatch_change: Callable[..., None]) -> Callable[..., None]:
-    def wrong(self: Feed, change: Change, to_wake: dict[Listener, None]) -> None:
+    def wrong(self: Dispatcher, change: Change, to_wake: dict[Subscriber, None]) -> None:
         dispatch_change(self, msgspec.structs.replace(change, logged_out=[]), to_wake)
 
     return wrong
@@ -89,15 +89,15 @@ def _by_name(*bugs: Bug) -> dict[str, Bug]:
 
 
 SUBSCRIPTION_BUGS = _by_name(
-    _demo_bug("lost-at-reconnect", Replacement(Listener, "_catch_up", _skipping_one_message)),
+    _demo_bug("lost-at-reconnect", Replacement(Subscriber, "_catch_up", _skipping_one_message)),
     _demo_bug(
         "doubled-after-snapshot",
         Replacement(ChatStateMachine, "open_snapshot", _recording_snapshots),
-        Replacement(Feed, "listen", _repeating_one_message),
+        Replacement(Dispatcher, "subscribe", _repeating_one_message),
     ),
-    _demo_bug("shown-after-removal", Replacement(Feed, "_leave", lambda _: lambda self, listener, chat_id: None)),
-    _demo_bug("heard-after-log-out", Replacement(Feed, "_tell", _without_logouts)),
-    _demo_bug("credits-ignored", Replacement(Listener, "read", _ignoring_limit)),
+    _demo_bug("shown-after-removal", Replacement(Dispatcher, "_leave", lambda _: lambda self, listener, chat_id: None)),
+    _demo_bug("heard-after-log-out", Replacement(Dispatcher, "_dispatch_change", _without_logouts)),
+    _demo_bug("credits-ignored", Replacement(Subscriber, "read", _ignoring_limit)),
 )
 
 

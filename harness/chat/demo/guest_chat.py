@@ -14,7 +14,7 @@ import trio
 from harness.chat.cluster import Cluster, Node, format_address
 from harness.cluster.interface import NodeFailed
 from harness.cluster.ports import is_free
-from impl.chat.subscriptions.subscriber import InChat
+from impl.chat.subscriptions.subscriber import ChatPresence
 from impl.cli.connection_hints import cluster_view_instructions, connection_instructions
 from impl.cli.dev_cluster import node_command
 from impl.client.client import Client
@@ -50,7 +50,7 @@ async def wait_until_empty(urls: Sequence[str], at_least_s: float) -> None:
     """Wait ``at_least_s``, and then until the host is alone in its chats. Client errors propagate."""
     here: dict[int, tuple[int, ...]] = {}  # users by chat
 
-    def on_presence(presence: InChat) -> None:
+    def on_presence(presence: ChatPresence) -> None:
         here[presence.chat_id] = presence.here
 
     async def follow() -> None:

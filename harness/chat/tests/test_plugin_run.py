@@ -28,7 +28,7 @@ from impl.api.app import create_app
 from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat.tests.custom import KV
 from impl.client.client import Client
-from impl.plugin.process import CustomProcess
+from impl.plugin.process import PluginProcess
 from impl.runtime.supervisor import children_of
 
 PARAMS = CustomParams(seed=1, nodes=2, clients=4, state_machine=str(KV))
@@ -50,7 +50,7 @@ async def judged(program, seed, folder):
     """Run some clients against this store, and check their history."""
     params = PARAMS.model_copy(update={"seed": seed})
     service = InMemoryService()
-    service.machine.custom = CustomProcess(program)
+    service.machine.plugin = PluginProcess(program)
     client = Client(["http://node"], transport=httpx2.ASGITransport(create_app(service)))
     clients = SimpleNamespace(client=lambda lane: client, through={1: client, 2: client})
     stream = io.BytesIO()

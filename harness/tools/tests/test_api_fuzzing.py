@@ -16,7 +16,7 @@ from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat.tests.custom import KV
 from impl.http import wire
 from impl.http.server import serve
-from impl.plugin.process import CustomProcess
+from impl.plugin.process import PluginProcess
 
 FEW = ("--phases", "fuzzing", "--max-examples", "2", "--generation-deterministic", "--no-shrink")
 
@@ -33,7 +33,7 @@ def cheap_hashes(monkeypatch):
 @pytest.mark.long
 async def test_the_api_does_what_its_description_says(tmp_path, cheap_hashes):
     service = InMemoryService()
-    service.machine.custom = CustomProcess(KV)
+    service.machine.plugin = PluginProcess(KV)
     app = create_app(service, cluster=FakeCluster(), metrics=lambda: b"")
     async with trio.open_nursery() as nursery:
         address = await nursery.start(partial(serve, app, "127.0.0.1:0"))

@@ -36,7 +36,7 @@ from impl.chat.commands import (
     is_write,
 )
 from impl.chat.rules.accounts import USE_STEP_MS
-from impl.chat.search_index import Question
+from impl.chat.search_index import SearchQuery
 from impl.chat.secrets import digest_of
 from impl.chat.service import ChatService, Outcome, execute_many, search
 from impl.http.problems import Problem, unauthenticated
@@ -144,7 +144,7 @@ class SessionService:
         wrapped = [self._wrap_write(command) for command in commands]
         return await execute_many(self._service, wrapped, timeout_s=timeout_s)
 
-    async def search(self, question: Question, *, timeout_s: float) -> FoundMessages:
+    async def search(self, question: SearchQuery, *, timeout_s: float) -> FoundMessages:
         return await search(self._service, question, timeout_s=timeout_s)
 
     def status(self) -> NodeStatus:

@@ -12,7 +12,7 @@ from impl.api.auth.passwords import Passwords
 from impl.api.rate_limiter import RateLimiter
 from impl.chat.commands import Command, Page, Reply
 from impl.chat.service import ChatService
-from impl.chat.subscriptions.dispatcher import Feed
+from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.http.limits import LOGIN_LIMIT_PER_ACCOUNT, LOGIN_LIMIT_PER_ADDRESS
 from impl.node.service import ClusterService, Consistency
 
@@ -29,7 +29,7 @@ class Context:
     writes: RateLimiter
     cluster: ClusterService | None = None
     metrics: Callable[[], bytes] | None = None
-    feed: Feed | None = None
+    feed: Dispatcher | None = None
     passwords: Passwords = field(default_factory=Passwords)
     account_logins: RateLimiter = field(default_factory=lambda: RateLimiter(*LOGIN_LIMIT_PER_ACCOUNT))
     address_logins: RateLimiter = field(default_factory=lambda: RateLimiter(*LOGIN_LIMIT_PER_ADDRESS))

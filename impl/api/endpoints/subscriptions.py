@@ -20,8 +20,8 @@ from impl.api.routing import operation
 from impl.api.websocket import WebSocket, accept_of
 from impl.chat import commands
 from impl.chat.commands import Rejected
-from impl.chat.subscriptions.dispatcher import Feed
-from impl.chat.subscriptions.subscriber import Ended, Gap, Listener, Live
+from impl.chat.subscriptions.dispatcher import Dispatcher
+from impl.chat.subscriptions.subscriber import Ended, Gap, SharedMessage, Subscriber
 from impl.http import problems
 from impl.http.asgi import HANDOVER, StreamHandler
 from impl.http.problems import Problem
@@ -69,7 +69,7 @@ class SubscriptionEndpoints(EndpointGroup):
                     await listener.wait()
                     events = await self._read(listener)
             assert not isinstance(events, Gap)
-            has_more = listener.has_news and not listener.is_out
+            has_more = listener.is_readable and not listener.has_left_chat
             return schemas.news([event.encoded(schemas.event) for event in events], listener.position, has_more)
         finally:
             listener.close()
@@ -79,18 +79,18 @@ class SubscriptionEndpoints(EndpointGroup):
         """Report that the caller is typing. The indicator expires after a few seconds and is not stored."""
         feed = self._get_feed()
         await self._run(commands.ListMembers(actor, chat, commands.Page(0, 2)))  # rejects non-members
-        feed.presence.types(chat, actor)
+        feed.presence.set_typing(chat, actor)
         return schemas.Done()
 
-    def _get_feed(self) -> Feed:
-        if self._context.feed is None:
+    def _get_feed(self) -> Dispatcher:
+        if self._context.subscriptions is None:
             raise Problem(problems.NOT_FOUND, "This server does not support subscriptions.")
-        return self._context.feed
+        return self._context.subscriptions
 
     def _listen(
         self, actor: int, position: int, only_chat: int, *, skips: bool, wants_presence: bool = False
-    ) -> Listener:
-        return self._get_feed().listen(
+    ) -> Subscriber:
+        return self._get_feed().subscribe(
             actor,
             session_id=session_id_of(self._service),
             position=position,
@@ -99,7 +99,7 @@ class SubscriptionEndpoints(EndpointGroup):
             wants_presence=wants_presence,
         )
 
-    async def _read(self, listener: Listener) -> Sequence[Live] | Gap:
+    async def _read(self, listener: Subscriber) -> Sequence[SharedMessage] | Gap:
         try:
             return await listener.read()
         except Ended as end:
@@ -111,7 +111,7 @@ class SubscriptionEndpoints(EndpointGroup):
 class _Stream(Response):
     """Sends the response head, then hands the connection to ``run``, which must close the subscriber."""
 
-    def __init__(self, listener: Listener, run: StreamHandler, status: int, headers: Mapping[str, str]) -> None:
+    def __init__(self, listener: Subscriber, run: StreamHandler, status: int, headers: Mapping[str, str]) -> None:
         super().__init__(status_code=status, headers=headers)
         del self.headers["content-length"]
         self._listener = listener

@@ -12,7 +12,7 @@ from impl.api.endpoints.base import EndpointGroup, cut, one_more
 from impl.api.parameters import Caller, ChatId, ConsistencyParameter, ListPage, NewestFirst, SearchTerms, Writer
 from impl.api.routing import operation
 from impl.chat import commands
-from impl.chat.search_index import Question
+from impl.chat.search_index import SearchQuery
 from impl.chat.service import search
 from impl.http import problems
 
@@ -68,5 +68,5 @@ class UserViewEndpoints(EndpointGroup):
     async def search(self, actor: Caller, words: SearchTerms, page: NewestFirst) -> Annotated[bytes, schemas.FoundPage]:
         """Search the caller's chats for texts and replies whose latest version contains all the given words."""
         await self._run(commands.MaySearch(actor))
-        question = Question(actor, words, *page)
+        question = SearchQuery(actor, words, *page)
         return schemas.found_page(await search(self._service, question, timeout_s=self._request_timeout_s))

@@ -9,7 +9,7 @@ import trio
 from impl.api.app import create_app
 from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat import commands
-from impl.chat.subscriptions.dispatcher import Feed
+from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.http.server import ServerLimits, serve_on
 from impl.http.tests.memory_net import MemoryListener, request_bytes
 
@@ -19,14 +19,14 @@ class SubscribableService(InMemoryService):
 
     def __init__(self):
         super().__init__()
-        self.feed = Feed(self.machine, self._catch_up)
+        self.subscriptions = Dispatcher(self.machine, self._catch_up)
 
     async def _catch_up(self, query, session_id, _as_of_now):
         return self.machine.query(commands.QueryInSession(session_id, query) if session_id else query)
 
     async def execute(self, command, *, timeout_s, consistency="linearizable"):
         reply = await super().execute(command, timeout_s=timeout_s, consistency=consistency)
-        self.feed.applied()
+        self.subscriptions.applied()
         return reply
 
     async def do(self, command):
@@ -89,9 +89,9 @@ async def subscription_server(limits=ServerLimits()):  # noqa: B008
     service, net, shutdown = SubscribableService(), MemoryListener(), trio.Event()
     await service.begin()
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(service.feed.run)
-        nursery.start_soon(service.feed.presence.run)
-        nursery.start_soon(service.feed.keep_alive, lambda: True)
+        nursery.start_soon(service.subscriptions.run)
+        nursery.start_soon(service.subscriptions.presence.run)
+        nursery.start_soon(service.subscriptions.keep_alive, lambda: True)
         await nursery.start(partial(serve_on, create_app(service), [net], shutdown=shutdown, limits=limits))
         yield service, lambda *pair: net.connect(*pair)[0]
         nursery.cancel_scope.cancel()

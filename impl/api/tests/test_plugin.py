@@ -14,7 +14,7 @@ from impl.chat.tests.custom import KV
 from impl.client.client import Client
 from impl.client.errors import RequestInvalid, RequestRejected
 from impl.node.service import NotDone
-from impl.plugin.process import CustomProcess
+from impl.plugin.process import PluginProcess
 
 COMMANDS, QUERIES = "/v1/state-machine/commands", "/v1/state-machine/queries"
 
@@ -68,7 +68,7 @@ async def test_a_cluster_without_a_state_machine_says_so():
 @pytest.fixture
 def service():
     service = InMemoryService()
-    service.machine.custom = CustomProcess(KV)
+    service.machine.plugin = PluginProcess(KV)
     yield service
     service.machine.close()
 

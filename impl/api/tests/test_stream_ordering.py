@@ -147,7 +147,7 @@ async def garbage(data, cuts):
                 await stream.aclose()
             await trio.sleep(60)
             nursery.cancel_scope.cancel()
-        assert service.feed.statistics().listeners == 0
+        assert service.subscriptions.statistics().subscribers == 0
         other = Socket(connect())
         await other.open(service.bob)
         await other.send_json({"credits": 1})

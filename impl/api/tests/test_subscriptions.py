@@ -32,7 +32,7 @@ async def test_a_client_gets_each_message_once_wherever_it_breaks_off(secure, tm
         return encrypted(stream) if secure else stream
 
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(service.feed.run)
+        nursery.start_soon(service.subscriptions.run)
         address = await nursery.start(partial(serve, create_app(service), "127.0.0.1:0", https=https))
         async with await connect() as stream:
             events = Events(stream)
@@ -56,8 +56,8 @@ async def test_a_client_gets_each_message_once_wherever_it_breaks_off(secure, tm
                 )
                 for seq, message_id, text in zip((4, 5), ids, ("two", "three"), strict=True)
             ]
-            assert service.feed.statistics().listeners == 1
-        while service.feed.statistics().listeners:
+            assert service.subscriptions.statistics().subscribers == 1
+        while service.subscriptions.statistics().subscribers:
             await trio.sleep(0.001)
         nursery.cancel_scope.cancel()
 
@@ -71,12 +71,12 @@ async def test_an_idle_stream_is_kept_alive_and_ends_with_the_node(autojump_cloc
 
             @nursery.start_soon
             async def later():
-                await trio.sleep(3.5 * subscriber.QUIET_S)
+                await trio.sleep(3.5 * subscriber.KEEP_ALIVE_S)
                 await service.say("hello")
 
             assert await events.texts(1) == ["hello"]
         assert events.comments == 3
-        service.feed.close("stopping")
+        service.subscriptions.close("stopping")
         assert (await events.next())[::2] == ("end", {"reason": "stopping"})
         assert await events.next() is None
         assert await Events(connect()).listen("/v1/events", service.bob) == 503
@@ -111,7 +111,7 @@ async def test_what_a_session_or_a_membership_may_see_ends_with_it(autojump_cloc
     async with subscription_server() as (service, connect):
         await service.do(commands.SetPassword(service.bob, "", "hash"))
         session = (await service.do(commands.LogIn(service.bob, "hash", "secret", ""))).session_id
-        of_session = service.feed.listen(service.bob, session_id=session, position=0)
+        of_session = service.subscriptions.subscribe(service.bob, session_id=session, position=0)
         await of_session.read()
         events = Events(connect())
         await events.listen(f"/v1/events?chat={service.chat}", service.bob)
@@ -164,7 +164,7 @@ async def test_streams_have_places_of_their_own(autojump_clock):
         client = PlainClient(connect())
         answer = await client.ask(request_bytes("GET", "/v1/events", Telegraft_User=str(service.bob)))
         assert (answer.status, answer.json["reason"]) == (503, "overloaded")
-        assert service.feed.statistics().listeners == 1
+        assert service.subscriptions.statistics().subscribers == 1
         assert (await client.ask(request_bytes("GET", "/livez"))).status == 200
 
 
@@ -205,7 +205,7 @@ async def test_members_are_told_who_is_there_and_who_is_typing(autojump_clock):
         assert await ann.next() == told([])
         assert (await bob.next())[0] == "position"
         assert await bob.texts(1) == ["what he was typing"]
-        service.feed.close("stopping")
+        service.subscriptions.close("stopping")
         assert (await bob.next())[0] == "end", "he did not ask for it"
 
 
@@ -227,7 +227,7 @@ async def test_a_web_socket_takes_messages_and_gives_as_many_as_it_has_credits_f
         while sum(len(news["items"]) for news in told) < 3:
             told.append(await heard(socket))
         assert [item["text"] for news in told for item in news["items"]] == ["a", "b", "c"]
-        with trio.move_on_after(subscriber.QUIET_S - 1) as scope:
+        with trio.move_on_after(subscriber.KEEP_ALIVE_S - 1) as scope:
             await socket.next()
         assert scope.cancelled_caught
         assert isinstance(await socket.next(), Ping)
@@ -236,7 +236,7 @@ async def test_a_web_socket_takes_messages_and_gives_as_many_as_it_has_credits_f
         await socket.send_json({"credits": 9})
         news = await heard(socket)
         assert [item["text"] for item in news["items"]] == ["d", "e"]
-        service.feed.close("stopping")
+        service.subscriptions.close("stopping")
         assert (await socket.next()).reason == "stopping"
 
 
@@ -294,7 +294,7 @@ async def test_a_frame_without_an_end_and_bytes_that_are_no_frame_end_the_web_so
             await socket.open(service.ann)
             await (stream.send_all(data) if isinstance(data, bytes) else socket.send(data))
             assert isinstance(await socket.next(), CloseConnection)
-        while service.feed.statistics().listeners:
+        while service.subscriptions.statistics().subscribers:
             await trio.sleep(0.1)
 
 

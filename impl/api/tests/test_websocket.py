@@ -31,7 +31,7 @@ async def test_a_web_socket_is_encrypted_where_requests_are(tmp_path):
     await service.begin()
     https = Https(files(tmp_path, "localhost"), allow_plain=False)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(service.feed.run)
+        nursery.start_soon(service.subscriptions.run)
         address = parse_bind(await nursery.start(partial(serve, create_app(service), "127.0.0.1:0", https=https)))
         async with await trio.open_tcp_stream(*address) as plain:
             with pytest.raises(SocketClosed, match="400"):

@@ -51,8 +51,8 @@ POLL_S: Final = 0.1
 MAX_TRUST_S: Final = 60.0
 """How long a partitioned node keeps trusting user ids in stale reads: longer than elections and restarts take."""
 
-REFUSES_USERS: Final = "others can reach this node, and nobody has to log in to its group: it serves no users"
-HOW_TO_SERVE: Final = (
+EXPOSED_PROBLEM: Final = "others can reach this node, and nobody has to log in to its group: it serves no users"
+EXPOSED_REMEDY: Final = (
     "run `telegraft auth register NAME` and `telegraft auth require NAME` on the machine of a node that has http on "
     "127.0.0.1 and no proxies; if there is none, start this one so for a while. All nodes serve as soon as that is done"
 )
@@ -137,7 +137,7 @@ class AuthBootstrap:
                 f"telegraft auth claim {self._file}",
             )
         if self.refuses_users():
-            log.error(REFUSES_USERS, do=HOW_TO_SERVE)
+            log.error(EXPOSED_PROBLEM, do=EXPOSED_REMEDY)
         elif not machine.needs_sessions:
             log.info(
                 "nobody has to log in: clients are believed to be who they say", do="telegraft auth require USERNAME"

@@ -100,11 +100,11 @@ def open_configured(disk: Disk, config: NodeConfig, database: Path | str) -> Ope
 
 def _start_plugin(machine: ChatStateMachine, program: Path) -> None:
     """Start the plug-in process. On failure, close the machine and raise ``ConfigError``."""
-    from impl.plugin.process import CustomProcess, ProcessFailed  # deferred: rarely used
+    from impl.plugin.process import PluginProcess, ProcessFailed  # deferred: rarely used
 
-    machine.custom = CustomProcess(program)
+    machine.plugin = PluginProcess(program)
     try:
-        machine.custom.start()
+        machine.plugin.start()
     except ProcessFailed as error:
         machine.close()
         words = f"the state machine {program} does not start: its process {error}"

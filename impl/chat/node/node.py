@@ -52,12 +52,12 @@ from impl.chat.node.data_directory import DATABASE, is_disk_full, open_configure
 from impl.chat.node.maintenance import Erasure, advance_log_time, make_checkpoints
 from impl.chat.node.version_gate import VersionGate
 from impl.chat.rules.user_views import COUNTED
-from impl.chat.search_index import Question, SearchIndex
+from impl.chat.search_index import SearchIndex, SearchQuery
 from impl.chat.service import Outcome, execute_each
 from impl.chat.snowflake import SnowflakeOutOfRange, Snowflakes
 from impl.chat.state_machine import StateMachineStatistics
 from impl.chat.store.database import is_corruption
-from impl.chat.subscriptions.dispatcher import Feed, FeedStatistics
+from impl.chat.subscriptions.dispatcher import Dispatcher, SubscriptionStatistics
 from impl.node.admission_control import MAX_GROUP_BYTES
 from impl.node.applier import Applier
 from impl.node.disk_io import RunBlocking, ThreadPool
@@ -93,7 +93,7 @@ class ChatStatistics(NodeStatistics, frozen=True):
     """The node's statistics, plus those of the chat."""
 
     machine: StateMachineStatistics
-    feed: FeedStatistics
+    subscriptions: SubscriptionStatistics
 
 
 class ChatNode:
@@ -121,7 +121,7 @@ class ChatNode:
         machine = opened.machine
         machine.checkpoints_itself = False  # see ``make_checkpoints``
         self.config = config
-        self.feed = Feed(machine, self._query_for_feed)
+        self.subscriptions = Dispatcher(machine, self._query_for_feed)
         self.certificate_days: Callable[[], int | None] = lambda: None
         """Returns the days until this node's first certificate expires; None without TLS."""
         has_program = config.state_machine is not None
@@ -132,18 +132,18 @@ class ChatNode:
             encode_response=encode_reply,
             decode_response=decode_reply,
             hides_outcome=masks_stored_response,
-            may_block=machine.custom is not None,
+            may_block=machine.plugin is not None,
             is_short=is_short,
             storage_errors=(sqlite3.Error,),
             is_disk_full=partial(is_disk_full, database=machine.path),
-            has_subscribers=self.feed.has_subscribers,
+            has_subscribers=self.subscriptions.has_subscribers,
             announce=lambda hello: msgspec.structs.replace(
                 hello, schema=SCHEMA_VERSION, has_program=has_program, has_accounts=self._auth.has_accounts
             ),
             record_peer=lambda hello: self._auth.record_peer(hello),
             on_peer=lambda hello: self._versions.met(hello),
-            on_applied=self.feed.applied,
-            on_restored=self.feed.begin_anew,
+            on_applied=self.subscriptions.applied,
+            on_restored=self.subscriptions.resync,
         )
         self.raft = raft = Node(
             config,
@@ -171,8 +171,8 @@ class ChatNode:
             hides_outcome=masks_stored_response,
         )
         raft.requests.register(self._batches)
-        raft.on_broadcast[PRESENCE_KIND] = self.feed.presence.hear
-        self.feed.presence.tell = partial(raft.requests.broadcast, PRESENCE_KIND)
+        raft.on_broadcast[PRESENCE_KIND] = self.subscriptions.presence.receive_report
+        self.subscriptions.presence.broadcast = partial(raft.requests.broadcast, PRESENCE_KIND)
 
         # The rest of ``ChatService`` and ``ClusterService``, bound directly because some run for every request.
         self.refuses_users = self._auth.refuses_users
@@ -184,9 +184,9 @@ class ChatNode:
         """Run until cancelled or until an error stops the node, then close the data directory."""
         raft = self.raft
         tasks = (
-            self.feed.run,
-            self.feed.presence.run,
-            partial(self.feed.keep_alive, lambda: raft.driver.core.leader_id != NOBODY),
+            self.subscriptions.run,
+            self.subscriptions.presence.run,
+            partial(self.subscriptions.keep_alive, lambda: raft.driver.core.leader_id != NOBODY),
             self._auth.run,
             self._erasure.run,
             partial(advance_log_time, raft, self._clock_ms),
@@ -206,7 +206,7 @@ class ChatNode:
 
     async def _stop_process_on_exit(self) -> None:
         """Kill the state machine's process, if any, on cancellation, so that it cannot block shutdown."""
-        if (process := self.raft.machine.custom) is not None:
+        if (process := self.raft.machine.plugin) is not None:
             try:
                 await trio.sleep_forever()
             finally:
@@ -214,7 +214,7 @@ class ChatNode:
 
     async def hand_over(self, timeout_s: float) -> None:
         """Prepare for shutdown: send subscribers to other nodes, and transfer leadership."""
-        self.feed.close("stopping")
+        self.subscriptions.close("stopping")
         await self.raft.hand_over(timeout_s)
 
     def execute(
@@ -245,7 +245,7 @@ class ChatNode:
         """On the leader, make one attempt to commit a batch entry."""
         return self.raft.writes.write(batch, deadline, len(batch.commands))
 
-    async def search(self, question: Question, *, timeout_s: float) -> FoundMessages:
+    async def search(self, question: SearchQuery, *, timeout_s: float) -> FoundMessages:
         """Search a user's chats; see ``impl.chat.service.search``."""
         return await self._search.search(question, trio.current_time() + timeout_s)
 
@@ -261,7 +261,9 @@ class ChatNode:
     def statistics(self) -> ChatStatistics:
         """Return the counters of the node, the state machine and the subscriptions."""
         common = msgspec.structs.asdict(self.raft.statistics())
-        return ChatStatistics(**common, machine=self.raft.machine.statistics(), feed=self.feed.statistics())
+        return ChatStatistics(
+            **common, machine=self.raft.machine.statistics(), subscriptions=self.subscriptions.statistics()
+        )
 
     def _to_entry(self, command: Write | BatchEntry) -> bytes:
         """Stamp a command with a new id and encode it. Raises ``NotDone`` if it must not be proposed now."""
@@ -326,7 +328,7 @@ class SearchWorker:
         self._index = SearchIndex(applier.machine.path)
         self._turn = trio.Lock()
 
-    async def search(self, question: Question, deadline: float) -> FoundMessages:
+    async def search(self, question: SearchQuery, deadline: float) -> FoundMessages:
         """Return one page of results from the current state or a later one. Raises ``NotDone``."""
         with trio.move_on_at(deadline):
             async with self._turn:
@@ -344,7 +346,7 @@ class SearchWorker:
                         return found
         raise NotDone("indexing", "the search timed out behind indexing or other searches; retry to continue")
 
-    def _answer(self, state: sqlite3.Connection | ReaderProxy, question: Question) -> FoundMessages | None:
+    def _answer(self, state: sqlite3.Connection | ReaderProxy, question: SearchQuery) -> FoundMessages | None:
         if isinstance(state, sqlite3.Connection):
             return self._index.answer(state, question)
         return state.answer(question)  # the process that has the state has the index, too

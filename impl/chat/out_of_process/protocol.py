@@ -17,7 +17,7 @@ from typing import Any, Final, Generic, TypeAlias, TypeVar
 import msgspec
 
 from impl.chat.commands import FoundMessages, Query, Reply
-from impl.chat.search_index import Question
+from impl.chat.search_index import SearchQuery
 from impl.chat.state_machine import OutOfOrder, StateMachineStatistics
 from impl.chat.store.change_log import Change
 from impl.chat.store.database import Origin, StateDamaged, StateUnusable
@@ -88,7 +88,7 @@ class Look(msgspec.Struct, array_like=True, tag=7):
 
 
 class Search(msgspec.Struct, array_like=True, tag=8):
-    question: Question
+    question: SearchQuery
 
 
 class HasSessions(msgspec.Struct, array_like=True, tag=9):

@@ -51,7 +51,7 @@ from impl.chat.out_of_process.protocol import (
     raised,
 )
 from impl.chat.out_of_process.server import address_of
-from impl.chat.search_index import Question
+from impl.chat.search_index import SearchQuery
 from impl.chat.state_machine import ChatStateMachine, EntryReply, OutOfOrder, StateMachineStatistics
 from impl.chat.store.change_log import News
 from impl.chat.store.database import Origin, StateUnusable
@@ -132,7 +132,7 @@ class StateMachineProxy:
         self.path: Final = path
         self.origin = Origin()
         self.news = News()
-        self.custom: Final = self
+        self.plugin: Final = self
         """Not None, so that the node treats calls as blocking (``Application.may_block``)."""
         self.checkpoints_itself = True
         self.needs_checkpoint: Final = False
@@ -447,7 +447,7 @@ class ReaderProxy:
     def __init__(self, channel: Channel[Answer] | None) -> None:
         self._channel = channel
 
-    def answer(self, question: Question) -> FoundMessages | None:
+    def answer(self, question: SearchQuery) -> FoundMessages | None:
         """As ``SearchIndex.answer``."""
         try:
             found: FoundMessages | None = _next(self._channel, Search(question)).found

@@ -155,11 +155,11 @@ class StateMachineServer:
         self.machine = self._machine_class.open(self._database, request.origin)
         self.machine.checkpoints_itself = False
         if request.program:
-            from impl.plugin.process import CustomProcess, ProcessFailed  # few nodes have one
+            from impl.plugin.process import PluginProcess, ProcessFailed  # few nodes have one
 
-            self.machine.custom = CustomProcess(Path(request.program))
+            self.machine.plugin = PluginProcess(Path(request.program))
             with suppress(ProcessFailed):  # the first command retries and reports the error
-                self.machine.custom.start()
+                self.machine.plugin.start()
         log.info("state opened for the node", applied=self.machine.applied_index)
         return Opened(self._standing(self.machine), CREDIT_BYTES)
 

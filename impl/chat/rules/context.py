@@ -14,7 +14,7 @@ from impl.chat.store.change_log import News
 from impl.chat.store.logical_state import Progress, storable
 
 if TYPE_CHECKING:
-    from impl.plugin.process import CustomProcess  # few nodes have a plug-in
+    from impl.plugin.process import PluginProcess  # few nodes have a plug-in
 
 
 class State(Protocol):
@@ -29,7 +29,7 @@ class State(Protocol):
     """Whether callers must log in; otherwise the user id in a request is trusted. Once set, it stays set."""
     claim: str
     """The digest of the secret that makes a user the first administrator; empty if there is none."""
-    custom: CustomProcess | None
+    plugin: PluginProcess | None
     """The process of the plug-in state machine, if this node has one."""
 
 

@@ -27,7 +27,7 @@ from impl.chat.store.logical_state import Progress, UnusableEntry
 from impl.plugin.rows import Rows
 
 if TYPE_CHECKING:
-    from impl.plugin.process import CustomProcess, Outcome  # few nodes have a plug-in
+    from impl.plugin.process import Outcome, PluginProcess  # few nodes have a plug-in
 
 ATTEMPTS: Final = 3
 """The number of attempts to apply one command."""
@@ -49,7 +49,7 @@ def custom_command(
     state: State, progress: Progress, command: commands.CustomCommand, _new_id: int
 ) -> Rejected | commands.CustomReply | commands.CustomError:
     index = progress.applied_index
-    if state.custom is None:
+    if state.plugin is None:
         raise UnusableEntry(
             f"log entry {index} is a command for a state machine that this node does not have: name it in the "
             "node's configuration (state_machine), as on all nodes of the cluster"
@@ -59,10 +59,10 @@ def custom_command(
     question = _request_line("apply", command.command, progress, command.actor)
     connection = state.database.conn
     connection.execute("SAVEPOINT custom")
-    rows, outcome, reason = call_plugin(state, state.custom, question, may_change=True)
+    rows, outcome, reason = call_plugin(state, state.plugin, question, may_change=True)
     if outcome is None:
         raise UnusableEntry(
-            f"the state machine {state.custom.program} has failed {ATTEMPTS} times at log entry {index}, the "
+            f"the state machine {state.plugin.program} has failed {ATTEMPTS} times at log entry {index}, the "
             f"command {_abbreviate(command.command)}: its process {reason}. The command had no effect. Fix the "
             "program and restart the node"
         )
@@ -82,19 +82,19 @@ def custom_command(
 
 
 def custom_query(state: State, query: commands.CustomQuery) -> Rejected | commands.CustomReply | commands.CustomError:
-    if state.custom is None:
+    if state.plugin is None:
         return Rejected("no-state-machine", 0)
     if query.actor and not user_exists(state, query.actor):
         return Rejected("unknown-user", state.progress.users)
     question = _request_line("query", query.query, state.progress, query.actor)
-    _, outcome, reason = call_plugin(state, state.custom, question, may_change=False)
+    _, outcome, reason = call_plugin(state, state.plugin, question, may_change=False)
     if outcome is None:
         return commands.CustomError(f"the state machine has failed at this query: its process {reason}")
     return commands.CustomError(outcome.error) if outcome.error else commands.CustomReply(outcome.reply)
 
 
 def call_plugin(
-    state: State, custom: CustomProcess, question: bytes, *, may_change: bool
+    state: State, plugin: PluginProcess, question: bytes, *, may_change: bool
 ) -> tuple[Rows, Outcome | None, str]:
     """Send a request to the plug-in, with retries. Return its rows, its outcome (None if every attempt failed) and the
     reason for the failure."""
@@ -104,7 +104,7 @@ def call_plugin(
     for _ in range(ATTEMPTS if may_change else QUERY_ATTEMPTS):
         rows = Rows(connection, may_change=may_change)
         try:
-            return rows, custom.ask(question, rows), ""
+            return rows, plugin.ask(question, rows), ""
         except ProcessFailed as error:
             reason = str(error)
             if may_change:

@@ -1,6 +1,6 @@
 """Dispatches newly applied messages to the subscribers of their chats.
 
-A subscriber (``Listener``) has a *position*, the id of the last message that it read. Ids follow log order, so a
+A subscriber (``Subscriber``) has a *position*, the id of the last message that it read. Ids follow log order, so a
 position is valid on every node. A *live* subscriber gets new messages in its queue. A new one, or one whose queue
 overflows, is *behind*: it reads from the state machine (``impl.chat.store.change_log``) at its own pace until it has
 caught up. Slow readers thus block nobody and lose nothing. The first read is linearizable, so a client that switches
@@ -8,7 +8,8 @@ nodes sees no gap and an ended session cannot open a stream.
 
 *Authorization.* Chat membership is tracked from the applied changes. Any other event that may revoke access (a logout,
 logins becoming required, a snapshot restore) makes the subscriber fall behind, so that the state machine checks it
-again. This includes readers that cannot receive now, such as a WebSocket without credits (``Listener.may_have_ended``).
+again. This includes readers that cannot receive now, such as a WebSocket without credits
+(``Subscriber.needs_auth_check``).
 
 *Limits.* Each message is shared by all queues and encoded once. Only ``RECENT_BYTES`` are kept; a subscriber that needs
 an older message falls behind. Subscribers are woken ``WAKE_BATCH`` at a time, yielding in between.
@@ -28,7 +29,7 @@ import trio
 from impl.chat.commands import Event, Missed
 from impl.chat.store.change_log import Change
 from impl.chat.subscriptions.presence import Presence
-from impl.chat.subscriptions.subscriber import QUIET_S, Ask, Listener, Live
+from impl.chat.subscriptions.subscriber import KEEP_ALIVE_S, Ask, SharedMessage, Subscriber
 
 if TYPE_CHECKING:
     from impl.chat.out_of_process.proxy import AnyMachine
@@ -58,32 +59,32 @@ SESSION_RECHECK_S: Final = 3600.0
 """Interval at which an idle subscriber's session is checked for expiry."""
 
 
-class FeedStatistics(msgspec.Struct, frozen=True):
+class SubscriptionStatistics(msgspec.Struct, frozen=True):
     """Counters since the start of the process."""
 
-    listeners: int  # current subscribers (gauge)
+    subscribers: int  # current subscribers (gauge)
     delivered: int  # messages, counted once per live subscriber
     fallen_behind: int  # times a live subscriber had to read from the state
 
 
-class Feed:
+class Dispatcher:
     """Manages all subscribers of one node."""
 
     def __init__(self, machine: AnyMachine, ask: Ask) -> None:
         self.ask = ask
-        self.why_closed = ""
+        self.close_reason = ""
         self.presence = Presence(self)
         self._machine = machine
         self._needs_sessions = machine.needs_sessions
-        self._listeners: dict[Listener, None] = {}
+        self._listeners: dict[Subscriber, None] = {}
         self._first_came = trio.Event()  # wakes ``keep_alive`` when a subscriber arrives
-        self._in_chat: dict[int, dict[Listener, None]] = {}  # live subscribers by chat
-        self._of_user: dict[int, dict[Listener, None]] = {}  # live subscribers by user
-        self._recent: deque[tuple[Live, int]] = deque()  # with their sizes in bytes
+        self._in_chat: dict[int, dict[Subscriber, None]] = {}  # live subscribers by chat
+        self._of_user: dict[int, dict[Subscriber, None]] = {}  # live subscribers by user
+        self._recent: deque[tuple[SharedMessage, int]] = deque()  # with their sizes in bytes
         self._recent_bytes = 0
         self._pending: deque[Change] = deque()
         self._dispatched_index = 0  # index of the last dispatched entry
-        self._to_wake: dict[Listener, None] = {}
+        self._to_wake: dict[Subscriber, None] = {}
         self._arrived = trio.Event()
         self._delivered = self._fallen_behind = 0
 
@@ -95,7 +96,7 @@ class Feed:
     def has_subscribers(self) -> bool:
         return bool(self._listeners)
 
-    def listen(
+    def subscribe(
         self,
         user_id: int,
         *,
@@ -104,14 +105,14 @@ class Feed:
         only_chat: int = 0,
         skips: bool = False,
         wants_presence: bool = False,
-    ) -> Listener:
+    ) -> Subscriber:
         """Subscribe a user to the messages after ``position``. The caller must close the subscriber.
 
         A position beyond the last id means "from now". With ``skips``, a subscriber that is far behind gets a ``Gap``.
         With ``wants_presence``, it gets presence updates.
         """
-        listener = Listener(self, user_id, session_id, position, only_chat, skips=skips)
-        listener.why_ended = self.why_closed
+        listener = Subscriber(self, user_id, session_id, position, only_chat, skips=skips)
+        listener.end_reason = self.close_reason
         self._listeners[listener] = None
         if wants_presence:
             self.presence.add(listener)
@@ -123,18 +124,18 @@ class Feed:
 
     def close(self, reason: str) -> None:
         """End all current and future subscriptions."""
-        self.why_closed = reason
+        self.close_reason = reason
         self.end_all(reason)
 
     def end_all(self, reason: str) -> None:
         """End the current subscriptions, so that their clients reconnect to another node."""
         for listener in self._listeners:
-            listener.why_ended = reason
+            listener.end_reason = reason
         self.wake(self._listeners)
 
-    def wake(self, listeners: Iterable[Listener]) -> None:
+    def wake(self, subscribers: Iterable[Subscriber]) -> None:
         """Schedule subscribers to be woken in batches."""
-        self._to_wake.update(dict.fromkeys(listeners))
+        self._to_wake.update(dict.fromkeys(subscribers))
         self._arrived.set()
 
     async def keep_alive(self, has_leader: Callable[[], bool]) -> None:
@@ -151,9 +152,9 @@ class Feed:
             led_at = now if has_leader() else led_at
             if now - led_at >= LEADERLESS_S:
                 self.end_all("no-leader")
-            quiet = [listener for listener in self._listeners if now - listener.quiet_since >= QUIET_S]
+            quiet = [listener for listener in self._listeners if now - listener.last_write_at >= KEEP_ALIVE_S]
             for listener in quiet:
-                if now - listener.asked_at >= SESSION_RECHECK_S:
+                if now - listener.authorized_at >= SESSION_RECHECK_S:
                     self._reauthorize(listener)
             self.wake(quiet)
 
@@ -164,12 +165,12 @@ class Feed:
         if not self._machine.news.is_wanted:
             return
         if self._machine.needs_sessions != self._needs_sessions:
-            self.begin_anew()
+            self.resync()
         elif changes := self._machine.news.take():
             self._pending.extend(changes)
             self._arrived.set()
 
-    def begin_anew(self) -> None:
+    def resync(self) -> None:
         """Make all subscribers reread the state, after a snapshot restore or when logins become required."""
         self._needs_sessions = self._machine.needs_sessions
         self._machine.news.take()
@@ -184,25 +185,25 @@ class Feed:
         while True:
             await self._arrived.wait()
             self._arrived = trio.Event()
-            to_wake, self._to_wake = {**self._to_wake, **dict.fromkeys(self.tell())}, {}
+            to_wake, self._to_wake = {**self._to_wake, **dict.fromkeys(self.dispatch())}, {}
             for number, listener in enumerate(to_wake, 1):
                 listener.wake()
                 if not number % WAKE_BATCH:
                     await trio.lowlevel.checkpoint()
 
-    def tell(self) -> Iterable[Listener]:
+    def dispatch(self) -> Iterable[Subscriber]:
         """Queue the next changes for live subscribers, and return the subscribers to wake."""
-        to_wake: dict[Listener, None] = {}
+        to_wake: dict[Subscriber, None] = {}
         for _ in range(min(len(self._pending), DISPATCH_BATCH)):
             change = self._pending.popleft()
             if change.index > self._dispatched_index:  # else applied again, after a transaction was rolled back
                 self._dispatched_index = change.index
-                self._tell(change, to_wake)
+                self._dispatch_change(change, to_wake)
         if self._pending:
             self._arrived.set()
         return to_wake
 
-    def _tell(self, change: Change, to_wake: dict[Listener, None]) -> None:
+    def _dispatch_change(self, change: Change, to_wake: dict[Subscriber, None]) -> None:
         if change.logged_out:
             for listener in [one for one in self._listeners if one.user_id in change.logged_out]:
                 self._reauthorize(listener)
@@ -226,11 +227,11 @@ class Feed:
                 if self.presence.leaves(listener, chat_id):
                     to_wake[listener] = None
 
-    def _deliver(self, chat_id: int, events: Iterable[Event], to_wake: dict[Listener, None]) -> None:
+    def _deliver(self, chat_id: int, events: Iterable[Event], to_wake: dict[Subscriber, None]) -> None:
         """Deliver consecutive messages of one chat to its live subscribers."""
         audience = self._in_chat.get(chat_id)
         if audience:
-            live = [Live(chat_id, event.message) for event in events]
+            live = [SharedMessage(chat_id, event.message) for event in events]
             for event in live:
                 self._keep(event)
             self._delivered += len(live) * len(audience)
@@ -238,12 +239,12 @@ class Feed:
             for listener in [listener for listener in audience if not listener.put(live)]:
                 self.fall_behind(listener)
 
-    def _affected(self, change: Change, user_ids: list[int]) -> list[Listener]:
+    def _affected(self, change: Change, user_ids: list[int]) -> list[Subscriber]:
         """Return the live subscribers of these users that have not seen the change."""
         found = [listener for user_id in user_ids for listener in self._of_user.get(user_id, ())]
         return [listener for listener in found if listener.index < change.index]
 
-    def _keep(self, event: Live) -> None:
+    def _keep(self, event: SharedMessage) -> None:
         assert event.message is not None
         size_bytes = EVENT_BYTES + TEXT_COPIES * len(event.message.text)
         self._recent.append((event, size_bytes))
@@ -255,7 +256,7 @@ class Feed:
 
     # --- called by subscribers ---------------------------------------------------------------------------------------
 
-    def follow(self, listener: Listener, missed: Missed) -> bool:
+    def follow(self, listener: Subscriber, missed: Missed) -> bool:
         """Make a caught-up subscriber live. Return False if it must read again, e.g. after newer changes."""
         if missed.index < self._dispatched_index or (listener.only_chat and not missed.chats):
             return False
@@ -265,19 +266,19 @@ class Feed:
             self._enter(listener, chat_id)
         return True
 
-    def _reauthorize(self, listener: Listener) -> None:
+    def _reauthorize(self, listener: Subscriber) -> None:
         """Make the state machine recheck a subscriber's authorization."""
-        listener.may_have_ended = True
+        listener.needs_auth_check = True
         self.fall_behind(listener)
 
-    def fall_behind(self, listener: Listener) -> None:
+    def fall_behind(self, listener: Subscriber) -> None:
         """Make a subscriber read its next messages from the state machine."""
         if listener.is_live:
             self._fallen_behind += 1
             self._forget(listener)
             listener.drop()
 
-    def remove(self, listener: Listener) -> None:
+    def remove(self, listener: Subscriber) -> None:
         """Unregister a closed subscriber. Idempotent."""
         self._listeners.pop(listener, None)
         self.presence.remove(listener)
@@ -287,19 +288,19 @@ class Feed:
             self._machine.news.is_wanted = False
             self._machine.news.take()
 
-    def _forget(self, listener: Listener) -> None:
+    def _forget(self, listener: Subscriber) -> None:
         listener.is_live = False
         _take_out(self._of_user, listener.user_id, listener)
         for chat_id in listener.chats:
             _take_out(self._in_chat, chat_id, listener)
         listener.chats = set()
 
-    def _enter(self, listener: Listener, chat_id: int) -> None:
+    def _enter(self, listener: Subscriber, chat_id: int) -> None:
         listener.chats.add(chat_id)
         self._in_chat.setdefault(chat_id, {})[listener] = None
         self.presence.follows(listener, chat_id)
 
-    def _leave(self, listener: Listener, chat_id: int) -> None:
+    def _leave(self, listener: Subscriber, chat_id: int) -> None:
         listener.chats.remove(chat_id)
         _take_out(self._in_chat, chat_id, listener)
 
@@ -307,17 +308,17 @@ class Feed:
         """Return the ids of the subscribed users."""
         return {listener.user_id for listener in self._listeners}
 
-    def live_in(self, chat_id: int) -> Iterable[Listener]:
+    def live_in(self, chat_id: int) -> Iterable[Subscriber]:
         """Return the live subscribers of a chat."""
         return self._in_chat.get(chat_id, ())
 
-    def statistics(self) -> FeedStatistics:
-        return FeedStatistics(
-            listeners=len(self._listeners), delivered=self._delivered, fallen_behind=self._fallen_behind
+    def statistics(self) -> SubscriptionStatistics:
+        return SubscriptionStatistics(
+            subscribers=len(self._listeners), delivered=self._delivered, fallen_behind=self._fallen_behind
         )
 
 
-def _take_out(of: dict[int, dict[Listener, None]], key: int, listener: Listener) -> None:
+def _take_out(of: dict[int, dict[Subscriber, None]], key: int, listener: Subscriber) -> None:
     del of[key][listener]
     if not of[key]:
         del of[key]

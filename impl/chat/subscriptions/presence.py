@@ -4,9 +4,9 @@ A user is *online* while it has a stream open on any node, and *typing* for a fe
 While anyone subscribes to presence, each node broadcasts its local view (``Present``): once a second if changed, or
 else every ``REPEAT_S`` to tolerate loss. A silent node's report expires.
 
-A subscriber gets an ``InChat`` per chat, listing the members who are online or typing. A new one replaces the previous,
-so a slow reader has at most one per chat. Members are looked up only for chats that may have changed, a bounded number
-per round. With 5,000 subscribers on a node, a round without changes takes about 5 ms.
+A subscriber gets an ``ChatPresence`` per chat, listing the members who are online or typing. A new one replaces the
+previous, so a slow reader has at most one per chat. Members are looked up only for chats that may have changed, a
+bounded number per round. With 5,000 subscribers on a node, a round without changes takes about 5 ms.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ import trio
 
 from impl.chat.commands import ListMembers, Members, Page
 from impl.chat.store.change_log import Change
-from impl.chat.subscriptions.subscriber import InChat as InChat
-from impl.chat.subscriptions.subscriber import Listener, Subscriptions
+from impl.chat.subscriptions.subscriber import ChatPresence as ChatPresence
+from impl.chat.subscriptions.subscriber import Subscriber, Subscriptions
 from impl.node.service import NotDone
 
 ROUND_S: Final = 1.0
@@ -66,10 +66,10 @@ class Presence:
     """The presence of users, as one node knows it."""
 
     def __init__(self, feed: Subscriptions) -> None:
-        self.tell: Callable[[bytes], None] = _to_nobody
+        self.broadcast: Callable[[bytes], None] = _to_nobody
         """Broadcasts an encoded ``Present`` to the other nodes, best effort."""
         self._feed = feed
-        self._audience: dict[Listener, None] = {}
+        self._audience: dict[Subscriber, None] = {}
         self._is_wanted = trio.Event()
         self._of_others: dict[int, _Heard] = {}
         self._seen: dict[int, float] = {}  # local user -> expiry time
@@ -77,31 +77,31 @@ class Presence:
         self._told = _Heard(0.0, Present(False, (), ()))
         self._here: frozenset[int] = frozenset()  # online users on all nodes, as last published
         self._typing_now: frozenset[tuple[int, int]] = frozenset()
-        self._last: dict[int, InChat] = {}  # the last update of each chat
+        self._last: dict[int, ChatPresence] = {}  # the last update of each chat
         self._to_look_at: dict[int, bool] = {}  # chats that may have changed; True forces an update
 
     # --- inputs ------------------------------------------------------------------------------------------------------
 
-    def add(self, listener: Listener) -> None:
+    def add(self, listener: Subscriber) -> None:
         """Subscribe to presence updates."""
         self._audience[listener] = None
         self._is_wanted.set()
 
-    def remove(self, listener: Listener) -> None:
+    def remove(self, listener: Subscriber) -> None:
         if listener in self._audience:
             del self._audience[listener]
             self._may_differ(listener.chats)
 
-    def follows(self, listener: Listener, chat_id: int) -> None:
+    def follows(self, listener: Subscriber, chat_id: int) -> None:
         """Start sending a chat's presence updates to a subscriber."""
         if listener in self._audience:
             self._to_look_at[chat_id] = True
 
-    def leaves(self, listener: Listener, chat_id: int) -> bool:
-        """Send an empty ``InChat`` for a chat that a subscriber has lost, since no message announces a deleted chat.
-        Return False if it does not subscribe to presence."""
+    def leaves(self, listener: Subscriber, chat_id: int) -> bool:
+        """Send an empty ``ChatPresence`` for a chat that a subscriber has lost, since no message announces a deleted
+        chat. Return False if it does not subscribe to presence."""
         if listener in self._audience:
-            listener.in_chats[chat_id] = InChat(chat_id, (), ())
+            listener.presence_updates[chat_id] = ChatPresence(chat_id, (), ())
         return listener in self._audience
 
     def changed(self, change: Change) -> None:
@@ -116,12 +116,12 @@ class Presence:
         for chat_id in chat_ids:
             self._to_look_at.setdefault(chat_id, False)
 
-    def types(self, chat_id: int, user_id: int) -> None:
+    def set_typing(self, chat_id: int, user_id: int) -> None:
         """Record that a member is typing in a chat."""
         if len(self._typing) < MAX_TYPING or (chat_id, user_id) in self._typing:
             self._typing[chat_id, user_id] = trio.current_time() + TYPING_S
 
-    def hear(self, node_id: int, said: bytes) -> None:
+    def receive_report(self, node_id: int, said: bytes) -> None:
         """Record another node's report. Invalid reports are ignored."""
         try:
             present = msgspec.msgpack.decode(said, type=Present)
@@ -158,7 +158,7 @@ class Presence:
         present = Present(bool(self._audience), tuple(sorted(self._seen)), tuple(sorted(self._typing)))
         if present != self._told.present or now - self._told.at >= REPEAT_S:
             self._told = _Heard(now, present)
-            self.tell(msgspec.msgpack.encode(present))
+            self.broadcast(msgspec.msgpack.encode(present))
 
     async def _publish(self) -> None:
         known = [self._told.present, *[heard.present for heard in self._of_others.values()]]
@@ -187,11 +187,11 @@ class Presence:
         elif len(members.user_ids) <= LARGE_CHAT:
             here = tuple([user_id for user_id in members.user_ids if user_id in self._here])
             typing = tuple([user_id for user_id in members.user_ids if (chat_id, user_id) in self._typing_now])
-            now = self._last[chat_id] = InChat(chat_id, here, typing)
+            now = self._last[chat_id] = ChatPresence(chat_id, here, typing)
             if is_new or now != last:
                 told = [one for one in audience if one.user_id in members.user_ids and chat_id in one.chats]
                 for listener in told:
-                    listener.in_chats[chat_id] = now
+                    listener.presence_updates[chat_id] = now
                 self._feed.wake(told)
 
 

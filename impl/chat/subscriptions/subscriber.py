@@ -17,7 +17,7 @@ QUEUE_EVENTS: Final = 1024
 READ_EVENTS: Final = 100
 """Messages in one read."""
 
-QUIET_S: Final = 10.0
+KEEP_ALIVE_S: Final = 10.0
 """Keep-alive interval. Proxies close idle connections after 60 s, and clients need to detect a dead node quickly."""
 
 SKIP_EVENTS: Final = 1000
@@ -27,7 +27,7 @@ Ask = Callable[[CatchUp | ListMembers, int, bool], Awaitable[Reply]]
 """Runs a query, given a session id (0 for none) and whether the read must be linearizable."""
 
 
-class Live:
+class SharedMessage:
     """A message shared by the queues of its chat's subscribers."""
 
     __slots__ = ("chat_id", "message_id", "message", "_texts")
@@ -52,7 +52,7 @@ class Live:
         self._texts = {}
 
 
-class InChat(msgspec.Struct, frozen=True):
+class ChatPresence(msgspec.Struct, frozen=True):
     """A chat's online and typing members, as ascending user ids. ``here`` includes the subscriber's own user; it is
     empty if the chat was deleted or the user is no longer a member."""
 
@@ -77,22 +77,22 @@ class Ended(Exception):
 
 
 class Subscriptions(Protocol):
-    """The part of ``dispatcher.Feed`` that subscribers and presence use."""
+    """The part of ``dispatcher.Dispatcher`` that subscribers and presence use."""
 
     ask: Ask
 
     @property
     def last_id(self) -> int: ...
-    def follow(self, listener: Listener, missed: Missed) -> bool: ...
-    def fall_behind(self, listener: Listener) -> None: ...
-    def remove(self, listener: Listener) -> None: ...
-    def wake(self, listeners: Iterable[Listener]) -> None: ...
+    def follow(self, listener: Subscriber, missed: Missed) -> bool: ...
+    def fall_behind(self, listener: Subscriber) -> None: ...
+    def remove(self, listener: Subscriber) -> None: ...
+    def wake(self, subscribers: Iterable[Subscriber]) -> None: ...
     def users(self) -> set[int]: ...
-    def live_in(self, chat_id: int) -> Iterable[Listener]: ...
+    def live_in(self, chat_id: int) -> Iterable[Subscriber]: ...
 
 
-class Listener:
-    """A subscriber, created by ``Feed.listen``. Close it after use."""
+class Subscriber:
+    """A subscriber, created by ``Dispatcher.subscribe``. Close it after use."""
 
     def __init__(
         self, feed: Subscriptions, user_id: int, session_id: int, position: int, only_chat: int, *, skips: bool
@@ -100,34 +100,34 @@ class Listener:
         self.user_id = user_id
         self.session_id = session_id
         self.only_chat = only_chat
-        self.is_out = False  # the user is no longer a member of ``only_chat``
+        self.has_left_chat = False  # the user is no longer a member of ``only_chat``
         self.position = position
         """The id of the last message read. Resuming from it misses nothing."""
-        self.why_ended = ""
+        self.end_reason = ""
         """A stable reason code if the node has ended the subscription; otherwise empty."""
-        self.may_have_ended = False
+        self.needs_auth_check = False
         """Whether access may have been revoked. The next ``read`` or ``check`` finds out."""
         self.is_live = False
         self.chats: set[int] = set()  # the chats that it follows while it is live
         self.index = 0  # log index up to which it caught up from the state
         self.wake: Callable[[], object] = _nobody
         """Called when there may be something to read."""
-        self.asked_at = trio.current_time()
+        self.authorized_at = trio.current_time()
         """The time at which the state machine last checked its session."""
-        self.quiet_since = self.asked_at
+        self.last_write_at = self.authorized_at
         """The time at which something was last written to the client, if its connection is kept alive."""
-        self.in_chats: dict[int, InChat] = {}
+        self.presence_updates: dict[int, ChatPresence] = {}
         """Pending presence updates by chat. The reader removes them."""
         self._feed = feed
         self._has_begun = False
         self._skips = skips
         self._behind = 0  # messages read from the state since it was last live
-        self._queue: deque[Live] = deque()
+        self._queue: deque[SharedMessage] = deque()
 
-    async def read(self, limit: int = READ_EVENTS) -> Sequence[Live] | Gap:
+    async def read(self, limit: int = READ_EVENTS) -> Sequence[SharedMessage] | Gap:
         """Return up to ``limit`` messages, possibly none, or a ``Gap``. Raises ``Ended`` or ``NotDone``."""
-        if self.why_ended:
-            raise Ended(self.why_ended)
+        if self.end_reason:
+            raise Ended(self.end_reason)
         if self.is_live:
             events = [self._queue.popleft() for _ in range(min(len(self._queue), limit, READ_EVENTS))]
             if not events:
@@ -138,7 +138,7 @@ class Listener:
             self._feed.fall_behind(self)
         return await self._catch_up(min(limit, READ_EVENTS))
 
-    async def _catch_up(self, limit: int) -> Sequence[Live] | Gap:
+    async def _catch_up(self, limit: int) -> Sequence[SharedMessage] | Gap:
         if self._skips and self._behind >= SKIP_EVENTS:
             gap = Gap(self.position, self._feed.last_id)
             self.position, self._behind = gap.position, 0
@@ -146,47 +146,47 @@ class Listener:
         reply = await self._ask(limit)
         self._has_begun = True
         self.position = reply.position
-        self.is_out = bool(self.only_chat) and reply.is_all and not reply.chats
+        self.has_left_chat = bool(self.only_chat) and reply.is_all and not reply.chats
         if reply.is_all and self._feed.follow(self, reply):
             self._behind = 0
         else:
             self._behind += len(reply.events)
-        return [Live(event.chat_id, event.message) for event in reply.events]
+        return [SharedMessage(event.chat_id, event.message) for event in reply.events]
 
     async def check(self) -> None:
         """Check authorization without consuming messages. Raises ``Ended`` or ``NotDone``."""
         await self._ask(1)
 
     async def _ask(self, limit: int) -> Missed:
-        self.may_have_ended = False
+        self.needs_auth_check = False
         query = CatchUp(self.user_id, self.position, limit, self.only_chat)
         reply = await self._feed.ask(query, self.session_id, not self._has_begun)
         if isinstance(reply, Rejected):
             raise Ended(reply.reason)
         assert isinstance(reply, Missed)
-        self.asked_at = trio.current_time()
+        self.authorized_at = trio.current_time()
         return reply
 
     @property
-    def has_news(self) -> bool:
+    def is_readable(self) -> bool:
         """Whether ``read`` may return something."""
-        return bool(self._queue) or not self.is_live or bool(self.why_ended)
+        return bool(self._queue) or not self.is_live or bool(self.end_reason)
 
     @property
-    def is_quiet(self) -> bool:
+    def needs_keep_alive(self) -> bool:
         """Whether a keep-alive is due."""
-        return trio.current_time() - self.quiet_since >= QUIET_S
+        return trio.current_time() - self.last_write_at >= KEEP_ALIVE_S
 
     async def wait(self) -> None:
         """Wait until there may be something to read."""
-        while not self.has_news:
+        while not self.is_readable:
             arrived = trio.Event()
             self.wake = arrived.set
             await arrived.wait()
 
     # --- called by the dispatcher ------------------------------------------------------------------------------------
 
-    def put(self, events: Sequence[Live]) -> bool:
+    def put(self, events: Sequence[SharedMessage]) -> bool:
         """Queue messages. Return False if the queue overflows."""
         if events[0].message_id > self.position:
             self._queue.extend(events)
@@ -197,7 +197,9 @@ class Listener:
     def drop(self, chat_id: int | None = None) -> None:
         """Discard unread messages and presence updates, for one chat or for all."""
         self._queue = deque(event for event in self._queue if chat_id not in (None, event.chat_id))
-        self.in_chats = {} if chat_id is None else {one: told for one, told in self.in_chats.items() if one != chat_id}
+        self.presence_updates = (
+            {} if chat_id is None else {one: told for one, told in self.presence_updates.items() if one != chat_id}
+        )
 
     def close(self) -> None:
         self._feed.remove(self)

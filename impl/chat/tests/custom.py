@@ -6,7 +6,7 @@ from pathlib import Path
 
 from impl.chat.commands import CustomCommand, encode_command
 from impl.chat.snowflake import TIME_SHIFT
-from impl.plugin.process import CustomProcess
+from impl.plugin.process import PluginProcess
 from impl.raft.messages import Entry
 
 KV = Path(__file__).parents[3] / "docs/examples/kv.py"
@@ -27,4 +27,4 @@ def program(folder, text, name="own.py"):
     path = folder / name
     path.write_text(text)
     path.chmod(0o755)
-    return CustomProcess(path)
+    return PluginProcess(path)

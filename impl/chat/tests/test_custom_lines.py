@@ -33,7 +33,7 @@ for line in sys.stdin:
 
 async def test_the_user_is_a_text_of_digits_or_null(tmp_path):
     service = InMemoryService()
-    service.machine.custom = program(tmp_path, TELLS_WHO_ASKS)
+    service.machine.plugin = program(tmp_path, TELLS_WHO_ASKS)
     try:
         async with Client(["http://node"], transport=httpx2.ASGITransport(create_app(service))) as client:
             user_id = (await client.create_user("ann")).user_id
@@ -51,13 +51,13 @@ def test_a_program_that_keeps_its_lines_back_is_killed(kept_back, limit, tmp_pat
     monkeypatch.setattr(process, limit, 1.0)
     lines = TELLS_WHO_ASKS.splitlines()
     text = "\n".join(line.replace(", flush=True", "") if kept_back in line else line for line in lines)
-    custom = program(tmp_path, text)
+    plugin = program(tmp_path, text)
     try:
         with pytest.raises(ProcessSilent, match="has said nothing for 1 s"):
-            custom.ask(b'{"query": 1, "user": null}', None)
-        assert custom._process is None
+            plugin.ask(b'{"query": 1, "user": null}', None)
+        assert plugin._process is None
     finally:
-        custom.close()
+        plugin.close()
 
 
 SAYS_ITS_PART = """
@@ -76,7 +76,7 @@ def test_the_conversation_in_the_guide_is_the_one_that_takes_place(tmp_path):
     said = [json.loads(line) for _, line in conversation]
     assert {kind for line in said for kind in line} >= {"ready", *process._Line.__struct_fields__}
     machine = ChatStateMachine.open(":memory:")
-    machine.custom = program(tmp_path, SAYS_ITS_PART.format(conversation=conversation))
+    machine.plugin = program(tmp_path, SAYS_ITS_PART.format(conversation=conversation))
     try:
         outcomes = []
         for line in said:
@@ -109,7 +109,7 @@ def test_a_program_without_the_package_counts_each_command_once_through_restarts
 
     def start():
         machine = ChatStateMachine.open(tmp_path / "chat.db")
-        machine.custom = program(tmp_path, alone, "counter")
+        machine.plugin = program(tmp_path, alone, "counter")
         return machine
 
     machine, log = start(), []
@@ -118,7 +118,7 @@ def test_a_program_without_the_package_counts_each_command_once_through_restarts
             log.append(entry(machine, {"add": number, "to": "tea"}))
             assert machine.apply(log[-1:], commit=number % 5 == 0) == [CustomReply(str(sum(range(number + 1))))]
             if number % 3 == 0:
-                os.kill(machine.custom._process.pid, signal.SIGKILL)
+                os.kill(machine.plugin._process.pid, signal.SIGKILL)
             if number % 4 == 0:  # the node ends, and its next start applies the entries again that were not committed
                 machine.database.conn.rollback()
                 machine.close()

@@ -23,31 +23,31 @@ from impl.chat.store.snapshots import prepare_state
 from impl.chat.tests.custom import KV, entry, program
 from impl.cli.tests.test_node_process import require_end
 from impl.plugin import process
-from impl.plugin.process import CustomProcess
+from impl.plugin.process import PluginProcess
 
 TRUE = CustomReply("true")
 
 
 @pytest.fixture(scope="module")
 def kv():
-    custom = CustomProcess(KV)
-    yield custom
-    custom.close()
+    plugin = PluginProcess(KV)
+    yield plugin
+    plugin.close()
 
 
 @pytest.fixture
 def open_machine():
     opened = []
 
-    def open_(custom):
+    def open_(plugin):
         machine = ChatStateMachine.open(":memory:")
-        machine.custom = custom
+        machine.plugin = plugin
         opened.append(machine)
         return machine
 
     yield open_
     for machine in opened:
-        machine.custom = None
+        machine.plugin = None
         machine.close()
 
 
@@ -59,15 +59,15 @@ def machine(open_machine, kv):
 @pytest.fixture
 def own(open_machine, tmp_path):
     """A machine with a program of the test."""
-    customs = []
+    plugins = []
 
     def open_(text, name="own.py"):
-        customs.append(program(tmp_path, text, name))
-        return open_machine(customs[-1])
+        plugins.append(program(tmp_path, text, name))
+        return open_machine(plugins[-1])
 
     yield open_
-    for custom in customs:
-        custom.close()
+    for plugin in plugins:
+        plugin.close()
 
 
 def do(machine, command, **how):
@@ -202,7 +202,7 @@ def test_a_query_that_kills_the_process_is_an_error_and_the_next_one_is_answered
 def test_a_process_that_was_killed_while_it_had_nothing_to_do_is_started_again(own, tmp_path):
     machine = own(DIES.format(tries=tmp_path / "tries"))
     do(machine, 1)
-    os.kill(machine.custom._process.pid, signal.SIGKILL)
+    os.kill(machine.plugin._process.pid, signal.SIGKILL)
     assert do(machine, 1) == CustomReply("2")
 
 
@@ -229,10 +229,10 @@ def test_a_process_that_does_not_do_its_part_ends_the_node(own, monkeypatch, tex
 KILLED = """
 import os, sys
 from pathlib import Path
-from impl.plugin.process import CustomProcess
-custom = CustomProcess(Path(sys.argv[1]))
-custom.start()
-print(custom._process.pid, flush=True)
+from impl.plugin.process import PluginProcess
+plugin = PluginProcess(Path(sys.argv[1]))
+plugin.start()
+print(plugin._process.pid, flush=True)
 os.kill(os.getpid(), 9)
 """
 
@@ -305,7 +305,7 @@ ANY = st.recursive(
 @settings(max_examples=50, derandomize=True, database=None, deadline=None)
 def test_any_text_is_a_key_and_any_json_a_value(kv, pairs):
     machine = ChatStateMachine.open(":memory:")
-    machine.custom = kv
+    machine.plugin = kv
     try:
         for key, value in pairs:
             assert do(machine, {"put": key, "value": value}) == TRUE
@@ -314,5 +314,5 @@ def test_any_text_is_a_key_and_any_json_a_value(kv, pairs):
         for key in dict(pairs):
             assert ask(machine, {"list": key}) == {k: v for k, v in dict(pairs).items() if k.startswith(key)}
     finally:
-        machine.custom = None
+        machine.plugin = None
         machine.close()

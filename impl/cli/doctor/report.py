@@ -107,9 +107,9 @@ def access(report: Report) -> str:
     if report.needs_sessions:
         return "login is required"
     if report.has_accounts and report.is_reachable:
-        from impl.chat.node.auth_bootstrap import HOW_TO_SERVE, REFUSES_USERS  # slow import, rarely needed
+        from impl.chat.node.auth_bootstrap import EXPOSED_PROBLEM, EXPOSED_REMEDY  # slow import, rarely needed
 
-        return f"{REFUSES_USERS}; {HOW_TO_SERVE}"
+        return f"{EXPOSED_PROBLEM}; {EXPOSED_REMEDY}"
     where = " on loopback connections" if report.has_accounts else ""
     return f"login is not required: user ids are trusted{where} (telegraft auth require changes that)"
 

@@ -15,7 +15,7 @@ from impl.chat.store.database import Origin, open_read_only
 from impl.chat.store.logical_state import UnusableEntry, progress_of
 from impl.chat.store.snapshots import SnapshotUnusable
 from impl.cli.doctor.inspection import NotComparable
-from impl.plugin.process import CustomProcess, ProcessFailed
+from impl.plugin.process import PluginProcess, ProcessFailed
 from impl.storage.disk import Disk
 from impl.storage.identity import Identity
 from impl.storage.initialization import SNAPSHOTS_FOLDER, STATE_FILE, check_formatted
@@ -60,11 +60,11 @@ def _newest(disk: Disk, directory: Path, applied_index: int) -> Path | None:
 
 
 @contextmanager
-def _running(program: Path | None) -> Iterator[CustomProcess | None]:
+def _running(program: Path | None) -> Iterator[PluginProcess | None]:
     if program is None:
         yield None
         return
-    process = CustomProcess(program)
+    process = PluginProcess(program)
     process.start()
     try:
         yield process

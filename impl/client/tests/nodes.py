@@ -43,8 +43,8 @@ async def serving(count=1):
     async with trio.open_nursery() as nursery:
         nodes = Nodes(nursery)
         await nodes.service.begin()
-        nursery.start_soon(nodes.service.feed.run)
-        nursery.start_soon(nodes.service.feed.presence.run)
+        nursery.start_soon(nodes.service.subscriptions.run)
+        nursery.start_soon(nodes.service.subscriptions.presence.run)
         for _ in range(count):
             await nodes.start()
         yield nodes

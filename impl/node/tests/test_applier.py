@@ -117,7 +117,7 @@ class Task:
             lambda _, replies: self.replies.extend(replies),
             lambda _: None,
             application(
-                may_block=self.machine.custom is not None,
+                may_block=self.machine.plugin is not None,
                 is_short=is_short,
                 storage_errors=(sqlite3.Error,),
                 is_disk_full=partial(is_disk_full, database=self.machine.path),

@@ -16,7 +16,7 @@ HEARTBEAT = {"heartbeat_ticks": 50, "election_ticks": 150}
 async def test_a_subscriber_at_a_follower_does_not_wait_for_a_heartbeat(tmp_path, autojump_clock):
     async with chatting(tmp_path, **HEARTBEAT) as chat:
         node = chat.cluster.nodes[chat.followers[0]]
-        listener = node.feed.listen(chat.user, position=node.feed.last_id)
+        listener = node.subscriptions.subscribe(chat.user, position=node.subscriptions.last_id)
         await listener.read()
         for number in range(5):
             await chat.send(chat.leader, f"{number}")

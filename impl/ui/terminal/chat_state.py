@@ -8,7 +8,7 @@ from typing import ParamSpec, TypeVar
 import trio
 
 from impl.chat.commands import Message, OwnChat
-from impl.chat.subscriptions.subscriber import InChat
+from impl.chat.subscriptions.subscriber import ChatPresence
 from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestRejected
 from impl.client.message_view import TEXTS, ChatLog, DisplayedMessage
@@ -70,7 +70,7 @@ class Chats:
         self.names = {self.me: username}
         self.are_known = trio.Event()
         self.link: Link | None = None  # the subscription's state; None until first connected
-        self.people: dict[int, InChat] = {}  # present and typing users, by chat
+        self.people: dict[int, ChatPresence] = {}  # present and typing users, by chat
         self._client = client
         self._changed = changed
         self._say = say
@@ -201,7 +201,7 @@ class Chats:
         elif message.kind in TEXTS and message.author != self.me:
             chat.unread += 1
 
-    def _on_presence(self, told: InChat) -> None:
+    def _on_presence(self, told: ChatPresence) -> None:
         """Handle a presence or typing update."""
         self.people[told.chat_id] = told
         self._has_lost = self._has_lost or not told.here

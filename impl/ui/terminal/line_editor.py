@@ -14,7 +14,7 @@ class Line:
         self._called = 0  # history position; 0 is the line being edited
 
     def key(self, key: str) -> str | None:
-        """Apply a key from ``Keys.feed``. Return the line on Enter, otherwise None."""
+        """Apply a key from ``Keys.subscriptions``. Return the line on Enter, otherwise None."""
         if key.startswith(" "):
             self.insert(key[1:])
         elif key == "enter":

@@ -13,7 +13,7 @@ LABEL = "telegraft chat"
 """The label of this client's sessions in the user's session list."""
 
 
-class CannotTalk(Exception):
+class ChatStartError(Exception):
     """The chat cannot start: there is no terminal, or the login failed."""
 
 
@@ -21,7 +21,7 @@ async def log_in(
     client: Client, username: str, ask: Callable[[str], str] = getpass, say: Callable[[str], object] = print
 ) -> Client:
     """Log in or register, and return a client in the new session. ``ask`` reads a password without echo. Raises
-    ``CannotTalk`` and client errors."""
+    ``ChatStartError`` and client errors."""
     if await _is_new(client, username):
         return await _register(client, username, ask, say)
     password = ask(f"Password of {username}: ")
@@ -32,7 +32,7 @@ async def log_in(
             raise
     again = ask(f"Wrong, or new here? To create an account for {username}, type the password again: ")
     if again != password:
-        raise CannotTalk("the name or the password is wrong")
+        raise ChatStartError("the name or the password is wrong")
     await client.create_user(username, password=password)
     return await client.log_in(username, password, label=LABEL)
 

@@ -15,10 +15,10 @@ import trio
 from impl.client.client import Client
 from impl.ui.terminal.controller import Talk
 from impl.ui.terminal.keys import Keys
-from impl.ui.terminal.login import CannotTalk, log_in
+from impl.ui.terminal.login import ChatStartError, log_in
 from impl.ui.terminal.screen import Screen
 
-__all__ = ["CannotTalk", "chat", "press"]
+__all__ = ["ChatStartError", "chat", "press"]
 
 BEGIN = "\x1b[?1049h\x1b[?2004h"
 """Enables the alternate screen and bracketed paste."""
@@ -45,9 +45,9 @@ def _write(text: str) -> None:
 
 
 async def chat(urls: list[str], username: str, chat_id: int | None) -> None:
-    """Log in and run the UI until the user quits. Raises ``CannotTalk`` and client errors."""
+    """Log in and run the UI until the user quits. Raises ``ChatStartError`` and client errors."""
     if not (sys.stdin.isatty() and sys.stdout.isatty()):
-        raise CannotTalk("this needs a terminal; programs use telegraft.Client")
+        raise ChatStartError("this needs a terminal; programs use telegraft.Client")
     async with Client(urls) as client:
         session = await log_in(client, username)
         try:

@@ -18,7 +18,7 @@ from impl.chat import commands as impl
 from impl.chat.rules import plugin as plugin_rules
 from impl.chat.snowflake import TIME_SHIFT
 from impl.chat.state_machine import ChatStateMachine
-from impl.plugin.process import CustomProcess
+from impl.plugin.process import PluginProcess
 from impl.raft.messages import Entry
 from spec.chat import Rejected
 from spec.chat import plugin as spec
@@ -84,15 +84,15 @@ QUICK = settings(
 def process(tmp_path):
     path = tmp_path / "steps.py"
     path.write_text(PROGRAM.format(killed=tmp_path / "killed"))
-    found = CustomProcess(path)
+    found = PluginProcess(path)
     yield found
     found.close()
 
 
-def lockstep(process: CustomProcess, script) -> None:
+def lockstep(process: PluginProcess, script) -> None:
     """Run a script on both sides."""
     state, machine = spec.State(), ChatStateMachine.open(":memory:")
-    machine.custom = process
+    machine.plugin = process
     try:
         for what, txn, asked in script:
             text = json.dumps(asked)
@@ -109,7 +109,7 @@ def lockstep(process: CustomProcess, script) -> None:
             rows = machine.database.conn.execute("SELECT key, value FROM custom_rows ORDER BY key").fetchall()
             assert tuple((key, json.loads(value)) for key, value in rows) == state.rows
     finally:
-        machine.custom = None
+        machine.plugin = None
         machine.close()
 
 

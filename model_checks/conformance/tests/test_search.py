@@ -10,7 +10,7 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from impl.chat import search_index as search
-from impl.chat.search_index import Question, SearchIndex, words_in
+from impl.chat.search_index import SearchIndex, SearchQuery, words_in
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.snapshots import prepare_state
 from model_checks.conformance.chat_lockstep import Lockstep
@@ -89,7 +89,7 @@ class Program:
         found, before = [], EVER
         while before:
             state = self.lockstep.machine.open_reader()
-            page = self.index.answer(state, Question(actor, words_in(text), before, limit))
+            page = self.index.answer(state, SearchQuery(actor, words_in(text), before, limit))
             state.close()
             if page is not None:
                 assert len(page.items) <= limit
@@ -193,7 +193,7 @@ def test_a_search_ends_in_time_though_it_has_found_nothing(program, monkeypatch)
     for number in range(9):
         program.step("text", True, True, 0, number % 8)
     state = program.lockstep.machine.open_reader()
-    page = program.index.answer(state, Question(program.user(0), words_in("tea"), EVER, 9))
+    page = program.index.answer(state, SearchQuery(program.user(0), words_in("tea"), EVER, 9))
     state.close()
     assert page.items == ()
     assert page.next

@@ -12,8 +12,8 @@ from impl.chat.rules import accounts as account_rules
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.subscriptions import dispatcher as feed_module
 from impl.chat.subscriptions import subscriber as listener_module
-from impl.chat.subscriptions.dispatcher import Feed
-from impl.chat.subscriptions.subscriber import Ended, Gap, Listener
+from impl.chat.subscriptions.dispatcher import Dispatcher
+from impl.chat.subscriptions.subscriber import Ended, Gap, Subscriber
 from impl.http.wire import ID_MAX
 from impl.tests.cleanup import closed_after_test
 from model_checks.conformance.chat_lockstep import Lockstep, to_spec
@@ -47,7 +47,7 @@ class World:
 
     def __init__(self):
         self.lockstep = Lockstep(closed_after_test(ChatStateMachine.open(":memory:")))
-        self.feed = Feed(self.lockstep.machine, self.ask)
+        self.subscriptions = Dispatcher(self.lockstep.machine, self.ask)
         self.users = [self.write(chat.CreateUser("t", f"user{number}")).user_id for number in range(USERS)]
         self.chats = [
             self.write(chat.CreateChat(self.users[0], f"c{number}", "tea")).chat_id for number in range(CHATS)
@@ -68,7 +68,7 @@ class World:
 
     def write(self, command):
         (reply,) = self.lockstep.apply([command])
-        self.feed.applied()
+        self.subscriptions.applied()
         return reply
 
     async def step(self, what, number, chat_number):
@@ -88,9 +88,9 @@ class World:
             self.listen(self.users[number], ID_MAX if self.count % 2 else 0, only_chat)
             await self.read(self.listeners[-1])
         elif what == "replace":
-            self.feed.begin_anew()
+            self.subscriptions.resync()
         elif what == "tell":
-            self.feed.tell()
+            self.subscriptions.dispatch()
         elif what == "log out":
             user = self.users[number]
             self.write(account_types.EndSession(user, self.sessions[user]))
@@ -107,12 +107,14 @@ class World:
     def listen(self, user, position, only_chat):
         session = self.sessions[user] if self.count % 3 else 0
         self.listeners.append(
-            self.feed.listen(user, session_id=session, position=position, only_chat=only_chat, skips=not self.count % 5)
+            self.subscriptions.subscribe(
+                user, session_id=session, position=position, only_chat=only_chat, skips=not self.count % 5
+            )
         )
 
     async def read(self, listener):
         """What is read is what follows in the specification; and if nothing is read, nothing follows."""
-        self.feed.tell()
+        self.subscriptions.dispatch()
         state = self.lockstep.state.chat
         position = min(listener.position, state.last_id)
         wanted = events_after(state, listener.user_id, position, listener.only_chat or None)
@@ -141,9 +143,9 @@ async def run(program):
     world = World()
     for step in program:
         await world.step(*step)
-    world.feed.tell()
+    world.subscriptions.dispatch()
     for listener in list(world.listeners):
-        while listener in world.listeners and listener.has_news:
+        while listener in world.listeners and listener.is_readable:
             await world.read(listener)
     for listener in world.listeners:
         assert not events_after(
@@ -177,33 +179,33 @@ def test_subscribers_read_what_the_specification_says(small_bounds):
 
 
 def _keeps_what_was_missed_by_a_former_member(patch):
-    drop = Listener.drop
-    patch.setattr(Listener, "drop", lambda self, chat_id=None: drop(self) if chat_id is None else None)
+    drop = Subscriber.drop
+    patch.setattr(Subscriber, "drop", lambda self, chat_id=None: drop(self) if chat_id is None else None)
 
 
 def _shows_a_chat_after_the_removal(patch):
-    patch.setattr(Feed, "_leave", lambda self, listener, chat_id: None)
+    patch.setattr(Dispatcher, "_leave", lambda self, listener, chat_id: None)
 
 
 def _loses_what_was_in_the_queue_at_a_return(patch):
-    close = Listener.close
+    close = Subscriber.close
 
     def skip(self):
         self.position = self._queue[-1].message_id if self._queue else self.position
         close(self)
 
-    patch.setattr(Listener, "close", skip)
+    patch.setattr(Subscriber, "close", skip)
 
 
 def _doubles_after_a_snapshot(patch):
-    begin = Feed.begin_anew
+    begin = Dispatcher.resync
 
     def again(self):
         for listener in self._listeners:
             listener.position -= 1 if listener.position < ID_MAX else 0
         begin(self)
 
-    patch.setattr(Feed, "begin_anew", again)
+    patch.setattr(Dispatcher, "resync", again)
 
 
 def _lives_on_after_the_session(patch):

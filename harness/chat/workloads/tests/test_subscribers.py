@@ -29,8 +29,8 @@ from impl.chat.commands import (
 )
 from impl.chat.secrets import digest_of
 from impl.chat.subscriptions import subscriber as listener_module
-from impl.chat.subscriptions.dispatcher import Feed
-from impl.chat.subscriptions.subscriber import Ended, Listener
+from impl.chat.subscriptions.dispatcher import Dispatcher
+from impl.chat.subscriptions.subscriber import Ended
 from impl.client.accounts import session_of
 from impl.client.client import Client
 from impl.http.wire import token_of
@@ -87,7 +87,7 @@ async def follow(cluster, user, received, random):
     """As a client does it: at any node that is up, with nothing but the position."""
     while True:
         node_id = random.choice(sorted(cluster.nodes))
-        subscriber = cluster.nodes[node_id].feed.listen(
+        subscriber = cluster.nodes[node_id].subscriptions.subscribe(
             user, position=received[-1].message.message_id if received else 0
         )
 
@@ -130,7 +130,7 @@ async def kill_before_delivery(cluster, random):
             applied.set()
             return ()
 
-        cluster.nodes[victim].feed.tell = tell_nobody
+        cluster.nodes[victim].subscriptions.dispatch = tell_nobody
         with trio.CancelScope(shield=True):
             with trio.move_on_after(1):
                 await applied.wait()
@@ -230,7 +230,7 @@ MAX_SEEDS = 5
 ANSWERS_FROM_THE_PAST = Bug(
     "answers-from-the-past",
     "a node that is behind does not wait: it takes the position for one that it does not know",
-    replaces=(Replacement(Listener, "_catch_up", _hasty),),
+    replaces=(Replacement(listener_module.Subscriber, "_catch_up", _hasty),),
 )
 
 
@@ -341,7 +341,9 @@ async def wrong_after_a_snapshot(folder):
         node, received = chat.cluster.nodes[behind], []
 
         async def read():
-            subscriber = node.feed.listen(chat.user, position=received[-1].message.message_id if received else 0)
+            subscriber = node.subscriptions.subscribe(
+                chat.user, position=received[-1].message.message_id if received else 0
+            )
             while True:
                 received.extend(Event(event.chat_id, event.message) for event in await subscriber.read())
                 await subscriber.wait()
@@ -371,5 +373,5 @@ async def test_a_snapshot_takes_no_message_from_a_subscriber(tmp_path, autojump_
 
 
 async def test_a_subscriber_that_overlooks_a_snapshot_is_found(tmp_path, monkeypatch, autojump_clock):
-    monkeypatch.setattr(Feed, "begin_anew", lambda self: None)
+    monkeypatch.setattr(Dispatcher, "resync", lambda self: None)
     assert "those in between were lost" in await wrong_after_a_snapshot(tmp_path)

@@ -8,7 +8,7 @@ from contextlib import suppress
 import pytest
 import trio
 
-from impl.chat.search_index import Question, words_in
+from impl.chat.search_index import SearchQuery, words_in
 from impl.chat.state_machine import ChatStateMachine
 from impl.http.wire import ID_MAX
 from impl.node.service import NotDone
@@ -22,7 +22,7 @@ async def backup(chat, timeout_s):
 
 
 async def search(chat, timeout_s):
-    await chat.leader.search(Question(chat.user, words_in("tea"), ID_MAX, 9), timeout_s=timeout_s)
+    await chat.leader.search(SearchQuery(chat.user, words_in("tea"), ID_MAX, 9), timeout_s=timeout_s)
 
 
 @pytest.mark.parametrize("request_", [backup, search])

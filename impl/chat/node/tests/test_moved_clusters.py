@@ -10,7 +10,7 @@ from impl.api.auth.loopback_guard import PROXY_HEADERS
 from impl.api.fast_path import FastPath
 from impl.api.tests.asgi import call
 from impl.chat.commands import CreateUser, LogIn, Register, SetAdministrator
-from impl.chat.node.auth_bootstrap import HOW_TO_SERVE
+from impl.chat.node.auth_bootstrap import EXPOSED_REMEDY
 from impl.chat.secrets import digest_of
 from impl.http.parser import Head
 from impl.http.wire import token_of
@@ -69,7 +69,7 @@ async def test_nobody_is_served_without_a_log_in_where_others_can_reach_the_grou
         with capture_logs() as logs:
             node = await cluster.move(place)
             await trio.sleep(1)
-        assert [line["log_level"] for line in logs if line.get("do") == HOW_TO_SERVE] == ["error"]
+        assert [line["log_level"] for line in logs if line.get("do") == EXPOSED_REMEDY] == ["error"]
         assert node.status().refuses_users == "reachable"
         assert await status_of(node, user=ann) == await status_of(node, BACKUP) == 403
         assert await status_of(node, Authorization=token) == 403  # any user could make itself an administrator

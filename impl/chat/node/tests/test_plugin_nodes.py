@@ -26,7 +26,7 @@ def command(asked, txn_id):
 
 
 def process_of(node):
-    return served(node.raft.machine).custom._process.pid
+    return served(node.raft.machine).plugin._process.pid
 
 
 async def got(node, key):

@@ -6,7 +6,7 @@ import pytest
 
 from impl.chat import search_index
 from impl.chat.commands import MaySearch, Rejected
-from impl.chat.search_index import Question, words_in
+from impl.chat.search_index import SearchQuery, words_in
 from impl.chat.state_machine import ChatStateMachine
 from impl.http.wire import ID_MAX
 from impl.node.service import NotDone
@@ -15,7 +15,7 @@ from impl.node.tests.chatting import chatting
 
 async def found(node, user, text):
     assert not isinstance(await node.execute(MaySearch(user), timeout_s=3.0), Rejected)
-    page = await node.search(Question(user, words_in(text), ID_MAX, 9), timeout_s=3.0)
+    page = await node.search(SearchQuery(user, words_in(text), ID_MAX, 9), timeout_s=3.0)
     return [item.message.text for item in page.items]
 
 
@@ -33,7 +33,7 @@ async def test_what_cannot_be_searched_now_is_not_done(tmp_path, autojump_clock,
     async with chatting(tmp_path, 1) as chat:
         await chat.send(chat.leader, "tea")
         with pytest.raises(NotDone) as late:
-            await chat.leader.search(Question(chat.user, words_in("tea"), ID_MAX, 9), timeout_s=0.0)
+            await chat.leader.search(SearchQuery(chat.user, words_in("tea"), ID_MAX, 9), timeout_s=0.0)
         assert late.value.reason == "indexing"
 
         def fail(*_):

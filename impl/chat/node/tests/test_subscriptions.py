@@ -11,7 +11,9 @@ from impl.node.tests.chatting import chatting
 async def test_a_node_that_loses_its_leader_ends_its_subscriptions(tmp_path, autojump_clock):
     async with chatting(tmp_path) as chat:
         connected, isolated = chat.followers
-        staying, leaving = (chat.cluster.nodes[one].feed.listen(chat.user, position=0) for one in (connected, isolated))
+        staying, leaving = (
+            chat.cluster.nodes[one].subscriptions.subscribe(chat.user, position=0) for one in (connected, isolated)
+        )
         await staying.read()
         await leaving.read()
         chat.cluster.isolate(isolated)

@@ -26,8 +26,8 @@ class InThread:
 
     def end(self):
         """As SIGKILL does it: what is not committed is lost, and a custom state machine ends, too."""
-        if self.serving.machine is not None and self.serving.machine.custom is not None:
-            self.serving.machine.custom.give_up()
+        if self.serving.machine is not None and self.serving.machine.plugin is not None:
+            self.serving.machine.plugin.give_up()
         for connection in self._connections:
             with suppress(OSError):  # its thread may be closing it
                 connection.shutdown(socket.SHUT_RDWR)

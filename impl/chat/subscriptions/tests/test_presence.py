@@ -8,7 +8,7 @@ from harness.simulation.memory_cluster import ask
 from impl.chat.commands import CreateUser, Join, Leave, Send
 from impl.chat.subscriptions import presence
 from impl.chat.subscriptions.presence import Present
-from impl.chat.subscriptions.subscriber import InChat
+from impl.chat.subscriptions.subscriber import ChatPresence
 from impl.http.wire import ID_MAX
 from impl.node.tests.chatting import chatting
 
@@ -17,19 +17,19 @@ class Listening:
     """Somebody with a stream at one node."""
 
     def __init__(self, cluster, node_id, user, *, wants_presence=False):
-        self.feed = cluster.nodes[node_id].feed
+        self.subscriptions = cluster.nodes[node_id].subscriptions
         self.told = []
         self.scope = trio.CancelScope()
-        self._listener = self.feed.listen(user, position=ID_MAX, wants_presence=wants_presence)
+        self._listener = self.subscriptions.subscribe(user, position=ID_MAX, wants_presence=wants_presence)
 
     async def run(self):
         listener = self._listener
         with self.scope:
             while True:
-                while listener.has_news:
+                while listener.is_readable:
                     await listener.read()
-                self.told.extend(listener.in_chats.values())
-                listener.in_chats = {}
+                self.told.extend(listener.presence_updates.values())
+                listener.presence_updates = {}
                 woken = trio.Event()
                 listener.wake = woken.set
                 await woken.wait()
@@ -52,7 +52,7 @@ async def test_members_are_told_by_all_nodes(tmp_path, autojump_clock, monkeypat
             return found
 
         def told(here, typing=()):
-            return InChat(chat.chat, tuple(here), tuple(typing))
+            return ChatPresence(chat.chat, tuple(here), tuple(typing))
 
         of_ann = await listen(1, ann, wants_presence=True)
         of_cid = await listen(3, cid, wants_presence=True)
@@ -62,12 +62,12 @@ async def test_members_are_told_by_all_nodes(tmp_path, autojump_clock, monkeypat
 
         of_ann.told.clear()
         for user in (bob, cid):
-            cluster.nodes[3].feed.presence.types(chat.chat, user)
+            cluster.nodes[3].subscriptions.presence.set_typing(chat.chat, user)
         await trio.sleep(2.5)
         assert of_ann.told == [told([ann, bob], [bob])]
         await trio.sleep(presence.TYPING_S)
         assert of_ann.told.pop() == told([ann, bob])
-        cluster.nodes[3].feed.presence.types(chat.chat, bob)
+        cluster.nodes[3].subscriptions.presence.set_typing(chat.chat, bob)
         await trio.sleep(2.5)
         await ask(chat.leader, Send(bob, chat.chat, "t2", "hello"))
         await trio.sleep(2.5)
@@ -103,7 +103,7 @@ async def test_nothing_is_said_while_nobody_wants_to_know(tmp_path, autojump_clo
     async with chatting(tmp_path) as chat, trio.open_nursery() as nursery:
         said = []
         for node in chat.cluster.nodes.values():
-            node.feed.presence.tell = said.append
+            node.subscriptions.presence.broadcast = said.append
         nursery.start_soon(Listening(chat.cluster, 1, chat.user).run)
         await trio.sleep(presence.REPEAT_S + 2)
         assert not said
@@ -125,10 +125,10 @@ async def test_a_large_chat_is_left_out(tmp_path, autojump_clock, monkeypatch):
         listening = Listening(chat.cluster, 1, chat.user, wants_presence=True)
         nursery.start_soon(listening.run)
         await trio.sleep(3)
-        assert listening.told.pop() == InChat(chat.chat, (chat.user,), ())
+        assert listening.told.pop() == ChatPresence(chat.chat, (chat.user,), ())
         bob = (await ask(chat.leader, CreateUser("bob", "bob"))).user_id
         await ask(chat.leader, Join(bob, chat.chat, "t"))
-        chat.leader.feed.presence.types(chat.chat, bob)
+        chat.leader.subscriptions.presence.set_typing(chat.chat, bob)
         await trio.sleep(3)
         assert not listening.told
         nursery.cancel_scope.cancel()
@@ -137,9 +137,9 @@ async def test_a_large_chat_is_left_out(tmp_path, autojump_clock, monkeypatch):
 @pytest.mark.parametrize("said", [b"", b"\xc1", msgspec.msgpack.encode([1, 2]), b"\x91" * 5000])
 async def test_nonsense_of_another_node_is_ignored(said, tmp_path, autojump_clock):
     async with chatting(tmp_path, count=1) as chat:
-        known = chat.leader.feed.presence
-        known.hear(2, said)
-        known.hear(2, msgspec.msgpack.encode(Present(False, (1,), ())))
+        known = chat.leader.subscriptions.presence
+        known.receive_report(2, said)
+        known.receive_report(2, msgspec.msgpack.encode(Present(False, (1,), ())))
         await trio.sleep(3)
 
 
@@ -147,10 +147,10 @@ async def test_only_so_many_are_typing(tmp_path, autojump_clock, monkeypatch):
     monkeypatch.setattr(presence, "MAX_TYPING", 2)
     said = []
     async with chatting(tmp_path, count=1) as chat:
-        known = chat.leader.feed.presence
-        known.tell = lambda text: said.append(msgspec.msgpack.decode(text, type=Present))
+        known = chat.leader.subscriptions.presence
+        known.broadcast = lambda text: said.append(msgspec.msgpack.decode(text, type=Present))
         for user in (5, 6, 7, 5):
-            known.types(1, user)
-        known.hear(2, msgspec.msgpack.encode(Present(True, (), ())))
+            known.set_typing(1, user)
+        known.receive_report(2, msgspec.msgpack.encode(Present(True, (), ())))
         await trio.sleep(1)
     assert said[0].typing == ((1, 5), (1, 6))

@@ -154,11 +154,11 @@ async def test_the_first_line_says_that_new_messages_are_missing_until_they_arri
         ann = Person(client.as_user(service.ann), "ann")
         people.start_soon(ann.talk.run, None)
         await ann.sees("bob joined")
-        service.feed.close("stopping")
+        service.subscriptions.close("stopping")
         await ann.sees(", reconnecting")
         await service.say("are you there?")
         assert "are you there?" not in ann.screen()
-        service.feed.why_closed = ""
+        service.subscriptions.close_reason = ""
         await ann.sees("are you there?")
         assert "reconnecting" not in ann.screen()
         press(ann.talk, "ctrl-d")

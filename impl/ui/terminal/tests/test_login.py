@@ -7,7 +7,7 @@ from impl.api.app import create_app
 from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat import commands
 from impl.client.client import Client
-from impl.ui.terminal.login import CannotTalk, log_in
+from impl.ui.terminal.login import ChatStartError, log_in
 
 GOOD, OTHER = "a good long one", "another long one"
 
@@ -39,7 +39,7 @@ async def test_a_new_name_gets_an_account_once_the_password_will_do():
         "password: at least 10 characters are needed, this has 5",
     ]
     assert await typed(service, GOOD) == ["Password of ann: "]
-    with pytest.raises(CannotTalk, match="the name or the password is wrong"):
+    with pytest.raises(ChatStartError, match="the name or the password is wrong"):
         await typed(service, OTHER, GOOD)
 
 
