@@ -10,7 +10,7 @@ import trio
 from structlog.testing import capture_logs
 from trio.testing import wait_all_tasks_blocked
 
-from impl.node.futures import Slots, Tokens
+from impl.node.futures import Futures, Tokens
 from impl.runtime import event_loop
 from impl.runtime.event_loop import MAX_EVENTS_PER_POLL, Alarm, Readable, Wakeup
 
@@ -71,7 +71,7 @@ class Echo:
 async def test_trio_runs_no_task_while_messages_come_and_go(quick, nursery, pipe):
     """One task answers what another one sends; a third has the outcome."""
     back = os.pipe()
-    slots, steps, wakeup = Slots(Tokens()), Steps(), Wakeup()
+    slots, steps, wakeup = Futures(Tokens()), Steps(), Wakeup()
     slot, answers = slots.open(), []
 
     async def there():
@@ -282,7 +282,7 @@ async def test_a_bell_rings_once_for_all_that_happened_before_its_task_looked(ei
 
 async def test_an_answer_is_not_held_up_by_requests_that_are_read_together(quick, nursery):
     """More than the kernel reports together: the answer goes out before the rest is read, and the wakeup rings last."""
-    wakeup, slots, seen = Wakeup(), Slots(Tokens()), []
+    wakeup, slots, seen = Wakeup(), Futures(Tokens()), []
     pipes = [os.pipe() for _ in range(MAX_EVENTS_PER_POLL + 1)]
 
     async def request(number, file):
