@@ -4,24 +4,24 @@ import json
 import sys
 
 
-def say(line: object) -> None:
+def send(line: object) -> None:
     print(json.dumps(line), flush=True)
 
 
 def count(name: str) -> int:
-    say({"get": name})
+    send({"get": name})
     value: int = json.loads(sys.stdin.buffer.readline()).get("value", 0)
     return value
 
 
-say({"ready": 1})
+send({"ready": 1})
 for line in sys.stdin.buffer:
     match json.loads(line):
         case {"apply": {"add": int(more), "to": str(name)}} if abs(more) < 2**32:
             total = count(name) + more
-            say({"put": name, "value": total})
-            say({"reply": total})
+            send({"put": name, "value": total})
+            send({"reply": total})
         case {"query": str(name)}:
-            say({"reply": count(name)})
+            send({"reply": count(name)})
         case _:
-            say({"error": "send a command with add, below 2^32, and to; or a name as a query"})
+            send({"error": "send a command with add, below 2^32, and to; or a name as a query"})

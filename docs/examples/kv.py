@@ -4,7 +4,7 @@ from telegraft.state_machine import Refused, State, run
 
 
 def apply(state: State, command: object) -> object:
-    """Carry out a command. All of its effects happen, or none if it is refused."""
+    """Apply a command. All of its effects happen, or none if it is refused."""
     match command:
         case {"put": str(key), "value": value}:
             state[key] = value
@@ -22,9 +22,9 @@ def apply(state: State, command: object) -> object:
     raise Refused("send put and value; or compare, with and set; or delete")
 
 
-def query(state: State, question: object) -> object:
-    """Answer a question."""
-    match question:
+def query(state: State, request: object) -> object:
+    """Answer a read-only query."""
+    match request:
         case {"get": str(key)}:
             return state.get(key)
         case {"list": str(prefix)}:
