@@ -13,7 +13,7 @@ from impl.chat.store.database import Origin
 from impl.cli.backup import save
 from impl.cli.restore import CannotRestore, main, restore
 from impl.node.disk_io import ThreadPool
-from impl.node.peer_verification import Admission
+from impl.node.peer_verification import PeerVerifier
 from impl.raft.configuration import initial_configuration
 from impl.raft.messages import Base, Entry
 from impl.runtime.config import NodeConfig
@@ -218,7 +218,7 @@ async def test_a_member_that_is_restored_twice_is_refused_by_those_who_met_it_th
         shutil.rmtree(at.data_dir)
     assert shown[0].incarnation == shown[1].incarnation
     (tmp_path / "new-2").mkdir()
-    other = Admission(Identity("after", 2), "of 2", Pins(RealDisk(), tmp_path / "new-2"), ThreadPool(1))
+    other = PeerVerifier(Identity("after", 2), "of 2", Pins(RealDisk(), tmp_path / "new-2"), ThreadPool(1))
     await other.admit(shown[0])
     await other.admit(shown[0])
     with pytest.raises(NotAdmitted):

@@ -18,7 +18,7 @@ from impl.http.responses import CompleteResponse
 from impl.http.server import AddressInUse, CannotListen, ServerLimits, parse_bind
 from impl.http.stream import ClientStream
 from impl.http.tests.memory_net import PlainClient, request_bytes
-from impl.node.futures import Slots, Tokens
+from impl.node.futures import Futures, Tokens
 from impl.runtime import event_loop
 
 
@@ -132,7 +132,7 @@ async def test_a_client_that_does_not_wait_for_answers_does_not_hold_up_the_othe
 
 def deferred_responses():
     """A fast path whose requests wait, and the slots into which their answers are put."""
-    slots, waiting = Slots(Tokens()), []
+    slots, waiting = Futures(Tokens()), []
 
     async def fast_path(head, body):
         with slots.open() as slot:

@@ -9,7 +9,7 @@ import structlog.testing
 import trio
 from msgspec import structs
 
-from impl.node.membership import client_urls, known, peer_addresses
+from impl.node.membership import client_urls, configured_addresses, peer_addresses
 from impl.node.node import MEMBERSHIP_LOST_MESSAGES
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import OFTEN, chatting
@@ -316,4 +316,4 @@ def test_an_operator_may_set_where_to_dial_whatever_the_cluster_says():
     config = CONFIG.model_copy(update={"dial": {2: "127.0.0.1:7002", 4: "127.0.0.1:7004"}})
     assert peer_addresses(group, config) == {2: ("127.0.0.1", 7002), 3: ("10.0.0.3", 9101), 4: ("127.0.0.1", 7004)}
     config = CONFIG.model_copy(update={"dial": {1: "127.0.0.1:7001", 3: "127.0.0.1:7003"}})
-    assert known(config) == {2: ("10.0.0.2", 9101), 3: ("127.0.0.1", 7003)}
+    assert configured_addresses(config) == {2: ("10.0.0.2", 9101), 3: ("127.0.0.1", 7003)}

@@ -15,8 +15,8 @@ from impl.storage import snapshot_file, snapshots
 from impl.storage.disk import RealDisk
 from impl.storage.errors import DiskFull, SnapshotDamaged, SnapshotMissing, StorageFailed
 from impl.storage.identity import Identity
-from impl.storage.snapshot_file import FOOTER_BYTES
-from impl.storage.snapshots import MAX_CHUNK_BYTES, PREFIX_BYTES, ReceiveProgress, SnapshotStore
+from impl.storage.snapshot_file import FOOTER_BYTES, PREFIX_BYTES
+from impl.storage.snapshots import MAX_CHUNK_BYTES, ReceiveProgress, SnapshotStore
 from impl.storage.tests.snapshot_files import (
     BASE,
     BLOCK_BYTES,
