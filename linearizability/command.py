@@ -23,15 +23,15 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from linearizability import formats, models
-from linearizability.checker import check, name_of
+from linearizability.checker import check
 from linearizability.ci_report import JUNIT_HELP, MARKDOWN_HELP, CheckResult, write_ci_reports
 from linearizability.explanation import format_state
 from linearizability.history import CheckError, History, HistoryError, Operation
-from linearizability.model import Model, initial_operations
+from linearizability.model import Model, initial_operations, name_of
 from linearizability.models.keyed import Keyed
 from linearizability.models.register import Register
 from linearizability.models.reply_modes import MEANINGS
-from linearizability.online.follow import End, follow
+from linearizability.online.follow import StopReason, follow
 from linearizability.output import OutputLost, writing_to
 from linearizability.report import contradiction_text, write_report
 from linearizability.report.formatting import NS_PER_S, clock_of
@@ -40,16 +40,16 @@ from linearizability.verdict import EXIT_CODES, ExitCode, Result, Verdict, descr
 DEADLINE_S = 60.0
 """The default deadline: enough for any history that can be decided in practice."""
 
-OPERATION = re.compile(r"operation (-?\d+)\b")
+OPERATION_ERROR = re.compile(r"operation (-?\d+)\b")
 """Matches the start of a model's error message about one operation."""
 
 STANDARD_INPUT = Path("/dev/stdin")
 
 
-ENDINGS = {
-    End.VIOLATION: "followed up to the first violation",
-    End.MARK: "followed up to the end-of-run mark",
-    End.INTERRUPT: "followed until interrupted",
+STOP_MESSAGES = {
+    StopReason.VIOLATION: "followed up to the first violation",
+    StopReason.MARK: "followed up to the end-of-run mark",
+    StopReason.INTERRUPT: "followed until interrupted",
 }
 
 
@@ -140,9 +140,7 @@ def _guarded(arguments: Arguments, work: Callable[[], _Outcome]) -> _Outcome:
         traceback.clear_frames(error.__traceback__)  # free memory, in case running out of it was the cause
         why = f"the checker crashed, no verdict: {type(error).__name__}: {error}"
     gc.collect()  # the traceback has kept the history alive until here
-    if arguments.as_json:
-        with suppress(OutputLost), writing_to(sys.stdout):
-            print(json.dumps({"verdict": str(Verdict.UNKNOWN), "history": str(arguments.history), "reason": why}))
+    _print_json(arguments, verdict=str(Verdict.UNKNOWN), history=str(arguments.history), reason=why)
     _print_stderr(why)
     return _Outcome(ExitCode.UNKNOWN, why)
 
@@ -175,12 +173,20 @@ def _run(arguments: Arguments) -> _Outcome:
     except CheckError as error:
         return _report_error(error, arguments)
     except OSError as error:
-        return _report_error(_unreadable(file, error), arguments)
+        return _report_error(_read_error(file, error), arguments)
 
-    end: End | None = None
+    end: StopReason | None = None
     try:
         if recorded is None:
-            recorded, result, end = _follow(model, arguments, initial)
+            recorded, result, end = follow(
+                model,
+                file,
+                arguments.format or None,
+                deadline_s=arguments.deadline_s,
+                initial=initial,
+                on_start=lambda: _print_stderr(f"following {file}; press Ctrl-C to stop and check what has been read"),
+                on_wait=_print_stderr,
+            )
         else:
             # If every operation failed, check the failed ones: the result then says why there is nothing to check.
             operations = recorded.operations or recorded.failed
@@ -189,9 +195,9 @@ def _run(arguments: Arguments) -> _Outcome:
         reported = _json_report(model, recorded, result, arguments, end)
         text = _text_report(model, recorded, result, arguments.explain, end)
     except HistoryError as error:
-        return _report_error(_with_line(error, model, arguments), arguments)
+        return _report_error(_add_line_number(error, model, arguments), arguments)
     except OSError as error:
-        return _report_error(_unreadable(file, error), arguments)
+        return _report_error(_read_error(file, error), arguments)
     except MemoryError:
         raise
     except Exception as error:
@@ -201,18 +207,18 @@ def _run(arguments: Arguments) -> _Outcome:
         result = Result(Verdict.UNKNOWN, name_of(model), len(recorded.operations), 0.0, reason=why, progress=why)
         reported = _json_report(model, recorded, result, arguments, end)
         text = _text_report(model, recorded, result, False, end)
-    unwritten = _write_report(model, recorded, result, arguments)
+    write_error = _write_report(model, recorded, result, arguments)
     try:
         with writing_to(sys.stdout):
             print(json.dumps(reported) if arguments.as_json else "\n".join(text))
     except OutputLost as lost:
-        unwritten = f"the verdict ({result.verdict}) cannot be written to standard output: {lost}"
+        write_error = f"the verdict ({result.verdict}) cannot be written to standard output: {lost}"
     else:
         if arguments.as_json:
             _print_stderr("\n".join(text))
-    if unwritten:
-        _print_stderr(f"error: {unwritten}")
-        return _Outcome(ExitCode.USAGE, unwritten, "\n".join(text))
+    if write_error:
+        _print_stderr(f"error: {write_error}")
+        return _Outcome(ExitCode.USAGE, write_error, "\n".join(text))
     return _Outcome(EXIT_CODES[result.verdict], text[1], "\n".join([text[0], *text[2:]]))
 
 
@@ -231,14 +237,6 @@ def _with_initial_operations(model: Model[Any], recorded: History, initial: Any)
     """Prepend the operations that establish the initial value, since a contradiction may name them."""
     before = initial_operations(model, initial, recorded.operations)
     return replace(recorded, operations=(*before, *recorded.operations)) if before else recorded
-
-
-def _follow(model: Model[Any], arguments: Arguments, initial: Any) -> tuple[History, Result, End]:
-    def began() -> None:
-        _print_stderr(f"following {arguments.history}; press Ctrl-C to stop and check what has been read")
-
-    file, format, deadline_s = arguments.history, arguments.format or None, arguments.deadline_s
-    return follow(model, file, format, deadline_s=deadline_s, began=began, initial=initial, waiting=_print_stderr)
 
 
 def _write_report(model: Model[Any], recorded: History, result: Result, arguments: Arguments) -> str:
@@ -260,7 +258,7 @@ def _write_report(model: Model[Any], recorded: History, result: Result, argument
 
 
 def _json_report(
-    model: Model[Any], recorded: History, result: Result, arguments: Arguments, end: End | None = None
+    model: Model[Any], recorded: History, result: Result, arguments: Arguments, end: StopReason | None
 ) -> dict[str, Any]:
     """Return the object that ``--json`` prints. ``core`` holds operation indices; ``seconds`` excludes reading."""
     offending = result.offending
@@ -325,7 +323,9 @@ def _invalid_partition(model: Model[Any], result: Result) -> str | None:
     return model.describe_partition(bad[0]) if bad and len(result.partitions) > 1 else None
 
 
-def _text_report(model: Model[Any], recorded: History, result: Result, explain: bool, end: End | None) -> list[str]:
+def _text_report(
+    model: Model[Any], recorded: History, result: Result, explain: bool, end: StopReason | None
+) -> list[str]:
     reason, *more = reason_lines(result)
     where = _invalid_partition(model, result)
     is_named = where is None or where in reason
@@ -337,14 +337,13 @@ def _text_report(model: Model[Any], recorded: History, result: Result, explain: 
     if result.verdict is Verdict.INVALID and (first := _likely_initial_value(model, recorded)):
         text.append(f"if the register held {first} before the first call, add --initial {shlex.quote(first)}")
     if result.clock_error is not None:
-        text.append(
-            f"clocks that were off by {clock_of(recorded).duration(result.clock_error)} each way would excuse it"
-        )
+        skew = clock_of(recorded).duration(result.clock_error)
+        text.append(f"a clock error of {skew} in each direction would explain the violation")
     if end is not None:
-        text.append(ENDINGS[end])
+        text.append(STOP_MESSAGES[end])
     text += [f"warning: {warning}" for warning in result.warnings]
     if explain and result.core:
-        heading = "what cannot all be true" + ("" if result.core_is_minimal else " (may not be minimal)")
+        heading = "conflicting operations" + ("" if result.core_is_minimal else " (may not be minimal)")
         text.append("the reply, and the calls that produced the state:" if result.core_is_of_state else f"{heading}:")
         text += ["", *contradiction_text(model, recorded, result)]
     return text
@@ -366,17 +365,17 @@ def _format_operation(model: Model[Any], op: Operation) -> str:
     return f"operation {op.index}, process {op.process}, {span}: {model.describe_operation(op)}"
 
 
-def _unreadable(file: Path, error: OSError) -> HistoryError:
+def _read_error(file: Path, error: OSError) -> HistoryError:
     return HistoryError(f"cannot be read: {error.strerror}", source=str(file))
 
 
-def _with_line(error: HistoryError, model: Model[Any], arguments: Arguments) -> HistoryError:
+def _add_line_number(error: HistoryError, model: Model[Any], arguments: Arguments) -> HistoryError:
     """Add the file and line number to a model's error about an operation."""
-    named = OPERATION.match(error.fault)
+    named = OPERATION_ERROR.match(error.fault)
     if named is None or error.line or not arguments.history.is_file():  # a pipe can be read only once
         return error
 
-    def is_refused(op: Operation) -> bool:
+    def is_rejected(op: Operation) -> bool:
         if op.index != int(named[1]):
             return False
         try:
@@ -385,7 +384,7 @@ def _with_line(error: HistoryError, model: Model[Any], arguments: Arguments) -> 
             return True
         return False
 
-    line = formats.line_of(arguments.history, arguments.format or None, is_refused)
+    line = formats.line_of(arguments.history, arguments.format or None, is_rejected)
     # If the operation is rejected only together with others, use the line of its call.
     line = line or formats.line_of(arguments.history, arguments.format or None, lambda op: op.index == int(named[1]))
     return HistoryError(error.fault, source=str(arguments.history), line=line, advice=error.advice)
@@ -397,11 +396,16 @@ def _report_error(error: CheckError, arguments: Arguments) -> _Outcome:
     message = str(error)
     if isinstance(error, HistoryError) and not source:
         message = f"{arguments.history}: {message}"
-    if arguments.as_json:
-        with suppress(OutputLost), writing_to(sys.stdout):
-            print(json.dumps({"error": message, "file": source or str(arguments.history), "line": line or None}))
+    _print_json(arguments, error=message, file=source or str(arguments.history), line=line or None)
     _print_stderr(f"error: {message}")
     return _Outcome(ExitCode.USAGE, message)
+
+
+def _print_json(arguments: Arguments, **fields: object) -> None:
+    """Print an object to stdout if ``--json`` was given, ignoring write errors."""
+    if arguments.as_json:
+        with suppress(OutputLost), writing_to(sys.stdout):
+            print(json.dumps(fields))
 
 
 def _print_stderr(text: str) -> None:

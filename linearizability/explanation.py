@@ -2,8 +2,8 @@
 
 There are two kinds of explanation. The first that needs at most ``DRAWN_MOST`` operations is used:
 
-- A *core*: operations that contradict each other whatever else happened. It comes from the model's fast check or from
-  ``search.minimal_core``.
+- A *core*: operations that contradict each other whatever else happened. The state was produced by the model's fast
+  check or from ``search.minimal_core``.
 - The *state before*: every order that explains the earlier replies leads to states in which the next reply is
   impossible (``search.state_before_violation``). The operations are that reply and the calls that produced the state.
   They contradict each other only given all other replies, like two holders of a lock, which any release would excuse.
@@ -22,28 +22,25 @@ from typing import Any, NamedTuple
 from linearizability.fast_check import Contradiction
 from linearizability.history import Operation, Outcome, by_call
 from linearizability.limits import Exhausted, Limits
-from linearizability.model import WHOLE, Model
-from linearizability.model_wrappers import fast_check_of
+from linearizability.model import WHOLE, Model, name_of
+from linearizability.model_wrappers import HashableState, fast_check_of
 from linearizability.search.minimal_core import Core, irreducible_core, is_contradiction, quick_core
 from linearizability.search.state_before_violation import StateBefore, locate_violation, state_before
 from linearizability.search.steps import UnhashableState
 from linearizability.values import shorten
+from linearizability.verdict import PartitionResult, Result, Verdict
 
 DRAWN_MOST = 4
 """The most operations in an explanation; more are hard to read."""
 
-MAX_TRACED_OPERATIONS = 5_000
+MAX_OPERATIONS_FOR_STATES = 5_000
 """If a fast check gave the reason, longer histories get no order and states: finding them is slower than the check."""
 
-MAX_SHRUNK_OPERATIONS = 300
+MAX_OPERATIONS_FOR_CORE = 300
 """If a monitor gave a reason, longer histories are not searched for a core."""
 
-MAX_NAMED_OPERATIONS = 8
+MAX_NAMED_OPERATIONS, MAX_NAMED_STATES, MAX_NAMED_CONCURRENT = 8, 3, 3
 """Limits on the operations, states and concurrent calls that one sentence lists."""
-
-MAX_NAMED_STATES = 3
-
-MAX_NAMED_CONCURRENT = 3
 
 MIN_CORE_BUDGET = 600
 """Configurations and operations available for finding a core, however fast the check was: a few milliseconds."""
@@ -51,7 +48,7 @@ MIN_CORE_BUDGET = 600
 MIN_READ_CORE_BUDGET = 3_000
 """The budget if a read contradicts a state that a few calls produced, where a small core nearly always exists."""
 
-TRIALS = 20
+CORE_TRIALS = 20
 """The trials needed to find a small core among all operations. If they cost too much, only the calls that produced the
 state are tried."""
 
@@ -61,17 +58,52 @@ MAX_LOCATING_CHECKS = 10
 MIN_STATE_BUDGET = 200
 """Configurations available for finding the state before, however short the history is."""
 
+NO_ORDER = "no order of the operations explains all replies"
+
 
 class Finding(NamedTuple):
     """The reason for a verdict, and the details of a violation; see ``Result``."""
 
-    words: str
+    reason: str
     core: tuple[Operation, ...] = ()
     core_is_minimal: bool = False
     anomaly: str | None = None
     clock_error: int | None = None
     before: StateBefore | None = None
     core_is_of_state: bool = False
+
+    @classmethod
+    def of(cls, found: Contradiction, before: StateBefore | None = None) -> Finding:
+        """Convert the contradiction from a fast check or a monitor."""
+        return cls(found.words, found.operations, found.is_minimal, found.anomaly, found.clock_error, before)
+
+    def result(
+        self,
+        verdict: Verdict,
+        model: Model[Any],
+        operations: int,
+        seconds: float,
+        partitions: tuple[PartitionResult, ...],
+        progress: str = "",
+    ) -> Result:
+        """Return the result of a check with this finding."""
+        order, states = ((), ()) if self.before is None else (self.before.order, self.before.states)
+        return Result(
+            verdict,
+            name_of(model),
+            operations,
+            seconds,
+            partitions,
+            core=self.core,
+            core_is_minimal=self.core_is_minimal,
+            core_is_of_state=self.core_is_of_state,
+            anomaly=self.anomaly,
+            clock_error=self.clock_error,
+            reason=self.reason,
+            progress=progress,
+            explained_order=order,
+            states=tuple(state.value if type(state) is HashableState else state for state in states),
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,8 +112,8 @@ class Violation:
 
     ``operations`` are all of its operations in call order, and ``where`` is its ``partition_suffix``. ``offending``, if
     known, is an operation by whose return it is invalid. ``contradiction`` comes from the fast check, if any.
-    ``configurations`` is the number that the search visited. ``is_whole`` means that subsets cannot be checked, because
-    ``fast_whole`` or a monitor decided. ``monitored`` runs the model's monitor, and may raise ``Exhausted``.
+    ``configurations`` is the number that the search visited. ``is_indivisible`` means that subsets cannot be checked,
+    because ``fast_whole`` or a monitor decided. ``run_monitor`` runs the model's monitor, and may raise ``Exhausted``.
     """
 
     operations: Sequence[Operation]
@@ -89,101 +121,115 @@ class Violation:
     offending: Operation | None
     contradiction: Contradiction | None
     configurations: int
-    is_whole: bool
-    monitored: Callable[[], Contradiction | None] = lambda: None
+    is_indivisible: bool
+    run_monitor: Callable[[], Contradiction | None] = lambda: None
 
 
-def explain_violation(model: Model[Any], bad: Violation, limits: Limits, *, explain: bool) -> Finding:
+def explain_violation(model: Model[Any], violation: Violation, limits: Limits, *, explain: bool) -> Finding:
     """Explain an invalid partition. An error during the explanation does not hide the violation."""
-    known = bad.contradiction
+    known = violation.contradiction
     if known is not None and not explain:
         return Finding(known.words, anomaly=known.anomaly, clock_error=known.clock_error)
-    general = f"no order of the operations explains all replies{bad.where}"
-    if bad.offending is not None:
-        general = _unexplained_reply(model, bad.offending, bad.where)
+    fallback = (
+        NO_ORDER + violation.where
+        if violation.offending is None
+        else _unexplained_reply(model, violation.offending, violation.where)
+    )
     if not explain:
-        return Finding(general)
+        return Finding(fallback)
     try:
-        return _explain(model, bad, general, limits)
+        return _explain(model, violation, fallback, limits)
     except UnhashableState:
         raise
     except Exception as error:
         if known is not None:
-            return Finding(known.words, known.operations, known.is_minimal, known.anomaly, known.clock_error)
-        return Finding(f"{general} (looking for the reason failed: {type(error).__name__}: {error})")
+            return Finding.of(known)
+        return Finding(f"{fallback} (the explanation failed: {type(error).__name__}: {error})")
 
 
-def _explain(model: Model[Any], bad: Violation, general: str, limits: Limits) -> Finding:
-    known, spend = bad.contradiction, _budget(bad)
+def _explain(model: Model[Any], violation: Violation, fallback: str, limits: Limits) -> Finding:
+    known, budget = violation.contradiction, _budget(violation)
     before: StateBefore | None = None
     found: Core | None = None
-    is_enough = known is not None and (len(known.operations) <= DRAWN_MOST or known.anomaly is not None or bad.is_whole)
+    is_sufficient = known is not None and (
+        len(known.operations) <= DRAWN_MOST or known.anomaly is not None or violation.is_indivisible
+    )
     with suppress(Exhausted):
-        if not bad.is_whole and not (is_enough and len(bad.operations) > MAX_TRACED_OPERATIONS):
-            offending = bad.offending or (_last_return_of(known) if is_enough else None)
+        if not violation.is_indivisible and not (
+            is_sufficient and len(violation.operations) > MAX_OPERATIONS_FOR_STATES
+        ):
+            offending = violation.offending or (_last_return_of(known) if is_sufficient else None)
             before = state_before(
-                model, fast_check_of(model), bad.operations, offending, limits, spend, briefly=is_enough
+                model, fast_check_of(model), violation.operations, offending, limits, budget, is_brief=is_sufficient
             )
-        if not is_enough:
-            seen = bad.monitored() if before is None else None
-            if seen is None or len(bad.operations) <= MAX_SHRUNK_OPERATIONS:
-                found = _find_core(model, bad, before, limits)
-            if seen is not None and found is None:
-                return Finding(prefix_partition(seen.words, bad.where), seen.operations, seen.is_minimal, seen.anomaly)
-            if found is None and before is None and known is None and bad.offending is None:
-                bad = replace(
-                    bad, offending=locate_violation(model, bad.operations, limits, MAX_LOCATING_CHECKS * spend)
+        if not is_sufficient:
+            from_monitor = violation.run_monitor() if before is None else None
+            if from_monitor is None or len(violation.operations) <= MAX_OPERATIONS_FOR_CORE:
+                found = _find_core(model, violation, before, limits)
+            if from_monitor is not None and found is None:
+                return Finding(
+                    prefix_partition(from_monitor.words, violation.where),
+                    from_monitor.operations,
+                    from_monitor.is_minimal,
+                    from_monitor.anomaly,
                 )
-                if bad.offending is not None:
-                    general = _unexplained_reply(model, bad.offending, bad.where)
-                    before = state_before(model, fast_check_of(model), bad.operations, bad.offending, limits, spend)
-    if known is not None and is_enough:
-        return Finding(known.words, known.operations, known.is_minimal, known.anomaly, known.clock_error, before)
+            if found is None and before is None and known is None and violation.offending is None:
+                offending = locate_violation(model, violation.operations, limits, MAX_LOCATING_CHECKS * budget)
+                violation = replace(violation, offending=offending)
+                if violation.offending is not None:
+                    fallback = _unexplained_reply(model, violation.offending, violation.where)
+                    before = state_before(
+                        model, fast_check_of(model), violation.operations, violation.offending, limits, budget
+                    )
+    if known is not None and is_sufficient:
+        return Finding.of(known, before)
     if found is not None:
-        text = model.explain(found.operations) or _describe_core(model, found, bad.where)
+        text = model.explain(found.operations) or _describe_core(model, found, violation.where)
         return Finding(text, found.operations, found.is_minimal, model.classify(found.operations), before=before)
     if before is None and known is not None:
-        return Finding(known.words, known.operations, known.is_minimal, known.anomaly, known.clock_error)
+        return Finding.of(known)
     if before is None:
-        last = bad.offending or _last_return(bad.operations)
-        past = tuple(op for op in bad.operations if op.call <= (last.ret or 0))
-        return Finding(general, past if len(past) <= DRAWN_MOST else (last,) if last is bad.offending else ())
-    return explain_by_state(model, before, bad)
+        last = violation.offending or _last_return(violation.operations)
+        past = tuple(op for op in violation.operations if op.call <= (last.ret or 0))
+        return Finding(fallback, past if len(past) <= DRAWN_MOST else (last,) if last is violation.offending else ())
+    return explain_by_state(model, before, violation)
 
 
-def explain_by_state(model: Model[Any], before: StateBefore, bad: Violation) -> Finding:
+def explain_by_state(model: Model[Any], before: StateBefore, violation: Violation) -> Finding:
     """Explain a violation by the state before the offending reply."""
-    core = tuple(sorted((*before.behind, before.offending), key=by_call))
-    text = model.explain(core) or _describe_state_before(model, before, bad)
+    core = tuple(sorted((*before.causes, before.offending), key=by_call))
+    text = model.explain(core) or _describe_state_before(model, before, violation)
     return Finding(text, core, True, model.classify(core), before=before, core_is_of_state=True)
 
 
-def _find_core(model: Model[Any], bad: Violation, before: StateBefore | None, limits: Limits) -> Core | None:
+def _find_core(model: Model[Any], violation: Violation, before: StateBefore | None, limits: Limits) -> Core | None:
     """Return a few operations that contradict each other whatever else happened, if they are found quickly."""
-    operations = bad.operations
-    offending = before.offending if before is not None else bad.offending or _last_return(operations)
+    operations = violation.operations
+    offending = before.offending if before is not None else violation.offending or _last_return(operations)
     if model.explanation_model() is not None:
         return irreducible_core(model, operations, offending, limits)
     if before is None:
-        found = quick_core(model, operations, offending, False, limits, 2 * TRIALS * len(operations))
+        found = quick_core(model, operations, offending, False, limits, 2 * CORE_TRIALS * len(operations))
         return found if found is not None and len(found.operations) <= DRAWN_MOST else None
     is_read = model.only_reads(offending.input, offending.output)
-    least = MIN_READ_CORE_BUDGET if is_read and before.is_short else MIN_CORE_BUDGET
-    if len(operations) * TRIALS <= least:
-        found = quick_core(model, operations, offending, True, limits, least, before)
+    min_budget = MIN_READ_CORE_BUDGET if is_read and before.is_short else MIN_CORE_BUDGET
+    if len(operations) * CORE_TRIALS <= min_budget:
+        found = quick_core(model, operations, offending, True, limits, min_budget, before)
         return found if found is not None and found.is_minimal and len(found.operations) <= DRAWN_MOST else None
     if before.since is None:
         return None
     # The reply was possible before ``since``, and all returns before it are explained: neither suffices alone.
-    for guess in {op.index: op for op in (*before.behind[-1:], before.since)}.values():
-        if is_contradiction(model, operations, (guess, offending), limits, None if is_read else bad.configurations):
+    for guess in {op.index: op for op in (*before.causes[-1:], before.since)}.values():
+        if is_contradiction(
+            model, operations, (guess, offending), limits, None if is_read else violation.configurations
+        ):
             return Core(tuple(sorted((guess, offending), key=by_call)), True, False)
     return None
 
 
-def _budget(bad: Violation) -> int:
+def _budget(violation: Violation) -> int:
     """Return the configurations that one explanation step may visit: about as many as the check did."""
-    return bad.configurations + len(bad.operations) + MIN_STATE_BUDGET
+    return violation.configurations + len(violation.operations) + MIN_STATE_BUDGET
 
 
 def _last_return(operations: Sequence[Operation]) -> Operation:
@@ -229,9 +275,9 @@ def _describe_core(model: Model[Any], core: Core, where: str) -> str:
     return f"these {len(core.operations)} operations cannot all be true{where}, {rest}: {reported}"
 
 
-def _describe_state_before(model: Model[Any], before: StateBefore, bad: Violation) -> str:
+def _describe_state_before(model: Model[Any], before: StateBefore, violation: Violation) -> str:
     """Describe the state before a reply, the calls that produced it, and the concurrent updates."""
-    text = [_unexplained_reply(model, before.offending, bad.where)]
+    text = [_unexplained_reply(model, before.offending, violation.where)]
     if len(before.states) > 1:
         named = "; ".join(format_state(model, state) for state in before.states[:MAX_NAMED_STATES])
         more = f"; and {len(before.states) - MAX_NAMED_STATES} more" if len(before.states) > MAX_NAMED_STATES else ""
@@ -244,14 +290,14 @@ def _describe_state_before(model: Model[Any], before: StateBefore, bad: Violatio
             f"An order that explains the replies before it leads to this state: {format_state(model, before.reached)}; "
             "and no other order allows this reply"
         )
-    if before.behind:
-        text.append("It comes from " + "; ".join(_name_operation(model, op) for op in before.behind))
-    under_way = _concurrent_updates(model, before, bad.operations)
-    if under_way:
-        numbers = ", ".join(str(op.index) for op in under_way[:MAX_NAMED_CONCURRENT])
-        more = f" and {len(under_way) - MAX_NAMED_CONCURRENT} more" if len(under_way) > MAX_NAMED_CONCURRENT else ""
+    if before.causes:
+        text.append("The state was produced by " + "; ".join(_name_operation(model, op) for op in before.causes))
+    concurrent = _concurrent_updates(model, before, violation.operations)
+    if concurrent:
+        numbers = ", ".join(str(op.index) for op in concurrent[:MAX_NAMED_CONCURRENT])
+        more = f" and {len(concurrent) - MAX_NAMED_CONCURRENT} more" if len(concurrent) > MAX_NAMED_CONCURRENT else ""
         text.append(
-            f"In progress at that time, but cannot explain it: operation{'s' * (len(under_way) > 1)} {numbers}{more}"
+            f"Concurrent updates that cannot explain it: operation{'s' * (len(concurrent) > 1)} {numbers}{more}"
         )
     return ". ".join(text)
 
@@ -259,7 +305,7 @@ def _describe_state_before(model: Model[Any], before: StateBefore, bad: Violatio
 def _concurrent_updates(model: Model[Any], before: StateBefore, operations: Sequence[Operation]) -> list[Operation]:
     """Return the updates that were in progress when the offending reply arrived."""
     end = before.offending.ret or 0
-    reported = {before.offending.index, *(op.index for op in before.behind)}
+    reported = {before.offending.index, *(op.index for op in before.causes)}
     return [
         op
         for op in operations

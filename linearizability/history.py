@@ -154,9 +154,9 @@ def validated(operations: Iterable[Operation]) -> list[Operation]:
         latest = call
         kept.append(op)
     if len(set(indices)) < len(indices):
-        twice = next(index for index, count in Counter(indices).items() if count > 1)
+        duplicate = next(index for index, count in Counter(indices).items() if count > 1)
         raise HistoryError(
-            f"two operations have the index {twice}", advice="Number the operations of a history uniquely"
+            f"two operations have the index {duplicate}", advice="Number the operations of a history uniquely"
         )
     if not is_sorted:
         kept.sort(key=by_call)

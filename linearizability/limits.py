@@ -1,8 +1,9 @@
 """Enforces the time and memory limits of a check. A check that reaches one has the verdict ``unknown``.
 
-All parts of a check share one ``Limits``. The search reports its work with ``tick`` (a call of the model) and ``claim``
-(a stored configuration), which raise ``Exhausted`` at a limit. To make the passes before the search interruptible too,
-a long history is passed around as a list that calls ``tick`` during iteration (``Limits.interruptible``).
+All parts of a check share one ``Limits``. The search reports its work with ``tick`` (a call of the model) and
+``count_configuration`` (a stored configuration), which raise ``Exhausted`` at a limit. To make the passes before the
+search interruptible too, a long history is passed around as a list that calls ``tick`` during iteration
+(``Limits.interruptible``).
 
 Memory has two caps. The cap on configurations is deterministic, but their size depends on the model's states, so a
 second cap limits the growth of the process in bytes. Memory is sampled more often as the headroom shrinks: at the
@@ -27,10 +28,10 @@ MAX_CONFIGURATIONS = 2_000_000
 MAX_BYTES = 2 << 30
 """The default cap on the growth of the process during one check."""
 
-CONFIGURATIONS_PER_CLOCK_READING = 128
+CONFIGURATIONS_PER_CLOCK_CHECK = 128
 """Configurations between two clock readings. Each takes a few microseconds; a model step also reads the clock."""
 
-STEPS_PER_MEMORY_READING = 1_024
+STEPS_PER_MEMORY_SAMPLE = 1_024
 """The most configurations and model calls (a microsecond or more each) between two memory samples (ten each)."""
 
 
@@ -111,10 +112,10 @@ class Limits:
         self.max_bytes = max_bytes
         self.memory = memory
         self.configurations = 0
-        self._held_at_start = memory() if max_bytes is not None else None
-        self._grown = 0
-        self._stride = STEPS_PER_MEMORY_READING
-        self._until_reading = STEPS_PER_MEMORY_READING
+        self._start_bytes = memory() if max_bytes is not None else None
+        self._growth = 0
+        self._stride = STEPS_PER_MEMORY_SAMPLE
+        self._until_sample = STEPS_PER_MEMORY_SAMPLE
 
     def elapsed_s(self) -> float:
         return self.clock() - self.started_s
@@ -123,20 +124,20 @@ class Limits:
         """Read the clock, and periodically the memory. Raise ``Exhausted`` at a limit."""
         if self.deadline_s is not None and self.elapsed_s() >= self.deadline_s:
             raise Exhausted(f"the deadline of {self.deadline_s:g} s was reached")
-        self._until_reading -= 1
-        if self._until_reading <= 0:
-            self._read_memory()
+        self._until_sample -= 1
+        if self._until_sample <= 0:
+            self._sample_memory()
 
     def tick_after_batch(self) -> None:
         """Like ``tick``, but always sample the memory. Call it after work on thousands of operations."""
-        self._until_reading = 0
+        self._until_sample = 0
         self.tick()
 
-    def claim(self) -> None:
+    def count_configuration(self) -> None:
         """Count one stored configuration. Raise ``Exhausted`` at a limit."""
         self.configurations += 1
-        self._until_reading -= 1
-        if self.configurations % CONFIGURATIONS_PER_CLOCK_READING == 0 or self._until_reading <= 0:
+        self._until_sample -= 1
+        if self.configurations % CONFIGURATIONS_PER_CLOCK_CHECK == 0 or self._until_sample <= 0:
             self.tick()
         if self.configurations > self.max_configurations:
             raise Exhausted(f"the cap of {self.max_configurations} configurations was reached")
@@ -145,27 +146,27 @@ class Limits:
         """Return ``items``; if there are many, as a list whose iteration raises ``Exhausted`` at a limit."""
         return items if len(items) <= ITEMS_PER_TICK else _TickingList(items, self.tick_after_batch)
 
-    def within(self, max_configurations: int) -> Limits:
+    def for_subtask(self, max_configurations: int) -> Limits:
         """Return limits for a subtask, with the same deadline and memory cap and its own configuration cap."""
         part = Limits(self.clock, None, max_configurations, None, self.memory)
         part.started_s = self.started_s
         part.deadline_s = self.deadline_s
         part.max_bytes = self.max_bytes
-        part._held_at_start = self._held_at_start
+        part._start_bytes = self._start_bytes
         return part
 
-    def _read_memory(self) -> None:
-        held = self.memory() if self.max_bytes is not None else None
-        if self.max_bytes is None or held is None or self._held_at_start is None:
-            self._until_reading = STEPS_PER_MEMORY_READING
+    def _sample_memory(self) -> None:
+        rss = self.memory() if self.max_bytes is not None else None
+        if self.max_bytes is None or rss is None or self._start_bytes is None:
+            self._until_sample = STEPS_PER_MEMORY_SAMPLE
             return
-        grown = held - self._held_at_start
-        if grown > self.max_bytes:
-            raise Exhausted(f"the memory cap of {self.max_bytes} bytes was reached: the process grew by {grown}")
-        per_step = max(1, (grown - self._grown) // self._stride)
-        self._grown = grown
-        quarter = (self.max_bytes - grown) // (4 * per_step)
-        self._stride = self._until_reading = max(1, min(STEPS_PER_MEMORY_READING, quarter))
+        growth = rss - self._start_bytes
+        if growth > self.max_bytes:
+            raise Exhausted(f"the memory cap of {self.max_bytes} bytes was reached: the process grew by {growth}")
+        per_step = max(1, (growth - self._growth) // self._stride)
+        self._growth = growth
+        quarter = (self.max_bytes - growth) // (4 * per_step)
+        self._stride = self._until_sample = max(1, min(STEPS_PER_MEMORY_SAMPLE, quarter))
 
 
 @contextmanager

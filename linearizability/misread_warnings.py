@@ -20,12 +20,12 @@ from linearizability.models.reply_modes import ACK, UPDATES, WithReplies
 from linearizability.values import Keyword, Tagged, equal, literal, value_key
 from linearizability.verdict import Result, Verdict
 
-KEY_VALUE = {"kv": kv.KV_OPERATIONS, "kv-whole": kv.KV_OPERATIONS, "map": kv.MAP_OPERATIONS}
+KEY_VALUE_MODELS = {"kv": kv.KV_OPERATIONS, "kv-whole": kv.KV_OPERATIONS, "map": kv.MAP_OPERATIONS}
 
-WITH_KEYS = (*KEY_VALUE, "logs", "joined-logs")
+KEYED_MODELS = (*KEY_VALUE_MODELS, "logs", "joined-logs")
 """The models whose requests already contain a key."""
 
-ELEMENTS = {"set": ("add", ("contains", "remove")), "log": ("append", ("contains",))}
+ELEMENT_OPERATIONS = {"set": ("add", ("contains", "remove")), "log": ("append", ("contains",))}
 """By model: the operation that adds an element, and those that look one up."""
 
 WITHOUT_ARGUMENT = ("read", "dequeue", "pop", "peek", "acquire", "generate", "size")
@@ -48,10 +48,10 @@ def _warnings(model: Model[Any], operations: Sequence[Operation], verdict: Verdi
     warnings = _ignored_replies(inner, keyed, operations)
     if keyed is not None:
         return warnings
-    if base.name in KEY_VALUE:
-        reject_misread_keys(operations, KEY_VALUE[base.name])
-    if base.name in ELEMENTS:
-        _reject_wrapped_elements(operations, *ELEMENTS[base.name])
+    if base.name in KEY_VALUE_MODELS:
+        reject_misread_keys(operations, KEY_VALUE_MODELS[base.name])
+    if base.name in ELEMENT_OPERATIONS:
+        _reject_wrapped_elements(operations, *ELEMENT_OPERATIONS[base.name])
     if (missing := missing_partition(model, operations)) is not None:
         if verdict is Verdict.INVALID:
             raise missing
@@ -65,27 +65,27 @@ def _warnings(model: Model[Any], operations: Sequence[Operation], verdict: Verdi
 
 def missing_partition(model: Model[Any], operations: Sequence[Operation]) -> HistoryError | None:
     """Return an error if every request seems to have a key but the model is a single object; else None."""
-    if model.name not in BUILT_IN or model.name in WITH_KEYS or isinstance(model, Keyed):
+    if model.name not in BUILT_IN or model.name in KEYED_MODELS or isinstance(model, Keyed):
         return None
-    fields, sign = set(), None
+    fields, evidence = set(), None
     for op in operations:
         if op.process is INITIAL:
             continue
         f, value = op.input if type(op.input) is tuple and len(op.input) == 2 else (None, None)
         if isinstance(value, dict) and "key" in value:
-            field, is_sign = "key", f in WITHOUT_ARGUMENT
+            field, is_evidence = "key", f in WITHOUT_ARGUMENT
         elif isinstance(value, list | tuple) and len(value) == 2 and type(value[0]) in (int, str, Keyword, Tagged):
             is_keyed_cas = f == "cas" and isinstance(value[1], list | tuple) and len(value[1]) == 2
-            field, is_sign = "0", is_keyed_cas or (f in WITHOUT_ARGUMENT and value[1] is None)
+            field, is_evidence = "0", is_keyed_cas or (f in WITHOUT_ARGUMENT and value[1] is None)
         else:
             return None
         fields.add(field)
-        sign = sign or (op if is_sign else None)
-    if sign is None or len(fields) > 1:
+        evidence = evidence or (op if is_evidence else None)
+    if evidence is None or len(fields) > 1:
         return None
     return HistoryError(
-        f"{_request(sign)}: every request seems to have a key, but the model {model.name} is a single object",
-        advice=f"Use --partition {fields.pop()} to check each key by itself",
+        f"{_request(evidence)}: every request seems to have a key, but the model {model.name} is a single object",
+        advice=f"Use --partition {fields.pop()} to check each key separately",
     )
 
 
@@ -119,7 +119,7 @@ def _is_informative(name: str, op: Operation) -> bool:
     (f, sent), reply = op.input, op.output
     if type(reply) is bool:
         return reply and name == "set"
-    if name in KEY_VALUE:
+    if name in KEY_VALUE_MODELS:
         key, written = key_and_value(f, sent, op.index)
         if equal(reply, key if f == "delete" else written):
             return False
@@ -129,10 +129,10 @@ def _is_informative(name: str, op: Operation) -> bool:
     )
 
 
-def _reject_wrapped_elements(operations: Sequence[Operation], adds: str, looks: tuple[str, ...]) -> None:
+def _reject_wrapped_elements(operations: Sequence[Operation], adds: str, lookups: tuple[str, ...]) -> None:
     """Raise ``HistoryError`` for a lookup such as ``contains [element, null]`` if only the bare element was added. Such
     a lookup finds nothing, so it would hide every lost element."""
-    suspects = [op for op in operations if op.input[0] in looks and _wrapped_element(op.input[1]) is not None]
+    suspects = [op for op in operations if op.input[0] in lookups and _wrapped_element(op.input[1]) is not None]
     added = [op.input[1] for op in operations if op.input[0] == adds] if suspects else []
     if any(_wrapped_element(element) is not None for element in added):
         return
@@ -151,13 +151,13 @@ def _wrapped_element(value: Any) -> Any:
 def _reject_empty_markers(model: Collection[Any], operations: Sequence[Operation]) -> None:
     """Raise ``HistoryError`` for a removal that returned false or "empty", unless that value was inserted."""
 
-    def is_mark(value: Any) -> bool:
+    def is_marker(value: Any) -> bool:
         return value is False or is_word(value, "empty")
 
-    found = next((op for op in operations if op.input[0] in (model.takes, "peek") and is_mark(op.output)), None)
-    if found is not None and not any(op.input[0] == model.puts and is_mark(op.input[1]) for op in operations):
+    found = next((op for op in operations if op.input[0] in (model.takes, "peek") and is_marker(op.output)), None)
+    if found is not None and not any(op.input[0] == model.puts and is_marker(op.input[1]) for op in operations):
         raise HistoryError(
-            f"operation {found.index}: {found.input[0]} was answered {literal(found.output)}, which was never inserted",
+            f"operation {found.index}: {found.input[0]} returned {literal(found.output)}, which was never inserted",
             advice=f"Record null if the {model.name} was empty",
         )
 

@@ -9,13 +9,13 @@ from typing import Any
 
 from linearizability.fast_check import FastCheck, FastResult, Monitor
 from linearizability.history import Operation
-from linearizability.model import Model
+from linearizability.model import Model, name_of
 from linearizability.overrides import (
     about_of,
     built_in_wrapper,
-    can_look_ahead,
     fast_whole_of,
     is_invalidated,
+    is_valid_for_step,
     monitor_of,
     online_of,
 )
@@ -31,8 +31,8 @@ class ModelWrapper(Model[Any]):
 
     def __init__(self, model: Model[Any]) -> None:
         self.model = model
-        self.name = model.name or type(model).__name__
-        self._no_lookahead = not can_look_ahead(model, type(model).leads_to)
+        self.name = name_of(model)
+        self._no_lookahead = not is_valid_for_step(model, type(model).leads_to)
 
     def init(self) -> Any:
         return self.model.init()
@@ -89,7 +89,7 @@ class ModelWrapper(Model[Any]):
         return self.model.is_expected(input)
 
     def prepares(self, unknown: Operation, other: Operation) -> bool:
-        return not can_look_ahead(self.model, type(self.model).prepares) or self.model.prepares(unknown, other)
+        return not is_valid_for_step(self.model, type(self.model).prepares) or self.model.prepares(unknown, other)
 
     def describe_operation(self, operation: Operation) -> str:
         return self.model.describe_operation(operation)
@@ -126,7 +126,7 @@ class CopyingModel(ModelWrapper):
         answer = self.model.step(given, input, output)
         validate_step_result(self.model, (given,), input, output, answer)
         held = map(_hashable, answer)
-        return tuple(held) if type(answer) is tuple else list(held)  # ``step_validation`` inspects tuples
+        return tuple(held) if type(answer) is tuple else list(held)  # ``reject_ok_state_pairs`` inspects tuples
 
     def leads_to(self, state: Hashable, read: Operation) -> bool:
         return self._no_lookahead or self.model.leads_to(_copy(state), read)

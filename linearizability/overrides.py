@@ -55,7 +55,7 @@ def valid_for_any_init(method: Method) -> Method:
     return method
 
 
-def can_look_ahead(model: Model[Any], method: object) -> bool:
+def is_valid_for_step(model: Model[Any], method: object) -> bool:
     """Return whether ``method``, the model's ``leads_to`` or ``prepares``, was written for its ``step``."""
     return not (method in _BUILT_IN_METHODS and overrides_step(model))
 

@@ -107,61 +107,61 @@ class Recording:
 
         If ``has_reply`` is False, or the object returns itself, None is recorded as the reply.
         """
-        index = self._called((operation, copied(_request_value(*_normalize_arguments(call, args, named)))))
+        index = self._record_call((operation, copied(_request_value(*_normalize_arguments(call, args, named)))))
         try:
             found = call(*args, **named)
         except BaseException as error:
-            self._failed(index, error)
+            self._record_exception(index, error)
             raise
         if inspect.isawaitable(found):
             return self._await_and_record(index, found, call, has_reply)
-        self._ended(index, Outcome.OK, _reply(found, call) if has_reply else None)
+        self._record_completion(index, Outcome.OK, _reply(found, call) if has_reply else None)
         return found
 
     async def _await_and_record(
-        self, index: int, waiting: Awaitable[Any], call: Callable[..., Any], has_reply: bool
+        self, index: int, awaitable: Awaitable[Any], call: Callable[..., Any], has_reply: bool
     ) -> Any:
         self._assign_to_caller(index)
         try:
-            found = await waiting
+            found = await awaitable
         except BaseException as error:
-            self._failed(index, error)
+            self._record_exception(index, error)
             raise
-        self._ended(index, Outcome.OK, _reply(found, call) if has_reply else None)
+        self._record_completion(index, Outcome.OK, _reply(found, call) if has_reply else None)
         return found
 
-    def _called(self, input: tuple[str, Any]) -> int:
-        who = _current_caller()
+    def _record_call(self, input: tuple[str, Any]) -> int:
+        caller = _current_caller()
         with self._lock:
             self._instant += 1
-            process = self._processes.setdefault(who, len(self._processes))
+            process = self._processes.setdefault(caller, len(self._processes))
             index = len(self._operations)
             self._operations.append(Operation(index, process, self._instant, None, input, UNKNOWN, Outcome.PENDING))
         return index
 
     def _assign_to_caller(self, index: int) -> None:
         """Assign the call to the task that awaits it, which need not be the one that made it."""
-        who = _current_caller()
+        caller = _current_caller()
         with self._lock:
-            process = self._processes.setdefault(who, len(self._processes))
+            process = self._processes.setdefault(caller, len(self._processes))
             self._operations[index] = replace(self._operations[index], process=process)
 
-    def _failed(self, index: int, error: BaseException) -> None:
+    def _record_exception(self, index: int, error: BaseException) -> None:
         for kind, meaning in self._raised.items():
             if isinstance(error, kind):
                 if meaning is Outcome.FAIL:
-                    self._ended(index, Outcome.FAIL, UNKNOWN)
+                    self._record_completion(index, Outcome.FAIL, UNKNOWN)
                 else:
-                    self._ended(index, Outcome.OK, meaning)
+                    self._record_completion(index, Outcome.OK, meaning)
                 return
-        self._ended(index, Outcome.UNKNOWN, UNKNOWN)
+        self._record_completion(index, Outcome.UNKNOWN, UNKNOWN)
 
-    def _ended(self, index: int, outcome: Outcome, output: Any) -> None:
+    def _record_completion(self, index: int, outcome: Outcome, output: Any) -> None:
         with self._lock:
             self._instant += 1
             ret = None if outcome is Outcome.UNKNOWN else self._instant
-            began = self._operations[index]
-            self._operations[index] = replace(began, ret=ret, output=output, outcome=outcome)
+            pending = self._operations[index]
+            self._operations[index] = replace(pending, ret=ret, output=output, outcome=outcome)
 
 
 class Recorded:
@@ -273,17 +273,12 @@ def _request_value(args: tuple[Any, ...], named: dict[str, Any]) -> Any:
 
 def _current_caller() -> Any:
     """Return the running trio or asyncio task, or else the current thread."""
-    trio = sys.modules.get("trio")
-    if trio is not None:
-        try:
+    if (trio := sys.modules.get("trio")) is not None:
+        with suppress(RuntimeError):
             return trio.lowlevel.current_task()
-        except RuntimeError:
-            pass
-    try:
-        task = asyncio.current_task()
-    except RuntimeError:
-        task = None
-    return task if task is not None else threading.current_thread()
+    with suppress(RuntimeError):
+        return asyncio.current_task() or threading.current_thread()
+    return threading.current_thread()
 
 
 TIMELINE_COLUMN_WIDTH = 4
@@ -295,7 +290,7 @@ def _draw_timeline(operations: Sequence[Operation], describe: Callable[[Operatio
     """Return one line per operation, with a bar from call to return. Each distinct instant is a column.
 
     operation 0, process 0   |---|               write 1
-    operation 4, process 1     |---...           write 3, perhaps
+    operation 4, process 1     |---...           write 3, outcome unknown
     """
     shown = operations[:MAX_TIMELINE_OPERATIONS]
     instants = sorted({at for op in shown for at in (op.call, op.ret) if at is not None})

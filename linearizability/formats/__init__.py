@@ -9,13 +9,13 @@ from typing import IO, NamedTuple
 
 from linearizability.formats import jepsen_edn, jepsen_log, jsonl, porcupine_kv
 from linearizability.formats.reader import HEAD_BYTES as HEAD_BYTES
-from linearizability.formats.reader import Reader, numbered_lines, open_history, read_stream
+from linearizability.formats.reader import RecordReader, numbered_lines, open_history, read_stream
 from linearizability.history import History, HistoryError, Operation
 
 
 class Format(NamedTuple):
     recognises: Callable[[str], bool]
-    reader: Callable[[str], Reader]
+    reader: Callable[[str], RecordReader]
 
 
 FORMATS: dict[str, Format] = {

@@ -33,6 +33,7 @@ from decimal import Decimal, InvalidOperation
 from fractions import Fraction
 from typing import Any, NamedTuple
 
+from linearizability.formats.reader import SHOWN_CHARACTERS
 from linearizability.history import HistoryError
 from linearizability.values import ByContent, value_key
 from linearizability.values import Keyword as Keyword
@@ -41,11 +42,9 @@ from linearizability.values import Tagged as Tagged
 MAX_DEPTH = 100
 """Deeper values are rejected, because the code that processes values is recursive."""
 
-SHOWN_CHARACTERS = 60
-
 TOKEN = re.compile(
     r"""
-      (?P<nothing> (?:[\s,]+|;[^\n]*)+ )
+      (?P<space> (?:[\s,]+|;[^\n]*)+ )
     | (?P<text> "(?:[^"\\]|\\.)*" )
     | (?P<pattern> \#"(?:[^"\\]|\\.)*" )
     | (?P<unreadable> \#<[^>]*> | \#'[^\s,()\[\]{}";]+ )
@@ -140,7 +139,7 @@ class Scanner:
         match = TOKEN.match(word)
         if match is not None and match.end() == len(word) and match.lastgroup in ("name", "number", "text"):
             with suppress(HistoryError):
-                return self._atom(match.lastgroup, word, 0)
+                return self._parse_atom(match.lastgroup, word, 0)
         raise ValueError(word)
 
     def value(self, line: int, text: str, *, is_alone: bool) -> Any:
@@ -154,14 +153,14 @@ class Scanner:
             raise self.error(line, f"not one value: {text.strip()[:SHOWN_CHARACTERS]!r}")
         return forms[0].value
 
-    def _scan(self, line: int, text: str, most: int) -> list[Form]:
-        """Return up to ``most`` forms that this piece completes."""
+    def _scan(self, line: int, text: str, max_forms: int) -> list[Form]:
+        """Return up to ``max_forms`` forms that this piece completes."""
         if self._rest:
             text, line = self._rest + text, self._rest_line
             self._rest = ""
         forms: list[Form] = []
         position = 0
-        while position < len(text) and len(forms) < most:
+        while position < len(text) and len(forms) < max_forms:
             match = TOKEN.match(text, position)
             if match is None:
                 if text[position] == '"':
@@ -169,7 +168,7 @@ class Scanner:
                     break
                 raise self.error(line, f"not EDN: {text[position : position + SHOWN_CHARACTERS].strip()!r}")
             kind, token = match.lastgroup, match[0]
-            self._token(kind or "", token, line, forms)
+            self._process_token(kind or "", token, line, forms)
             line += token.count("\n")
             position = match.end()
         return forms
@@ -187,8 +186,8 @@ class Scanner:
     def error(self, line: int, fault: str, advice: str = "Fix the line, or record again") -> HistoryError:
         return HistoryError(fault, source=self.source, line=line, advice=advice)
 
-    def _token(self, kind: str, token: str, line: int, forms: list[Form]) -> None:
-        if kind == "nothing":
+    def _process_token(self, kind: str, token: str, line: int, forms: list[Form]) -> None:
+        if kind == "space":
             return
         if self.is_closed:
             raise self.error(line, "unexpected text after the vector of records", "Two files may have been joined")
@@ -206,13 +205,13 @@ class Scanner:
         else:
             value = None
             try:
-                value = self._atom(kind, token, line)
+                value = self._parse_atom(kind, token, line)
             except HistoryError:
-                if self._is_needed():
+                if self._is_required():
                     raise
             self._complete(value, line, line, forms)
 
-    def _is_needed(self) -> bool:
+    def _is_required(self) -> bool:
         """Return whether the current value is under one of the record's ``keys``."""
         record = next((frame for frame in self._stack if frame.opened == "{"), None)
         if self._keys is None or record is None or len(record.items) % 2 == 0:
@@ -232,43 +231,43 @@ class Scanner:
             raise self.error(line, f"{token!r} does not match the {frame.opened!r} of line {frame.line}")
         value = None
         try:
-            value = self._collection(frame)
+            value = self._build_frame(frame)
         except HistoryError:
-            if self._is_needed():
+            if self._is_required():
                 raise
         self._complete(value, frame.line, line, forms)
 
-    def _complete(self, value: Any, began: int, line: int, forms: list[Form]) -> None:
+    def _complete(self, value: Any, first_line: int, line: int, forms: list[Form]) -> None:
         """Add a complete value to the collection around it, or to ``forms``."""
         stack = self._stack
         while stack and stack[-1].opened not in CLOSED_BY:
             before = stack.pop()
             if before.opened == "#_":
                 return
-            began = before.line
+            first_line = before.line
             if not before.opened.startswith("#:"):
                 value = Tagged(before.opened[1:], value)
         if stack:
             stack[-1].items.append(value)
         else:
             self._emitted += 1
-            forms.append(Form(began, value))
+            forms.append(Form(first_line, value))
 
-    def _collection(self, frame: _Frame) -> Any:
+    def _build_frame(self, frame: _Frame) -> Any:
         items, line = frame.items, frame.line
         if frame.opened in "[(":
             return tuple(items)
         if frame.opened == "#{":
-            return frozenset(self._distinct(items, line, "a set holds an element twice"))
+            return frozenset(self._unique_keys(items, line, "a set holds an element twice"))
         if len(items) % 2:
             raise self.error(line, "a map has a key without a value")
-        around = self._stack[-1].opened if self._stack else ""
-        namespace = around[2:] if around.startswith("#:") else ""
+        enclosing = self._stack[-1].opened if self._stack else ""
+        namespace = enclosing[2:] if enclosing.startswith("#:") else ""
         strings = {key for key in items[::2] if type(key) is str}
-        keys = [_key(key, namespace, strings) for key in items[::2]]
-        return dict(zip(self._distinct(keys, line, "a map holds a key twice"), items[1::2], strict=True))
+        keys = [_map_key(key, namespace, strings) for key in items[::2]]
+        return dict(zip(self._unique_keys(keys, line, "a map holds a key twice"), items[1::2], strict=True))
 
-    def _distinct(self, items: list[Any], line: int, fault: str) -> list[Hashable]:
+    def _unique_keys(self, items: list[Any], line: int, fault: str) -> list[Hashable]:
         """Return set elements or map keys in a form that Python can hash and distinguish. Reject duplicates."""
         with suppress(TypeError):
             if len(set(items)) == len(items):
@@ -278,9 +277,9 @@ class Scanner:
         counts = Counter(frozen := list(map(_frozen, items)))
         return [item if counts[item] == 1 else ByContent(item) for item in frozen]
 
-    def _atom(self, kind: str, token: str, line: int) -> Any:
+    def _parse_atom(self, kind: str, token: str, line: int) -> Any:
         if kind == "text":
-            text = ESCAPE.sub(lambda match: self._escaped(match[1], line), token[1:-1])
+            text = ESCAPE.sub(lambda match: self._unescape(match[1], line), token[1:-1])
             if SURROGATE.search(text):  # join a surrogate pair
                 text = text.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
             return text
@@ -289,7 +288,7 @@ class Scanner:
         if kind == "unreadable":
             return Symbol(token)
         if kind == "number":
-            return self._number(token, line)
+            return self._parse_number(token, line)
         if kind == "character":
             name = token[1:]
             if len(name) == 1 or name in CHARACTERS:
@@ -307,7 +306,7 @@ class Scanner:
             raise self.error(line, f"not a keyword: {token!r}")
         return Keyword(token[1:])
 
-    def _escaped(self, name: str, line: int) -> str:
+    def _unescape(self, name: str, line: int) -> str:
         if name[0] in "01234567":
             return chr(int(name, 8))
         if len(name) > 1:
@@ -316,7 +315,7 @@ class Scanner:
             raise self.error(line, f"a string has the escape {name!r}")
         return ESCAPES[name]
 
-    def _number(self, token: str, line: int) -> Any:
+    def _parse_number(self, token: str, line: int) -> Any:
         try:
             if token in NOT_FINITE:
                 return NOT_FINITE[token]
@@ -338,7 +337,7 @@ class Scanner:
             raise self.error(line, f"not a number: {token[:SHOWN_CHARACTERS]!r}") from None
 
 
-def _key(value: Any, namespace: str, strings: Collection[str]) -> Any:
+def _map_key(value: Any, namespace: str, strings: Collection[str]) -> Any:
     """Convert a keyword key to a string, adding the map's namespace. It stays a keyword if that is in ``strings``."""
     if not isinstance(value, Keyword):
         return value
@@ -373,7 +372,7 @@ MAX_CACHED_ATOMS = 10_000
 
 MAX_SIMPLE_DEPTH = 20
 
-ABSENT = object()
+NOT_CACHED = object()
 
 
 class SimpleMapParser:
@@ -383,25 +382,25 @@ class SimpleMapParser:
     """
 
     def __init__(self, atom: Callable[[str], Any]) -> None:
-        self._atom = atom
+        self._parse_atom = atom
         self._atoms: dict[str, Any] = {}
 
     def parse(self, text: str) -> dict[Any, Any] | None:
         """Return the map that makes up all of ``text``, or None if it is not simple or not valid."""
         atoms = self._atoms
         items: list[Any] = []
-        around: list[tuple[str, list[Any]]] = []
+        enclosing: list[tuple[str, list[Any]]] = []
         try:
             for word in _split_tokens(text):
-                value = atoms.get(word, ABSENT)
-                if value is not ABSENT:
+                value = atoms.get(word, NOT_CACHED)
+                if value is not NOT_CACHED:
                     items.append(value)
                 elif word in OPENING:
-                    around.append((word, items))
+                    enclosing.append((word, items))
                     items = []
                 elif word in OPENED_BY:
-                    opened, outer = around.pop()
-                    if opened not in OPENED_BY[word] or len(around) > MAX_SIMPLE_DEPTH:
+                    opened, outer = enclosing.pop()
+                    if opened not in OPENED_BY[word] or len(enclosing) > MAX_SIMPLE_DEPTH:
                         return None
                     outer.append(tuple(items) if opened == "[" else _build_collection(opened, items))
                     items = outer
@@ -414,12 +413,12 @@ class SimpleMapParser:
                     items.append(self._cache_atom(word))
         except (ValueError, TypeError, IndexError):
             return None
-        return items[0] if not around and len(items) == 1 and type(items[0]) is dict else None
+        return items[0] if not enclosing and len(items) == 1 and type(items[0]) is dict else None
 
     def _cache_atom(self, word: str) -> Any:
         if len(self._atoms) >= MAX_CACHED_ATOMS:
             self._atoms.clear()
-        value = self._atoms[word] = self._atom(word)
+        value = self._atoms[word] = self._parse_atom(word)
         return value
 
 

@@ -1,4 +1,4 @@
-"""Reads the EDN histories of Jepsen and Knossos: a sequence or a vector of maps, interpreted as in ``records``.
+"""Reads the EDN histories of Jepsen and Knossos: a sequence or a vector of maps, interpreted as in ``reader``.
 
     {:type :invoke, :f :cas, :value [1 2], :process 0, :time 12345, :index 0}
     {:type :ok, :f :cas, :value [1 2], :process 0, :time 20010, :index 1}
@@ -10,13 +10,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from pathlib import Path
+from functools import partial
 from typing import Any
 
 from linearizability.formats.edn import CONSTANTS, Scanner, Tagged
-from linearizability.formats.reader import read_with
-from linearizability.formats.records import KEYS, SHOWN_CHARACTERS, Notation, RecordReader
-from linearizability.history import History, Operation
+from linearizability.formats.reader import KEYS, SHOWN_CHARACTERS, Notation, RecordReader, read_with
+from linearizability.history import Operation
 from linearizability.values import literal
 
 NAME = "edn"
@@ -37,11 +36,6 @@ def recognises(head: str) -> bool:
     return FILE_START.match(head) is not None
 
 
-def read(path: str | Path) -> History:
-    """Read a history file. Raise ``HistoryError`` with the line number if it is malformed, or ``OSError``."""
-    return read_with(Reader, path)
-
-
 class Reader(RecordReader):
     """Reads EDN records line by line. A record may span several lines."""
 
@@ -55,10 +49,13 @@ class Reader(RecordReader):
             record = value.value if isinstance(value, Tagged) else value
             if not isinstance(record, dict):
                 fault = f"a record is a map, and this is {_format_value(record)[:SHOWN_CHARACTERS]}"
-                raise self.refusal(began, fault, f"Expected {NOTATION.example}")
+                raise self.error(began, fault, f"Expected {NOTATION.example}")
             found += self.add(began, record)
         self.is_over |= self._scanner.is_closed
         return found
 
     def finish(self) -> None:
         self._scanner.finish()
+
+
+read = partial(read_with, Reader)

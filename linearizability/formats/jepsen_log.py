@@ -6,7 +6,7 @@
 
 The first operation determines the layout. Line order is event order; timestamps are ignored. The logger may have any
 name. Other log messages are skipped, but a malformed operation is rejected, and so is any other line in
-``history.txt``. Operations are interpreted as in ``records``, and an error after the value is skipped.
+``history.txt``. Operations are interpreted as in ``reader``, and an error after the value is skipped.
 
 In early logs the line number is both index and instant, and completions differ: the ``:ok`` of a write or cas repeats
 the request, ``:fail :cas`` happened and found a mismatch, and ``:fail :read :timed-out`` happened with an unknown
@@ -18,14 +18,12 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from dataclasses import replace
-from functools import lru_cache
-from pathlib import Path
+from functools import lru_cache, partial
 from typing import Any
 
 from linearizability.formats.edn import Scanner
 from linearizability.formats.jepsen_edn import NOTATION
-from linearizability.formats.reader import read_with
-from linearizability.formats.records import SHOWN_CHARACTERS, RecordReader
+from linearizability.formats.reader import SHOWN_CHARACTERS, RecordReader, read_with
 from linearizability.history import UNKNOWN, History, HistoryError, Operation
 from linearizability.values import MISMATCH
 
@@ -62,11 +60,6 @@ def recognises(head: str) -> bool:
     return any(MESSAGE.search(line) or OPERATION.match(line) for line in COLOR.sub("", head).splitlines())
 
 
-def read(path: str | Path) -> History:
-    """Read a history file. Raise ``HistoryError`` with the line number if it is malformed, or ``OSError``."""
-    return read_with(Reader, path)
-
-
 class Reader(RecordReader):
     """Reads a Jepsen log line by line."""
 
@@ -81,7 +74,7 @@ class Reader(RecordReader):
         match = OPERATION.match(text)
         if match is None or (self._is_bare and match["prefix"]):
             if (self._is_bare and text.strip()) or LIKE_OPERATION.search(text):
-                raise self.refusal(
+                raise self.error(
                     line,
                     f"not an operation: {text.strip()[-SHOWN_CHARACTERS:]!r}",
                     "Expected a process, :invoke, :ok, :fail or :info, a name and a value, with tabs between them",
@@ -97,7 +90,7 @@ class Reader(RecordReader):
             value = parse(message, "\t" in text)
         except HistoryError as error:
             if is_client and kind in ("invoke", "ok"):
-                raise self.refusal(line, error.fault, error.advice) from None
+                raise self.error(line, error.fault, error.advice) from None
             value = message  # no verdict depends on it
         record = {"process": int(process) if is_client else process[1:], "type": kind, "f": f, "value": value}
         if not self._is_early:
@@ -109,9 +102,9 @@ class Reader(RecordReader):
     def finish(self) -> None:
         """Raise ``HistoryError`` if the file had no operation."""
         if not self._count:
-            raise self.refusal(
+            raise self.error(
                 0,
-                "no line is of the kind 'INFO  jepsen.util - 3 :invoke :read nil' or '3 :invoke :read nil'",
+                "no line has the form 'INFO  jepsen.util - 3 :invoke :read nil' or '3 :invoke :read nil'",
                 "If it is a history of another format, name that one with --format",
             )
 
@@ -136,3 +129,6 @@ def _from_early(line: int, record: dict[str, Any]) -> dict[str, Any]:
     elif kind == "fail" and f in ("cas", "read"):
         record["type"], record["value"] = "ok", MISMATCH if f == "cas" else UNKNOWN
     return record
+
+
+read = partial(read_with, Reader)

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from pathlib import Path
+from functools import partial
 
-from linearizability.formats.reader import read_with
-from linearizability.formats.records import OUTCOMES, Pairing
-from linearizability.history import UNKNOWN, History, HistoryError, Operation
+from linearizability.formats.jepsen_edn import NOTATION
+from linearizability.formats.reader import OUTCOMES, SHOWN_CHARACTERS, RecordReader, read_with
+from linearizability.history import UNKNOWN, Operation
 
 NAME = "porcupine-kv"
 
@@ -27,44 +27,29 @@ def recognises(head: str) -> bool:
     return LINE.match(head.partition("\n")[0].strip()) is not None
 
 
-def read(path: str | Path) -> History:
-    """Read a history file. Raise ``HistoryError`` with the line number if it is malformed, or ``OSError``."""
-    return read_with(Reader, path)
-
-
-class Reader:
+class Reader(RecordReader):
     """Reads a Porcupine history line by line. The format has no end-of-run mark."""
 
     def __init__(self, source: str) -> None:
-        self.source = source
-        self.is_over = False
-        self.next_instant = 0
-        self._pairing = Pairing(source)
-        self._records = 0
+        super().__init__(source, NAME, NOTATION)
+        self._clients_have["time"] = False
 
     def take(self, line: int, text: str) -> Sequence[Operation]:
         text = text.strip()
         if not text:
             return ()
-        self._records += 1
+        self._count += 1
         self.next_instant = line + 1
         match = LINE.match(text)
         if match is None:
-            raise HistoryError(
-                f"not a record of a key-value history: {text[:60]!r}",
-                source=self.source,
-                line=line,
-                advice='Expected {:process 0, :type :invoke, :f :get, :key "0", :value nil}',
-            )
+            advice = 'Expected {:process 0, :type :invoke, :f :get, :key "0", :value nil}'
+            raise self.error(line, f"not a record of a key-value history: {text[:SHOWN_CHARACTERS]!r}", advice)
         process, kind, f, key, value = int(match[1]), match[2], match[3], match[4], match[6]
         request = key if f == "get" else (key, value or "")
         if kind == "invoke":
-            return (self._pairing.invoke(line, line, line, process, f, (f, request)),)
+            return (self._invoke(line, line, line, process, f, request),)
         reply = (value or "") if kind == "ok" and f == "get" else None if kind == "ok" else UNKNOWN
-        return (self._pairing.complete(line, line, process, f, OUTCOMES[kind], reply, request),)
+        return (self._complete(line, line, process, f, OUTCOMES[kind], reply, request),)
 
-    def finish(self) -> None:
-        """Do nothing, since records never span lines."""
 
-    def history(self) -> History:
-        return self._pairing.history(self._records, NAME, counts_lines=True)
+read = partial(read_with, Reader)

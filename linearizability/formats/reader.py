@@ -1,17 +1,32 @@
-"""Defines the line-by-line ``Reader`` that every format implements, and opens and decodes history files."""
+"""The base of all format readers: decodes a file, validates its records, and pairs calls with completions.
+
+Every record has ``process``, ``type`` and ``f``. A missing ``value`` is null, and other keys are ignored.
+
+An integer process is a client, which makes one call at a time: an ``invoke``, then at most one of ``ok``, ``fail`` and
+``info`` (unknown). An operation's ``input`` is ``(f, value)`` of its invoke record, and its ``output`` is the value of
+its ok record. If that value has the keys ``request`` and ``reply``, the output is the reply, and the request must
+match. Records of the process ``cluster`` are observations; those of any other name, such as ``nemesis``, are faults.
+
+Either all client records have an ``index`` or none has, and likewise for ``time``; null and Jepsen's -1 mean none. The
+default for both is the record number, from 0. Indices must increase. Times need to be in order only within a process,
+because a recorded interval contains the real one however the lines were interleaved. Times are never adjusted to the
+line order, which could narrow an interval and produce a false violation.
+"""
 
 from __future__ import annotations
 
 import codecs
 import gzip
 import zlib
-from collections.abc import Callable, Iterator, Sequence
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from io import BytesIO
 from pathlib import Path
-from typing import IO, Protocol, cast
+from typing import IO, Any, Final, NamedTuple, cast
 
-from linearizability.history import History, HistoryError, Operation
+from linearizability.history import UNKNOWN, History, HistoryError, Operation, Outcome, Process, Record, by_call
+from linearizability.values import Keyword, equal
 
 NEMESIS, CLUSTER = "nemesis", "cluster"
 """The processes that are not clients: one injects faults, the other observes the system."""
@@ -19,7 +34,30 @@ NEMESIS, CLUSTER = "nemesis", "cluster"
 END_OF_RUN = "end-of-run"
 
 
-class Reader(Protocol):
+KEYS = ("index", "time", "process", "type", "f", "value")
+REQUIRED_KEYS = ("process", "type", "f")
+TYPES = ("invoke", "ok", "fail", "info")
+OUTCOMES = {"ok": Outcome.OK, "fail": Outcome.FAIL, "info": Outcome.UNKNOWN}
+
+NOT_REPEATED: Final = object()
+"""Marks a completion that does not repeat the request. None would be a valid request."""
+
+NO_NUMBER = (None, -1)
+UNITS = {"index": "", "time": ", in nanoseconds"}
+
+SHOWN_CHARACTERS = 60
+"""The most characters of a bad line or value that an error shows."""
+
+
+class Notation(NamedTuple):
+    """How error messages format a key and a value, and an example of a valid record."""
+
+    key: Callable[[str], str]
+    value: Callable[[Any], str]
+    example: str
+
+
+class RecordReader(ABC):
     """Parses one file incrementally, so that it can also be followed while it grows.
 
     ``is_over`` means that no record can follow: the enclosing list was closed, or the *end-of-run mark* was read, a
@@ -27,45 +65,221 @@ class Reader(Protocol):
     record, if records are in time order.
     """
 
-    is_over: bool
-    next_instant: int
+    def __init__(self, source: str, format: str, notation: Notation) -> None:
+        self.source = source
+        self.is_over = False
+        self.next_instant = 0
+        self._format, self._notation = format, notation
+        self._pending: dict[Process, tuple[Operation, int]] = {}  # each open call with its line
+        self._last_completion: dict[Process, tuple[int, int]] = {}  # line and time
+        self._completed: list[Operation] = []
+        self._failed: list[Operation] = []
+        self._faults: list[Record] = []
+        self._observations: list[Record] = []
+        self._count = 0
+        self._clients_have: dict[str, bool] = {}  # an index, a time: set by the first record of a client
+        self._previous: dict[str, int] = {}  # the last index and time that were given
+        self._last: tuple[Any, ...] = ()
 
+    @property
+    def record(self) -> Record | None:
+        """Return the last record that was read."""
+        return Record(*self._last) if self._last else None
+
+    @abstractmethod
     def take(self, line: int, text: str) -> Sequence[Operation]:
         """Parse a line, including its newline, and return the operations that it invoked (as pending) or completed.
 
         Raise ``HistoryError`` if it is malformed.
         """
 
-    def finish(self) -> None:
+    def finish(self) -> None:  # noqa: B027
         """Raise ``HistoryError`` if the file ends inside a record."""
 
     def history(self) -> History:
-        """Return the history so far."""
+        """Return the history so far. Open calls are pending."""
+        return History(
+            source=self.source,
+            operations=tuple(sorted([*self._completed, *(op for op, _ in self._pending.values())], key=by_call)),
+            failed=tuple(sorted(self._failed, key=by_call)),
+            faults=tuple(self._faults),
+            observations=tuple(self._observations),
+            records=self._count,
+            format=self._format,
+            counts_lines=not self._clients_have.get("time", True),
+        )
+
+    def add(self, line: int, found: Mapping[Any, Any]) -> tuple[Operation, ...]:
+        """Process one record, and return the operation that it invoked or completed, if any. May raise
+        ``HistoryError``."""
+        if self.is_over:
+            advice = "The mark must be last: two recordings were joined, or the recorder wrote it too early"
+            raise self.error(line, "a record comes after the end-of-run mark", advice)
+        process, kind, f = self._parse_required(line, found)
+        is_client = type(process) is int
+        index, time = (
+            self._parse_number(line, found, "index", is_client),
+            self._parse_number(line, found, "time", is_client),
+        )
+        value = found.get("value")
+        self._count += 1
+        self._last = (index, time, process, kind, f, value, line, found.get("utc"))
+        if self._clients_have:
+            self.next_instant = time if self._clients_have["time"] else self._count
+        if not is_client:
+            (self._observations if process == CLUSTER else self._faults).append(Record(*self._last))
+            self.is_over = process == CLUSTER and f == END_OF_RUN
+            return ()
+        if kind == "invoke":
+            return (self._invoke(line, index, time, process, f, value),)
+        request = NOT_REPEATED
+        if kind != "ok":
+            value = UNKNOWN
+        elif isinstance(value, dict) and "request" in value and "reply" in value:
+            request, value = value["request"], value["reply"]
+        return (self._complete(line, time, process, f, OUTCOMES[kind], value, request),)
+
+    def _invoke(self, line: int, index: int, time: int, process: Process, f: str, value: Any) -> Operation:
+        """Open a call and return it as a pending operation. Raise ``HistoryError`` if it overlaps the previous one."""
+        if process in self._pending:
+            other, other_line = self._pending[process]
+            raise self.error(
+                line,
+                f"process {process} starts {f!r} while its {other.input[0]!r} of line {other_line} is still open",
+                "A process makes one call at a time; after an unknown outcome the client takes a new number",
+            )
+        last_line, last_time = self._last_completion.get(process, (0, time))
+        if time < last_time:
+            raise self.error(
+                line,
+                f"process {process} starts {f!r} at {time}, before its last end at {last_time} (line {last_line})",
+                "A process makes one call at a time: take all instants from one monotonic clock",
+            )
+        operation = Operation(index, process, time, None, (f, value), UNKNOWN, Outcome.PENDING)
+        self._pending[process] = operation, line
+        return operation
+
+    def _complete(
+        self, line: int, time: int, process: Process, f: str, outcome: Outcome, output: Any, repeated: Any
+    ) -> Operation:
+        """Complete a call and return its operation. ``repeated`` is the request, or ``NOT_REPEATED``.
+
+        Raise ``HistoryError`` if the process has no open call, or that call has another name, another request or a
+        later start.
+        """
+        if process not in self._pending:
+            last = self._last_completion.get(process)
+            past = f"; its last call ended at line {last[0]}" if last is not None else ""
+            advice = "Every call starts with an invoke record and ends at most once"
+            raise self.error(line, f"process {process} ends {f!r} but has no open call{past}", advice)
+        op, call_line = self._pending.pop(process)
+        called, request = op.input
+        if called != f:
+            fault = f"process {process} ends {f!r}, but the call it has open since line {call_line} is {called!r}"
+            raise self.error(
+                line, fault, "Records of two clients may have been mixed: give each its own process number"
+            )
+        if repeated is not NOT_REPEATED and repeated != request and not equal(repeated, request):  # == is faster
+            fault = f"the reply is to a different request than process {process} made (record {op.index})"
+            raise self.error(line, fault, "The recorder mixed up two calls: fix it and record again")
+        if time < op.call:
+            fault = f"process {process} ends {f!r} at {time}, before its start at {op.call} (line {call_line})"
+            raise self.error(
+                line, fault, "Take both instants from one monotonic clock, in the task that makes the call"
+            )
+        self._last_completion[process] = line, time
+        ret = None if outcome is Outcome.UNKNOWN else time
+        operation = Operation(op.index, process, op.call, ret, op.input, output, outcome)
+        (self._failed if outcome is Outcome.FAIL else self._completed).append(operation)
+        return operation
+
+    def _parse_required(self, line: int, found: Mapping[Any, Any]) -> tuple[int | str, str, str]:
+        """Return a record's validated process, type and operation name, with keywords as strings."""
+        try:
+            process, kind, f = _keyword_name(found["process"]), _keyword_name(found["type"]), _keyword_name(found["f"])
+        except KeyError:
+            missing = ", ".join(self._notation.key(key) for key in REQUIRED_KEYS if key not in found)
+            raise self.error(line, f"the record has no {missing}", f"Expected {self._notation.example}") from None
+        if kind not in TYPES:
+            raise self._invalid_field(line, found, "type", f"Give one of {', '.join(TYPES)}")
+        if type(f) is not str or not f:
+            raise self._invalid_field(
+                line, found, "f", f"Give the name of the operation, as in {self._notation.example}"
+            )
+        if type(process) is float:
+            process = _as_int(process)
+        if type(process) is int or process in (NEMESIS, CLUSTER):
+            return process, kind, f
+        # A client with a name must not be taken for a fault injector: its calls would not be checked.
+        if type(process) is not str or not process or kind != "info" or process.strip().isdecimal():
+            raise self._invalid_field(
+                line, found, "process", "Give an integer for a client; a fault has a name and the type info"
+            )
+        return process, kind, f
+
+    def _parse_number(self, line: int, found: Mapping[Any, Any], key: str, is_client: bool) -> int:
+        """Return a record's index or time. A fault or an observation without one inherits the previous record's."""
+        value, is_used = found.get(key), self._clients_have.get(key)
+        if is_used and type(value) is int and value > self._previous[key]:  # as in nearly all records
+            self._previous[key] = value
+            return value
+        if type(value) is float:
+            value = _as_int(value)
+        is_given = type(value) is int and value >= 0
+        if not is_given and value not in NO_NUMBER:
+            raise self._invalid_field(line, found, key, "Give an integer that is not negative" + UNITS[key])
+        if is_client and is_used is not is_given:
+            if is_used is not None:
+                name = self._notation.key(key)
+                fault = f"the record has {name}, unlike those before" if is_given else f"the record has no {name}"
+                raise self.error(line, fault, f"Give {name} in all records of clients, or in none")
+            is_used = self._clients_have[key] = is_given
+        if is_used is False:
+            return self._count
+        if type(value) is not int or value < 0:
+            return self._previous.get(key, self._count)
+        if key == "index" and value <= self._previous.get(key, -1):
+            raise self.error(
+                line,
+                f"index {value} comes after index {self._previous[key]}",
+                "Indices grow from record to record: lines were swapped, repeated, or joined from two recordings",
+            )
+        self._previous[key] = value
+        return value
+
+    def _invalid_field(self, line: int, found: Mapping[Any, Any], key: str, advice: str) -> HistoryError:
+        shown = self._notation.value(found[key])[:SHOWN_CHARACTERS]
+        return self.error(line, f"{self._notation.key(key)} is {shown}", advice)
+
+    def error(self, line: int, fault: str, advice: str) -> HistoryError:
+        """Return the error for a malformed line."""
+        return HistoryError(fault, source=self.source, line=line, advice=advice)
+
+    refusal = error  # the released name
 
 
-def read_with(reader_of: Callable[[str], Reader], path: str | Path) -> History:
+def _as_int(number: float) -> int | float:
+    """Convert a float such as 12.0, as data frames write them, to an integer, unless it may have lost digits."""
+    return int(number) if number.is_integer() and abs(number) < 2**53 else number
+
+
+def _keyword_name(value: Any) -> Any:
+    return value.name if type(value) is Keyword else value
+
+
+def read_with(new_reader: Callable[[str], RecordReader], path: str | Path) -> History:
     """Read a history file with a new reader. Raise ``HistoryError`` if it is malformed, or ``OSError``."""
     with open_history(Path(path)) as file:
-        return read_stream(reader_of, file, str(path))
+        return read_stream(new_reader, file, str(path))
 
 
-def read_stream(reader_of: Callable[[str], Reader], file: IO[bytes], source: str) -> History:
+def read_stream(new_reader: Callable[[str], RecordReader], file: IO[bytes], source: str) -> History:
     """Like ``read_with``, for the rest of an open file."""
-    reader = reader_of(source)
+    reader = new_reader(source)
     for line, text in numbered_lines(file, source):
         reader.take(line, text)
     reader.finish()
     return reader.history()
-
-
-def record_after_end_error(source: str, line: int) -> HistoryError:
-    """Return the error for a record after the end-of-run mark."""
-    return HistoryError(
-        "a record comes after the end-of-run mark",
-        source=source,
-        line=line,
-        advice="The mark is the last record of a file: two recordings were joined, or the recorder wrote it too early",
-    )
 
 
 HEAD_BYTES = 64 * 1024
@@ -98,7 +312,9 @@ def open_history(path: Path) -> Iterator[IO[bytes]]:
             yield file
     except (EOFError, zlib.error, gzip.BadGzipFile) as error:
         raise HistoryError(
-            f"the compressed file is corrupt: {error}", source=str(path), advice="Was it copied or closed too early?"
+            f"the compressed file is corrupt: {error}",
+            source=str(path),
+            advice="It may have been truncated: copy or record it again",
         ) from None
     except UnicodeError as error:
         raise HistoryError(

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, NamedTuple, cast
+from typing import Any, Final, NamedTuple
 
 from linearizability.history import Operation
 from linearizability.values import as_key
@@ -108,9 +108,8 @@ class Claims:
         looks: list[Observation] | None = None,
     ) -> None:
         given = (appends, observations if looks is None else looks, predicates, presences, flaws, conditional)
-        self.appends, self.observations, self.predicates, self.presences, self.flaws, self.conditional = cast(
-            "list[Any]", [[] if claims is None else claims for claims in given]
-        )
+        lists: list[Any] = [[] if claims is None else claims for claims in given]
+        self.appends, self.observations, self.predicates, self.presences, self.flaws, self.conditional = lists
 
 
 # The released names, which users' models may use.

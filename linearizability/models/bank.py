@@ -14,7 +14,8 @@ from typing import Any, TypeAlias
 
 from linearizability.fast_check import Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
-from linearizability.model import WHOLE, Model, ModelError, project_by_partition
+from linearizability.model import WHOLE, Model, outcome_suffix, project_by_partition
+from linearizability.models.initial_values import require_initial
 from linearizability.models.operation_parsing import ACKNOWLEDGMENTS, is_acknowledgment, parse_request, reject_reply
 from linearizability.monitors.totals import Effect, Totals
 from linearizability.overrides import built_in
@@ -34,15 +35,14 @@ class Bank(Model[Balances]):
         return frozenset()
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        if not isinstance(initial, dict) or not all(_is_amount(balance) for balance in initial.values()):
-            raise ModelError(f"a bank cannot start with {literal(initial)}. Give an object: a balance for each account")
+        is_valid = isinstance(initial, dict) and all(_is_amount(balance) for balance in initial.values())
+        require_initial(is_valid, "a bank", initial, "Give an object: a balance for each account")
         return [(("deposit", {"account": name, "amount": balance}), UNKNOWN) for name, balance in initial.items()]
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         return {WHOLE: [_normalize(op) for op in operations]}
 
-    def projections(self, operation: Operation) -> Mapping[Hashable, Operation]:
-        return project_by_partition(self, operation)
+    projections = project_by_partition
 
     def step(self, state: Balances, input: Any, output: Any) -> Iterable[Balances]:
         f, value = input
@@ -76,7 +76,7 @@ class Bank(Model[Balances]):
         source, target, amount = value
         way = " to ".join(account for account in (source, target) if account is not None)
         refused = ", refused" if operation.output is False else ""
-        return f"{f} {amount}: {way}{refused}" + (", perhaps" if operation.outcome is not Outcome.OK else "")
+        return f"{f} {amount}: {way}{refused}" + outcome_suffix(operation)
 
     def describe_state(self, state: Balances) -> str:
         return f"{dict(sorted(state))}, 0 elsewhere" if state else "0 in all accounts"

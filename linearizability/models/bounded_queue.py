@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.fast_paths import bounded_queue, unique_queue
 from linearizability.history import OK, UNKNOWN, HistoryError, Operation, Outcome, by_call
-from linearizability.model import Model, ModelError
+from linearizability.model import Model, ModelError, outcome_suffix
 from linearizability.models.initial_values import match_values
 from linearizability.models.queue import Collection, Queue
 from linearizability.monitors import run_monitor
@@ -124,7 +124,7 @@ class BoundedQueue(Collection[BoundedState]):
 
     def describe_operation(self, operation: Operation) -> str:
         if operation.input[0] == "full":
-            return "enqueue, refused" + (", perhaps" if operation.outcome is not Outcome.OK else "")
+            return "enqueue, refused" + outcome_suffix(operation)
         if operation.input[0] == "capacity":
             return f"capacity {literal(operation.output)}"
         return super().describe_operation(operation)
@@ -148,8 +148,8 @@ class BoundedQueueMonitor:
         self._describe = describe
         self._values = RecentValues(plain)
         self._length = Totals(self._effect_of, lambda op: (LENGTH,), describe, str)
-        self._least: tuple[float, Operation | None] = 0, None  # the capacity, and the operation that shows it
-        self._most: tuple[float, Operation | None] = math.inf, None
+        self._min_capacity: tuple[float, Operation | None] = 0, None  # the capacity, and the operation that shows it
+        self._max_capacity: tuple[float, Operation | None] = math.inf, None
         self._found: Contradiction | None = None
 
     def called(self, operation: Operation) -> None:
@@ -173,24 +173,24 @@ class BoundedQueueMonitor:
     def _effect_of(self, op: Operation) -> Effect:
         f, has_reply = op.input[0], op.output is not UNKNOWN
         if f == "enqueue":
-            return Effect([(LENGTH, 1)], has_reply, {LENGTH: (0, self._most[0] - 1)} if has_reply else {})
+            return Effect([(LENGTH, 1)], has_reply, {LENGTH: (0, self._max_capacity[0] - 1)} if has_reply else {})
         if f == "dequeue":
-            return Effect([(LENGTH, -1)], has_reply, {LENGTH: (1, self._most[0])} if has_reply else {})
-        found = {"empty": (0, 0), "full": (self._least[0], self._most[0])}.get(f)
+            return Effect([(LENGTH, -1)], has_reply, {LENGTH: (1, self._max_capacity[0])} if has_reply else {})
+        found = {"empty": (0, 0), "full": (self._min_capacity[0], self._max_capacity[0])}.get(f)
         return Effect(found={} if found is None else {LENGTH: found})
 
     def _learn_capacity(self, op: Operation) -> None:
         f, (low, high) = op.input[0], self._length.range_of(op, LENGTH)
-        least, most = self._least, self._most
+        least, most = self._min_capacity, self._max_capacity
         if f == "capacity" and op.output is not UNKNOWN:
             least, most = (op.output, op), (op.output, op)
         elif f == "enqueue" and op.output is not UNKNOWN:
             least = max(low, 0) + 1, op
         elif f == "full":
             most = high, op
-        self._least = max(self._least, least, key=lambda bound: bound[0])
-        self._most = min(self._most, most, key=lambda bound: bound[0])
-        (at_least, accepted), (at_most, refused) = self._least, self._most
+        self._min_capacity = max(self._min_capacity, least, key=lambda bound: bound[0])
+        self._max_capacity = min(self._max_capacity, most, key=lambda bound: bound[0])
+        (at_least, accepted), (at_most, refused) = self._min_capacity, self._max_capacity
         if at_least > at_most and accepted is not None and refused is not None and self._found is None:
             text = (
                 f"the queue has room for at least {at_least} by {name_operation(accepted, self._describe)}, "

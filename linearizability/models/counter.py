@@ -11,8 +11,9 @@ from typing import Any
 
 from linearizability.fast_check import FastResult, Monitor
 from linearizability.fast_paths import unit_counter
-from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
-from linearizability.model import WHOLE, Model, ModelError, project_by_partition
+from linearizability.history import UNKNOWN, HistoryError, Operation
+from linearizability.model import WHOLE, Model, outcome_suffix, project_by_partition
+from linearizability.models.initial_values import require_initial
 from linearizability.models.operation_parsing import parse_request, require_acknowledgment
 from linearizability.monitors.totals import Effect, Totals
 from linearizability.overrides import built_in
@@ -31,15 +32,13 @@ class Counter(Model[int]):
         return 0
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        if not _is_integer(as_integer(initial)):
-            raise ModelError(f"a counter cannot start with {literal(initial)}. Give an integer")
+        require_initial(_is_integer(as_integer(initial)), "a counter", initial, "Give an integer")
         return [(("add", initial), UNKNOWN)]
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         return {WHOLE: [_normalize(op) for op in operations]}
 
-    def projections(self, operation: Operation) -> Mapping[Hashable, Operation]:
-        return project_by_partition(self, operation)
+    projections = project_by_partition
 
     def step(self, state: int, input: Any, output: Any) -> Iterable[int]:
         f, amount = input
@@ -72,7 +71,7 @@ class Counter(Model[int]):
     def describe_operation(self, operation: Operation) -> str:
         f, amount = operation.input
         if f == "add":
-            return f"add {amount}" + (", perhaps" if operation.outcome is not Outcome.OK else "")
+            return f"add {amount}" + outcome_suffix(operation)
         return "read, reply unknown" if operation.output is UNKNOWN else f"read {operation.output}"
 
 

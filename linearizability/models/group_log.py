@@ -23,8 +23,9 @@ from linearizability.fast_check import FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.log.claims import NO_BOUND, Append, Claims, Observation, Predicate, Range
 from linearizability.log.solver import Change, Solution, order_of, ranges_where, solve
-from linearizability.model import NO_REPLY, WHOLE, Model, ModelError
-from linearizability.monitors.log_lengths import Extent, LogLengths
+from linearizability.model import NO_REPLY, WHOLE, Model
+from linearizability.models.initial_values import require_initial
+from linearizability.monitors.log_lengths import LengthBounds, LogLengths
 from linearizability.overrides import built_in
 from linearizability.values import literal
 from linearizability.verdict import Verdict
@@ -49,12 +50,10 @@ class GroupLog(Model[State]):
         return State(0, frozenset())
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        if not isinstance(initial, list | tuple) or not all(
+        is_valid = isinstance(initial, list | tuple) and all(
             isinstance(e, list | tuple) and len(e) == 3 for e in initial
-        ):
-            raise ModelError(
-                f"the log of a group cannot start with {literal(initial)}. Give a list of entries [f, user, id]"
-            )
+        )
+        require_initial(is_valid, "the log of a group", initial, "Give a list of entries [f, user, id]")
         return [((f, [user, id]), position) for position, (f, user, id) in enumerate(initial, 1)]
 
     def step(self, state: State, input: Any, output: Any) -> Iterable[State]:
@@ -98,7 +97,7 @@ class GroupLog(Model[State]):
         return f"a log of {state.length}, with the members {sorted(state.members)}"
 
     def new_monitor(self) -> Monitor:
-        return LogLengths(_extents, self.describe_operation)
+        return LogLengths(_length_bounds, self.describe_operation)
 
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
         claims = _claims(operations)
@@ -127,16 +126,16 @@ def _parse_reply(f: str, output: Any) -> tuple[Any, int | None]:
     return output, None
 
 
-def _extents(op: Operation) -> Mapping[Hashable, Extent]:
+def _length_bounds(op: Operation) -> Mapping[Hashable, LengthBounds]:
     """Return the bounds that a reply puts on the log's length. May raise ``HistoryError``."""
     _validate(op)
     f, output = op.input[0], op.output
     if f in WRITES and type(output) is int:
-        return {WHOLE: Extent(output - 1, output)}
+        return {WHOLE: LengthBounds(output - 1, output)}
     length = output if f == "size" else None
     if isinstance(output, dict):
         length = output["refused" if f in WRITES else "as_of"]
-    return {} if length is None else {WHOLE: Extent(length, length)}
+    return {} if length is None else {WHOLE: LengthBounds(length, length)}
 
 
 def _claims(operations: Sequence[Operation]) -> Claims | None:
@@ -156,7 +155,7 @@ def _claims(operations: Sequence[Operation]) -> Claims | None:
                     claims.predicates.append(Predicate(op, f"{f} at {output} by {value[0]} was allowed", ()))
             elif isinstance(output, dict):
                 ranges = members.ranges(value[0], f == "join")
-                _add(claims, op, output["refused"], ranges, f"{f} by {value[0]} was refused")
+                _add_claim(claims, op, output["refused"], ranges, f"{f} by {value[0]} was refused")
         elif op.outcome is Outcome.OK:
             reported, as_of = _parse_reply(f, output)
             if reported is UNKNOWN:
@@ -164,17 +163,23 @@ def _claims(operations: Sequence[Operation]) -> Claims | None:
             elif f == "size":
                 claims.observations.append(Observation(op, reported, reported))
             elif f == "is_member":
-                _add(
-                    claims, op, as_of, members.ranges(value, reported), f"{value} is {'a' if reported else 'no'} member"
+                _add_claim(
+                    claims,
+                    op,
+                    as_of,
+                    members.ranges(value, reported),
+                    f"{value} is {'a' if reported else 'not a'} member",
                 )
             else:
                 listed = frozenset(reported)
-                ranges = members.exactly(listed) if len(reported) == len(listed) else ()  # nobody is a member twice
-                _add(claims, op, as_of, ranges, f"the members are {sorted(reported)}")
+                ranges = (
+                    members.ranges_with_members(listed) if len(reported) == len(listed) else ()
+                )  # nobody is a member twice
+                _add_claim(claims, op, as_of, ranges, f"the members are {sorted(reported)}")
     return claims
 
 
-def _add(claims: Claims, op: Operation, length: int | None, ranges: Sequence[Range], text: str) -> None:
+def _add_claim(claims: Claims, op: Operation, length: int | None, ranges: Sequence[Range], text: str) -> None:
     """Add a predicate to ``claims``, or an exact length if the reply names one at which the predicate holds."""
     if length is None:
         claims.predicates.append(Predicate(op, text, tuple(ranges)))
@@ -224,7 +229,7 @@ class _Members:
     def ranges(self, user: str, wanted: bool) -> tuple[Range, ...]:
         return ranges_where(self._changes.get(user, ()), wanted)
 
-    def exactly(self, wanted: frozenset[str]) -> tuple[Range, ...]:
+    def ranges_with_members(self, wanted: frozenset[str]) -> tuple[Range, ...]:
         ends = [position for position, _ in self._sets[1:]] + [NO_BOUND + 1]
         pairs = zip(self._sets, ends, strict=True)
         return tuple(Range(since, until - 1) for (since, members), until in pairs if members == wanted)
@@ -261,7 +266,7 @@ def _validate(op: Operation) -> None:
         raise HistoryError(
             f"operation {op.index}: {literal(input)} with the reply {literal(output)} is not supported by this model",
             advice=f"Expected {', '.join(NAMES)}; users and ids are strings. The first three have the value "
-            '[user, id], and are answered with a position or {"refused": length}',
+            '[user, id], and return a position or {"refused": length}',
         )
 
 

@@ -12,12 +12,19 @@ from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from linearizability.history import Operation
-from linearizability.values import ByContent, Keyword, Tagged, as_key, equal, field_name, value_key
+from linearizability.model import ModelError
+from linearizability.values import ByContent, Keyword, Tagged, as_key, equal, field_name, literal, value_key
 
 COLLECTIONS = (list, tuple, set, frozenset)
 
 STRINGS = (str, Keyword, Tagged)
 """The types that a JSON string may stand for."""
+
+
+def require_initial(is_valid: bool, name: str, initial: Any, advice: str) -> None:
+    """Raise ``ModelError`` unless ``initial`` is a valid initial value for the object ``name``."""
+    if not is_valid:
+        raise ModelError(f"{name} cannot start with {literal(initial)}. {advice}")
 
 
 def match_values(given: Any, operations: Sequence[Operation]) -> Any:
@@ -26,16 +33,18 @@ def match_values(given: Any, operations: Sequence[Operation]) -> Any:
         return dict(zip(given, match_values(list(given.values()), operations), strict=True))
     if not isinstance(given, list | tuple) or not any(isinstance(value, str | list | dict) for value in given):
         return given
-    candidates: dict[Hashable, dict[Hashable, Any]] = {_outline(value): {} for value in given}
+    candidates: dict[Hashable, dict[Hashable, Any]] = {_json_key(value): {} for value in given}
     kinds = STRINGS if all(isinstance(value, str) for value in given) else (*STRINGS, dict, *COLLECTIONS)
     for op in operations:
-        for value in _parts((*op.input[1:], op.output) if type(op.input) is tuple else (op.input, op.output)):
-            if isinstance(value, kinds) and (found := candidates.get(_outline(value))) is not None:
+        for value in _nested_values((*op.input[1:], op.output) if type(op.input) is tuple else (op.input, op.output)):
+            if isinstance(value, kinds) and (found := candidates.get(_json_key(value))) is not None:
                 found.setdefault(value_key(value), value)
 
     def match(value: Any) -> Any:
-        found = candidates[_outline(value)]
-        return value if value_key(value) in found else next((v for v in found.values() if _fits(value, v)), value)
+        found = candidates[_json_key(value)]
+        return (
+            value if value_key(value) in found else next((v for v in found.values() if _is_json_form(value, v)), value)
+        )
 
     return [match(value) for value in given]
 
@@ -50,36 +59,36 @@ def match_keys(given: Any, keys: Iterable[Any]) -> Any:
     return {name if name in recorded else by_name.get(name, name): value for name, value in given.items()}
 
 
-def _parts(value: Any) -> Iterator[Any]:
+def _nested_values(value: Any) -> Iterator[Any]:
     """Yield the values nested in a collection, at every depth."""
     for part in value.values() if isinstance(value, dict) else value:
         yield part
         if isinstance(part, (dict, *COLLECTIONS)):
-            yield from _parts(part)
+            yield from _nested_values(part)
 
 
 def _unwrapped(value: Any) -> Any:
     return _unwrapped(value.value) if isinstance(value, ByContent | Tagged) else value
 
 
-def _outline(value: Any) -> Hashable:
+def _json_key(value: Any) -> Hashable:
     """Return a hash key that is equal for a value and its JSON form. It ignores the order of elements."""
     value = _unwrapped(value)
     if isinstance(value, COLLECTIONS):
-        return list, frozenset(Counter(map(_outline, value)).items())
+        return list, frozenset(Counter(map(_json_key, value)).items())
     if isinstance(value, dict):
-        return dict, frozenset((field_name(name), _outline(field)) for name, field in value.items())
+        return dict, frozenset((field_name(name), _json_key(field)) for name, field in value.items())
     return value.name if isinstance(value, Keyword) else value_key(value)
 
 
-def _fits(given: Any, recorded: Any) -> bool:
+def _is_json_form(given: Any, recorded: Any) -> bool:
     """Return whether ``given`` is the JSON form of ``recorded``."""
     recorded = _unwrapped(recorded)
     if isinstance(given, list) and isinstance(recorded, COLLECTIONS) and len(given) == len(recorded):
         if isinstance(recorded, list | tuple):
-            return all(map(_fits, given, recorded))
-        return all(any(_fits(one, element) for one in given) for element in recorded)
+            return all(map(_is_json_form, given, recorded))
+        return all(any(_is_json_form(one, element) for one in given) for element in recorded)
     if isinstance(given, dict) and isinstance(recorded, dict):
         fields = {field_name(name): field for name, field in recorded.items()}
-        return given.keys() == fields.keys() and all(_fits(given[name], fields[name]) for name in given)
+        return given.keys() == fields.keys() and all(_is_json_form(given[name], fields[name]) for name in given)
     return equal(given, recorded) or (isinstance(recorded, Keyword) and given == recorded.name)

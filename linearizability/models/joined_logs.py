@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Any, TypeAlias
 
 from linearizability.fast_check import Contradiction, FastResult, Monitor
-from linearizability.history import UNKNOWN, HistoryError, Operation
+from linearizability.history import UNKNOWN, HistoryError, Operation, by_call
 from linearizability.log.check import check_log
 from linearizability.log.claims import Claims
 from linearizability.log.multi_log import Chain, Statement, order_of
@@ -20,7 +20,7 @@ from linearizability.log.operations import claims_of, messages_read, validate, w
 from linearizability.log.solver import Solution, solve
 from linearizability.model import Model
 from linearizability.models.log import EMPTY, Entries, Log, Logs, describe, initial_appends
-from linearizability.monitors.log_lengths import Extent, LogLengths
+from linearizability.monitors.log_lengths import LengthBounds, LogLengths
 from linearizability.overrides import built_in
 from linearizability.values import literal, sorted_for_display
 from linearizability.verdict import Verdict
@@ -95,14 +95,14 @@ class JoinedLogs(Model[State]):
             if _has_unlocated(claims, found):
                 return None
             appends[name] = [append.op for append in found.order]
-            statements += [Statement(name, look) for look in found.observations]
+            statements += [Statement(name, observation) for observation in found.observations]
         order = order_of(appends, statements)
         if isinstance(order, Chain):
             return FastResult(Verdict.INVALID, METHOD, contradiction=_contradiction(order, recorded))
         return FastResult(Verdict.VALID, METHOD, [recorded[op.index] for op in order])
 
     def new_monitor(self) -> Monitor:
-        return LogLengths(_extents, self.describe_operation)
+        return LogLengths(_length_bounds, self.describe_operation)
 
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
         found = {
@@ -112,23 +112,23 @@ class JoinedLogs(Model[State]):
         return {name: claims for name, claims in found.items() if claims is not None}
 
 
-def _extents(op: Operation) -> Mapping[Hashable, Extent]:
+def _length_bounds(op: Operation) -> Mapping[Hashable, LengthBounds]:
     """Return the bounds that a reply puts on each log's length. May raise ``HistoryError``."""
     _validate(op)
     (f, value), output = op.input, op.output
     if f == "sizes":
-        return {name: Extent(output[name], output[name]) for name in value}
+        return {name: LengthBounds(output[name], output[name]) for name in value}
     name, request = value
     if f in ("append", "size") and type(output) is int:
-        return {name: Extent(output - (f == "append"), output)}
+        return {name: LengthBounds(output - (f == "append"), output)}
     if f != "read":
         return {}
     (start, limit), (messages, as_of) = window_of(request), messages_read(output)
     if as_of is not None:
-        return {name: Extent(as_of, as_of)}
+        return {name: LengthBounds(as_of, as_of)}
     end = start - 1 + len(messages)
     at_least = end if messages else 0
-    return {name: Extent(end, at_least) if len(messages) < limit else Extent(at_least=at_least)}
+    return {name: LengthBounds(end, at_least) if len(messages) < limit else LengthBounds(at_least=at_least)}
 
 
 def _projections(operations: Sequence[Operation]) -> dict[Hashable, list[Operation]]:
@@ -148,7 +148,7 @@ def _projections(operations: Sequence[Operation]) -> dict[Hashable, list[Operati
 def _has_unlocated(claims: Claims, found: Solution) -> bool:
     """Return whether the solver chose the position of an append that no reply locates."""
     reported = {a.message for a in claims.appends if a.position}
-    shown = {message for look in claims.observations for message in look.shown}
+    shown = {message for observation in claims.observations for message in observation.shown}
     return any(append.message not in reported and append.message not in shown for append in found.order)
 
 
@@ -178,10 +178,10 @@ def _contradiction(chain: Chain, recorded: Mapping[int, Operation]) -> Contradic
     ]
     numbers = ", ".join(str(op.index) for op in core[:MAX_NAMED_OPERATIONS])
     if chain.is_cycle:
-        text = f"operations {numbers} each have to come before the next, and the last before the first"
+        text = f"operations {numbers} must each precede the next, and the last before the first"
     else:
-        text = f"operations {numbers} each have to come before the next, yet the last had returned before the first"
-    return Contradiction(tuple(sorted(core, key=lambda op: (op.call, op.index))), text, "torn-read", is_minimal=False)
+        text = f"operations {numbers} must each precede the next, yet the last had returned before the first"
+    return Contradiction(tuple(sorted(core, key=by_call)), text, "torn-read", is_minimal=False)
 
 
 def _is_inner_append(operations: Sequence[Operation], n: int) -> bool:
@@ -209,5 +209,5 @@ def _validate(op: Operation) -> None:
             f"operation {op.index}: {literal(input)}", advice="Give the value [name of the log, value], or sizes"
         )
     if not isinstance(input[1][0], str):
-        raise HistoryError(f"operation {op.index}: a log is called {literal(input[1][0])}", advice="Names are strings")
+        raise HistoryError(f"operation {op.index}: invalid log name {literal(input[1][0])}", advice="Names are strings")
     validate(replace(op, input=(input[0], input[1][1])))

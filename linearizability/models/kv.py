@@ -18,9 +18,9 @@ from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
 from linearizability.fast_check import Monitor
-from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
-from linearizability.model import WHOLE, Model, ModelError, project_by_partition
-from linearizability.models.initial_values import match_keys, match_values
+from linearizability.history import UNKNOWN, HistoryError, Operation
+from linearizability.model import OUTCOME_UNKNOWN, WHOLE, Model, outcome_suffix, project_by_partition
+from linearizability.models.initial_values import match_keys, match_values, require_initial
 from linearizability.models.operation_parsing import (
     is_acknowledgment,
     key_and_value,
@@ -53,10 +53,8 @@ class KeyValue(Model[str]):
         return match_keys(initial, keys_in(operations, KV_OPERATIONS))
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        if not isinstance(initial, dict):
-            raise ModelError(
-                f"a key-value store cannot start with {literal(initial)}. Give an object: a value for each key"
-            )
+        is_valid = isinstance(initial, dict)
+        require_initial(is_valid, "a key-value store", initial, "Give an object: a value for each key")
         return [(("put", (key, value)), UNKNOWN) for key, value in initial.items()]
 
     def step(self, state: str, input: Any, output: Any) -> Iterable[str]:
@@ -74,14 +72,11 @@ class KeyValue(Model[str]):
         parts: dict[Hashable, list[Operation]] = {}
         for op in operations:
             label, input = _parse_kv(op)
-            part = parts.get(label)
-            if part is None:
-                part = parts[label] = []
-            part.append(Operation(op.index, op.process, op.call, op.ret, input, op.output, op.outcome))
+            projected = Operation(op.index, op.process, op.call, op.ret, input, op.output, op.outcome)
+            parts.setdefault(label, []).append(projected)
         return parts
 
-    def projections(self, operation: Operation) -> Mapping[Hashable, Operation]:
-        return project_by_partition(self, operation)
+    projections = project_by_partition
 
     def is_read_only(self, input: Any) -> bool:
         return bool(input[0] == "get")
@@ -90,9 +85,7 @@ class KeyValue(Model[str]):
         return bool(input[0] == "get" or (input[0] == "cas" and is_mismatch(output)))
 
     def new_monitor(self) -> Monitor:
-        return StringAppends(
-            lambda op: (WHOLE, _kv_access(op.input[0], op.input[1], op.output)), self.describe_operation
-        )
+        return StringAppends(lambda op: (WHOLE, _kv_access(op)), self.describe_operation)
 
     def leads_to(self, state: str, read: Operation) -> bool:
         return read.output is UNKNOWN or bool(read.output.startswith(state))
@@ -111,9 +104,9 @@ class KeyValue(Model[str]):
         if f == "cas":
             old, new = map(_format_string, value)
             if is_mismatch(operation.output):
-                return f"compare-and-set found another value than {old}"
-            return f"set {old} to {new}" + (", perhaps" if operation.output is UNKNOWN else "")
-        return f"{f} {_format_string(value)}" + (", perhaps" if operation.outcome is not Outcome.OK else "")
+                return f"compare-and-set found a value other than {old}"
+            return f"set {old} to {new}" + (OUTCOME_UNKNOWN if operation.output is UNKNOWN else "")
+        return f"{f} {_format_string(value)}" + outcome_suffix(operation)
 
     def describe_state(self, state: str) -> str:
         return _format_string(state)
@@ -122,8 +115,9 @@ class KeyValue(Model[str]):
         return f"key {literal(label)}"
 
 
-def _kv_access(f: str, value: Any, output: Any) -> Access | str:
+def _kv_access(op: Operation) -> Access | str:
     """Return what an operation read from and wrote to a key or, for an append, the appended text."""
+    f, value, output = op.input[0], op.input[-1], op.output
     if f != "cas":
         return str(value) if f == "append" else Access(output) if f == "get" else Access(wrote=value)
     if output is UNKNOWN:
@@ -190,9 +184,7 @@ class WholeKeyValue(Model[Contents]):
         return {WHOLE if overrides_rules(self) else whole.input[1]: whole}
 
     def new_monitor(self) -> Monitor:
-        return StringAppends(
-            lambda op: (op.input[1], _kv_access(op.input[0], op.input[2], op.output)), self.describe_operation
-        )
+        return StringAppends(lambda op: (op.input[1], _kv_access(op)), self.describe_operation)
 
     def step(self, state: Contents, input: Any, output: Any) -> Iterable[Contents]:
         f, key, value = input
@@ -215,10 +207,7 @@ class WholeKeyValue(Model[Contents]):
 
     def rescues(self, other: Operation, read: Operation) -> bool:
         f, key, value = other.input
-        new = value[1] if f == "cas" else value
-        return bool(
-            f in OVERWRITES and key == read.input[1] and (read.output is UNKNOWN or read.output.startswith(new))
-        )
+        return key == read.input[1] and f in OVERWRITES and SINGLE_KEY.leads_to(value[1] if f == "cas" else value, read)
 
     def may_rescue(self, input: Any) -> bool:
         return input[0] in OVERWRITES
@@ -248,13 +237,8 @@ def _with_value(state: Contents, key: Hashable, value: str) -> Contents:
     rest = [pair for pair in state if pair[0] != key]
     if value:
         rest.append((key, value))
-        rest.sort(key=_sort_key)
+        rest.sort(key=lambda pair: repr(pair[0]))  # keys may have any type
     return tuple(rest)
-
-
-def _sort_key(pair: tuple[Hashable, str]) -> str:
-    """Return a sort key that works for keys of any type."""
-    return repr(pair[0])
 
 
 MAP_OPERATIONS = ("get", "put", "delete", "cas", "put_if_absent")
@@ -271,8 +255,7 @@ class Map(CasRegister):
         return match_keys(match_values(initial, operations), keys_in(operations, MAP_OPERATIONS))
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        if not isinstance(initial, dict):
-            raise ModelError(f"a map cannot start with {literal(initial)}. Give an object: a value for each key")
+        require_initial(isinstance(initial, dict), "a map", initial, "Give an object: a value for each key")
         return [(("put", (key, value)), UNKNOWN) for key, value in initial.items()]
 
     def operations(self) -> tuple[str, ...]:
@@ -294,7 +277,7 @@ class Map(CasRegister):
         return Access(wrote=None) if op.input == DELETE_EXISTING else super()._access(op)
 
     def describe_operation(self, operation: Operation) -> str:
-        return "delete, it was there" if operation.input == DELETE_EXISTING else super().describe_operation(operation)
+        return "delete, key existed" if operation.input == DELETE_EXISTING else super().describe_operation(operation)
 
     def describe_partition(self, label: Hashable) -> str:
         return f"key {literal(label)}"

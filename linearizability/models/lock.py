@@ -20,7 +20,8 @@ from typing import Any, NamedTuple
 from linearizability.fast_check import FastResult
 from linearizability.fast_paths import owned_mutex
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
-from linearizability.model import WHOLE, Model, ModelError, project_by_partition
+from linearizability.model import OUTCOME_UNKNOWN, WHOLE, Model, outcome_suffix, project_by_partition
+from linearizability.models.initial_values import require_initial
 from linearizability.models.operation_parsing import ACKNOWLEDGMENTS, is_acknowledgment, parse_request, reject_reply
 from linearizability.overrides import built_in
 from linearizability.values import as_integer, literal
@@ -41,17 +42,13 @@ class Mutex(Model[bool]):
         return False
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        if type(initial) is not bool:
-            raise ModelError(
-                f"a mutex cannot start with {literal(initial)}. Give true if it was held, false if it was free"
-            )
+        require_initial(type(initial) is bool, "a mutex", initial, "Give true if it was held, false if it was free")
         return [(("acquire", None), UNKNOWN)] if initial else []
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         return {WHOLE: [_normalize_mutex(op) for op in operations]}
 
-    def projections(self, operation: Operation) -> Mapping[Hashable, Operation]:
-        return project_by_partition(self, operation)
+    projections = project_by_partition
 
     def step(self, state: bool, input: Any, output: Any) -> Iterable[bool]:
         f, _ = input
@@ -75,7 +72,7 @@ class Mutex(Model[bool]):
             return "acquire, refused"
         if f == "not released":
             return "release, refused"
-        return str(f) + (", perhaps" if operation.outcome is not Outcome.OK or operation.output is UNKNOWN else "")
+        return str(f) + (OUTCOME_UNKNOWN if operation.outcome is not Outcome.OK or operation.output is UNKNOWN else "")
 
     def describe_state(self, state: bool) -> str:
         return "held" if state else "free"
@@ -126,15 +123,14 @@ class FencedLock(Model[LeaseState]):
         return LeaseState()
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        if type(as_integer(initial)) is not int:
-            raise ModelError(f"a {self.name} cannot start with {literal(initial)}. Give the token that was in force")
+        is_valid = type(as_integer(initial)) is int
+        require_initial(is_valid, f"a {self.name}", initial, "Give the token that was valid")
         return [(("acquire", None), initial)]
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         return {WHOLE: [_normalize_lease(op) for op in operations]}
 
-    def projections(self, operation: Operation) -> Mapping[Hashable, Operation]:
-        return project_by_partition(self, operation)
+    projections = project_by_partition
 
     def step(self, state: LeaseState, input: Any, output: Any) -> Iterable[LeaseState]:
         f, token = input
@@ -146,11 +142,11 @@ class FencedLock(Model[LeaseState]):
             if output is False:
                 return (state,) if in_force else ()
             return (LeaseState(output, True),) if is_free and output > latest else ()
-        may_be_it = in_force and (token == latest if is_seen else token >= latest and token not in excluded)
-        done = (LeaseState(token, f == "renew"),) if may_be_it else ()
+        may_be_current = in_force and (token == latest if is_seen else token >= latest and token not in excluded)
+        done = (LeaseState(token, f == "renew"),) if may_be_current else ()
         # A refusal says that the token was not in force; that of a lease may have ended just before.
-        others = (state,) if not may_be_it else () if is_seen else (state.without(token),)
-        ended = (LeaseState(token, False),) if may_be_it and self.expires else ()
+        others = (state,) if not may_be_current else () if is_seen else (state.without(token),)
+        ended = (LeaseState(token, False),) if may_be_current and self.expires else ()
         if output is UNKNOWN:
             return (*done, *others, *ended)
         return done if output else (*others, *ended)
@@ -161,7 +157,7 @@ class FencedLock(Model[LeaseState]):
     def describe_operation(self, operation: Operation) -> str:
         f, token = operation.input
         request = f if f == "acquire" else f"{f} {token}"
-        suffix = ", perhaps" if operation.outcome is not Outcome.OK else ""
+        suffix = outcome_suffix(operation)
         if operation.output is UNKNOWN:
             return f"{request}, reply unknown{suffix}"
         if operation.output is False:

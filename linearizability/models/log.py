@@ -11,13 +11,13 @@ from dataclasses import replace
 from typing import Any
 
 from linearizability.fast_check import FastResult, Monitor
-from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
+from linearizability.history import UNKNOWN, HistoryError, Operation
 from linearizability.log.check import check_log
 from linearizability.log.claims import NO_BOUND, Claims, key_of, keys_of
 from linearizability.log.online import Following, FollowingEach
 from linearizability.log.operations import claims_of, is_read_only, messages_read, validate, window_of
-from linearizability.model import WHOLE, Model, ModelError
-from linearizability.models.initial_values import match_keys, match_values
+from linearizability.model import WHOLE, Model, outcome_suffix
+from linearizability.models.initial_values import match_keys, match_values, require_initial
 from linearizability.overrides import built_in
 from linearizability.values import as_key, literal
 
@@ -189,17 +189,14 @@ class Logs(Log):
 
 def _initial_messages(initial: Any) -> Sequence[Any]:
     """Return the initial messages of a log. Raise ``ModelError`` unless they are a list."""
-    if not isinstance(initial, list | tuple):
-        raise ModelError(f"a log cannot start with {literal(initial)}. Give the list of its messages")
-    return initial
+    require_initial(isinstance(initial, list | tuple), "a log", initial, "Give the list of its messages")
+    return list(initial)
 
 
 def initial_appends(initial: Any) -> Sequence[tuple[Any, Any]]:
     """Return the appends that establish the initial messages of several logs. May raise ``ModelError``."""
-    if not isinstance(initial, dict):
-        raise ModelError(
-            f"several logs cannot start with {literal(initial)}. Give an object: a list of messages for each name"
-        )
+    is_valid = isinstance(initial, dict)
+    require_initial(is_valid, "several logs", initial, "Give an object: a list of messages for each name")
     return [
         (("append", [name, message]), position)
         for name, messages in initial.items()
@@ -221,7 +218,7 @@ def describe(operation: Operation) -> str:
     """Describe an operation on one log."""
     f, value = operation.input
     output = operation.output
-    suffix = ", perhaps" if operation.outcome is not Outcome.OK else ""
+    suffix = outcome_suffix(operation)
     if f == "append":
         return f"append {literal(value)}" + (f" at {output}" if type(output) is int else "") + suffix
     if f == "append_if":
@@ -229,7 +226,7 @@ def describe(operation: Operation) -> str:
         if isinstance(output, dict):
             refused = output["refused"]
             return request + (": refused" if refused is None else f": refused at length {refused}")
-        return request + (", outcome unknown" if output is UNKNOWN else f": at {value[0] + 1}") + suffix
+        return request + (", reply unknown" if output is UNKNOWN else f": at {value[0] + 1}") + suffix
     if output is UNKNOWN:
         return f"{f}, reply unknown"
     if f == "size":

@@ -11,9 +11,9 @@ from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
 from linearizability.fast_check import Monitor
-from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
-from linearizability.model import WHOLE, Model, ModelError
-from linearizability.models.initial_values import match_keys, match_values
+from linearizability.history import UNKNOWN, HistoryError, Operation
+from linearizability.model import WHOLE, Model, outcome_suffix
+from linearizability.models.initial_values import match_keys, match_values, require_initial
 from linearizability.models.operation_parsing import is_word, parse_request, reject_reply
 from linearizability.monitors.last_writes import Access, LastWrites
 from linearizability.overrides import built_in
@@ -24,7 +24,7 @@ Values: TypeAlias = frozenset[tuple[Hashable, Hashable]]
 
 Step: TypeAlias = tuple[str, Hashable, Any]
 
-LONG_NAMES = {"r": "read", "w": "write"}
+SYNONYMS = {"r": "read", "w": "write"}
 
 ADVICE = 'Give a list of steps: ["r", key, null] reads a register, ["w", key, value] writes it'
 
@@ -42,10 +42,7 @@ class MultiRegister(Model[Values]):
         return match_keys(match_values(initial, operations), keys)
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        if not isinstance(initial, dict):
-            raise ModelError(
-                f"a multi-register cannot start with {literal(initial)}. Give an object: a value for each key"
-            )
+        require_initial(isinstance(initial, dict), "a multi-register", initial, "Give an object: a value for each key")
         return [(("txn", [["w", key, value]]), None) for key, value in initial.items()]
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
@@ -104,7 +101,7 @@ class MultiRegister(Model[Values]):
             else f"read {literal(key)}: {literal(next(seen, UNKNOWN))}"
             for f, key, value in operation.input[1]
         ]
-        return ", ".join(text) + (", perhaps" if operation.outcome is not Outcome.OK else "")
+        return ", ".join(text) + outcome_suffix(operation)
 
     def describe_state(self, state: Values) -> str:
         return (
@@ -144,7 +141,7 @@ def _steps(value: Any) -> list[Step] | None:
     for step in value:
         if not isinstance(step, list | tuple) or len(step) not in (2, 3):
             return None
-        f = next((f for f in ("r", "w") if is_word(step[0], f) or is_word(step[0], LONG_NAMES[f])), None)
+        f = next((f for f in ("r", "w") if is_word(step[0], f) or is_word(step[0], SYNONYMS[f])), None)
         if f is None or (f == "w" and len(step) == 2):
             return None
         found.append((f, as_key(step[1]), as_value(step[2] if len(step) == 3 else None)))

@@ -20,7 +20,6 @@ from typing import Any
 
 from linearizability.history import FAIL, UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.values import Keyword, as_key, equal, literal
-from linearizability.values import as_value as as_value
 
 ACKNOWLEDGMENTS = 'null, true, "ok", the value that was sent, a positive number, or a version or token such as "v17"'
 
@@ -56,9 +55,7 @@ def is_acknowledgment(output: Any, sent: Any) -> bool:
             for name, value in output.items()
         )
     if isinstance(output, list | tuple):
-        return bool(output) and all(
-            is_acknowledgment(each, sent) for each in output
-        )  # [] may mean that no rows changed
+        return bool(output) and all(is_acknowledgment(each, sent) for each in output)  # [] may mean no rows changed
     if isinstance(output, bytes):
         output = output.decode("latin-1")
     if isinstance(output, str | Keyword):
@@ -72,7 +69,7 @@ def reject_reply(op: Operation, expected: str) -> None:
     if op.outcome is not Outcome.OK:
         return
     raise HistoryError(
-        f"operation {op.index}: {op.input[0]} was answered {literal(op.output)}, which this model does not recognize",
+        f"operation {op.index}: {op.input[0]} returned {literal(op.output)}, which this model does not recognize",
         advice=f"Expected {expected}. Record null for a success, the type fail if the update certainly had "
         "no effect, and info if that is unknown. For the old or the new value, or whether it changed, see --replies",
     )

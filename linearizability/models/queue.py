@@ -18,9 +18,9 @@ from typing import Any, TypeAlias
 
 from linearizability.fast_check import FastResult, Monitor
 from linearizability.fast_paths import history_splitting, unique_priority_queue, unique_queue, unique_stack
-from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
-from linearizability.model import WHOLE, Model, ModelError, State, TrustedPartitions
-from linearizability.models.initial_values import match_values
+from linearizability.history import UNKNOWN, HistoryError, Operation
+from linearizability.model import WHOLE, Model, State, TrustedPartitions, outcome_suffix
+from linearizability.models.initial_values import match_values, require_initial
 from linearizability.models.operation_parsing import parse_request, require_acknowledgment
 from linearizability.monitors.recent_values import RecentValues
 from linearizability.overrides import built_in, overrides_rules
@@ -43,21 +43,19 @@ class Collection(Model[State]):
         return match_values(initial, operations)
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        if not isinstance(initial, list | tuple):
-            raise ModelError(
-                f"a {self.name} cannot start with {literal(initial)}. Give the list of its values, the oldest first"
-            )
+        is_valid = isinstance(initial, list | tuple)
+        require_initial(is_valid, f"a {self.name}", initial, "Give the list of its values, the oldest first")
         return [((self.puts, value), UNKNOWN) for value in initial]
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         rewritten = [self._normalize(op) for op in operations]
-        verbs = (self.puts, self.takes)
-        resets_when_empty = self.resets_when_empty and not overrides_rules(self)
-        parts = (
-            history_splitting.split(rewritten, *verbs)
-            if resets_when_empty and history_splitting.has_repeated_put(rewritten, self.puts)
-            else ()
-        )
+        parts: Sequence[Sequence[Operation]] = ()
+        if (
+            self.resets_when_empty
+            and not overrides_rules(self)
+            and history_splitting.has_repeated_put(rewritten, self.puts)
+        ):
+            parts = history_splitting.split(rewritten, self.puts, self.takes)
         if len(parts) < 2:
             return TrustedPartitions({WHOLE: rewritten})
         return {f"the calls from operation {part[0].index} on": part for part in parts}
@@ -80,14 +78,15 @@ class Collection(Model[State]):
 
     def _normalize(self, op: Operation) -> Operation:
         f, value = parse_request(op.input, (self.puts, self.takes, "peek"), op.index)
-        inside, nothing = (value, op.output) if f == self.puts else (op.output, value)
-        if nothing is None and type(inside) in (int, str):
+        element, other = (value, op.output) if f == self.puts else (op.output, value)
+        if other is None and type(element) in (int, str):
             return op
         output = None
         if f == self.puts:
             if value is None:
                 raise HistoryError(
-                    f"operation {op.index}: {f} has no value", advice="Null is the reply when there is nothing to take"
+                    f"operation {op.index}: {f} has no value",
+                    advice="Null is reserved as the reply of an empty collection",
                 )
             require_acknowledgment(op, value)
             value = as_value(value)
@@ -103,7 +102,7 @@ class Collection(Model[State]):
 
     def describe_operation(self, operation: Operation) -> str:
         f, value = operation.input
-        suffix = ", perhaps" if operation.outcome is not Outcome.OK else ""
+        suffix = outcome_suffix(operation)
         if f == self.puts:
             return f"{f} {literal(value)}{suffix}"
         if f == "empty":
@@ -158,20 +157,20 @@ class Stack(_Sequence):
         return unique_stack.check(self, operations, tick)
 
 
-Counted: TypeAlias = frozenset[tuple[Hashable, int]]
+Multiset: TypeAlias = frozenset[tuple[Hashable, int]]
 
 
 @built_in
-class UnorderedQueue(Collection[Counted]):
+class UnorderedQueue(Collection[Multiset]):
     name = "unordered-queue"
     puts, takes = "enqueue", "dequeue"
     has_order = False
     """Whether ``rank`` distinguishes values."""
 
-    def init(self) -> Counted:
+    def init(self) -> Multiset:
         return frozenset()
 
-    def step(self, state: Counted, input: Any, output: Any) -> Iterable[Counted]:
+    def step(self, state: Multiset, input: Any, output: Any) -> Iterable[Multiset]:
         f, value = input
         if f == self.puts:
             return (state | {(value, _count(state, value) + 1)},)
@@ -186,7 +185,7 @@ class UnorderedQueue(Collection[Counted]):
             return (state,) if candidates else ()
         return tuple(state - {(value, _count(state, value))} for value in candidates)
 
-    def _next_values(self, state: Counted) -> set[Hashable]:
+    def _next_values(self, state: Multiset) -> set[Hashable]:
         """Return the values that may be removed next."""
         ranks = {value: self.rank(value) for value, _ in state}
         least = min(ranks.values())
@@ -196,7 +195,7 @@ class UnorderedQueue(Collection[Counted]):
         """Return the priority of a value; the lowest is removed first."""
         return 0
 
-    def describe_state(self, state: Counted) -> str:
+    def describe_state(self, state: Multiset) -> str:
         return literal(sorted(sorted_for_display(value for value, _ in state), key=self.rank))
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
@@ -230,7 +229,7 @@ class PriorityQueue(UnorderedQueue):
         return content[0] if isinstance(content, list | tuple) and content else content
 
 
-def _count(state: Counted, value: Hashable) -> int:
+def _count(state: Multiset, value: Hashable) -> int:
     """Count the copies of a value. A state holds the pairs (value, 1), (value, 2) and so on."""
     count = 0
     while (value, count + 1) in state:

@@ -12,8 +12,8 @@ from typing import Any
 
 from linearizability.fast_check import FastResult, Monitor
 from linearizability.fast_paths import unique_register
-from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
-from linearizability.model import WHOLE, Model, project_by_partition
+from linearizability.history import UNKNOWN, HistoryError, Operation
+from linearizability.model import OUTCOME_UNKNOWN, WHOLE, Model, outcome_suffix, project_by_partition
 from linearizability.models.initial_values import match_values
 from linearizability.models.operation_parsing import is_word, parse_request, reject_reply, require_acknowledgment
 from linearizability.monitors.last_writes import Access, LastWrites
@@ -42,8 +42,7 @@ class Register(Model[Hashable]):
                 require_acknowledgment(op, value)
         return {WHOLE: operations}
 
-    def projections(self, operation: Operation) -> Mapping[Hashable, Operation]:
-        return project_by_partition(self, operation)
+    projections = project_by_partition
 
     def about(self, operation: Operation) -> tuple[Hashable, int] | None:
         f, value = operation.input
@@ -71,18 +70,18 @@ class Register(Model[Hashable]):
 
     def _access(self, op: Operation) -> Access:
         f, value = op.input
-        return Access(wrote=as_value(value)) if f == "write" else Access(self._needed(op))
+        return Access(wrote=as_value(value)) if f == "write" else Access(self._required_value(op))
 
     def prepares(self, unknown: Operation, other: Operation) -> bool:
         if other.input[0] == "write":
             return False  # it overwrites whatever ``unknown`` did
-        needed = self._needed(other)
+        needed = self._required_value(other)
         if needed is UNKNOWN or unknown.input[0] not in ("write", "cas"):
             return needed is not UNKNOWN
         f, value = unknown.input
         return bool(as_value(value if f == "write" else value[1]) == needed)
 
-    def _needed(self, op: Operation) -> Hashable:
+    def _required_value(self, op: Operation) -> Hashable:
         """Return the only value that allows this reply, or ``UNKNOWN`` if several do."""
         return UNKNOWN if op.output is UNKNOWN or op.input[0] != "read" else as_value(op.output)
 
@@ -91,7 +90,7 @@ class Register(Model[Hashable]):
         unknown = operation.output is UNKNOWN
         if f == "read":
             return "read, reply unknown" if unknown else f"read {literal(operation.output)}"
-        return f"write {literal(value)}" + (", perhaps" if operation.outcome is not Outcome.OK else "")
+        return f"write {literal(value)}" + outcome_suffix(operation)
 
 
 @built_in
@@ -133,14 +132,11 @@ class CasRegister(Register):
             return (as_value(new),) if matches else (state,)
         return (as_value(new),) if matches else ()
 
-    def is_read_only(self, input: Any) -> bool:
-        return bool(input[0] == "read")
-
     def only_reads(self, input: Any, output: Any) -> bool:
         return bool(input[0] == "read" or (input[0] == "cas" and is_mismatch(output)))
 
     def prepares(self, unknown: Operation, other: Operation) -> bool:
-        if other.input[0] in ("read", "write") or self._needed(other) is not UNKNOWN:
+        if other.input[0] in ("read", "write") or self._required_value(other) is not UNKNOWN:
             return super().prepares(unknown, other)
         return True
 
@@ -148,12 +144,12 @@ class CasRegister(Register):
         f, value = op.input
         if f != "cas" or is_mismatch(op.output):
             return super()._access(op)
-        return Access(self._needed(op), as_value(value[1]), op.output is not UNKNOWN)
+        return Access(self._required_value(op), as_value(value[1]), op.output is not UNKNOWN)
 
-    def _needed(self, op: Operation) -> Hashable:
+    def _required_value(self, op: Operation) -> Hashable:
         f, value = op.input
         if f != "cas" or op.output is UNKNOWN or is_mismatch(op.output):
-            return super()._needed(op)
+            return super()._required_value(op)
         return as_value(value[0])
 
     def describe_operation(self, operation: Operation) -> str:
@@ -162,8 +158,8 @@ class CasRegister(Register):
             return super().describe_operation(operation)
         old, new = parse_cas(value)
         if is_mismatch(operation.output):
-            return f"compare-and-set found another value than {literal(old)}"
-        return f"set {literal(old)} to {literal(new)}" + (", perhaps" if operation.output is UNKNOWN else "")
+            return f"compare-and-set found a value other than {literal(old)}"
+        return f"set {literal(old)} to {literal(new)}" + (OUTCOME_UNKNOWN if operation.output is UNKNOWN else "")
 
 
 def is_mismatch(output: Any) -> bool:

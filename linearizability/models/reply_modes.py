@@ -105,8 +105,7 @@ class WithReplies(ModelWrapper):
             for label, part in parts.items()
         }
 
-    def projections(self, operation: Operation) -> Mapping[Hashable, Operation] | None:
-        return project_by_partition(self, operation)
+    projections = project_by_partition
 
     def _with_reply(self, op: Operation, reply: Any) -> Operation:
         """Restore the recorded reply in an operation that the wrapped model rewrote."""

@@ -16,17 +16,17 @@ from itertools import takewhile
 from typing import Any, TypeAlias
 
 from linearizability.fast_check import Contradiction, FastResult, Monitor
-from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
+from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome, by_call
 from linearizability.log.claims import NO_BOUND, NO_POSITION, Append, Claims, Flaw, key_of
 from linearizability.log.content import ContentFault, by_return
 from linearizability.log.contradictions import ANOMALIES, explain_bounds_conflict
 from linearizability.log.operations import is_window
 from linearizability.log.solver import BoundsConflict, Solution, order_of, solve
 from linearizability.log.sparse import PLACEHOLDER, Gap, Window, by_rank
-from linearizability.model import WHOLE, Model, ModelError
-from linearizability.models.initial_values import match_values
+from linearizability.model import WHOLE, Model
+from linearizability.models.initial_values import match_values, require_initial
 from linearizability.models.log import EMPTY, Entries
-from linearizability.monitors.log_lengths import Extent, LogLengths
+from linearizability.monitors.log_lengths import LengthBounds, LogLengths
 from linearizability.overrides import built_in
 from linearizability.values import literal
 from linearizability.verdict import Verdict
@@ -49,12 +49,10 @@ class SparseLog(Model[State]):
         return match_values(initial, operations)
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        if not isinstance(initial, list | tuple) or not all(
+        is_valid = isinstance(initial, list | tuple) and all(
             isinstance(p, list | tuple) and len(p) == 2 for p in initial
-        ):
-            raise ModelError(
-                f"a sparse log cannot start with {literal(initial)}. Give a list of pairs [position, message]"
-            )
+        )
+        require_initial(is_valid, "a sparse log", initial, "Give a list of pairs [position, message]")
         return [(("append", message), position) for position, message in initial]
 
     def step(self, state: State, input: Any, output: Any) -> Iterable[State]:
@@ -70,7 +68,8 @@ class SparseLog(Model[State]):
             yield state
             return
         window = window_of(value, output)
-        inside = [*takewhile(lambda m: m[0] >= window.start, _entries(messages))]
+        entries: Iterator[Any] = messages.backwards()
+        inside = [*takewhile(lambda entry: entry[0] >= window.start, entries)]
         if inside[::-1][: window.limit] == list(window.shown) and (window.as_of is None or window.as_of >= index):
             yield (max(index, window.as_of or 0), messages)  # entries that are not messages advance the index, too
 
@@ -78,7 +77,7 @@ class SparseLog(Model[State]):
         highest = 0
         for op in operations:
             _validate(op)
-            highest = max(highest, _highest(op))
+            highest = max(highest, _highest_position(op))
         return {WHOLE: [replace(op, input=(*op.input, highest + len(operations))) for op in operations]}
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
@@ -98,7 +97,7 @@ class SparseLog(Model[State]):
         return FastResult(Verdict.INVALID, METHOD, contradiction=_contradiction(found, appends, windows))
 
     def new_monitor(self) -> Monitor:
-        return LogLengths(_extents, self.describe_operation)
+        return LogLengths(_length_bounds, self.describe_operation)
 
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
         reported = _parse_operations(operations)
@@ -115,15 +114,15 @@ class SparseLog(Model[State]):
         return False  # a read may reveal that the index has grown
 
 
-def _extents(op: Operation) -> Mapping[Hashable, Extent]:
+def _length_bounds(op: Operation) -> Mapping[Hashable, LengthBounds]:
     """Return the bounds that a reply puts on the last message's position. May raise ``HistoryError``."""
     _validate(replace(op, input=op.input[:2]))
     if op.input[0] == "append":
-        return {WHOLE: Extent(op.output - 1, op.output)} if type(op.output) is int else {}
+        return {WHOLE: LengthBounds(op.output - 1, op.output)} if type(op.output) is int else {}
     window = window_of(op.input[1], op.output)
     last = window.shown[-1][0] if window.shown else 0
-    is_cut = len(window.shown) >= window.limit
-    return {WHOLE: Extent(at_least=last) if is_cut else Extent(max(last, window.start - 1), last)}
+    is_truncated = len(window.shown) >= window.limit
+    return {WHOLE: LengthBounds(at_least=last) if is_truncated else LengthBounds(max(last, window.start - 1), last)}
 
 
 def _parse_operations(operations: Sequence[Operation]) -> tuple[list[Append], list[Window]] | None:
@@ -154,11 +153,6 @@ def _with_positions(order: Sequence[Operation], windows: Sequence[Window]) -> li
     ]
 
 
-def _entries(messages: Entries) -> Iterator[Any]:
-    """Yield (position, message) pairs in reverse order."""
-    return messages.backwards()
-
-
 def _contradiction(found: Any, appends: Sequence[Append], windows: Sequence[Window]) -> Contradiction | None:
     """Convert the solver's finding to a contradiction, or return None to leave that to ``explanation``."""
 
@@ -167,14 +161,14 @@ def _contradiction(found: Any, appends: Sequence[Append], windows: Sequence[Wind
         reporters += [w.op for w in windows if (position, message) in w.shown]
         return min(reporters, key=by_return, default=None)
 
-    def both(one: Operation, other: Operation | None) -> tuple[Operation, ...]:
+    def in_call_order(one: Operation, other: Operation | None) -> tuple[Operation, ...]:
         pair = {op.index: op for op in (one, other) if op is not None}
-        return tuple(sorted(pair.values(), key=lambda op: (op.call, op.index)))
+        return tuple(sorted(pair.values(), key=by_call))
 
     if isinstance(found, Gap):
         op = found.window.op
         text = f"operation {op.index} shows no message at {found.position}, where {literal(found.message)} is"
-        return Contradiction(both(op, first_reporter(found.position, found.message)), text, "gap")
+        return Contradiction(in_call_order(op, first_reporter(found.position, found.message)), text, "gap")
     if isinstance(found, Flaw):
         text = f"operation {found.op.index} got an impossible reply: {found.words}"
         return Contradiction((found.op,), text, "impossible-reply")
@@ -185,7 +179,7 @@ def _contradiction(found: Any, appends: Sequence[Append], windows: Sequence[Wind
             other, text = first_reporter(found.position, found.other), f"{text}, where {literal(found.other)} is"
         elif found.kind == "duplicate":
             other, text = first_reporter(found.elsewhere, found.message), f"{text}, and it is at {found.elsewhere}"
-        return Contradiction(both(found.op, other), text, found.kind)
+        return Contradiction(in_call_order(found.op, other), text, found.kind)
     if isinstance(found, BoundsConflict):
         core, anomaly, _, _ = explain_bounds_conflict(found)
         if all(op.input[0] == "read" or type(op.output) is int for op in core):
@@ -202,11 +196,11 @@ def window_of(value: Any, output: Any) -> Window:
         limit = NO_BOUND if value.get("limit") is None else value["limit"]
     pairs, as_of = (output["messages"], output.get("as_of")) if isinstance(output, dict) else (output, None)
     shown = [(position, key_of(message)) for position, message in pairs]
-    nobody = Operation(0, 0, 0, 0, None)
-    return Window(nobody, start, limit, shown, as_of)
+    placeholder = Operation(0, 0, 0, 0, None)
+    return Window(placeholder, start, limit, shown, as_of)
 
 
-def _highest(op: Operation) -> int:
+def _highest_position(op: Operation) -> int:
     """Return the greatest position that an operation mentions."""
     if op.input[0] == "append":
         return op.output if type(op.output) is int else 0
@@ -239,6 +233,6 @@ def _validate(op: Operation) -> None:
     if not is_valid:
         raise HistoryError(
             f"operation {op.index}: {f} {literal(value)} has the reply {literal(output)}",
-            advice='An append is answered with a position or null. A read asks null or {"from": k, "limit": l}, and is '
-            "answered with pairs [position, message], perhaps with an as_of",
+            advice='An append returns a position or null. A read takes null or {"from": k, "limit": l}, and '
+            "returns pairs [position, message], optionally with as_of",
         )

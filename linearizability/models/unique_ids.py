@@ -11,33 +11,31 @@ from typing import Any, TypeAlias
 
 from linearizability.fast_check import OPERATIONS_PER_TICK, Contradiction, FastResult
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
-from linearizability.model import WHOLE, Model, ModelError
-from linearizability.models.initial_values import match_values
+from linearizability.model import WHOLE, Model
+from linearizability.models.initial_values import match_values, require_initial
 from linearizability.models.operation_parsing import parse_request
 from linearizability.overrides import built_in
 from linearizability.values import as_value, literal
 from linearizability.verdict import Verdict
 
-Given: TypeAlias = frozenset[Hashable]
+Issued: TypeAlias = frozenset[Hashable]
 
 
 @built_in
-class UniqueIds(Model[Given]):
+class UniqueIds(Model[Issued]):
     """The state is the set of all identifiers so far."""
 
     name = "unique-ids"
 
-    def init(self) -> Given:
+    def init(self) -> Issued:
         return frozenset()
 
     def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
         return match_values(initial, operations)
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        if not isinstance(initial, list | tuple):
-            raise ModelError(
-                f"unique-ids cannot start with {literal(initial)}. Give the list of the identifiers in use"
-            )
+        is_valid = isinstance(initial, list | tuple)
+        require_initial(is_valid, "unique-ids", initial, "Give the list of the identifiers in use")
         return [(("generate", None), identifier) for identifier in initial]
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
@@ -46,7 +44,7 @@ class UniqueIds(Model[Given]):
     def about(self, operation: Operation) -> tuple[Hashable, int]:
         return as_value(operation.output), 0
 
-    def step(self, state: Given, input: Any, output: Any) -> Iterable[Given]:
+    def step(self, state: Issued, input: Any, output: Any) -> Iterable[Issued]:
         if output is UNKNOWN:
             return (state,)  # an unseen identifier conflicts with none
         return () if output in state else (state | {output},)
@@ -60,7 +58,7 @@ class UniqueIds(Model[Given]):
                 continue
             before = first.setdefault(op.output, op)
             if before is not op:
-                text = f"the identifier {literal(op.output)} was given out twice"
+                text = f"the identifier {literal(op.output)} was issued twice"
                 return FastResult(Verdict.INVALID, self.name, contradiction=Contradiction((before, op), text))
         certain = [op for op in operations if op.outcome is Outcome.OK]
         return FastResult(Verdict.VALID, self.name, certain, is_replayed=True)

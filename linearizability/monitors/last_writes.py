@@ -40,7 +40,7 @@ Latest: TypeAlias = tuple[tuple[Operation, Hashable], ...]
 
 
 @dataclass(slots=True)
-class _Value:
+class _ValueState:
     """What is known of the writes of one value to one register."""
 
     last: Operation | None = None  # the latest operation by whose return a write had taken effect
@@ -57,7 +57,7 @@ class LastWrites:
         self._accesses = accesses
         self._initial = initial
         self._describe = describe
-        self._values: dict[tuple[Hashable, Hashable], _Value] = {}
+        self._values: dict[tuple[Hashable, Hashable], _ValueState] = {}
         self._latest: dict[Hashable, Latest] = {}
         self._open: dict[int, tuple[Mapping[Hashable, Access], dict[Hashable, Latest]]] = {}
         self._found: Contradiction | None = None
@@ -71,13 +71,15 @@ class LastWrites:
         self._open[operation.index] = accesses, {key: self._latest.get(key, ()) for key in accesses}
         for key, access in accesses.items():
             if access.wrote is not UNKNOWN:
-                self._of(key, access.wrote).open += 1
+                self._value_state(key, access.wrote).open += 1
 
     def ended(self, operation: Operation) -> None:
         if self._is_stopped:
             return
-        announced, before = self._open.pop(operation.index)
-        written = [self._of(key, access.wrote) for key, access in announced.items() if access.wrote is not UNKNOWN]
+        at_call, before = self._open.pop(operation.index)
+        written = [
+            self._value_state(key, access.wrote) for key, access in at_call.items() if access.wrote is not UNKNOWN
+        ]
         for value in written:
             value.open -= 1
         if operation.outcome is not Outcome.FAIL:
@@ -92,18 +94,20 @@ class LastWrites:
     def contradiction(self, tick: Callable[[], None]) -> Contradiction | None:
         return self._found
 
-    def _of(self, key: Hashable, value: Hashable) -> _Value:
+    def _value_state(self, key: Hashable, value: Hashable) -> _ValueState:
         known = self._values.get((key, value))
         if known is None:
-            known = self._values[key, value] = _Value(is_initial=value == self._initial)
+            known = self._values[key, value] = _ValueState(is_initial=value == self._initial)
         return known
 
     def _apply(self, op: Operation, key: Hashable, access: Access, before: Latest) -> None:
         found, wrote, is_certain = access
         if op.outcome is OK and found is not UNKNOWN:
-            self._check_read(self._of(key, found), op, next((other for other, left in before if left != found), None))
+            self._check_read(
+                self._value_state(key, found), op, next((other for other, left in before if left != found), None)
+            )
         if wrote is not UNKNOWN:
-            value = self._of(key, wrote)
+            value = self._value_state(key, wrote)
             if op.ret is None:
                 value.lost += 1
             else:
@@ -113,14 +117,14 @@ class LastWrites:
             first, *rest = sorted([*self._latest.get(key, ()), (op, left)], key=lambda each: -each[0].call)
             self._latest[key] = (first, *[each for each in rest if each[1] != first[1]][:1])
 
-    def _check_read(self, value: _Value, read: Operation, between: Operation | None) -> None:
+    def _check_read(self, value: _ValueState, read: Operation, between: Operation | None) -> None:
         """Check a read of ``value``, or defer it. ``between`` completed before the read, with another value."""
         last = value.last
         if between is None:
-            is_there = value.is_initial or last is not None
+            is_available = value.is_initial or last is not None
         else:
-            is_there = last is not None and (last.ret or 0) >= between.call
-        if is_there:
+            is_available = last is not None and (last.ret or 0) >= between.call
+        if is_available:
             return
         if value.open:
             value.waiting.append((read, between))
@@ -130,15 +134,13 @@ class LastWrites:
         elif self._found is None:
             self._found, self._is_stopped = self._stale_read(read, between, value), True
 
-    def _stale_read(self, read: Operation, between: Operation | None, value: _Value) -> Contradiction:
+    def _stale_read(self, read: Operation, between: Operation | None, value: _ValueState) -> Contradiction:
         if between is None or (value.last is None and not value.is_initial):
-            return Contradiction(
-                (read,), f"{name_operation(read, self._describe)} found a value that nobody had written"
-            )
-        since = "the beginning" if value.last is None else name_operation(value.last, self._describe)
+            return Contradiction((read,), f"{name_operation(read, self._describe)} read a value that was never written")
+        since = "the initial state" if value.last is None else name_operation(value.last, self._describe)
         text = (
             f"{name_operation(read, self._describe)} found the value of {since}, but "
-            f"{name_operation(between, self._describe)} had come in between, and no write is left to restore it"
+            f"{name_operation(between, self._describe)} completed in between, and no other write can restore that value"
         )
         operations = [op for op in (value.last, between, read) if op is not None]
         return Contradiction(tuple(sorted(operations, key=by_call)), text)
@@ -187,25 +189,25 @@ class StringAppends:
 
     def ended(self, operation: Operation) -> None:
         self._values.ended(operation)
-        key, announced, before = self._open.pop(operation.index)
-        if announced is not UNKNOWN:
-            key.open[announced] -= 1
+        key, at_call, before = self._open.pop(operation.index)
+        if at_call is not UNKNOWN:
+            key.open[at_call] -= 1
         if operation.outcome is Outcome.FAIL:
             return
         _, access = self._parts(operation)
         if isinstance(access, str):
-            self._note(key, "append", operation, access)
+            self._record_last(key, "append", operation, access)
             return
         found, wrote, is_certain = access
         if isinstance(found, str) and operation.outcome is OK:
             self._check_read(key, operation, found, before)
-            self._note(key, "read", operation, found)
+            self._record_last(key, "read", operation, found)
         if isinstance(wrote, str):
             key.until[wrote] = max(
                 key.until.get(wrote, -math.inf), math.inf if operation.ret is None else operation.ret
             )
             if is_certain:
-                self._note(key, "put", operation, wrote)
+                self._record_last(key, "put", operation, wrote)
 
     def contradiction(self, tick: Callable[[], None]) -> Contradiction | None:
         return self._values.contradiction(tick) or self._found
@@ -214,7 +216,7 @@ class StringAppends:
         name, access = self._parts(op)
         return None if isinstance(access, str) else {name: access}
 
-    def _note(self, key: _Key, kind: str, op: Operation, text: str) -> None:
+    def _record_last(self, key: _Key, kind: str, op: Operation, text: str) -> None:
         if op.outcome is OK and (kind not in key.last or key.last[kind][0].call <= op.call):
             key.last[kind] = op, text
 
@@ -222,10 +224,8 @@ class StringAppends:
         for kind, (earlier, text) in before.items():
             if self._found is not None or (text in reply if kind == "append" else reply.startswith(text)):
                 continue
-            beginnings = (reply[:length] for length in key.lengths if length <= len(reply))
-            if not any(key.open[put] or key.until.get(put, -math.inf) >= earlier.call for put in beginnings):
+            prefixes = (reply[:length] for length in key.lengths if length <= len(reply))
+            if not any(key.open[put] or key.until.get(put, -math.inf) >= earlier.call for put in prefixes):
                 first, second = name_operation(earlier, self._describe), name_operation(read, self._describe)
-                message = (
-                    f"{second} found nothing of {first}, which had ended before, and no put since can be the cause"
-                )
+                message = f"{second} does not reflect {first}, which completed earlier, and no later put explains that"
                 self._found = Contradiction((earlier, read), message)

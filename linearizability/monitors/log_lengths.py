@@ -16,7 +16,7 @@ from linearizability.history import OK, UNKNOWN, Operation
 from linearizability.values import name_operation
 
 
-class Extent(NamedTuple):
+class LengthBounds(NamedTuple):
     """The bounds that a reply puts on a log's last position: ``at_most`` before it and ``at_least`` after it."""
 
     at_most: float = math.inf
@@ -24,12 +24,14 @@ class Extent(NamedTuple):
 
 
 class LogLengths:
-    """Monitors log lengths. ``extents`` returns the bounds that a known reply puts on each log."""
+    """Monitors log lengths. ``length_bounds`` returns the bounds that a known reply puts on each log."""
 
     def __init__(
-        self, extents: Callable[[Operation], Mapping[Hashable, Extent]], describe: Callable[[Operation], str]
+        self,
+        length_bounds: Callable[[Operation], Mapping[Hashable, LengthBounds]],
+        describe: Callable[[Operation], str],
     ) -> None:
-        self._extents, self._describe = extents, describe
+        self._length_bounds, self._describe = length_bounds, describe
         self._reached: dict[Hashable, list[tuple[int, int, Operation]]] = {}  # (return, length, operation)
         self._found: Contradiction | None = None
 
@@ -39,18 +41,18 @@ class LogLengths:
     def ended(self, operation: Operation) -> None:
         if operation.outcome is not OK or operation.ret is None or operation.output is UNKNOWN:
             return
-        for name, extent in self._extents(operation).items():
+        for name, extent in self._length_bounds(operation).items():
             reached = self._reached.setdefault(name, [])
             earlier = bisect_left(reached, operation.call, key=itemgetter(0))
             if earlier and reached[earlier - 1][1] > extent.at_most and self._found is None:
-                self._found = self._shrank(*reached[earlier - 1][1:], operation)
+                self._found = self._shrunk_log(*reached[earlier - 1][1:], operation)
             if extent.at_least > (reached[-1][1] if reached else 0):
                 reached.append((operation.ret, extent.at_least, operation))
 
     def contradiction(self, tick: Callable[[], None]) -> Contradiction | None:
         return self._found
 
-    def _shrank(self, position: int, first: Operation, later: Operation) -> Contradiction:
+    def _shrunk_log(self, position: int, first: Operation, later: Operation) -> Contradiction:
         one, other = name_operation(first, self._describe), name_operation(later, self._describe)
-        text = f"{one} shows that the log had come to {position}; {other} was called afterwards and found it shorter"
+        text = f"{one} shows that the log had reached position {position}, but the later {other} found it shorter"
         return Contradiction((first, later), text)

@@ -77,6 +77,8 @@ class ValueWindow:
 
 
 class RecentValues:
+    """Monitors a collection by running the fast check of ``model`` on a ``ValueWindow``."""
+
     def __init__(self, model: Model[Any]) -> None:
         self._model = model
         self._window = ValueWindow(model)
@@ -111,5 +113,5 @@ class RecentValues:
             tick()  # the deadline is the caller's
             return 0.0
 
-        reason = explain_violation(self._model, violation, Limits(clock, math.inf), explain=True)
-        return Contradiction(reason.core, reason.words, reason.anomaly, is_minimal=reason.core_is_minimal)
+        finding = explain_violation(self._model, violation, Limits(clock, math.inf), explain=True)
+        return Contradiction(finding.core, finding.reason, finding.anomaly, is_minimal=finding.core_is_minimal)

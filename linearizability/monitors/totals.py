@@ -32,7 +32,7 @@ class Effect(NamedTuple):
     is_complete: bool = False
 
 
-class Floor(NamedTuple):
+class LowerBound(NamedTuple):
     """A lower bound of a flow, and the last reply that raised it."""
 
     amount: float = 0
@@ -48,11 +48,11 @@ class _Flow:
     reached: float = 0
     reply: Operation | None = None
 
-    def floor(self) -> Floor:
-        return Floor(max(self.done + self.used, self.reached), self.reply)
+    def lower_bound(self) -> LowerBound:
+        return LowerBound(max(self.done + self.used, self.reached), self.reply)
 
-    def reach(self, amount: float, reply: Operation) -> None:
-        if amount > self.floor().amount:
+    def raise_bound(self, amount: float, reply: Operation) -> None:
+        if amount > self.lower_bound().amount:
             self.reached, self.reply = amount, reply
         self.used = max(self.used, amount - self.done - self.open)
 
@@ -77,32 +77,35 @@ class Totals:
         self._describe = describe
         self._name = name
         self._flows: dict[Hashable, tuple[_Flow, _Flow]] = {}  # (added, subtracted)
-        self._open: dict[int, tuple[Effect, dict[Hashable, tuple[Floor, Floor]]]] = {}
+        self._open: dict[int, tuple[Effect, dict[Hashable, tuple[LowerBound, LowerBound]]]] = {}
         self._found: Contradiction | None = None
 
     def called(self, operation: Operation) -> None:
         effect, names = self._effect_of(operation), self._looks_at(operation)
-        flows = self._flows if names is None else {name: self._of(name) for name in names}
-        self._open[operation.index] = effect, {name: (up.floor(), down.floor()) for name, (up, down) in flows.items()}
+        flows = self._flows if names is None else {name: self._flows_of(name) for name in names}
+        self._open[operation.index] = (
+            effect,
+            {name: (up.lower_bound(), down.lower_bound()) for name, (up, down) in flows.items()},
+        )
         for name, amount in effect.changes:
-            flow = self._of(name)[amount < 0]
+            flow = self._flows_of(name)[amount < 0]
             flow.requested += abs(amount)
             flow.open += abs(amount)
 
     def ended(self, operation: Operation) -> None:
-        announced, floors = self._open.pop(operation.index)
+        at_call, lower_bounds = self._open.pop(operation.index)
         effect = Effect() if operation.outcome is Outcome.FAIL else self._effect_of(operation)
-        for name, amount in announced.changes:
-            flow = self._of(name)[amount < 0]
+        for name, amount in at_call.changes:
+            flow = self._flows_of(name)[amount < 0]
             flow.requested -= abs(amount)
             flow.open -= abs(amount)
         is_done = operation.outcome is OK and effect.is_certain
         if operation.outcome is OK:
-            others = dict.fromkeys(floors, (0, 0)) if effect.is_complete else {}
+            others = dict.fromkeys(lower_bounds, (0, 0)) if effect.is_complete else {}
             for name, (least, most) in {**others, **effect.found}.items():
-                self._check_reply(operation, name, least, most, floors.get(name, (Floor(), Floor())))
+                self._check_reply(operation, name, least, most, lower_bounds.get(name, (LowerBound(), LowerBound())))
         for name, amount in effect.changes:
-            flow = self._of(name)[amount < 0]
+            flow = self._flows_of(name)[amount < 0]
             flow.requested += abs(amount)
             flow.done += abs(amount) if is_done else 0
 
@@ -111,33 +114,33 @@ class Totals:
 
     def range_of(self, operation: Operation, name: Hashable) -> tuple[float, float]:
         """Return the bounds of a total since a pending operation was called, excluding that operation's own changes."""
-        announced, floors = self._open[operation.index]
-        (up, down), (added, taken) = self._of(name), floors[name]
-        own = [amount for other, amount in announced.changes if other == name]
+        at_call, lower_bounds = self._open[operation.index]
+        (up, down), (added, taken) = self._flows_of(name), lower_bounds[name]
+        own = [amount for other, amount in at_call.changes if other == name]
         own_up, own_down = sum(max(amount, 0) for amount in own), sum(max(-amount, 0) for amount in own)
         return added.amount - (down.requested - own_down), up.requested - own_up - taken.amount
 
-    def _of(self, name: Hashable) -> tuple[_Flow, _Flow]:
+    def _flows_of(self, name: Hashable) -> tuple[_Flow, _Flow]:
         if name not in self._flows:
             self._flows[name] = _Flow(), _Flow()
         return self._flows[name]
 
     def _check_reply(
-        self, op: Operation, name: Hashable, least: float, most: float, floors: tuple[Floor, Floor]
+        self, op: Operation, name: Hashable, least: float, most: float, lower_bounds: tuple[LowerBound, LowerBound]
     ) -> None:
-        (up, down), (added, taken) = self._of(name), floors
+        (up, down), (added, taken) = self._flows_of(name), lower_bounds
         highest, lowest = up.requested - taken.amount, added.amount - down.requested
         if least > highest:
             reported = f"{least}" if least == most else f"at least {least}"
-            self._refute(op, f"{self._name(name)} was {reported}", f"at most {highest}", taken.reply)
+            self._record_violation(op, f"{self._name(name)} was {reported}", f"at most {highest}", taken.reply)
         elif most < lowest:
             reported = f"{most}" if least == most else f"at most {most}"
-            self._refute(op, f"{self._name(name)} was {reported}", f"at least {lowest}", added.reply)
+            self._record_violation(op, f"{self._name(name)} was {reported}", f"at least {lowest}", added.reply)
         else:
-            up.reach(least + taken.amount, op)
-            down.reach(added.amount - most, op)
+            up.raise_bound(least + taken.amount, op)
+            down.raise_bound(added.amount - most, op)
 
-    def _refute(self, op: Operation, reported: str, bound: str, earlier: Operation | None) -> None:
+    def _record_violation(self, op: Operation, reported: str, bound: str, earlier: Operation | None) -> None:
         if self._found is not None:
             return
         since = (
@@ -146,7 +149,7 @@ class Totals:
             else f"{name_operation(earlier, self._describe)} and the other calls so far"
         )
         text = (
-            f"{name_operation(op, self._describe)} says that {reported}. But by {since} it was {bound}, "
+            f"{name_operation(op, self._describe)} reports that {reported}, but according to {since} it was {bound}, "
             "whatever the outcome of the pending calls and of those without a reply"
         )
         operations = sorted([op] if earlier is None else [earlier, op], key=by_call)

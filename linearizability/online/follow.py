@@ -11,13 +11,12 @@ import enum
 import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from types import TracebackType
 from typing import Any
 
 from linearizability import formats
 from linearizability.checker import check
 from linearizability.formats import FORMATS, HEAD_BYTES, recognised, unknown_format
-from linearizability.formats.reader import GZIP_MAGIC, UTF_8_BOM, UTF_16_BOMS, Reader, encoding_error
+from linearizability.formats.reader import GZIP_MAGIC, UTF_8_BOM, UTF_16_BOMS, RecordReader, encoding_error
 from linearizability.history import History, HistoryError, Operation
 from linearizability.misread_warnings import add_warnings
 from linearizability.model import Model
@@ -32,7 +31,7 @@ IDLE_POLLS = 6
 """Polls without growth until the recorder counts as idle: half a second, longer than ``watcher.PAUSE_S``."""
 
 
-class End(enum.StrEnum):
+class StopReason(enum.StrEnum):
     """The reason why following ended."""
 
     VIOLATION = "violation"
@@ -46,37 +45,37 @@ def follow(
     format: str | None = None,
     *,
     deadline_s: float | None = None,
-    began: Callable[[], None] = lambda: None,
+    on_start: Callable[[], None] = lambda: None,
     clock: Callable[[], float] = time.monotonic,
     sleep: Callable[[float], None] = time.sleep,
     initial: Any = None,
-    waiting: Callable[[str], None] = lambda reason: None,
-) -> tuple[History, Result, End]:
+    on_wait: Callable[[str], None] = lambda reason: None,
+) -> tuple[History, Result, StopReason]:
     """Follow the file, and return the history read, its result, and why following ended.
 
-    ``deadline_s`` limits each check, not the total time; ``initial`` is as for ``check``. After the callback ``began``,
-    ``KeyboardInterrupt`` ends following instead of propagating; a second one, during the final check, propagates.
-    ``waiting`` gets a message whenever a verdict must wait for more records. Errors are those of ``formats.read`` and
-    ``check``.
+    ``deadline_s`` limits each check, not the total time; ``initial`` is as for ``check``. After the callback
+    ``on_start``, ``KeyboardInterrupt`` ends following instead of propagating; a second one, during the final check,
+    propagates. ``on_wait`` gets a message whenever a verdict must wait for more records. Errors are those of
+    ``formats.read`` and ``check``.
     """
     with Tail(path, format) as tail:
         watcher = Watcher(model, deadline_s, clock, initial)
         try:
-            began()
-            end = _poll(tail, watcher, sleep, waiting)
+            on_start()
+            end = _poll(tail, watcher, sleep, on_wait)
         except KeyboardInterrupt:
-            end = End.INTERRUPT
-        recorded = tail.history() if end is not End.INTERRUPT else _reread(path, format, tail.offset)
-        if recorded is None:  # no format was recognised so far: read the whole file, or raise its error
+            end = StopReason.INTERRUPT
+        recorded = tail.history() if end is not StopReason.INTERRUPT else _reread(path, format, tail.offset)
+        if recorded is None:  # no format was recognized so far: read the whole file, or raise its error
             recorded = formats.read(path, format)
-        if end is not End.VIOLATION:
+        if end is not StopReason.VIOLATION:
             operations = recorded.operations or recorded.failed
             return recorded, check(model, operations, deadline_s=deadline_s, initial=initial), end
     # The recorded form of an initial key or value may appear late, and the violation may be due to that alone.
     matched = None if initial is None else model.match_initial(initial, recorded.operations)
     if not equal(matched, initial):
         return follow(
-            model, path, format, deadline_s=deadline_s, clock=clock, sleep=sleep, initial=matched, waiting=waiting
+            model, path, format, deadline_s=deadline_s, clock=clock, sleep=sleep, initial=matched, on_wait=on_wait
         )
     return recorded, add_warnings(model, recorded.operations, watcher.verdict(recorded)), end
 
@@ -84,15 +83,15 @@ def follow(
 class _Stop(BaseException):
     """Aborts a search past the handlers for model errors. If ``end`` is None, its cause is a read error."""
 
-    def __init__(self, end: End | None) -> None:
+    def __init__(self, end: StopReason | None) -> None:
         self.end = end
 
 
-def _poll(tail: Tail, watcher: Watcher, sleep: Callable[[float], None], waiting: Callable[[str], None]) -> End:
+def _poll(tail: Tail, watcher: Watcher, sleep: Callable[[float], None], on_wait: Callable[[str], None]) -> StopReason:
     def read_more() -> None:
         try:
             tail.read()
-            end = _read_lines(tail, watcher, waiting)
+            end = _read_lines(tail, watcher, on_wait)
         except Exception as error:
             raise _Stop(None) from error
         if end is not None:
@@ -102,23 +101,23 @@ def _poll(tail: Tail, watcher: Watcher, sleep: Callable[[float], None], waiting:
     idle_polls = 0
     while True:
         idle_polls = 0 if tail.read() else idle_polls + 1
-        if (end := _read_lines(tail, watcher, waiting)) is not None:
+        if (end := _read_lines(tail, watcher, on_wait)) is not None:
             return end
         try:
             if watcher.is_due() and watcher.is_violated(tail.history):
-                return End.VIOLATION
+                return StopReason.VIOLATION
         except _Stop as ended:
             if ended.end is None:
                 raise ended.__cause__ or ended from None
             return ended.end
         if idle_polls == IDLE_POLLS:
             for reason in filter(None, (watcher.check_while_idle(tail.history), tail.incomplete_reason())):
-                waiting(reason)
+                on_wait(reason)
         elif idle_polls:
             sleep(POLL_S)
 
 
-def _read_lines(tail: Tail, watcher: Watcher, waiting: Callable[[str], None]) -> End | None:
+def _read_lines(tail: Tail, watcher: Watcher, on_wait: Callable[[str], None]) -> StopReason | None:
     """Pass the new lines to the watcher. Return the reason to stop following, if any."""
     was_ordered = not watcher.unordered_line
     try:
@@ -129,15 +128,15 @@ def _read_lines(tail: Tail, watcher: Watcher, waiting: Callable[[str], None]) ->
         if watcher.contradiction is None:
             raise
     if watcher.contradiction is not None:
-        return End.VIOLATION
+        return StopReason.VIOLATION
     if tail.is_over:
-        return End.MARK
+        return StopReason.MARK
     if was_ordered and watcher.unordered_line:
-        waiting(
-            f"time goes backwards in line {watcher.unordered_line}, so a later line could explain any reply: "
+        on_wait(
+            f"time goes backward in line {watcher.unordered_line}, so a later line could explain any reply: "
             "the verdict waits for the end-of-run mark or Ctrl-C"
         )
-    return End.VIOLATION if watcher.is_refuted() else None
+    return StopReason.VIOLATION if watcher.has_contradiction() else None
 
 
 def _reread(path: Path, format: str | None, size_bytes: int) -> History | None:
@@ -161,7 +160,7 @@ class Tail:
             raise unknown_format(format)
         self.source = str(path)
         self._file = path.open("rb")
-        self._reader: Reader | None = FORMATS[format].reader(self.source) if format is not None else None
+        self._reader: RecordReader | None = FORMATS[format].reader(self.source) if format is not None else None
         self._buffer = b""
         self.offset = 0  # bytes
         self._line = 0
@@ -169,7 +168,7 @@ class Tail:
     def __enter__(self) -> Tail:
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
+    def __exit__(self, *error: object) -> None:
         self._file.close()
 
     @property
@@ -187,7 +186,7 @@ class Tail:
         if not self._buffer.strip():
             return ""
         if self._reader is None and b"\n" in self._buffer:
-            return "the format is not recognised yet: waiting for the first record"
+            return "the format is not recognized yet: waiting for the first record"
         return f"line {self._line + 1} is not read yet: waiting for its newline"
 
     def read(self) -> bool:

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Sequence
 from contextlib import suppress
-from typing import Any, NamedTuple
+from typing import Any, TypeAlias
 
 from linearizability.history import UNKNOWN, Operation, Outcome
 from linearizability.limits import Exhausted, Limits
@@ -57,21 +57,19 @@ EXHAUSTIVE_BUDGET = 200_000
 EXPLANATION_BUDGET = 8_000
 """Work units for each of four attempts to find the states before a violation, which delay the verdict."""
 
-UNLIMITED = 1 << 62
-
 UNITS_PER_STEP = 5
 """Work units for a model step. A configuration costs one unit, and so does a call of ``Model.prepares``."""
 
 
 class WorkBudget(Limits):
-    """Limits a search to the work units that are ``left``, and calls ``on_work`` whenever some are spent."""
+    """Limits a search to the work units that are ``remaining``, and calls ``on_work`` whenever some are spent."""
 
     def __init__(self, on_work: Callable[[], object] = lambda: None) -> None:
         super().__init__(lambda: 0.0, None, max_bytes=None)
-        self.left = MAX_CHECKPOINT_CREDIT
+        self.remaining = MAX_CHECKPOINT_CREDIT
         self._on_work = on_work
 
-    def claim(self) -> None:
+    def count_configuration(self) -> None:
         self._spend(1)
 
     def tick(self) -> None:
@@ -79,19 +77,18 @@ class WorkBudget(Limits):
 
     def _spend(self, units: int) -> None:
         self._on_work()
-        self.left -= units
-        if self.left < 0:
+        self.remaining -= units
+        if self.remaining < 0:
             raise Exhausted("too many orders explain the history")
 
 
 NO_BUDGET = WorkBudget()
 
+NO_LIMITS = Limits(lambda: 0.0, max_bytes=None)
+"""For explaining an order, which is short."""
 
-class Counterexample(NamedTuple):
-    """The state before a violation, and the retained operations."""
-
-    before: StateBefore
-    operations: list[Operation]
+Counterexample: TypeAlias = tuple[StateBefore, list[Operation]]
+"""The state before a violation, and the retained operations."""
 
 
 class IncrementalCheck:
@@ -127,7 +124,7 @@ class IncrementalCheck:
             called = self._open.pop(index)
             if operation.ret is not None or operation.output is not UNKNOWN or operation.outcome is Outcome.FAIL:
                 self._processed = min(self._processed, called)  # otherwise it was already treated as unknown
-            if _returns(operation):
+            if _has_return(operation):
                 self._events.append((index, True))
         else:
             return  # it was pending for too long
@@ -151,9 +148,9 @@ class IncrementalCheck:
         allowed = min(self._credit, CHECKPOINT_BUDGET)
         if not self._advance(settled, end, allowed):
             return True
-        self._credit -= allowed - self._limits.left
+        self._credit -= allowed - self._limits.remaining
         self._processed = end
-        self._forget()
+        self._trim()
         if self._checkpoints == [(0, None)]:
             self._limits = NO_BUDGET  # there may be very many partitions of a few operations
         return False
@@ -161,8 +158,8 @@ class IncrementalCheck:
     def _finds_order_quickly(self, checkpoint: tuple[int, Frontier | None], end: int) -> bool:
         """Return whether a short search finds an order from this checkpoint to the event ``end``."""
         start, frontier = self._frontier_at(checkpoint)
-        since = _called(self._between(start, end))
-        self._limits.left = QUICK_BUDGET + QUICK_BUDGET_PER_CALL * len(since)
+        since = _calls_in(self._events_between(start, end))
+        self._limits.remaining = QUICK_BUDGET + QUICK_BUDGET_PER_CALL * len(since)
         with suppress(Exhausted):
             search = ResumedSearch(frontier, since, self._limits)
             search.run(UNLIMITED_MOVES)
@@ -178,10 +175,12 @@ class IncrementalCheck:
     def _has_order(self, end: int) -> bool:
         """Return whether any order leads from the last checkpoint to the event ``end``. May raise ``Exhausted``."""
         start, frontier = self._frontier_at(self._checkpoints[-1])
-        self._limits.left = EXHAUSTIVE_BUDGET
-        return ResumedSearch(frontier, _called(self._between(start, end)), self._limits, UNLIMITED).run_up_to()
+        self._limits.remaining = EXHAUSTIVE_BUDGET
+        return ResumedSearch(
+            frontier, _calls_in(self._events_between(start, end)), self._limits, UNLIMITED_MOVES
+        ).run_up_to()
 
-    def _between(self, start: int, end: int) -> list[tuple[Operation, bool]]:
+    def _events_between(self, start: int, end: int) -> list[tuple[Operation, bool]]:
         """Return the events in this range with the latest form of their operations, without failed ones."""
         events = self._events[start - self._first : end - self._first]
         reported = [(self._operations[index], is_return) for index, is_return in events]
@@ -189,23 +188,23 @@ class IncrementalCheck:
 
     def _advance(self, settled: int, end: int, allowed: int) -> bool:
         """Make checkpoints up to the event ``settled`` within a budget. Return False if that reveals a violation."""
-        self._limits.left = allowed
-        while settled - self._checkpoints[-1][0] >= STRIDE and self._limits.left > 0:
+        self._limits.remaining = allowed
+        while settled - self._checkpoints[-1][0] >= STRIDE and self._limits.remaining > 0:
             start, frontier = self._frontier_at(self._checkpoints[-1])
             returns = [position for position in range(start, settled) if self._events[position - self._first][1]]
-            search = ResumedSearch(frontier, _called(self._between(start, end)), self._limits, len(returns))
+            search = ResumedSearch(frontier, _calls_in(self._events_between(start, end)), self._limits, len(returns))
             try:
                 if not search.run_up_to():
                     return False
             except Exhausted:
                 pass
-            count, found = search.narrow()
+            count, found = search.checkpoint()
             if not count:
                 if end - start > MAX_CHECKPOINT_LAG:
                     raise Exhausted("too many orders explain the history")
                 break
             position = returns[count - 1] + 1
-            self._checkpoints.append((position, frontier.moved(self._between(start, position), found)))
+            self._checkpoints.append((position, frontier.advanced(self._events_between(start, position), found)))
         return True
 
     def _frontier_at(self, checkpoint: tuple[int, Frontier | None], *, is_lazy: bool = True) -> tuple[int, Frontier]:
@@ -234,7 +233,7 @@ class IncrementalCheck:
             frontier.called(op)
         return False
 
-    def _forget(self) -> None:
+    def _trim(self) -> None:
         """Drop the events that will not be processed again."""
         end = self._processed
         while self._open and end - next(iter(self._open.values())) > MAX_PENDING_EVENTS:
@@ -248,7 +247,7 @@ class IncrementalCheck:
         del self._checkpoints[:passed]
         first = self._checkpoints[0][0]
         for index, is_return in self._events[: first - self._first]:
-            if is_return or not _returns(self._operations[index]):
+            if is_return or not _has_return(self._operations[index]):
                 del self._operations[index]
         del self._events[: first - self._first]
         self._first = first
@@ -257,16 +256,16 @@ class IncrementalCheck:
         """Return the counterexample for the violation that ``is_violated`` found."""
         for checkpoint in (self._checkpoints[0], self._checkpoints[-1]):
             for is_lazy in (False, True):  # all states, if they are not too many
-                self._limits.left = EXPLANATION_BUDGET
+                self._limits.remaining = EXPLANATION_BUDGET
                 with suppress(Exhausted):
                     found = self._counterexample_from(checkpoint, is_lazy)
                     if found is not None:
                         return found
         start, frontier = self._frontier_at(self._checkpoints[-1])
-        events = self._between(start, self._first + len(self._events))
-        self._limits.left = UNLIMITED
-        order, offending = ResumedSearch(frontier, _called(events), self._limits).furthest(QUICK_BUDGET)
-        return self._build_counterexample(frontier, order, (), offending, frontier.states(), _called(events))
+        operations = _calls_in(self._events_between(start, self._first + len(self._events)))
+        self._limits.remaining = UNLIMITED_MOVES
+        order, offending = ResumedSearch(frontier, operations, self._limits).longest_order(QUICK_BUDGET)
+        return explain_order(frontier.steps.model, order, (), offending, NO_LIMITS, frontier.states()), operations
 
     def _counterexample_from(self, checkpoint: tuple[int, Frontier | None], is_lazy: bool) -> Counterexample | None:
         """Replay from a checkpoint up to the violation. Return None if a lazy frontier misses it."""
@@ -280,27 +279,13 @@ class IncrementalCheck:
         operations = [self._operations[index] for index, is_return in events[: taken + 1] if not is_return]
         states: tuple[Hashable, ...] = () if is_lazy else tuple(frontier.states())
         order = list({op.index: op for op in frontier.order()}.values())  # a lazy frontier may use an operation twice
-        return self._build_counterexample(frontier, order, states, offending, start_states, operations)
-
-    def _build_counterexample(
-        self,
-        frontier: Frontier,
-        order: Sequence[Operation],
-        states: Sequence[Hashable],
-        offending: Operation,
-        start_states: Sequence[Hashable],
-        operations: list[Operation],
-    ) -> Counterexample:
-        unlimited = Limits(lambda: 0.0, max_bytes=None)  # the order is short
-        return Counterexample(
-            explain_order(frontier.steps.model, order, tuple(states), offending, unlimited, start_states), operations
-        )
+        return explain_order(frontier.steps.model, order, states, offending, NO_LIMITS, start_states), operations
 
 
-def _called(events: Sequence[tuple[Operation, bool]]) -> list[Operation]:
+def _calls_in(events: Sequence[tuple[Operation, bool]]) -> list[Operation]:
     return [op for op, is_return in events if not is_return]
 
 
-def _returns(operation: Operation) -> bool:
+def _has_return(operation: Operation) -> bool:
     """Return whether the operation has a return event."""
     return operation.ret is not None and operation.outcome is not Outcome.FAIL

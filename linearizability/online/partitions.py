@@ -1,8 +1,10 @@
 """Routes the operations of a growing history to a monitor and a check for each partition.
 
-``PartitionMonitors`` get each operation at once, even during a search. ``PartitionChecks`` get it between searches. A
-partition starts with an ``IncrementalCheck`` and falls back to ``recheck`` if it has too many possible orders. A model
-without ``projections`` is a single partition that is always rechecked.
+``PartitionMonitors`` get each operation at once, even during a search. ``PartitionChecks`` get it between searches.
+
+A partition starts with an ``IncrementalCheck``. If it has too many possible orders, it falls back to running ``check``,
+with its fast paths, on a window: ``ValueRecheck`` drops old values, which needs ``Model.about``; ``SuffixRecheck``
+drops a prefix of the last order found, which needs ``Model.projections``. A model with neither is rechecked in full.
 """
 
 from __future__ import annotations
@@ -14,18 +16,19 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from linearizability.checker import name_of
 from linearizability.explanation import Violation, explain_by_state, partition_suffix
-from linearizability.fast_check import Contradiction, Monitor, poll
-from linearizability.history import Operation, Outcome
+from linearizability.fast_check import Contradiction, FastResult, Monitor, poll
+from linearizability.history import Operation, Outcome, by_call
 from linearizability.limits import Limits
 from linearizability.model import WHOLE, Model, initial_operations, object_label
-from linearizability.model_wrappers import HashableState
+from linearizability.model_wrappers import CopyingModel, ModelWrapper, fast_check_of
 from linearizability.monitors.recent_values import ValueWindow
 from linearizability.online.incremental_check import IncrementalCheck
-from linearizability.online.recheck import SuffixRecheck, ValueRecheck
 from linearizability.overrides import about_of, has_built_in_partition, monitor_of, online_of
 from linearizability.verdict import PartitionResult, Result, Verdict
+
+SUFFIX_OPERATIONS = 300
+"""Operations at the end of an order that may still be reordered: many times the number of concurrent calls."""
 
 
 class InitialOperations:
@@ -116,13 +119,13 @@ class PartitionChecks:
     """One check for each partition.
 
     ``clock`` is the clock of every search, and may call ``add``. ``check`` is ``checker.check`` with limits. After a
-    violation, ``violated`` is the label of the partition.
+    violation, ``last_checked`` is the label of the invalid partition.
     """
 
     def __init__(
         self, model: Model[Any], initial: InitialOperations, clock: Callable[[], float], check: Callable[..., Result]
     ) -> None:
-        self.violated: Hashable = WHOLE
+        self.last_checked: Hashable = WHOLE
         self.checks_everything = False  # whether each check covers the whole history
         self._model, self._initial, self._clock, self._check = model, initial, clock, check
         self._queue: list[Operation] = []
@@ -187,10 +190,10 @@ class PartitionChecks:
         """Check one partition, and return whether it is invalid."""
         if label not in self._checks:
             return False  # it was merged with others
-        check = self._checks[label]
+        check, self.last_checked = self._checks[label], label
         if isinstance(check, IncrementalCheck):
             try:
-                return self._note(label, check.is_violated())
+                return check.is_violated()
             except Exception:  # too many orders, or an error in the model, which ``check`` reports better
                 check = self._checks[label] = None
         if check is None:
@@ -198,12 +201,7 @@ class PartitionChecks:
             if label not in self._checks:
                 return False
             check = self._checks[label] = self._new_recheck(label, settled())
-        return self._note(label, check.is_violated())
-
-    def _note(self, label: Hashable, is_violated: bool) -> bool:
-        if is_violated:
-            self.violated = label
-        return is_violated
+        return check.is_violated()
 
     def _new_recheck(self, label: Hashable, settled: Sequence[Operation]) -> ValueRecheck | SuffixRecheck:
         """Build the recheck of a partition from all operations so far."""
@@ -225,32 +223,97 @@ class PartitionChecks:
         return check
 
     def result(self, count: int) -> Result | None:
-        """Return the explained verdict of the ``violated`` partition, for a history of ``count`` operations."""
-        check = self._checks.get(self.violated)
-        if isinstance(check, IncrementalCheck):
-            return self._explain(check, count)
-        return None if check is None or check.result is None else replace(check.result, operations=count)
-
-    def _explain(self, check: IncrementalCheck, count: int) -> Result:
-        """Explain a violation from the events that an incremental check retains, without a full check."""
-        started_s = time.monotonic()
+        """Return the explained verdict of the invalid partition, for a history of ``count`` operations."""
+        check = self._checks.get(self.last_checked)
+        if not isinstance(check, IncrementalCheck):
+            return None if check is None or check.result is None else replace(check.result, operations=count)
+        started_s = time.monotonic()  # explain it from the retained events, without a full check
         before, operations = check.counterexample()
-        where = partition_suffix(self._model, self.violated)
+        where = partition_suffix(self._model, self.last_checked)
         finding = explain_by_state(self._model, before, Violation(operations, where, before.offending, None, 0, False))
         part = PartitionResult(
-            self.violated, Verdict.INVALID, check.count, 0, 0, 0, offending=before.offending, method="growing"
+            self.last_checked, Verdict.INVALID, check.count, 0, 0, 0, offending=before.offending, method="growing"
         )
-        return Result(
-            Verdict.INVALID,
-            name_of(self._model),
-            count,
-            time.monotonic() - started_s,
-            partitions=(part,),
-            core=finding.core,
-            core_is_minimal=finding.core_is_minimal,
-            core_is_of_state=finding.core_is_of_state,
-            anomaly=finding.anomaly,
-            reason=finding.words,
-            explained_order=before.order,
-            states=tuple(state.value if type(state) is HashableState else state for state in before.states),
-        )
+        return finding.result(Verdict.INVALID, self._model, count, time.monotonic() - started_s, (part,))
+
+
+class ValueRecheck:
+    """Rechecks the recorded operations in a ``ValueWindow``. For a model without ``about``, that is all of them."""
+
+    def __init__(self, window: ValueWindow, check: Callable[[Sequence[Operation]], Result]) -> None:
+        self.result: Result | None = None
+        self.add = window.add
+        self._window, self._check = window, check
+
+    def is_violated(self) -> bool:
+        """Return True if the window is invalid, and False if it is valid or undecided."""
+        result = self._check(self._window.operations())
+        if result.verdict is Verdict.VALID:
+            self._window.trim()
+        self.result = result if result.verdict is Verdict.INVALID else None
+        return self.result is not None
+
+
+class SuffixRecheck:
+    """Rechecks the projected operations after a cut in the last valid order, starting from the state at the cut.
+
+    If that suffix is valid, so is the partition. The converse does not hold, because a different prefix may be needed,
+    so a failure triggers a check of the whole partition. The cut never passes a pending operation.
+    """
+
+    def __init__(self, model: Model[Any], label: Hashable, check: Callable[..., Result]) -> None:
+        self.result: Result | None = None
+        self._model, self._label, self._check = CopyingModel(model), label, check
+        self._operations: dict[int, Operation] = {}
+        self._suffix: dict[int, Operation] = {}
+        self._state: Hashable = self._model.init()  # at the cut
+
+    def add(self, operation: Operation) -> None:
+        """Record the call or the completion of an operation."""
+        for operations in (self._operations, self._suffix):
+            if operation.outcome is Outcome.FAIL:
+                operations.pop(operation.index, None)
+            else:
+                operations[operation.index] = operation
+
+    def is_violated(self) -> bool:
+        """Return True if the partition is invalid, and False if it is valid or undecided."""
+        if len(self._suffix) < len(self._operations) and self._check_suffix(explain=False).verdict is Verdict.VALID:
+            return False
+        self._state, self._suffix = self._model.init(), dict(self._operations)
+        result = self._check_suffix(explain=True)
+        self.result = result if result.verdict is Verdict.INVALID else None
+        return self.result is not None
+
+    def _check_suffix(self, *, explain: bool) -> Result:
+        """Check the operations after the cut, and advance the cut if they are valid."""
+        model = _FromState(self._model, self._label, self._state)
+        result = self._check(model, sorted(self._suffix.values(), key=by_call), explain=explain, witness=True)
+        order = result.partitions[0].witness if result.verdict is Verdict.VALID else None
+        for op in (order or ())[:-SUFFIX_OPERATIONS]:
+            states = list(self._model.step(self._state, op.input, op.output))
+            if op.outcome is Outcome.PENDING or len(states) != 1:
+                break
+            (self._state,) = states
+            del self._suffix[op.index]
+        return result
+
+
+class _FromState(ModelWrapper):
+    """One partition of a model, with ``state`` as the initial state."""
+
+    def __init__(self, model: Model[Any], label: Hashable, state: Hashable) -> None:
+        super().__init__(model)
+        self._label, self._state = label, state
+
+    def init(self) -> Any:
+        return self._state
+
+    def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
+        return {self._label: operations}
+
+    def fast_whole(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
+        return None
+
+    def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
+        return fast_check_of(self.model)(operations, tick) if self._state == self.model.init() else None

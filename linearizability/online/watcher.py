@@ -24,8 +24,8 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Any
 
-from linearizability.checker import check, name_of
-from linearizability.explanation import partition_suffix, prefix_partition
+from linearizability.checker import check
+from linearizability.explanation import NO_ORDER, Finding, partition_suffix, prefix_partition
 from linearizability.fast_check import Contradiction
 from linearizability.history import UNKNOWN, History, Operation, Outcome
 from linearizability.model import WHOLE, Model
@@ -49,8 +49,6 @@ not depend on the machine."""
 
 BASE_CONFIGURATIONS, CONFIGURATIONS_PER_OPERATION = 100_000, 5
 """The configuration limit of a check while the history grows. Freeing more would take a good part of a second."""
-
-NO_ORDER = "no order of the operations explains all replies"
 
 
 class _ExplanationTimeout(BaseException):
@@ -120,7 +118,7 @@ class Watcher:
         if not self._is_searching:
             self._checks.flush()
 
-    def is_refuted(self) -> bool:
+    def has_contradiction(self) -> bool:
         """Poll the monitors if that is due, and return whether there is a ``contradiction``."""
         started_s = self._clock()
         if self.contradiction is None and not self.unordered_line and started_s >= self._next_poll_s:
@@ -130,8 +128,8 @@ class Watcher:
         return self.contradiction is not None
 
     def _poll_monitors(self) -> None:
-        if (alarm := self._monitors.poll()) is not None:
-            self._label, contradiction = alarm
+        if (violation := self._monitors.poll()) is not None:
+            self._label, contradiction = violation
             reason = prefix_partition(contradiction.words, partition_suffix(self._model, self._label))
             self.contradiction = replace(contradiction, words=reason)
 
@@ -215,26 +213,15 @@ class Watcher:
                     return replace(result, operations=count)
         if known is None and (result := checks.result(count)):
             return result
-        label = checks.violated if known is None else self._label
+        label = checks.last_checked if known is None else self._label
         if known is not None:  # a monitor was first, and knows neither states nor orders
             with self._timeout(count):
                 checks.flush()
                 if checks.is_violated(label, lambda: settled) and (result := checks.result(count)):
                     return result
-        known = known or Contradiction((), NO_ORDER, is_minimal=False)
-        part = PartitionResult(label, Verdict.INVALID, count, 0, 0, 0, method=METHOD)
-        return Result(
-            Verdict.INVALID,
-            name_of(self._model),
-            count,
-            self._clock() - started_s,
-            partitions=() if self._is_online else (part,),
-            core=known.operations,
-            core_is_minimal=known.is_minimal,
-            anomaly=known.anomaly,
-            clock_error=known.clock_error,
-            reason=known.words,
-        )
+        finding = Finding(NO_ORDER) if known is None else Finding.of(known)
+        parts = () if self._is_online else (PartitionResult(label, Verdict.INVALID, count, 0, 0, 0, method=METHOD),)
+        return finding.result(Verdict.INVALID, self._model, count, self._clock() - started_s, parts)
 
     @contextmanager
     def _timeout(self, count: int) -> Iterator[None]:

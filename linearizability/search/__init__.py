@@ -60,7 +60,7 @@ ENGINES: dict[str, EngineType] = {
 DEFAULT_ENGINE = "just-in-time"
 
 
-def engine_of(name: str) -> EngineType:
+def find_engine(name: str) -> EngineType:
     """Return the engine with this name. Raise ``ModelError`` if there is none."""
     if name not in ENGINES:
         raise ModelError(f"unknown engine {name!r}; expected one of {', '.join(ENGINES)}")

@@ -35,7 +35,7 @@ from linearizability.search.steps import Steps
 Trail: TypeAlias = "tuple[Trail | None, Operation]"
 """An order as a linked list, last operation first."""
 
-Open: TypeAlias = tuple[int, int, Operation]
+OpenOperation: TypeAlias = tuple[int, int, Operation]
 """An open operation with its bit and its class."""
 
 Variants: TypeAlias = "list[tuple[int, Trail | None]]"
@@ -80,40 +80,44 @@ class Frontier:
         self.steps = steps or Steps(model, limits.tick)
         self._is_lazy = is_lazy
         self._only_reads = model.only_reads
-        self._claim: Callable[[], None] = limits.claim
-        self._updates: dict[int, Open] = {}  # the open operations by index, in the order of their calls
-        self._reads: dict[int, Open] = {}
+        self._count_configuration: Callable[[], None] = limits.count_configuration
+        self._updates: dict[int, OpenOperation] = {}  # the open operations by index, in the order of their calls
+        self._reads: dict[int, OpenOperation] = {}
         self._free = -1  # free bits: at first all
         self._unknown: list[Operation] = []  # the one at index i has the bit 1 << i
-        self._alike: dict[int, int] = {}  # the bits of the unknown operations by class
-        self._leads_from: dict[int, dict[int, tuple[int, list[int]]]] = {}  # see ``_leads_of``
-        self._uses: dict[tuple[int, int], tuple[int, int]] = {}  # see ``_makes_a_difference``, for one return
-        self._now: Configurations = {(0, self.steps.initial()): [(0, None)]}
+        self._unknown_by_class: dict[int, int] = {}  # the bits of the unknown operations by class
+        self._unknown_steps_cache: dict[int, dict[int, tuple[int, list[int]]]] = {}  # see ``_unknown_steps``
+        self._difference_cache: dict[
+            tuple[int, int], tuple[int, int]
+        ] = {}  # see ``_affects_next_step``, for one return
+        self._current: Configurations = {(0, self.steps.initial()): [(0, None)]}
 
     def copy(self, *, is_lazy: bool = True) -> Frontier:
         """Return an independent frontier with the same configurations and empty orders."""
         other = copy(self)
         other._is_lazy = is_lazy
         other._updates, other._reads = dict(self._updates), dict(self._reads)
-        other._unknown, other._alike = list(self._unknown), dict(self._alike)
-        other._now = {key: [(used, None) for used, _ in alike] for key, alike in self._now.items()}
+        other._unknown, other._unknown_by_class = list(self._unknown), dict(self._unknown_by_class)
+        other._current = {key: [(used, None) for used, _ in variants] for key, variants in self._current.items()}
         if len(self.steps.states) + len(self.steps.table) > MAX_STEPS:
             other._renumber()
         return other
 
     def _renumber(self) -> None:
         """Discard the states and classes that are no longer needed."""
-        self._leads_from = {}
+        self._unknown_steps_cache = {}
         states = self.steps.states
         steps = self.steps = Steps(self.steps.model, self.steps.tick)
         steps.initial()
-        self._now = {(mask, steps.number(states[state])): alike for (mask, state), alike in self._now.items()}
-        for held in (self._updates, self._reads):
-            held.update({index: (bit, steps.class_of(op), op) for index, (bit, _, op) in held.items()})
-        self._alike = {}
-        for place, op in enumerate(self._unknown):
+        self._current = {
+            (mask, steps.number(states[state])): variants for (mask, state), variants in self._current.items()
+        }
+        for opened in (self._updates, self._reads):
+            opened.update({index: (bit, steps.class_of(op), op) for index, (bit, _, op) in opened.items()})
+        self._unknown_by_class = {}
+        for position, op in enumerate(self._unknown):
             number = steps.class_of(op)
-            self._alike[number] = self._alike.get(number, 0) | 1 << place
+            self._unknown_by_class[number] = self._unknown_by_class.get(number, 0) | 1 << position
 
     def called(self, op: Operation) -> None:
         """Process a call. Read-only operations without an ok outcome are ignored."""
@@ -121,9 +125,9 @@ class Frontier:
             return
         number = self.steps.class_of(op)
         if op.ret is None:
-            self._alike[number] = self._alike.get(number, 0) | 1 << len(self._unknown)
+            self._unknown_by_class[number] = self._unknown_by_class.get(number, 0) | 1 << len(self._unknown)
             self._unknown.append(op)
-            self._leads_from = {}
+            self._unknown_steps_cache = {}
             return
         bit = self._free & -self._free
         self._free ^= bit
@@ -134,76 +138,76 @@ class Frontier:
 
         After False, the results can be read but no further event may be added.
         """
-        held = self._updates if op.index in self._updates else self._reads
-        if op.index not in held:
+        opened = self._updates if op.index in self._updates else self._reads
+        if op.index not in opened:
             return True
-        bit = held[op.index][0]
-        most = MAX_VARIANTS if self._is_lazy else MAX_WIDTH
-        self._uses = {}
+        bit = opened[op.index][0]
+        max_count = MAX_VARIANTS if self._is_lazy else MAX_WIDTH
+        self._difference_cache = {}
         done: Configurations = {}
-        met: Configurations = {}
+        visited: Configurations = {}
         todo: deque[tuple[int, int, int, Trail | None]] = deque()
 
         def enter(mask: int, state: int, used: int, trail: Trail | None) -> None:
             for read_bit, number, read in self._reads.values():
-                if not mask & read_bit and self._after(number, state):
+                if not mask & read_bit and self.steps.after(number, state):
                     mask |= read_bit
                     trail = (trail, read)
             if mask & bit:
-                _add(done, mask ^ bit, state, used, trail, most)
-            elif _add(met, mask, state, used, trail, most):
-                self._claim()
+                _add(done, mask ^ bit, state, used, trail, max_count)
+            elif _add(visited, mask, state, used, trail, max_count):
+                self._count_configuration()
                 todo.append((mask, state, used, trail))
 
-        for (mask, state), alike in self._now.items():
-            for used, trail in alike:
+        for (mask, state), variants in self._current.items():
+            for used, trail in variants:
                 enter(mask, state, used, trail)
         if op.outcome is not OK:  # it may never have happened
-            for (mask, state), alike in met.items():
-                for used, trail in alike:
-                    _add(done, mask, state, used, trail, most)
+            for (mask, state), variants in visited.items():
+                for used, trail in variants:
+                    _add(done, mask, state, used, trail, max_count)
         earlier = self._returning_earlier()
         while todo:
             mask, state, used, trail = todo.popleft()
             for open_bit, number, other in self._updates.values():
                 if not mask & open_bit and not earlier.get(open_bit, 0) & ~mask:
-                    for after in self._after(number, state):
+                    for after in self.steps.after(number, state):
                         enter(mask | open_bit, after, used, (trail, other))
-            for after, (bits, classes) in self._leads_of(state).items():
+            for after, (bits, classes) in self._unknown_steps(state).items():
                 spare = bits & ~used
-                if not spare or (self._is_lazy and not self._makes_a_difference(mask, state, after, used)):
+                if not spare or (self._is_lazy and not self._affects_next_step(mask, state, after, used)):
                     continue
                 if self._is_lazy and _is_unlimited(spare):
                     enter(mask, after, used, (trail, self._unknown[_lowest(spare)]))
                     continue
                 for number in classes:
-                    unused = self._alike[number] & ~used
+                    unused = self._unknown_by_class[number] & ~used
                     if unused:
-                        place = _lowest(unused)
-                        enter(mask, after, used | 1 << place, (trail, self._unknown[place]))
-            if len(met) > MAX_WIDTH:
+                        position = _lowest(unused)
+                        enter(mask, after, used | 1 << position, (trail, self._unknown[position]))
+            if len(visited) > MAX_WIDTH:
                 raise Exhausted(f"the orders lead to more than {MAX_WIDTH} configurations")
         if not done:
-            self._now = met
+            self._current = visited
             return False
-        del held[op.index]
+        del opened[op.index]
         self._free |= bit
-        self._now = self._undominated(done) if self._is_lazy and len(done) in PRUNED_SIZES else done
+        self._current = self._undominated(done) if self._is_lazy and len(done) in PRUNED_SIZES else done
         return True
 
-    def held(self) -> list[Operation]:
+    def pending(self) -> list[Operation]:
         """Return the operations that may still take effect: open ones and those of unknown outcome."""
         return [op for _, _, op in (*self._updates.values(), *self._reads.values())] + self._unknown
 
     def configurations(self) -> Iterator[tuple[int, list[int], list[int]]]:
         """Yield each state number with the indexes of the open and unknown operations that took effect."""
-        held = [(bit, op.index) for bit, _, op in (*self._updates.values(), *self._reads.values())]
-        for (mask, state), alike in self._now.items():
-            taken = [index for bit, index in held if mask & bit]
-            for used, _ in alike:
-                yield state, taken, [op.index for place, op in enumerate(self._unknown) if used >> place & 1]
+        opened = [(bit, op.index) for bit, _, op in (*self._updates.values(), *self._reads.values())]
+        for (mask, state), variants in self._current.items():
+            taken = [index for bit, index in opened if mask & bit]
+            for used, _ in variants:
+                yield state, taken, [op.index for position, op in enumerate(self._unknown) if used >> position & 1]
 
-    def moved(
+    def advanced(
         self, events: Iterable[tuple[Operation, bool]], found: Iterable[tuple[int, list[int], list[int]]]
     ) -> Frontier:
         """Return the frontier after more events, with configurations that a search has found.
@@ -215,25 +219,25 @@ class Frontier:
             if not is_return:
                 other.called(op)
                 continue
-            for held in (other._updates, other._reads):
-                if op.index in held:
-                    other._free |= held.pop(op.index)[0]
-        bits = {index: bit for held in (other._updates, other._reads) for index, (bit, _, _) in held.items()}
-        unknown = {op.index: 1 << place for place, op in enumerate(other._unknown)}
-        other._now = {}
+            for opened in (other._updates, other._reads):
+                if op.index in opened:
+                    other._free |= opened.pop(op.index)[0]
+        bits = {index: bit for opened in (other._updates, other._reads) for index, (bit, _, _) in opened.items()}
+        unknown = {op.index: 1 << position for position, op in enumerate(other._unknown)}
+        other._current = {}
         for state, taken, used in found:
             mask = sum(bits[index] for index in taken)
-            _add(other._now, mask, state, sum(unknown[index] for index in used), None, MAX_VARIANTS)
+            _add(other._current, mask, state, sum(unknown[index] for index in used), None, MAX_VARIANTS)
         return other
 
     def states(self) -> list[Hashable]:
         """Return the distinct states of all configurations."""
-        return [self.steps.states[state] for state in dict.fromkeys(state for _, state in self._now)]
+        return [self.steps.states[state] for state in dict.fromkeys(state for _, state in self._current)]
 
     def order(self) -> list[Operation]:
         """Return one order that explains all returns so far."""
         backwards: list[Operation] = []
-        trail = next(iter(self._now.values()))[0][1]
+        trail = next(iter(self._current.values()))[0][1]
         while trail is not None:
             trail, op = trail
             backwards.append(op)
@@ -244,30 +248,30 @@ class Frontier:
         if len({number for _, number, _ in self._updates.values()}) == len(self._updates):
             return {}
         found: dict[int, int] = {}
-        alike: dict[int, int] = {}
+        by_class: dict[int, int] = {}
         for bit, number, op in sorted(self._updates.values(), key=lambda each: each[2].ret or 0):
             if op.outcome is OK:
-                found[bit] = alike.get(number, 0)
-                alike[number] = found[bit] | bit
+                found[bit] = by_class.get(number, 0)
+                by_class[number] = found[bit] | bit
         return found
 
-    def _makes_a_difference(self, mask: int, state: int, changed: int, used: int) -> bool:
+    def _affects_next_step(self, mask: int, state: int, changed: int, used: int) -> bool:
         """Return whether some possible next operation has a different result in ``changed`` than in ``state``."""
-        found = self._uses.get((state, changed))
+        found = self._difference_cache.get((state, changed))
         if found is None:
-            self._claim()
-            after, known, unknown = self._after, 0, 0
+            self._count_configuration()
+            after, known, unknown = self.steps.after, 0, 0
             for bit, number, _ in self._reads.values():
                 if after(number, changed):
                     known |= bit
             for bit, number, _ in self._updates.values():
                 if after(number, changed) != after(number, state):
                     known |= bit
-            for number, alike in self._alike.items():
+            for number, class_bits in self._unknown_by_class.items():
                 successors = after(number, changed)
                 if successors not in ((), (changed,), (state,)) and successors != after(number, state):
-                    unknown |= alike
-            found = self._uses[state, changed] = known, unknown
+                    unknown |= class_bits
+            found = self._difference_cache[state, changed] = known, unknown
         return bool(found[0] & ~mask or found[1] & ~used)
 
     def _undominated(self, found: Configurations) -> Configurations:
@@ -275,57 +279,53 @@ class Frontier:
         kept: Configurations = {}
         by_mask: dict[int, list[tuple[int, Variants]]] = {}
         open_operations = (*self._reads.values(), *self._updates.values())
-        for (mask, state), alike in sorted(found.items(), key=lambda each: each[0][0].bit_count()):
+        for (mask, state), variants in sorted(found.items(), key=lambda each: each[0][0].bit_count()):
             same = by_mask.setdefault(mask, [])
-            if not any(self._leads(before, state, less, alike) for before, less in same) and not any(
-                self._leads_through(number, before, state, less, alike)
+            if not any(self._reaches(before, state, less, variants) for before, less in same) and not any(
+                self._reaches_through(number, before, state, less, variants)
                 for bit, number, _ in open_operations
                 if mask & bit
                 for before, less in by_mask.get(mask ^ bit, ())
             ):
-                kept[mask, state] = alike
-            same.append((state, alike))
+                kept[mask, state] = variants
+            same.append((state, variants))
         return kept
 
-    def _leads(self, before: int, state: int, less: Variants, alike: Variants) -> bool:
+    def _reaches(self, before: int, state: int, less: Variants, variants: Variants) -> bool:
         """Return whether at most one unknown operation leads from ``before`` to ``state``.
 
-        ``less`` and ``alike`` are the unknown operations already used in the two states.
+        ``less`` and ``variants`` are the unknown operations already used in the two states.
         """
         if before == state:
-            return all(any(used & more == used for used, _ in less) for more, _ in alike)
-        bits, _ = self._leads_of(before).get(state, (0, []))
+            return all(any(used & more == used for used, _ in less) for more, _ in variants)
+        bits, _ = self._unknown_steps(before).get(state, (0, []))
         return bits != 0 and all(
             any(used & more == used and (more & ~used & bits or _is_unlimited(bits & ~used)) for used, _ in less)
-            for more, _ in alike
+            for more, _ in variants
         )
 
-    def _leads_through(self, number: int, before: int, state: int, less: Variants, alike: Variants) -> bool:
-        """Like ``_leads``, but through an open operation, which unlimited unknown ones may enable."""
-        if any(self._leads(after, state, less, alike) for after in self._after(number, before)):
+    def _reaches_through(self, number: int, before: int, state: int, less: Variants, variants: Variants) -> bool:
+        """Like ``_reaches``, but through an open operation, which unlimited unknown ones may enable."""
+        if any(self._reaches(after, state, less, variants) for after in self.steps.after(number, before)):
             return True
         return any(
-            self._leads(after, state, less, alike)
-            for between, (bits, _) in self._leads_of(before).items()
+            self._reaches(after, state, less, variants)
+            for between, (bits, _) in self._unknown_steps(before).items()
             if all(_is_unlimited(bits & ~used) for used, _ in less)
-            for after in self._after(number, between)
+            for after in self.steps.after(number, between)
         )
 
-    def _leads_of(self, state: int) -> dict[int, tuple[int, list[int]]]:
+    def _unknown_steps(self, state: int) -> dict[int, tuple[int, list[int]]]:
         """Map each other state that an unknown operation leads to, to the mask and classes of such operations."""
-        found = self._leads_from.get(state)
+        found = self._unknown_steps_cache.get(state)
         if found is None:
-            found = self._leads_from[state] = {}
-            for number, alike in self._alike.items():
-                for after in self._after(number, state):
+            found = self._unknown_steps_cache[state] = {}
+            for number, class_bits in self._unknown_by_class.items():
+                for after in self.steps.after(number, state):
                     if after != state:
                         bits, classes = found.get(after, (0, []))
-                        found[after] = (bits | alike, [*classes, number])
+                        found[after] = (bits | class_bits, [*classes, number])
         return found
-
-    def _after(self, number: int, state: int) -> tuple[int, ...]:
-        successors = self.steps.table[number].get(state)
-        return self.steps.compute(number, state) if successors is None else successors
 
 
 def _is_unlimited(spare: int) -> bool:
@@ -338,29 +338,24 @@ def _lowest(bits: int) -> int:
     return (bits & -bits).bit_length() - 1
 
 
-def _add(found: Configurations, mask: int, state: int, used: int, trail: Trail | None, most: int) -> bool:
+def _add(found: Configurations, mask: int, state: int, used: int, trail: Trail | None, max_count: int) -> bool:
     """Add a configuration unless one that used a subset of its unknown operations exists. Return whether it was added.
 
-    More than ``most`` that differ only in these operations are merged into one that used their intersection.
+    More than ``max_count`` that differ only in these operations are merged into one that used their intersection.
     """
-    alike = found.get((mask, state))
-    if alike is None:
+    variants = found.get((mask, state))
+    if variants is None:
         found[mask, state] = [(used, trail)]
         return True
-    if any(other & used == other for other, _ in alike):
+    if any(other & used == other for other, _ in variants):
         return False
-    alike[:] = [each for each in alike if each[0] & used != used]
-    if len(alike) >= most:
-        for other, _ in alike:
+    variants[:] = [each for each in variants if each[0] & used != used]
+    if len(variants) >= max_count:
+        for other, _ in variants:
             used &= other
-        alike.clear()
-    alike.append((used, trail))
+        variants.clear()
+    variants.append((used, trail))
     return True
-
-
-def returns_of(operations: Sequence[Operation]) -> list[Operation]:
-    """Return the operations that return, sorted by return time and then by call order."""
-    return sorted([op for op in operations if op.ret is not None], key=lambda op: op.ret or 0)
 
 
 def feed(frontier: Frontier, operations: Sequence[Operation], budget: Limits | None = None) -> Operation | None:
@@ -368,20 +363,18 @@ def feed(frontier: Frontier, operations: Sequence[Operation], budget: Limits | N
 
     With ``budget``, the frontier's limits, raise ``Exhausted`` early if it grows wide or keeps creating new states.
     """
-    place = 0
-    most = budget.max_configurations if budget is not None else 0
-    returns = returns_of(operations)
-    per_return = min(
-        BUDGET_PER_RETURN, most / max(1, len(returns))
-    )  # a higher rate would exhaust the limit before the end
+    position = 0
+    max_count = budget.max_configurations if budget is not None else 0
+    returns = sorted([op for op in operations if op.ret is not None], key=lambda op: op.ret or 0)
+    per_return = min(BUDGET_PER_RETURN, max_count / max(1, len(returns)))  # more would exhaust the limit before the end
     for done, returning in enumerate(returns):
         if budget is not None:
-            budget.max_configurations = min(most, INITIAL_BUDGET + int(per_return * done))
+            budget.max_configurations = min(max_count, INITIAL_BUDGET + int(per_return * done))
             if len(returns) > SHORT_HISTORY and len(frontier.steps.states) > EXTRA_STATES + done:
                 raise Exhausted("the orders keep leading to new states")
-        while place < len(operations) and operations[place].call <= (returning.ret or 0):
-            frontier.called(operations[place])
-            place += 1
+        while position < len(operations) and operations[position].call <= (returning.ret or 0):
+            frontier.called(operations[position])
+            position += 1
         if not frontier.returned(returning):
             return returning
     return None

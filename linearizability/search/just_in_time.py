@@ -3,7 +3,7 @@
 Theory of operation
 -------------------
 A *configuration* summarizes a partial order: the number of returns explained, the open operations that have taken
-effect (a mask over slots, see ``timeline``), the state, and the operations of unknown outcome that were used.
+effect (a mask over slots, see ``Timeline``), the state, and the operations of unknown outcome that were used.
 
 * **Settle.** Reads are linearized as soon as they are legal, since delaying one never helps. If the operation that
   returns next has taken effect, the search frees its slot and moves to the next return. After the last return the
@@ -26,16 +26,17 @@ number of moves, so that partitions can be searched in turns.
 
 from __future__ import annotations
 
+import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
+from operator import itemgetter
 from typing import Any, TypeAlias
 
-from linearizability.history import OK, Operation
+from linearizability.history import OK, Operation, by_call
 from linearizability.limits import Limits
 from linearizability.model import Model
-from linearizability.overrides import can_look_ahead
+from linearizability.overrides import is_valid_for_step
 from linearizability.search.steps import Steps
-from linearizability.search.timeline import Move, Timeline
 from linearizability.verdict import Verdict
 
 Trail: TypeAlias = "tuple[Trail | None, int]"
@@ -47,8 +48,123 @@ UNLIMITED_MOVES = 1 << 62
 FIELD_BITS = 40
 """The width of the return number and the state number in a configuration's integer key."""
 
+RETURNS_PER_SWEEP = 8
+"""The number of returns per sweep: enough to amortize resuming it, and few compared with most histories."""
+
+Move: TypeAlias = tuple[int, int, int, int]
+"""An open operation: its slot bit, class, index, and the slots of equal operations that must go first.
+
+This and ``Return`` are plain tuples because the search unpacks them at every step.
+"""
+
+CLASS = itemgetter(1)
+
+Return: TypeAlias = tuple[int, tuple[Move, ...], tuple[Move, ...], int]
+"""A return: its operation's slot bit, the moves to branch on, the eager moves, and the unknown operations called."""
+
 Frame: TypeAlias = tuple[Iterator[Move], int, int, int, int, "Trail | None"]
 """A stack entry: the untried moves, return number, mask, state, used unknown operations, and trail."""
+
+
+class Timeline:
+    """For each return of a partition, the operations that are open at that time.
+
+    The timeline sweeps the partition in time order, calls before returns at equal instants. It advances only as far as
+    the search gets, because an invalid history is often refuted long before its end.
+
+    * Each operation with a return holds the lowest free *slot* from its call to its return. So a mask over slots is as
+      wide as the concurrency, not as long as the history.
+    * An *expiring* operation has an unknown outcome and a return: it took effect by then or never, and may be skipped.
+    * An *unknown* operation has no return and may take effect at any time after its call, or never. It has a permanent
+      bit in a separate mask. Uncertain read-only operations are dropped.
+    * An *eager* operation is read-only, and the search does not branch on it.
+
+    An operation's *place* is its index in ``operations``, which are in call order. ``returning`` has the places of all
+    operations that return, in return order, and ``returns`` those returns that are prepared so far. ``expiring`` and
+    ``unknown`` have the places of such operations; entry *i* of ``unknown`` has the bit ``1 << i``.
+    ``unknown_by_class`` has the mask of each class's unknown operations. ``is_certain`` means that there are none of
+    either kind.
+    """
+
+    def __init__(self, model: Model[Any], operations: Sequence[Operation], steps: Steps) -> None:
+        calls = [op.call for op in operations]
+        if calls != sorted(calls):
+            operations = sorted(operations, key=by_call)
+            calls.sort()
+        self._unknown_updates: set[int] = set()  # the places of the unknown operations
+        self.expiring: set[int] = set()
+        ends: list[Any] = [op.ret for op in operations]  # None for those that hold no slot
+        for place in [place for place, op in enumerate(operations) if op.outcome is not OK]:
+            if model.only_reads(operations[place].input, operations[place].output):
+                ends[place] = None
+            elif ends[place] is None:
+                self._unknown_updates.add(place)
+            else:
+                self.expiring.add(place)
+        self.is_certain = not self.expiring and not self._unknown_updates
+
+        self.operations = operations
+        self.returning = sorted([place for place, end in enumerate(ends) if end is not None], key=ends.__getitem__)
+        self.returns: list[Return] = []
+        self.unknown: list[int] = []
+        self.unknown_by_class: dict[int, int] = {}
+
+        self._steps = steps
+        self._calls = [*calls, math.inf]
+        self._ends = ends
+        # The state of the sweep:
+        self._next = 0  # the place of the next call
+        self._free = -1  # the free slots, as a mask: at first all
+        self._branching: dict[int, Move] = {}  # the open operations by place, in the order of their calls
+        self._eager: dict[int, Move] = {}
+
+    def complete(self) -> None:
+        """Prepare all remaining returns."""
+        while len(self.returns) < len(self.returning):
+            self.advance()
+
+    def advance(self) -> None:
+        """Prepare the next few returns."""
+        steps, operations, calls, ends = self._steps, self.operations, self._calls, self._ends
+        branching, eager, place, free = self._branching, self._eager, self._next, self._free
+        steps.tick()
+        begin = len(self.returns)
+        called = (1 << len(self.unknown)) - 1
+        for returning in self.returning[begin : begin + RETURNS_PER_SWEEP]:
+            end = ends[returning]
+            while calls[place] <= end:
+                if ends[place] is not None:
+                    class_number = steps.class_of(operations[place])
+                    slot_bit = free & -free
+                    free ^= slot_bit
+                    kind = eager if steps.read_only[class_number] else branching
+                    kind[place] = (slot_bit, class_number, place, 0)
+                elif place in self._unknown_updates:
+                    class_number = steps.class_of(operations[place])
+                    own_bit = called + 1
+                    self.unknown_by_class[class_number] = self.unknown_by_class.get(class_number, 0) | own_bit
+                    called |= own_bit
+                    self.unknown.append(place)
+                place += 1
+            moves = tuple(branching.values())
+            if len(moves) > 1 and len(set(map(CLASS, moves))) < len(moves):
+                moves = self._order_equal_moves(moves)
+            kind = branching if returning in branching else eager
+            slot_bit = kind[returning][0]
+            self.returns.append((slot_bit, moves, tuple(eager.values()), called))
+            del kind[returning]
+            free |= slot_bit
+        self._next, self._free = place, free
+
+    def _order_equal_moves(self, moves: tuple[Move, ...]) -> tuple[Move, ...]:
+        """Constrain equal ok operations to take effect in return order. Exchanging them invalidates no order."""
+        before: dict[int, int] = {}  # by place
+        same_class: dict[int, int] = {}  # by class
+        for slot_bit, class_number, place, _ in sorted(moves, key=lambda move: self._ends[move[2]]):
+            if place not in self.expiring:
+                before[place] = same_class.get(class_number, 0)
+                same_class[class_number] = before[place] | slot_bit
+        return tuple([(bit, number, place, before.get(place, 0)) for bit, number, place, _ in moves])
 
 
 class Search:
@@ -64,9 +180,9 @@ class Search:
         self.timeline = Timeline(model, operations, self.steps)
         self.configurations = 0
         self._is_located = not looks_ahead(model)
-        self._begin(len(self.timeline.returning))
+        self._restart(len(self.timeline.returning))
 
-    def _begin(self, until: int) -> None:
+    def _restart(self, until: int) -> None:
         """Restart the search, to explain the first ``until`` returns."""
         self._until = until
         self.verdict = Verdict.UNKNOWN
@@ -117,7 +233,7 @@ class Search:
         try:
             while invalid - valid > 1:
                 middle = min(valid + stride, (valid + invalid) // 2) if stride else (valid + invalid) // 2
-                self._begin(middle)
+                self._restart(middle)
                 while not self.run(UNLIMITED_MOVES):
                     pass
                 if self.verdict is Verdict.VALID:
@@ -169,7 +285,7 @@ class Search:
         )
         while True:
             if position == self._until:
-                return self._arrive(mask, state, used, trail)
+                return self._on_complete(mask, state, used, trail)
             if position == len(returns):
                 self.timeline.advance()
             if lookahead is not None and lookahead.is_dead(position, mask, state, used):
@@ -197,11 +313,11 @@ class Search:
         elif before == used or self._is_dominated(key, before, used):
             return False
         self.configurations += 1
-        self.limits.claim()
+        self.limits.count_configuration()
         self._stack.append((iter(moves), position, mask, state, used, trail))
         return True
 
-    def _arrive(self, mask: int, state: int, used: int, trail: Trail | None) -> bool:
+    def _on_complete(self, mask: int, state: int, used: int, trail: Trail | None) -> bool:
         """Handle a configuration that explains all returns. Return whether that ends the search."""
         self.explained, self.verdict, self._last = self._until, Verdict.VALID, trail
         return True
@@ -217,12 +333,16 @@ class Search:
         if not spare:
             return moves
         is_useful = {state: False}  # by the state that an operation leads to
-        unknown = [(number, spare & alike) for number, alike in timeline.alike.items() if spare & alike]
+        unknown = [
+            (number, spare & same_class)
+            for number, same_class in timeline.unknown_by_class.items()
+            if spare & same_class
+        ]
         for class_number, unused in unknown:
             moves += 1
-            for changed in self._after(class_number, state):
+            for changed in self.steps.after(class_number, state):
                 if changed not in is_useful:
-                    is_useful[changed] = self._makes_a_difference(position, mask, state, changed, spare)
+                    is_useful[changed] = self._affects_next_step(position, mask, state, changed, spare)
                 if is_useful[changed] and self._may_be_next(position, mask, state, changed, spare, class_number):
                     first = unused & -unused
                     place = timeline.unknown[first.bit_length() - 1]
@@ -242,19 +362,26 @@ class Search:
             if mask & slot_bit:
                 continue
             is_certain = place not in timeline.expiring
-            if is_certain and steps.stands_for(unknown, class_number) and changed in self._after(class_number, state):
+            if (
+                is_certain
+                and steps.can_replace(unknown, class_number)
+                and changed in self.steps.after(class_number, state)
+            ):
                 return False
             is_needed = is_needed or steps.prepares(unknown, class_number)
         return (
             is_needed
             or any(not mask & slot_bit and steps.prepares(unknown, number) for slot_bit, number, _, _ in eager)
-            or any(spare & alike and steps.prepares(unknown, number) for number, alike in timeline.alike.items())
+            or any(
+                spare & same_class and steps.prepares(unknown, number)
+                for number, same_class in timeline.unknown_by_class.items()
+            )
         )
 
-    def _makes_a_difference(self, position: int, mask: int, state: int, changed: int, spare: int) -> bool:
+    def _affects_next_step(self, position: int, mask: int, state: int, changed: int, spare: int) -> bool:
         """Return whether some possible next operation has a different result in ``changed`` than in ``state``."""
         self.limits.tick()
-        after = self._after
+        after = self.steps.after
         _, moves, eager, _ = self.timeline.returns[position]
         for slot_bit, class_number, _, _ in eager:
             if not mask & slot_bit and after(class_number, changed):
@@ -262,17 +389,12 @@ class Search:
         for slot_bit, class_number, _, _ in moves:
             if not mask & slot_bit and after(class_number, changed) != after(class_number, state):
                 return True
-        for class_number, alike in self.timeline.alike.items():
-            if spare & alike:
+        for class_number, same_class in self.timeline.unknown_by_class.items():
+            if spare & same_class:
                 successors = after(class_number, changed)
                 if successors not in ((), (changed,), (state,)) and successors != after(class_number, state):
                     return True
         return False
-
-    def _after(self, class_number: int, state: int) -> tuple[int, ...]:
-        """Return the states to which an operation of this class leads."""
-        successors = self.steps.table[class_number].get(state)
-        return self.steps.compute(class_number, state) if successors is None else successors
 
     def _is_dominated(self, key: int, before: int | list[int], used: int) -> bool:
         """Return whether a dominating configuration was already entered. If not, record this one."""
@@ -298,26 +420,26 @@ MAX_RESCUERS = 1_000
 """A read is not watched if that requires asking the model about more updates than this."""
 
 
-class Read:
+class WatchedRead:
     """An ok read that the lookahead watches from return number ``first`` on."""
 
-    __slots__ = ("first", "led_to", "operation", "rescuers", "unknown")
+    __slots__ = ("first", "is_reachable", "operation", "rescuers", "unknown")
 
     def __init__(self, operation: Operation, first: int, rescuers: list[tuple[int, int]], unknown: int) -> None:
         self.operation = operation
         self.first = first
         self.rescuers = rescuers  # updates that may make it legal: the return number and slot bit of each
         self.unknown = unknown  # the mask of unknown updates that may
-        self.led_to: dict[int, bool] = {}  # caches ``leads_to`` by state
+        self.is_reachable: dict[int, bool] = {}  # caches ``leads_to`` by state
 
 
-Watched: TypeAlias = tuple[tuple[int, int, Read], ...]
+Watched: TypeAlias = tuple[tuple[int, int, WatchedRead], ...]
 """Reads to check, each with its slot bit if it is open, and the slots of the operations that may still rescue it."""
 
 
 def looks_ahead(model: Model[Any]) -> bool:
     """Return whether a model has a ``leads_to`` that matches its ``step``."""
-    return type(model).leads_to is not Model.leads_to and can_look_ahead(model, type(model).leads_to)
+    return type(model).leads_to is not Model.leads_to and is_valid_for_step(model, type(model).leads_to)
 
 
 class Lookahead:
@@ -343,16 +465,16 @@ class Lookahead:
         self._states = steps.states
         operations, returning = timeline.operations, timeline.returning
         self._ends = [operations[place].ret or 0 for place in returning]
-        self._closing = {place: n for n, place in enumerate(returning)}
+        self._return_number = {place: n for n, place in enumerate(returning)}
         # Reads that need not have happened are not in the timeline.
-        self._closed = [n for n in range(until) if self._is_expected(operations[returning[n]])]
-        self._reads: list[Read | None] = []  # filled on demand, in the order of ``_closed``
+        self._read_returns = [n for n in range(until) if self._is_expected(operations[returning[n]])]
+        self._reads: list[WatchedRead | None] = []  # filled on demand, in the order of ``_read_returns``
         self._watched: list[Watched | None] = [None] * (until + 1)
         unknown_bits = {place: 1 << n for n, place in enumerate(timeline.unknown)}
         updates = [place for place, op in enumerate(operations) if model.may_rescue(op.input)]
-        self._lasting = [(place, unknown_bits[place]) for place in updates if place in unknown_bits]
-        self._passing = [place for place in updates if place in self._closing]
-        self._passing_calls = [operations[place].call for place in self._passing]
+        self._unknown_updates = [(place, unknown_bits[place]) for place in updates if place in unknown_bits]
+        self._returning_updates = [place for place in updates if place in self._return_number]
+        self._returning_update_calls = [operations[place].call for place in self._returning_updates]
 
     def _is_expected(self, op: Operation) -> bool:
         return op.outcome is OK and self._model.is_expected(op.input)
@@ -365,53 +487,55 @@ class Lookahead:
         for slot_bit, rescuers, read in watched:
             if mask & slot_bit or rescuers & ~mask or read.unknown & ~used:
                 continue
-            led_to = read.led_to.get(state)
-            if led_to is None:
-                led_to = read.led_to[state] = self._leads_to(self._states[state], read.operation)
-            if not led_to:
+            is_reachable = read.is_reachable.get(state)
+            if is_reachable is None:
+                is_reachable = read.is_reachable[state] = self._leads_to(self._states[state], read.operation)
+            if not is_reachable:
                 return True
         return False
 
     def _watched_at(self, position: int) -> Watched:
         """Return the reads to check at this return, in the order of their own returns."""
         timeline = self._timeline
-        next_one = bisect_left(self._closed, position)
-        last = min(next_one + MAX_WATCHED, len(self._closed))
+        next_one = bisect_left(self._read_returns, position)
+        last = min(next_one + MAX_WATCHED, len(self._read_returns))
         while len(self._reads) < last:
-            self._reads.append(self._read(self._closed[len(self._reads)]))
-        found: list[tuple[int, int, Read]] = []
-        for closed, read in zip(self._closed[next_one:last], self._reads[next_one:last], strict=True):
+            self._reads.append(self._watch(self._read_returns[len(self._reads)]))
+        found: list[tuple[int, int, WatchedRead]] = []
+        for return_number, read in zip(self._read_returns[next_one:last], self._reads[next_one:last], strict=True):
             if read is not None and read.first <= position:
-                place = timeline.returning[closed]
+                place = timeline.returning[return_number]
                 is_open = timeline.operations[place].call <= self._ends[position]
                 rescuers = 0
                 for ends, slot_bit in read.rescuers:
                     if ends >= position:
                         rescuers |= slot_bit
-                found.append((timeline.returns[closed][0] if is_open else 0, rescuers, read))
+                found.append((timeline.returns[return_number][0] if is_open else 0, rescuers, read))
         return tuple(found)
 
-    def _read(self, closed: int) -> Read | None:
+    def _watch(self, return_number: int) -> WatchedRead | None:
         """Return the read that ends at this return with its rescuers, or None if it may have too many."""
         timeline, rescues, operations = self._timeline, self._model.rescues, self._timeline.operations
-        op = operations[timeline.returning[closed]]
+        op = operations[timeline.returning[return_number]]
         assert op.ret is not None
         self._tick()
-        if len(self._lasting) > MAX_RESCUERS:
+        if len(self._unknown_updates) > MAX_RESCUERS:
             return None
         unknown = 0
-        for place, bit in self._lasting:
+        for place, bit in self._unknown_updates:
             if operations[place].call <= op.ret and rescues(operations[place], op):
                 unknown |= bit
-        called = bisect_right(self._passing_calls, op.ret)
+        called = bisect_right(self._returning_update_calls, op.ret)
         oldest = max(0, called - MAX_RESCUERS)
-        last = next((n for n in range(called - 1, oldest - 1, -1) if rescues(operations[self._passing[n]], op)), None)
+        last = next(
+            (n for n in range(called - 1, oldest - 1, -1) if rescues(operations[self._returning_updates[n]], op)), None
+        )
         if last is None:
-            return Read(op, 0, [], unknown) if oldest == 0 else None
-        first = bisect_left(self._ends, self._passing_calls[last])
+            return WatchedRead(op, 0, [], unknown) if oldest == 0 else None
+        first = bisect_left(self._ends, self._returning_update_calls[last])
         rescuers = [
-            (self._closing[place], slot_bit)
+            (self._return_number[place], slot_bit)
             for slot_bit, _, place, _ in timeline.returns[first][1]
             if rescues(operations[place], op)
         ]
-        return Read(op, first, rescuers, unknown)
+        return WatchedRead(op, first, rescuers, unknown)

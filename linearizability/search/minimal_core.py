@@ -24,7 +24,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from functools import partial
+from typing import Any, TypeAlias
 
 from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Exhausted, Limits
@@ -45,6 +46,8 @@ CONFIGURATIONS_PER_QUICK_TRIAL = 100
 
 SMALL_CORE = 2
 """A core of this size is not worth a search in the other direction."""
+
+Relaxation: TypeAlias = Callable[[Operation], Operation | None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,28 +73,20 @@ def irreducible_core(
 
     When ``limits`` are reached, return the best core so far instead of raising, at worst the whole prefix.
     """
-    past = until(operations, offending)
-    recorded = {op.index: op for op in operations}
+    prefix = until(operations, offending)
 
-    def as_recorded(found: Sequence[Operation]) -> tuple[Operation, ...]:
-        return tuple(recorded[op.index] for op in sorted(found, key=lambda op: (op.call, op.index)))
-
-    def found_in(checked: Model[Any], relax: Callable[[Operation], Operation | None], *, proved: bool) -> Core | None:
-        found = _best_of_both_directions(_Trials(checked, past, relax, limits), proved)
-        if found is None:
-            return None
-        core, is_minimal = as_recorded(found[0]), found[1]
-        last = max(core, key=lambda op: op.ret or 0)
-        if is_minimal and last.outcome is Outcome.OK and (last.ret or 0) > (offending.ret or 0):
-            again, is_minimal = _shrink(
-                _Trials(checked, until(operations, last), relax, limits), list(core), proved=True
-            )
-            core = as_recorded(again or core)
-        return Core(core, is_minimal, checked is not model)
+    def core_for(checked: Model[Any], relax: Relaxation, *, proved: bool) -> Core | None:
+        new_trials = partial(_Trials, checked, relax, limits)
+        found = _best_of_both_directions(new_trials(prefix), proved)
+        return found and Core(*_finish(operations, offending, *found, new_trials), checked is not model)
 
     variant = model.explanation_model()
-    found = found_in(variant, _removed, proved=False) if variant is not None else None
-    return found or found_in(model, _relaxation(model), proved=True) or Core(as_recorded(past), False, False)
+    found = core_for(variant, lambda op: None, proved=False) if variant is not None else None
+    return (
+        found
+        or core_for(model, _relaxation(model), proved=True)
+        or Core(_as_recorded(operations, prefix), False, False)
+    )
 
 
 def quick_core(
@@ -100,42 +95,56 @@ def quick_core(
     offending: Operation,
     is_first: bool,
     limits: Limits,
-    spend: int,
+    budget: int,
     before: StateBefore | None = None,
 ) -> Core | None:
     """Return the core of a partition that is invalid up to the return of ``offending``, or None if that takes too long.
 
     ``is_first`` states that this is the first unexplained return, and ``before`` is the state before it, if known.
-    ``spend`` is the work budget: a configuration costs 2 and an operation of a trial 1. Raise ``Exhausted`` only at the
-    deadline or memory cap.
+    ``budget`` is the work budget: a configuration costs 2 and an operation of a trial 1. Raise ``Exhausted`` only at
+    the deadline or memory cap.
     """
-    recorded = {op.index: op for op in operations}
-    trials = _Trials(model, until(operations, offending), _relaxation(model), limits, spend, before and before.steps)
+    new_trials = partial(_Trials, model, _relaxation(model), limits, budget=budget)
+    trials = new_trials(until(operations, offending), steps=before and before.steps)
     # The history is valid without the first unexplained return, so that operation is in every core, unless another
     # returns at the same instant.
-    last_returns = [op for op in trials.past if op.ret == offending.ret and op.outcome is Outcome.OK]
+    last_returns = [op for op in trials.prefix if op.ret == offending.ret and op.outcome is Outcome.OK]
     known = last_returns if is_first and [op.index for op in last_returns] == [offending.index] else []
     if not is_first:
-        trials.most = (
+        trials.trial_limit = (
             CONFIGURATIONS_PER_QUICK_TRIAL // 2
-        )  # the past may be too hard to search, and more trials are needed
+        )  # the prefix may be too hard, and more trials are needed
     if before is not None and before.since is not None:
         trials.record_consistent([*before.order[: before.order.index(before.since)], offending])
         trials.is_invalid([offending, before.since])  # the most likely core; if even this is too hard, so is the rest
         if trials.gave_up:
             return None
-        trials.left = spend
+        trials.remaining = budget
     found = _best_of_both_directions(trials, True, known)
     limits.tick()
-    if found is None:
-        return None
-    core, is_minimal = found
-    last = max((recorded[op.index] for op in core), key=lambda op: op.ret or 0)
+    return found and Core(*_finish(operations, offending, *found, new_trials), False)
+
+
+def _finish(
+    operations: Sequence[Operation],
+    offending: Operation,
+    core: Sequence[Operation],
+    is_minimal: bool,
+    new_trials: Callable[[Sequence[Operation]], _Trials],
+) -> tuple[tuple[Operation, ...], bool]:
+    """Return a core as recorded and whether it is minimal. Minimize it again if it ends after ``offending``."""
+    core = _as_recorded(operations, core)
+    last = max(core, key=lambda op: op.ret or 0)
     if is_minimal and last.outcome is Outcome.OK and (last.ret or 0) > (offending.ret or 0):
-        later = _Trials(model, until(operations, last), _relaxation(model), limits, spend)
-        again, is_minimal = _shrink(later, list(core), True)
-        core = tuple(again or core)
-    return Core(tuple(sorted((recorded[op.index] for op in core), key=by_call)), is_minimal, False)
+        again, is_minimal = _shrink(new_trials(until(operations, last)), list(core), proved=True)
+        core = _as_recorded(operations, again or core)
+    return core, is_minimal
+
+
+def _as_recorded(operations: Sequence[Operation], subset: Sequence[Operation]) -> tuple[Operation, ...]:
+    """Return the original form of some relaxed operations, in call order."""
+    recorded = {op.index: op for op in operations}
+    return tuple(recorded[op.index] for op in sorted(subset, key=by_call))
 
 
 def is_contradiction(
@@ -151,36 +160,28 @@ def is_contradiction(
     memory cap.
     """
     last = max(suspects, key=lambda op: op.ret or 0)
-    trials = _Trials(model, until(operations, last), _relaxation(model), limits, len(operations))
+    trials = _Trials(model, _relaxation(model), limits, until(operations, last), len(operations))
     if most is not None:
-        trials.most = min(trials.most, CONFIGURATIONS_PER_QUICK_TRIAL + most)
+        trials.trial_limit = min(trials.trial_limit, CONFIGURATIONS_PER_QUICK_TRIAL + most)
     return trials.is_invalid(suspects)
 
 
-def _relaxation(model: Model[Any]) -> Callable[[Operation], Operation | None]:
+def _relaxation(model: Model[Any]) -> Relaxation:
     """Return the function that relaxes an operation of a model without an open-world variant."""
-
-    def relaxed(op: Operation) -> Operation | None:
-        return None if model.only_reads(op.input, op.output) else optional(op)
-
-    return relaxed
+    return lambda op: None if model.only_reads(op.input, op.output) else optional(op)
 
 
 def until(operations: Sequence[Operation], offending: Operation) -> list[Operation]:
     """Return the history as of the return of ``offending``. Operations still open then get an unknown outcome."""
     end = offending.ret
     assert end is not None, "an operation that never returns cannot offend"
-    past = [op for op in operations if op.call <= end]
-    return [replace(op, outcome=Outcome.UNKNOWN) if op.ret is not None and op.ret > end else op for op in past]
+    prefix = [op for op in operations if op.call <= end]
+    return [replace(op, outcome=Outcome.UNKNOWN) if op.ret is not None and op.ret > end else op for op in prefix]
 
 
 def optional(op: Operation) -> Operation:
     """Return the operation with an unknown outcome and output, so that it claims only its interval."""
     return Operation(op.index, op.process, op.call, op.ret, op.input, UNKNOWN, Outcome.UNKNOWN)
-
-
-def _removed(op: Operation) -> None:
-    return None
 
 
 class _Trials:
@@ -189,33 +190,33 @@ class _Trials:
     def __init__(
         self,
         model: Model[Any],
-        past: Sequence[Operation],
-        relaxed: Callable[[Operation], Operation | None],
+        relaxed: Relaxation,
         limits: Limits,
-        spend: int | None = None,
+        prefix: Sequence[Operation],
+        budget: int | None = None,
         steps: Steps | None = None,
     ) -> None:
-        """``spend`` is the budget of ``quick_core``; ``steps`` can be reused from an earlier search."""
+        """``budget`` is the budget of ``quick_core``; ``steps`` can be reused from an earlier search."""
         self.model = model
-        self.past = past
+        self.prefix = prefix
         self.limits = limits
         self.gave_up = False
-        self.left = CONFIGURATIONS_PER_CORE if spend is None else spend
-        self.most = CONFIGURATIONS_PER_TRIAL if spend is None else CONFIGURATIONS_PER_QUICK_TRIAL + len(past)
-        self._weight = 0 if spend is None else 1
+        self.remaining = CONFIGURATIONS_PER_CORE if budget is None else budget
+        self.trial_limit = CONFIGURATIONS_PER_TRIAL if budget is None else CONFIGURATIONS_PER_QUICK_TRIAL + len(prefix)
+        self._weight = 0 if budget is None else 1
         self._invalid: list[frozenset[int]] = []  # the operations held in earlier trials, by their verdict
         self._valid: list[frozenset[int]] = []
         self._steps = steps or CachingSteps(model, limits.tick)
-        self._relaxed = {op.index: relaxed(op) for op in past}
+        self._relaxed = {op.index: relaxed(op) for op in prefix}
 
     def record_consistent(self, order: Sequence[Operation]) -> None:
         """Record that the operations of a known order, with all uncertain ones, are consistent."""
-        uncertain = [op for op in self.past if op.outcome is not Outcome.OK]
+        uncertain = [op for op in self.prefix if op.outcome is not Outcome.OK]
         self._valid.append(frozenset(op.index for op in (*order, *uncertain)))
 
-    def consistent_prefix(self, held: Sequence[Operation], more: Sequence[Operation]) -> int:
-        """Return the length of the longest prefix of ``more`` that is known to be consistent with ``held``."""
-        strict = {op.index for op in held}
+    def consistent_prefix(self, kept: Sequence[Operation], more: Sequence[Operation]) -> int:
+        """Return the length of the longest prefix of ``more`` that is known to be consistent with ``kept``."""
+        strict = {op.index for op in kept}
         lengths = (
             next((place for place, op in enumerate(more) if op.index not in explained), len(more))
             for explained in self._valid
@@ -223,17 +224,17 @@ class _Trials:
         )
         return max(lengths, default=0)
 
-    def is_invalid(self, held: Sequence[Operation]) -> bool:
+    def is_invalid(self, kept: Sequence[Operation]) -> bool:
         """Return whether these operations are proved contradictory. Raise ``Exhausted`` at a limit."""
-        if self.left <= 0:
+        if self.remaining <= 0:
             raise Exhausted(f"{CONFIGURATIONS_PER_CORE} configurations were spent on the explanation")
-        strict = frozenset(op.index for op in held)
+        strict = frozenset(op.index for op in kept)
         if any(proved <= strict for proved in self._invalid):
             return True
         if any(strict <= explained for explained in self._valid):
             return False
-        trial = [op if op.index in strict else self._relaxed[op.index] for op in self.past]
-        limits = self.limits.within(self.most)
+        trial = [op if op.index in strict else self._relaxed[op.index] for op in self.prefix]
+        limits = self.limits.for_subtask(self.trial_limit)
         limits.tick()
         try:
             search = Search(self.model, [op for op in trial if op is not None], limits, self._steps)
@@ -243,7 +244,7 @@ class _Trials:
             self.gave_up = True
             return False
         finally:
-            self.left -= limits.configurations + self._weight * (len(trial) + limits.configurations)
+            self.remaining -= limits.configurations + self._weight * (len(trial) + limits.configurations)
         (self._invalid if search.verdict is Verdict.INVALID else self._valid).append(strict)
         return search.verdict is Verdict.INVALID
 
@@ -257,7 +258,7 @@ def _best_of_both_directions(
     """
     best: tuple[tuple[Operation, ...], bool] | None = None
     # Uncertain operations come last: a core of operations that did happen is easier to understand.
-    forwards = sorted(trials.past, key=lambda op: (op.outcome is not Outcome.OK, op.ret or 0, op.call, op.index))
+    forwards = sorted(trials.prefix, key=lambda op: (op.outcome is not Outcome.OK, op.ret or 0, op.call, op.index))
     forwards = [op for op in forwards if all(op is not other for other in known)]
     certain = [op for op in forwards if op.outcome is Outcome.OK]
     backwards = [*reversed(certain), *forwards[len(certain) :]]
@@ -294,15 +295,15 @@ def _shrink(
         while pool and not trials.is_invalid(core):
             if below is not None and len(core) + 1 >= below:
                 return None, False
-            too_few = trials.consistent_prefix(core, pool)
-            stride = 1 if too_few and len(core) == len(known) else len(pool)
-            while len(pool) - too_few > 1:
-                middle = min(too_few + stride, (too_few + len(pool)) // 2)
+            valid_length = trials.consistent_prefix(core, pool)
+            stride = 1 if valid_length and len(core) == len(known) else len(pool)
+            while len(pool) - valid_length > 1:
+                middle = min(valid_length + stride, (valid_length + len(pool)) // 2)
                 stride *= 2
                 if trials.is_invalid([*core, *pool[:middle]]):
                     pool = pool[:middle]
                 else:
-                    too_few = middle
+                    valid_length = middle
             core.append(pool[-1])
             pool = pool[:-1]
     except Exhausted:

@@ -42,8 +42,8 @@ class ResumedSearch(Search):
         self._frontier = frontier
         self._up_to = up_to
         self._arrived: Arrived = {}
-        self._narrow: tuple[int, Arrived, int] = (0, {}, 0)  # the returns, the configurations, and their number
-        super().__init__(frontier.steps.model, [*frontier.held(), *since], limits, frontier.steps)
+        self._checkpoint: tuple[int, Arrived, int] = (0, {}, 0)  # the returns, the configurations, and their number
+        super().__init__(frontier.steps.model, [*frontier.pending(), *since], limits, frontier.steps)
 
     def _start(self) -> None:
         timeline = self.timeline
@@ -66,44 +66,44 @@ class ResumedSearch(Search):
     def run_up_to(self) -> bool:
         """Compute the configurations after ``up_to`` returns, and return whether there are any.
 
-        After ``Exhausted``, ``narrow`` still returns the last checkpoint.
+        After ``Exhausted``, ``checkpoint`` still returns the last checkpoint.
         """
         assert self._up_to is not None
         for position in range(min(self._up_to, self.events)):
             self._advance(position)
             if not self._arrived:
                 return False
-            if position + 1 < self.events and self._end(position) == self._end(position + 1):
+            if position + 1 < self.events and self._return_time(position) == self._return_time(position + 1):
                 continue  # events of one instant stay together
             count = sum(map(len, self._arrived.values()))
-            if count <= max(NARROW, self._narrow[2]) or (count <= WIDE and position >= self._narrow[0] + GAP):
-                self._narrow = position + 1, self._arrived, count
+            if count <= max(NARROW, self._checkpoint[2]) or (count <= WIDE and position >= self._checkpoint[0] + GAP):
+                self._checkpoint = position + 1, self._arrived, count
         return True
 
-    def _end(self, position: int) -> int | None:
+    def _return_time(self, position: int) -> int | None:
         """Return the instant of a return."""
         return self.timeline.operations[self.timeline.returning[position]].ret
 
-    def furthest(self, tries: int) -> tuple[list[Operation], Operation]:
+    def longest_order(self, max_moves: int) -> tuple[list[Operation], Operation]:
         """Return the order that explains the most returns, and the operation that returns next.
 
-        Each attempt is limited to ``tries`` moves. Requires that no order explains all returns.
+        Each attempt is limited to ``max_moves`` moves. Requires that no order explains all returns.
         """
-        explained, refused, order = 0, self.events, self._ordered(0, tries) or []
-        while refused - explained > 1:
-            middle = (explained + refused) // 2
-            found = self._ordered(middle, tries)
+        explained, unexplained, order = 0, self.events, self._find_order(0, max_moves) or []
+        while unexplained - explained > 1:
+            middle = (explained + unexplained) // 2
+            found = self._find_order(middle, max_moves)
             if found is None:
-                refused = middle
+                unexplained = middle
             else:
                 explained, order = middle, found
         return order, self.timeline.operations[self.timeline.returning[explained]]
 
-    def _ordered(self, returns: int, tries: int) -> list[Operation] | None:
-        """Return an order that explains this many returns, or None if ``tries`` moves find none."""
+    def _find_order(self, returns: int, max_moves: int) -> list[Operation] | None:
+        """Return an order that explains this many returns, or None if ``max_moves`` moves find none."""
         self._up_to = None
-        self._begin(returns)
-        self.run(tries)
+        self._restart(returns)
+        self.run(max_moves)
         return self.order() if self.verdict is Verdict.VALID else None
 
     def _advance(self, position: int) -> None:
@@ -111,21 +111,21 @@ class ResumedSearch(Search):
         before, self._arrived = self._arrived, {}
         self._until = position + 1
         self._seen.clear()
-        for mask, alike in before.items():
-            for state, used in alike:
+        for mask, group in before.items():
+            for state, used in group:
                 self._enter(position, mask, state, used, None)
         self.run(UNLIMITED_MOVES)
         self.verdict = Verdict.UNKNOWN
-        if len(self._arrived) > 1 or any(len(alike) > 1 for alike in self._arrived.values()):
+        if len(self._arrived) > 1 or any(len(group) > 1 for group in self._arrived.values()):
             self._drop_dominated()
 
-    def _arrive(self, mask: int, state: int, used: int, trail: Trail | None) -> bool:
+    def _on_complete(self, mask: int, state: int, used: int, trail: Trail | None) -> bool:
         if self._up_to is None:
-            return super()._arrive(mask, state, used, trail)
+            return super()._on_complete(mask, state, used, trail)
         if self._lookahead is None or not self._lookahead.is_dead(self._until, mask, state, used):
-            alike = self._arrived.setdefault(mask, [])
-            if (state, used) not in alike:
-                alike.append((state, used))
+            group = self._arrived.setdefault(mask, [])
+            if (state, used) not in group:
+                group.append((state, used))
         return False
 
     def _drop_dominated(self) -> None:
@@ -144,45 +144,47 @@ class ResumedSearch(Search):
             fewer += [(one | other, mask ^ one ^ other) for one, other in combinations(taken, 2)]
             rivals = [(left, rival) for left, less in fewer if less in self._arrived for rival in self._arrived[less]]
             del rivals[MAX_COMPARISONS:]
-            alike = [
+            group = [
                 (state, used)
                 for state, used in self._arrived[mask]
                 if not any(
                     spent & used == spent
                     and (left or spent != used)
-                    and self._leads(before, state, [open_classes[bit] for bit in taken if left & bit], used ^ spent)
+                    and self._reaches(before, state, [open_classes[bit] for bit in taken if left & bit], used ^ spent)
                     for left, (before, spent) in rivals
                 )
             ]
-            if alike:
-                kept[mask] = alike
+            if group:
+                kept[mask] = group
         self._arrived = kept
 
-    def _leads(self, before: int, state: int, classes: Sequence[int], unknown: int) -> bool:
+    def _reaches(self, before: int, state: int, classes: Sequence[int], unknown: int) -> bool:
         """Return whether operations of these classes, and any of these unknown ones, lead from one state to another."""
-        self.limits.claim()
+        self.limits.count_configuration()
         if not classes and before == state:
             return True
         if len(classes) + unknown.bit_count() > MAX_DIFFERENCE:
             return False
         for place, number in enumerate(classes):
             rest = [*classes[:place], *classes[place + 1 :]]
-            if any(self._leads(after, state, rest, unknown) for after in self._after(number, before)):
+            if any(self._reaches(after, state, rest, unknown) for after in self.steps.after(number, before)):
                 return True
-        for number, alike in self.timeline.alike.items():
-            if unknown & alike:
-                rest_unknown = unknown & ~(unknown & alike & -(unknown & alike))
-                if any(self._leads(after, state, classes, rest_unknown) for after in self._after(number, before)):
+        for number, group in self.timeline.unknown_by_class.items():
+            if unknown & group:
+                rest_unknown = unknown & ~(unknown & group & -(unknown & group))
+                if any(
+                    self._reaches(after, state, classes, rest_unknown) for after in self.steps.after(number, before)
+                ):
                     return True
         return False
 
-    def narrow(self) -> tuple[int, list[tuple[int, list[int], list[int]]]]:
+    def checkpoint(self) -> tuple[int, list[tuple[int, list[int], list[int]]]]:
         """Return a checkpoint: a number of returns after which there are few configurations, and those configurations.
 
         The format is that of ``Frontier.configurations``. The number is 0 if there are many after every return.
         """
         timeline = self.timeline
-        returns, arrived, _ = self._narrow
+        returns, arrived, _ = self._checkpoint
         if returns == len(timeline.returns) < self.events:
             timeline.advance()
         index_of = [op.index for op in timeline.operations]
@@ -197,6 +199,6 @@ class ResumedSearch(Search):
                 [index for bit, index in bits if mask & bit],
                 [index for place, index in enumerate(unknown) if used >> place & 1],
             )
-            for mask, alike in arrived.items()
-            for state, used in alike
+            for mask, group in arrived.items()
+            for state, used in group
         ]

@@ -50,14 +50,14 @@ States: TypeAlias = tuple[int, ...]
 
 
 class StateBefore(NamedTuple):
-    """The state before a violation. ``reached``, ``behind`` and ``since`` are empty in a brief explanation."""
+    """The state before a violation. ``reached``, ``causes`` and ``since`` are empty in a brief explanation."""
 
     offending: Operation
     order: tuple[Operation, ...]
     states: tuple[Hashable, ...]  # empty if there are too many
     reached: Hashable  # the state to which ``order`` leads
-    behind: tuple[Operation, ...]  # in the order in which they take effect
-    is_short: bool  # whether ``behind`` alone leads to that state
+    causes: tuple[Operation, ...]  # in the order in which they take effect
+    is_short: bool  # whether ``causes`` alone leads to that state
     since: Operation | None  # the call after which the reply stays impossible; None if it was never possible
     steps: Steps | None = None  # for reuse by further searches
 
@@ -68,45 +68,46 @@ def state_before(
     operations: Sequence[Operation],
     offending: Operation | None,
     limits: Limits,
-    spend: int,
+    budget: int,
     *,
-    briefly: bool = False,
+    is_brief: bool = False,
 ) -> StateBefore | None:
     """Return the state before the first unexplained return of an invalid partition, or None if it was not found.
 
-    ``operations`` must be in call order. ``offending``, if given, is a return up to which they are invalid. ``spend``
-    limits the configurations. With ``briefly``, ``offending`` may be a guess, the calls behind the state are not
+    ``operations`` must be in call order. ``offending``, if given, is a return up to which they are invalid. ``budget``
+    limits the configurations. With ``is_brief``, ``offending`` may be a guess, the calls behind the state are not
     computed, and only the model's fast path is used if there are too many states. Raise ``Exhausted`` only at the
     deadline or memory cap.
     """
     states: tuple[Hashable, ...] = ()
     order: Sequence[Operation] | None = None
-    bound = limits.within(spend)
-    frontier = Frontier(model, bound, steps=None if briefly else CachingSteps(model, limits.tick))
+    bound = limits.for_subtask(budget)
+    frontier = Frontier(model, bound, steps=None if is_brief else CachingSteps(model, limits.tick))
     with suppress(Exhausted):
-        offending = feed(frontier, operations, bound if briefly else None) or offending
+        offending = feed(frontier, operations, bound if is_brief else None) or offending
         states, order = tuple(frontier.states()), frontier.order()
     limits.tick()
-    if order is None and offending is not None and briefly:
+    if order is None and offending is not None and is_brief:
         order = _fast_order(fast_check, operations, offending, limits)
     elif order is None and offending is not None:
-        offending, order = _one_order(model, fast_check, operations, offending, limits, spend)
+        offending, order = _one_order(model, fast_check, operations, offending, limits, budget)
     if order is None or offending is None:
         return None
-    if briefly:
+    if is_brief:
         return StateBefore(offending, tuple(order), states, None, (), False, None)
     return explain_order(model, order, states, offending, limits, steps=frontier.steps)
 
 
 def locate_violation(
-    model: Model[Any], operations: Sequence[Operation], limits: Limits, spend: int
+    model: Model[Any], operations: Sequence[Operation], limits: Limits, budget: int
 ) -> Operation | None:
-    """Return the operation with the first unexplained return, or None if that takes more than ``spend`` configurations.
+    """Return the operation with the first unexplained return, or None if that takes more than ``budget``
+    configurations.
 
     A search with lookahead does not find it by itself. Raise ``Exhausted`` only at the deadline or memory cap.
     """
     with suppress(Exhausted):
-        search = Search(model, operations, limits.within(spend))
+        search = Search(model, operations, limits.for_subtask(budget))
         search.run(UNLIMITED_MOVES)
         if search.verdict is Verdict.INVALID:
             search.locate()
@@ -121,51 +122,51 @@ def explain_order(
     states: tuple[Hashable, ...],
     offending: Operation,
     limits: Limits,
-    beginnings: Sequence[Hashable] = (),
+    start_states: Sequence[Hashable] = (),
     steps: Steps | None = None,
 ) -> StateBefore:
     """Build the explanation from an order that explains all returns before the offending one. May raise ``Exhausted``.
 
-    ``beginnings`` are the possible start states, if not the model's initial state. ``steps`` can be reused from a
+    ``start_states`` are the possible start states, if not the model's initial state. ``steps`` can be reused from a
     search.
     """
     replay = _Replay(steps or Steps(model, limits.tick))
-    for state in beginnings:
+    for state in start_states:
         replay.initial = (replay.steps.number(state),)
-        if len(replay.of(order)[1]) == len(order):
+        if len(replay.apply(order)[1]) == len(order):
             break
     path = replay.path(order)
     reached = replay.steps.states[path[-1][0]]
-    since = _since(replay, order, path, offending)
-    behind = _behind(replay, order, path, offending, since)
-    is_short = replay.of(behind)[0] == path[-1]
-    return StateBefore(offending, tuple(order), states, reached, tuple(behind), is_short, since, replay.steps)
+    since = _last_blocking_call(replay, order, path, offending)
+    causes = _causes(replay, order, path, offending, since)
+    is_short = replay.apply(causes)[0] == path[-1]
+    return StateBefore(offending, tuple(order), states, reached, tuple(causes), is_short, since, replay.steps)
 
 
 def _fast_order(
     fast_check: FastCheck, operations: Sequence[Operation], offending: Operation, limits: Limits
 ) -> Sequence[Operation] | None:
     """Return an order for all returns before the offending one, if the model's fast path finds one."""
-    past = next(_before(operations, offending))
-    if not _offends(fast_check, operations, offending, limits):
+    prefix = next(_prefix_variants(operations, offending))
+    if not _is_invalid_by(fast_check, operations, offending, limits):
         return None
-    if not any(op.outcome is OK for op in past):
+    if not any(op.outcome is OK for op in prefix):
         return ()
-    fast = fast_check(past, limits.tick)
+    fast = fast_check(prefix, limits.tick)
     if fast is None or fast.verdict is not Verdict.VALID:
         return None
     recorded = {op.index: op for op in operations}
     return [recorded[op.index] for op in fast.order]
 
 
-def _offends(fast_check: FastCheck, operations: Sequence[Operation], suspect: Operation, limits: Limits) -> bool:
+def _is_invalid_by(fast_check: FastCheck, operations: Sequence[Operation], suspect: Operation, limits: Limits) -> bool:
     """Return whether an invalid history is provably invalid by the return of the suspect.
 
     The last return of a contradiction can be too early: only a later reply may prove that a value was still there.
     """
-    if all(op.ret is None or op.ret < _end(suspect) or op is suspect for op in operations):
+    if all(op.ret is None or op.ret < _return_time(suspect) or op is suspect for op in operations):
         return True
-    fast = fast_check(sorted([*next(_before(operations, suspect)), suspect], key=by_call), limits.tick)
+    fast = fast_check(sorted([*next(_prefix_variants(operations, suspect)), suspect], key=by_call), limits.tick)
     return fast is not None and fast.verdict is Verdict.INVALID
 
 
@@ -175,27 +176,27 @@ def _one_order(
     operations: Sequence[Operation],
     offending: Operation,
     limits: Limits,
-    spend: int,
+    budget: int,
 ) -> tuple[Operation, Sequence[Operation] | None]:
     """Return the offending operation, possibly an earlier one, and an order for all returns before it."""
     for _ in range(PREFIXES_TRIED):
         earlier = offending
-        for past in _before(operations, offending):
-            if not any(op.outcome is OK for op in past):
+        for prefix in _prefix_variants(operations, offending):
+            if not any(op.outcome is OK for op in prefix):
                 return offending, ()
-            fast = fast_check(past, limits.tick)
+            fast = fast_check(prefix, limits.tick)
             if fast is not None and fast.verdict is Verdict.VALID:
                 return offending, fast.order
             if fast is not None:
-                earlier = min(earlier, *_likely_offenders(fast), key=_end)
-        if _end(earlier) >= _end(offending):
+                earlier = min(earlier, *_likely_offenders(fast), key=_return_time)
+        if _return_time(earlier) >= _return_time(offending):
             break
         earlier = next(op for op in operations if op.index == earlier.index)
-        if not _offends(fast_check, operations, earlier, limits):
+        if not _is_invalid_by(fast_check, operations, earlier, limits):
             break
         offending = earlier
     with suppress(Exhausted):
-        search = Search(model, next(_before(operations, offending)), limits.within(spend))
+        search = Search(model, next(_prefix_variants(operations, offending)), limits.for_subtask(budget))
         search.run(UNLIMITED_MOVES)
         if search.verdict is Verdict.VALID:
             return offending, search.order()
@@ -206,15 +207,15 @@ def _likely_offenders(fast: FastResult) -> list[Operation]:
     """Return operations at whose return the history is probably already invalid."""
     known = [fast.offending]
     if fast.contradiction is not None:
-        known += [fast.contradiction.offending, max(fast.contradiction.operations, key=_end)]
+        known += [fast.contradiction.offending, max(fast.contradiction.operations, key=_return_time)]
     return [op for op in known if op is not None and op.ret is not None]
 
 
-def _end(op: Operation) -> float:
+def _return_time(op: Operation) -> float:
     return math.inf if op.ret is None else op.ret
 
 
-def _before(operations: Sequence[Operation], offending: Operation) -> Iterator[list[Operation]]:
+def _prefix_variants(operations: Sequence[Operation], offending: Operation) -> Iterator[list[Operation]]:
     """Yield three variants of the history before the return of ``offending``; an order for any explains the earlier
     returns.
 
@@ -241,12 +242,7 @@ class _Replay:
     def after(self, states: States, op: Operation) -> States:
         """Return the states after an operation; empty if it is illegal."""
         number = self.steps.class_of(op)
-        table = self.steps.table[number]
-        found: dict[int, None] = {}
-        for state in states:
-            successors = table.get(state)
-            found.update(dict.fromkeys(self.steps.compute(number, state) if successors is None else successors))
-        return tuple(found)
+        return tuple(dict.fromkeys([after for state in states for after in self.steps.after(number, state)]))
 
     def path(self, order: Iterable[Operation]) -> list[States]:
         """Return the states at the start and after each operation."""
@@ -255,7 +251,7 @@ class _Replay:
             path.append(self.after(path[-1], op) or path[-1])
         return path
 
-    def of(self, order: Iterable[Operation]) -> tuple[States, list[Operation]]:
+    def apply(self, order: Iterable[Operation]) -> tuple[States, list[Operation]]:
         """Apply the operations, skipping illegal ones. Return the final states and the operations applied."""
         states, possible = self.initial, []
         for op in order:
@@ -265,11 +261,11 @@ class _Replay:
                 possible.append(op)
         return states, possible
 
-    def changes(self, op: Operation) -> bool:
+    def is_update(self, op: Operation) -> bool:
         return not self.steps.read_only[self.steps.class_of(op)]
 
 
-def _behind(
+def _causes(
     replay: _Replay,
     order: Sequence[Operation],
     path: Sequence[States],
@@ -277,7 +273,7 @@ def _behind(
     since: Operation | None,
 ) -> list[Operation]:
     """Return at most ``MAX_CAUSES`` calls that produced the last state of the path."""
-    updates = [op for op in order if replay.changes(op)]
+    updates = [op for op in order if replay.is_update(op)]
     if not updates or path[-1] == replay.initial:
         return [since] if since is not None else []
     suffix = _suffix(replay, updates, path[-1])
@@ -296,7 +292,7 @@ def _suffix(replay: _Replay, updates: Sequence[Operation], wanted: States) -> li
     """Return a minimized suffix of the updates that leads to ``wanted``, or None if it exceeds ``MAX_SUFFIX``."""
     length = 1
     while True:
-        states, found = replay.of(updates[-length:])
+        states, found = replay.apply(updates[-length:])
         if states == wanted:
             break
         if length >= min(len(updates), MAX_SUFFIX):
@@ -304,7 +300,7 @@ def _suffix(replay: _Replay, updates: Sequence[Operation], wanted: States) -> li
         length *= 2
     place = 0
     while place < len(found):
-        states, less = replay.of(found[:place] + found[place + 1 :])
+        states, less = replay.apply(found[:place] + found[place + 1 :])
         if states == wanted:
             found = less
         else:
@@ -319,7 +315,7 @@ def _blocking_calls(replay: _Replay, suffix: Sequence[Operation], offending: Ope
     """
 
     def is_possible_without(first: int, last: int) -> bool:
-        states, _ = replay.of([*suffix[:first], *suffix[last:]])
+        states, _ = replay.apply([*suffix[:first], *suffix[last:]])
         return bool(replay.after(states, offending))
 
     count = len(suffix)
@@ -334,7 +330,7 @@ def _blocking_calls(replay: _Replay, suffix: Sequence[Operation], offending: Ope
     return []
 
 
-def _since(
+def _last_blocking_call(
     replay: _Replay, order: Sequence[Operation], path: Sequence[States], offending: Operation
 ) -> Operation | None:
     """Return the call after which the offending reply stays impossible, or None if it was never possible."""

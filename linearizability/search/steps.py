@@ -22,8 +22,8 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Any, TypeGuard
 
 from linearizability.history import UNKNOWN, Operation
-from linearizability.model import Model, ModelError
-from linearizability.overrides import can_look_ahead
+from linearizability.model import Model, ModelError, name_of
+from linearizability.overrides import is_valid_for_step
 from linearizability.values import PLAIN, class_key
 
 
@@ -32,7 +32,7 @@ class UnhashableState(ModelError):
 
     def __init__(self, model: Model[Any], state: Any) -> None:
         super().__init__(
-            f"model {model.name or type(model).__name__!r} has the state {state!r}, which cannot be hashed. Make it a "
+            f"model {name_of(model)!r} has the state {state!r}, which cannot be hashed. Make it a "
             "value, such as a tuple, a frozenset or a frozen dataclass, or wrap the model in "
             "linearizability.model_wrappers.CopyingModel"
         )
@@ -74,13 +74,13 @@ class Steps:
     def class_of(self, op: Operation) -> int:
         """Return the class of an operation, assigning a new one if needed."""
         input, output = op.input, op.output
-        asked = class_key(input)
-        key = (asked, output if type(output) in PLAIN else class_key(output))
+        request = class_key(input)
+        key = (request, output if type(output) in PLAIN else class_key(output))
         found = self._number_of_class.setdefault(key, len(self.table))
         if found == len(self.table):
             self.table.append({})
             self.read_only.append(self.model.only_reads(input, output))
-            self._requests.append(asked)
+            self._requests.append(request)
             self._examples.append(op)
         return found
 
@@ -88,14 +88,19 @@ class Steps:
         """Return the cached result of ``Model.prepares`` for two classes."""
         found = self._prepares.get((unknown, other))
         if found is None:
-            is_declared = can_look_ahead(self.model, type(self.model).prepares)
+            is_declared = is_valid_for_step(self.model, type(self.model).prepares)
             found = not is_declared or self.model.prepares(self._examples[unknown], self._examples[other])
             self._prepares[unknown, other] = found
         return found
 
-    def stands_for(self, unknown: int, other: int) -> bool:
+    def can_replace(self, unknown: int, other: int) -> bool:
         """Return whether the first class is the second one's request without a reply, and so can replace it."""
         return self._requests[unknown] == self._requests[other] and self._examples[unknown].output is UNKNOWN
+
+    def after(self, class_number: int, state_number: int) -> tuple[int, ...]:
+        """Return the states after an operation of this class, from the cache if possible."""
+        successors = self.table[class_number].get(state_number)
+        return self.compute(class_number, state_number) if successors is None else successors
 
     def compute(self, class_number: int, state_number: int) -> tuple[int, ...]:
         """Call the model for one step and cache the result. Raise ``ModelError`` if a read-only one changes state."""
@@ -108,25 +113,25 @@ class Steps:
         except Exception as error:
             note_boolean_state(error, self.states[0], [state])
             raise
-        answer: tuple[int, ...]
+        result: tuple[int, ...]
         if successors in ((), (state,)):  # most steps of most models
-            answer = (state_number,) if successors else ()
+            result = (state_number,) if successors else ()
         elif type(successors) is tuple and len(successors) == 1 and not self.read_only[class_number]:
-            answer = (self.number(successors[0]),)
+            result = (self.number(successors[0]),)
         else:
             validate_step_result(self.model, (self.states[0], state), input, output, successors)
             numbers: dict[int, None] = {}
             for successor in successors:
                 self.tick()
                 numbers[self.number(successor)] = None
-            answer = tuple(numbers)
-            if self.read_only[class_number] and answer not in ((), (state_number,)):
+            result = tuple(numbers)
+            if self.read_only[class_number] and result not in ((), (state_number,)):
                 raise ModelError(
                     f"model {self.model.name!r} declares {input!r} read-only, but with the output {output!r} it leads "
                     f"from {self.model.describe_state(state)} to another state. Make is_read_only return False for it"
                 )
-        self.table[class_number][state_number] = answer
-        return answer
+        self.table[class_number][state_number] = result
+        return result
 
 
 class CachingSteps(Steps):
@@ -135,13 +140,13 @@ class CachingSteps(Steps):
     def __init__(self, model: Model[Any], tick: Callable[[], None]) -> None:
         super().__init__(model, tick)
         self._classes: dict[int, int] = {}
-        self._met: list[Operation] = []  # kept alive so that their ``id`` is not reused
+        self._operations: list[Operation] = []  # kept alive so that their ``id`` is not reused
 
     def class_of(self, op: Operation) -> int:
         found = self._classes.get(id(op))
         if found is None:
             found = self._classes[id(op)] = Steps.class_of(self, op)
-            self._met.append(op)
+            self._operations.append(op)
         return found
 
 
@@ -152,20 +157,20 @@ ADVICE = "Return a list of the states that are possible afterwards: [state], or 
 NUMBERS_AND_COLLECTIONS = frozenset({int, float, tuple, list, dict, set, frozenset})
 
 
-def validate_step_result(model: Model[Any], known: Sequence[Any], input: Any, output: Any, answer: Any) -> None:
+def validate_step_result(model: Model[Any], known: Sequence[Any], input: Any, output: Any, result: Any) -> None:
     """Raise ``ModelError`` if a result of ``step`` cannot be a collection of states like those in ``known``."""
-    if not isinstance(answer, Iterable):
-        raise _invalid_result(model, input, answer, "which is not a collection of states")
-    if isinstance(answer, str | bytes) and len(answer) > 1:
+    if not isinstance(result, Iterable):
+        raise _invalid_result(model, input, result, "which is not a collection of states")
+    if isinstance(result, str | bytes) and len(result) > 1:
         if any(isinstance(state, str | bytes) and len(state) != 1 for state in known):
-            raise _invalid_result(model, input, answer, "which is not a collection of states")
+            raise _invalid_result(model, input, result, "which is not a collection of states")
         _warn(model, "a string, and each of its characters counts as a possible state")
     if (
-        _is_pair(answer)
-        and NUMBERS_AND_COLLECTIONS.issuperset(map(type, (*known, answer[1])))
+        _is_pair(result)
+        and NUMBERS_AND_COLLECTIONS.issuperset(map(type, (*known, result[1])))
         and not _contains_boolean((input, output))
     ):
-        raise _invalid_result(model, input, answer, "which looks like (ok, state)")
+        raise _invalid_result(model, input, result, "which looks like (ok, state)")
 
 
 def note_boolean_state(error: Exception, initial: Any, states: Iterable[Any]) -> None:
@@ -178,24 +183,24 @@ def reject_ok_state_pairs(model: Model[Any], order: Sequence[Operation]) -> None
     """Raise ``ModelError`` if the model allows an order only because it returns (ok, state); warn if unsure."""
     state = model.init()
     states = [state]
-    denied: tuple[Any, Any] | None = None
+    rejected: tuple[Any, Any] | None = None
     for op in order:
-        answer = model.step(state, op.input, op.output)
-        if not _is_pair(answer):
+        result = model.step(state, op.input, op.output)
+        if not _is_pair(result):
             return
-        is_allowed, state = answer
+        is_allowed, state = result
         states.append(state)
-        if not is_allowed and denied is None:
-            denied = op.input, answer
-    if denied is None:
+        if not is_allowed and rejected is None:
+            rejected = op.input, result
+    if rejected is None:
         return
     if not any(state is None or type(state) is bool for state in states):
-        raise _invalid_result(model, *denied, "and a pair at every other step: that looks like (ok, state)")
+        raise _invalid_result(model, *rejected, "and a pair at every other step: that looks like (ok, state)")
     _warn(model, "a pair like (ok, state) at every step, and both count as possible states")
 
 
-def _is_pair(answer: object) -> TypeGuard[tuple[bool, Any]]:
-    return type(answer) is tuple and len(answer) == 2 and type(answer[0]) is bool
+def _is_pair(result: object) -> TypeGuard[tuple[bool, Any]]:
+    return type(result) is tuple and len(result) == 2 and type(result[0]) is bool
 
 
 def _contains_boolean(value: Any) -> bool:
@@ -206,11 +211,9 @@ def _contains_boolean(value: Any) -> bool:
     return type(value) is bool
 
 
-def _invalid_result(model: Model[Any], input: Any, answer: Any, why: str) -> ModelError:
-    name = model.name or type(model).__name__
-    return ModelError(f"the step of model {name!r} returned {answer!r} for {input!r}, {why}. {ADVICE}")
+def _invalid_result(model: Model[Any], input: Any, result: Any, why: str) -> ModelError:
+    return ModelError(f"the step of model {name_of(model)!r} returned {result!r} for {input!r}, {why}. {ADVICE}")
 
 
 def _warn(model: Model[Any], what: str) -> None:
-    name = model.name or type(model).__name__
-    warnings.warn(f"the step of model {name!r} returns {what}. {ADVICE}", stacklevel=2)
+    warnings.warn(f"the step of model {name_of(model)!r} returns {what}. {ADVICE}", stacklevel=2)

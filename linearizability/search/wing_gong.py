@@ -50,12 +50,12 @@ class WingGong:
         self._states: list[States] = []
         self._steps: dict[tuple[int, int], int | None] = {}
         self._link()
-        self._is_due = [op.outcome is Outcome.OK for op in operations]
-        self._due = sum(self._is_due)
+        self._is_required = [op.outcome is Outcome.OK for op in operations]
+        self._required_left = sum(self._is_required)
         self._lifted = 0
         self._initial = model.init()
-        self._now = self._number(self._state_set([self._initial]))
-        self._seen = {(self._lifted, self._now)}  # the operations that took effect, and the states that they led to
+        self._current = self._number(self._state_set([self._initial]))
+        self._seen = {(self._lifted, self._current)}  # the operations that took effect, and the states that they led to
         self._stack: list[tuple[int, int]] = []  # the entry at which the cursor stood, the states before
         self._cursor = self._next[HEAD]
 
@@ -111,7 +111,7 @@ class WingGong:
 
     def _move(self) -> None:
         """Process the list entry at the cursor."""
-        if not self._due:
+        if not self._required_left:
             self.explained = self.events
             self.verdict = Verdict.VALID
             return
@@ -123,8 +123,8 @@ class WingGong:
                 self._cursor = self._next[entry]
             return
         self.explained = max(self.explained, self._place_of_return[number])
-        if self._is_due[number] or not self._lift(entry, number, self._now):
-            self._put_back()
+        if self._is_required[number] or not self._lift(entry, number, self._current):
+            self._backtrack()
 
     def _lift(self, entry: int, number: int, after: int) -> bool:
         """Unlink an operation unless the resulting configuration was seen before. Return whether it was lifted."""
@@ -134,10 +134,10 @@ class WingGong:
             return False
         self._seen.add(key)
         self.configurations += 1
-        self.limits.claim()
-        self._stack.append((entry, self._now))
-        self._lifted, self._now = lifted, after
-        self._due -= self._is_due[number]
+        self.limits.count_configuration()
+        self._stack.append((entry, self._current))
+        self._lifted, self._current = lifted, after
+        self._required_left -= self._is_required[number]
         for removed in (self._call_of[number], self._return_of[number]):
             if removed != HEAD:
                 self._next[self._previous[removed]] = self._next[removed]
@@ -145,13 +145,13 @@ class WingGong:
         self._cursor = self._next[HEAD]
         return True
 
-    def _put_back(self) -> None:
+    def _backtrack(self) -> None:
         """Undo the last lift at a call, and all later lifts at returns, which have no alternative."""
         while self._stack:
-            entry, self._now = self._stack.pop()
+            entry, self._current = self._stack.pop()
             number = self._operation_at[entry]
             self._lifted &= ~(1 << number)
-            self._due += self._is_due[number]
+            self._required_left += self._is_required[number]
             for restored in (self._return_of[number], self._call_of[number]):
                 if restored != HEAD:
                     self._next[self._previous[restored]] = restored
@@ -163,20 +163,20 @@ class WingGong:
 
     def _step(self, number: int) -> int | None:
         """Return the number of the state set after an operation, or None if it is illegal in every state."""
-        key = (number, self._now)
+        key = (number, self._current)
         if key in self._steps:
             return self._steps[key]
         op = self._operations[number]
         after: list[Hashable] = []
-        for state in self._states[self._now]:
+        for state in self._states[self._current]:
             self.limits.tick()
             try:
-                answer = self.model.step(state, op.input, op.output)
+                result = self.model.step(state, op.input, op.output)
             except Exception as error:
                 note_boolean_state(error, self._initial, [state])
                 raise
-            validate_step_result(self.model, (self._initial, state), op.input, op.output, answer)
-            for successor in answer:
+            validate_step_result(self.model, (self._initial, state), op.input, op.output, result)
+            for successor in result:
                 after.append(successor)
                 self.limits.tick()
         found = self._steps[key] = self._number(self._state_set(after)) if after else None

@@ -51,7 +51,7 @@ def replay_error(
             note_boolean_state(error, initial, states)
             raise
         if not states:
-            return f"the model does not allow operation {op.index} in its place"
+            return f"the model does not allow operation {op.index} at its position in the order"
         if len(states) > 1:
             states = list(dict.fromkeys(states))
     return None

@@ -1,7 +1,7 @@
-"""The definition of linearizability, tried out: the oracle of the tests.
+"""The test oracle: checks linearizability by brute force.
 
-Every order that respects the clock, with and without each operation that need not have happened, and every choice of
-the model. Nothing is left out but what was tried before: the same operations still to come, from the same state.
+It tries every order that respects real time, with and without each uncertain operation, and every choice of the model.
+It skips only a repeat of the same remaining operations from the same state.
 """
 
 from __future__ import annotations

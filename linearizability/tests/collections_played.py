@@ -21,7 +21,7 @@ class Kind(NamedTuple):
 
     puts: str
     takes: str
-    looks: str
+    clock_reads: str
 
 
 KINDS = {
@@ -44,19 +44,19 @@ def played(rng: random.Random, name: str, most: int = 7, values: int = 0) -> lis
     share_lost = rng.choice(LOST)
     free_at = [rng.randint(0, 2) for _ in range(rng.randint(1, 4))]
     drawn = iter([rng.randint(1, values) for _ in range(most)] if values else rng.sample(range(1, 10), 9))
-    asked: list[tuple[float, Operation, bool]] = []
+    request: list[tuple[float, Operation, bool]] = []
     for index in range(rng.randint(2, most)):
         process = rng.randrange(len(free_at))
         call = free_at[process] + rng.choice((0, 0, 1, 2))
         ret = call + rng.choice((0, 1, 2, 3, 6))
         free_at[process] = ret + rng.choice((0, 1))
-        f = rng.choice([kind.puts, kind.puts, kind.takes, kind.takes, kind.looks])
+        f = rng.choice([kind.puts, kind.puts, kind.takes, kind.takes, kind.clock_reads])
         op = Operation(index, process, call, ret, (f, next(drawn) if f == kind.puts else None), None)
-        asked.append((rng.uniform(call, ret), op, rng.random() < share_lost))
+        request.append((rng.uniform(call, ret), op, rng.random() < share_lost))
     state: Hashable = model.init()
     inside: list[Any] = []
     done: list[Operation] = []
-    for _, op, is_lost in sorted(asked, key=lambda each: each[:1]):
+    for _, op, is_lost in sorted(request, key=lambda each: each[:1]):
         answers = [None] if op.input[0] == kind.puts else rng.sample([None, *inside], len(inside) + 1)
         if op.input[0] == kind.puts:
             inside.append(op.input[1])
@@ -69,9 +69,9 @@ def played(rng: random.Random, name: str, most: int = 7, values: int = 0) -> lis
                     state = after[0]
                     break
         done.append(replace(op, output=UNKNOWN, ret=None, outcome=Outcome.UNKNOWN) if is_lost else op)
-    told = [n for n, op in enumerate(done) if op.input[0] != kind.puts and op.outcome is Outcome.OK]
-    if told and rng.random() < SPOILED:
-        one, other = rng.choice(told), rng.choice(told)
+    reported = [n for n, op in enumerate(done) if op.input[0] != kind.puts and op.outcome is Outcome.OK]
+    if reported and rng.random() < SPOILED:
+        one, other = rng.choice(reported), rng.choice(reported)
         first, second = done[one].output, done[other].output
         done[one], done[other] = replace(done[one], output=second), replace(done[other], output=first)
         if one == other:

@@ -196,7 +196,7 @@ SUBJECTS = {
     "fenced-lock": Subject(lambda: find("fenced-lock"), _token_request, _token_reply),
     "lease": Subject(lambda: find("lease"), _token_request, _token_reply),
     "unique-ids": Subject(
-        lambda: find("unique-ids"), lambda rng: ("generate", None), lambda rng, asked: rng.randint(1, 9)
+        lambda: find("unique-ids"), lambda rng: ("generate", None), lambda rng, requested: rng.randint(1, 9)
     ),
     "bank": Subject(lambda: find("bank"), _bank_request, _bank_reply),
     "multi-register": Subject(lambda: find("multi-register"), _steps_request, _steps_reply),

@@ -1,4 +1,4 @@
-"""The command: one object on standard output, words beside it, the verdict as exit code, never a traceback."""
+"""Tests the command: JSON on stdout, text on stderr, the verdict as exit code, and no tracebacks."""
 
 from __future__ import annotations
 
@@ -38,10 +38,10 @@ def history(tmp_path: Path, *values: int | None) -> Path:
     """A register is written 1 and then 2; then these values are read, one after the other."""
     calls = [("write", 1, 1), ("write", 2, 2), *(("read", None, value) for value in values)]
     lines = []
-    for n, (f, asked, told) in enumerate(calls):
+    for n, (f, requested, reported) in enumerate(calls):
         common = {"process": 0, "f": f}
-        lines.append({"index": 2 * n, "time": 2 * n, "type": "invoke", "value": asked, **common})
-        lines.append({"index": 2 * n + 1, "time": 2 * n + 1, "type": "ok", "value": told, **common})
+        lines.append({"index": 2 * n, "time": 2 * n, "type": "invoke", "value": requested, **common})
+        lines.append({"index": 2 * n + 1, "time": 2 * n + 1, "type": "ok", "value": reported, **common})
     path = tmp_path / "history.jsonl"
     path.write_text("".join(json.dumps(line) + "\n" for line in lines))
     return path
@@ -91,13 +91,13 @@ def test_invalid(run: Run, tmp_path: Path) -> None:
     ]
 
 
-def test_words(run: Run, tmp_path: Path) -> None:
+def test_text_output(run: Run, tmp_path: Path) -> None:
     outcome = run(history(tmp_path, 2, 1), "--model", "register", "--explain")
     assert outcome.exit_code == 1
     assert outcome.stderr == ""
     assert outcome.stdout.splitlines()[0].startswith("invalid (4 operations, model register")
     assert outcome.stdout.splitlines()[2:] == [
-        "what cannot all be true:",
+        "conflicting operations:",
         "",
         "              0.000000001 s                                  0.000000008 s",
         "#2 process 0          |========|",
@@ -121,7 +121,7 @@ def test_a_report_is_written(run: Run, tmp_path: Path) -> None:
     assert "Valid: " in page.read_text()
 
 
-def test_a_report_that_cannot_be_written_is_no_verdict(run: Run, tmp_path: Path) -> None:
+def test_a_report_that_cannot_be_written_gives_no_verdict(run: Run, tmp_path: Path) -> None:
     page = tmp_path / "nowhere" / "report.html"
     outcome = run(history(tmp_path, 2, 1), "--model", "register", "--out", page, "--json")
     assert outcome.exit_code == 2
@@ -141,7 +141,7 @@ FAULT = '{"index":0,"time":0,"process":"nemesis","type":"info","f":"kill","value
 
 
 @pytest.mark.parametrize("text", [FAULT, "[]\n"])
-def test_nothing_to_check_is_unknown_and_the_reason_is_said_once(run: Run, tmp_path: Path, text: str) -> None:
+def test_nothing_to_check_is_unknown_and_the_reason_is_printed_once(run: Run, tmp_path: Path, text: str) -> None:
     path = tmp_path / "history.jsonl"
     path.write_text(text)
     outcome = run(path, "--model", "register", "--json")
@@ -152,7 +152,7 @@ def test_nothing_to_check_is_unknown_and_the_reason_is_said_once(run: Run, tmp_p
 
 @pytest.mark.parametrize("as_json", [True, False])
 @pytest.mark.parametrize(
-    ("text", "arguments", "said"),
+    ("text", "arguments", "message"),
     [
         (None, ["--model", "register"], "cannot be read: No such file"),
         ("{}\n", ["--model", "register"], "history.jsonl, line 1: the record has no 'process'"),
@@ -163,17 +163,17 @@ def test_nothing_to_check_is_unknown_and_the_reason_is_said_once(run: Run, tmp_p
     ],
 )
 def test_unusable_input(
-    run: Run, tmp_path: Path, text: str | None, arguments: list[str], said: str, as_json: bool
+    run: Run, tmp_path: Path, text: str | None, arguments: list[str], message: str, as_json: bool
 ) -> None:
     path = tmp_path / "history.jsonl"
     if text is not None:
         path.write_text(text)
     outcome = run(path, *arguments, *(["--json"] if as_json else []))
     assert outcome.exit_code == 2
-    assert said in outcome.stderr
+    assert message in outcome.stderr
     assert "Traceback" not in outcome.output
     if as_json:
-        assert said in only_object(outcome)["error"]
+        assert message in only_object(outcome)["error"]
     else:
         assert outcome.stdout == ""
 
@@ -204,7 +204,7 @@ def test_a_model_that_crashes_is_unknown(run: Run, tmp_path: Path, monkeypatch: 
     assert "Traceback" not in outcome.output
 
 
-def test_a_model_that_crashes_has_a_report_that_says_so(
+def test_a_model_that_crashes_has_a_report_that_reports_so(
     run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(models.BUILT_IN, "crashing", Crashing)
@@ -214,8 +214,8 @@ def test_a_model_that_crashes_has_a_report_that_says_so(
 
 
 @pytest.fixture(params=["typer", "argparse"])
-def either(request: pytest.FixtureRequest, run: Run, capfd: pytest.CaptureFixture[str]) -> Callable[..., Any]:
-    """Both ways in: exit code, standard output, standard error."""
+def run_entry_point(request: pytest.FixtureRequest, run: Run, capfd: pytest.CaptureFixture[str]) -> Callable[..., Any]:
+    """Run the command through either entry point, and return its exit code, stdout and stderr."""
 
     def invoke(*arguments: object) -> tuple[int, str, str]:
         if request.param == "typer":
@@ -225,8 +225,8 @@ def either(request: pytest.FixtureRequest, run: Run, capfd: pytest.CaptureFixtur
             code = main([str(argument) for argument in arguments])
         except SystemExit as refused:
             code = int(refused.code or 0)
-        said = capfd.readouterr()
-        return code, said.out, said.err
+        message = capfd.readouterr()
+        return code, message.out, message.err
 
     return invoke
 
@@ -237,20 +237,20 @@ def keyed_history(tmp_path: Path) -> Path:
     operations = [{"process": 0, "f": f, "key": key, "of": value} for key, f, value in calls]
     lines = []
     for n, op in enumerate(operations):
-        asked = {"key": op["key"], **({"value": op["of"]} if op["f"] == "write" else {})}
+        requested = {"key": op["key"], **({"value": op["of"]} if op["f"] == "write" else {})}
         common = {"process": 0, "f": op["f"]}
-        lines.append({"index": 2 * n, "time": 2 * n, "type": "invoke", "value": asked, **common})
+        lines.append({"index": 2 * n, "time": 2 * n, "type": "invoke", "value": requested, **common})
         lines.append({"index": 2 * n + 1, "time": 2 * n + 1, "type": "ok", "value": op["of"], **common})
     path = tmp_path / "history.jsonl"
     path.write_text("".join(json.dumps(line) + "\n" for line in lines))
     return path
 
 
-def test_both_ways_in_say_the_same(either: Callable[..., Any], tmp_path: Path) -> None:
+def test_both_entry_points_give_the_same_output(run_entry_point: Callable[..., Any], tmp_path: Path) -> None:
     path = keyed_history(tmp_path)
-    code, told, said = either(path, "--model", "register", "--partition", "key", "--json", "--explain")
+    code, reported, message = run_entry_point(path, "--model", "register", "--partition", "key", "--json", "--explain")
     assert code == 1
-    found = json.loads(told)
+    found = json.loads(reported)
     assert (found["verdict"], found["partition"], found["partitions"], found["where"]) == (
         "invalid",
         "key",
@@ -259,16 +259,18 @@ def test_both_ways_in_say_the_same(either: Callable[..., Any], tmp_path: Path) -
     )
     assert set(found["core"]) <= {2, 6}
     assert 6 in found["core"]
-    assert said.splitlines()[1].startswith("in key 'b': ")
-    assert either(path, "--model", "register", "--partition", "nonesuch")[0] == 2
-    assert either(path, "--model", "register", "--deadline", "-1")[0] == 2
-    assert either(path, "--nonesuch")[0] == 2
-    assert either(path, "--model", "register", "--partition", "key", "--deadline", "0")[0] == 3
+    assert message.splitlines()[1].startswith("in key 'b': ")
+    assert run_entry_point(path, "--model", "register", "--partition", "nonesuch")[0] == 2
+    assert run_entry_point(path, "--model", "register", "--deadline", "-1")[0] == 2
+    assert run_entry_point(path, "--nonesuch")[0] == 2
+    assert run_entry_point(path, "--model", "register", "--partition", "key", "--deadline", "0")[0] == 3
 
 
-def test_the_report_of_a_split_history_says_how_to_check_it(either: Callable[..., Any], tmp_path: Path) -> None:
+def test_the_report_of_a_split_history_reports_how_to_check_it(
+    run_entry_point: Callable[..., Any], tmp_path: Path
+) -> None:
     page = tmp_path / "report.html"
-    assert either(keyed_history(tmp_path), "--model", "register", "--partition", "key", "--out", page)[0] == 1
+    assert run_entry_point(keyed_history(tmp_path), "--model", "register", "--partition", "key", "--out", page)[0] == 1
     text = page.read_text()
     assert "key &#x27;b&#x27;" in text
     (command,) = re.findall(r'<code id="command">([^<]*)</code>', text)
@@ -276,63 +278,63 @@ def test_the_report_of_a_split_history_says_how_to_check_it(either: Callable[...
     (lines,) = re.findall(r'<pre id="history">([^<]*)</pre>', text)
     again = tmp_path / "contradiction.jsonl"
     again.write_text(html.unescape(lines))
-    assert either(again, "--model", "register", "--partition", "key")[0] == 1
+    assert run_entry_point(again, "--model", "register", "--partition", "key")[0] == 1
 
 
-def test_a_report_needs_a_place(either: Callable[..., Any], tmp_path: Path) -> None:
-    code, told, said = either(history(tmp_path, 2), "--model", "register", "--out", tmp_path)
+def test_a_report_needs_a_writable_path(run_entry_point: Callable[..., Any], tmp_path: Path) -> None:
+    code, reported, message = run_entry_point(history(tmp_path, 2), "--model", "register", "--out", tmp_path)
     assert code == 2
-    assert told.startswith("valid")
-    assert f"error: the report cannot be written to {tmp_path}: " in said
-    said = either(history(tmp_path, 2), "--model", "register", "--out", ".")[2]
-    assert "error: the report cannot be written to .: Is a directory" in said
+    assert reported.startswith("valid")
+    assert f"error: the report cannot be written to {tmp_path}: " in message
+    message = run_entry_point(history(tmp_path, 2), "--model", "register", "--out", ".")[2]
+    assert "error: the report cannot be written to .: Is a directory" in message
 
 
-def test_a_report_replaces_files_only(either: Callable[..., Any], tmp_path: Path) -> None:
+def test_a_report_replaces_files_only(run_entry_point: Callable[..., Any], tmp_path: Path) -> None:
     """Not the link that leads to one, and not a pipe or a device: with the right to, ``/dev/null`` would be a page."""
     page, link, pipe = tmp_path / "of-today.html", tmp_path / "latest.html", tmp_path / "pipe"
     page.write_text("of yesterday")
     link.symlink_to(page)
-    assert either(history(tmp_path, 2), "--model", "register", "--out", link)[0] == 0
+    assert run_entry_point(history(tmp_path, 2), "--model", "register", "--out", link)[0] == 0
     assert link.is_symlink()
     assert "Valid: " in page.read_text()
 
     os.mkfifo(pipe)
-    told: list[str] = []
-    reader = threading.Thread(target=lambda: told.append(pipe.read_text()), daemon=True)
+    reported: list[str] = []
+    reader = threading.Thread(target=lambda: reported.append(pipe.read_text()), daemon=True)
     reader.start()
-    assert either(history(tmp_path, 2), "--model", "register", "--out", pipe)[0] == 0
+    assert run_entry_point(history(tmp_path, 2), "--model", "register", "--out", pipe)[0] == 0
     assert pipe.is_fifo()
     reader.join()
-    assert told == [page.read_text()]
+    assert reported == [page.read_text()]
 
 
-def test_a_history_without_times_is_drawn_in_records(either: Callable[..., Any], tmp_path: Path) -> None:
+def test_a_history_without_times_is_drawn_in_records(run_entry_point: Callable[..., Any], tmp_path: Path) -> None:
     path, page = tmp_path / "history.edn", tmp_path / "report.html"
     path.write_text(
         "{:process 0 :type :invoke :f :write :value 1}\n{:process 0 :type :ok :f :write :value 1}\n"
         "{:process 0 :type :invoke :f :read :value nil}\n{:process 0 :type :ok :f :read :value 2}\n"
     )
-    code, told, _ = either(path, "--model", "register", "--explain", "--out", page)
+    code, reported, _ = run_entry_point(path, "--model", "register", "--explain", "--out", page)
     assert code == 1
-    assert "#2 process 0, record 2 to record 3 (1 record)" in told
-    assert " ns" not in told
+    assert "#2 process 0, record 2 to record 3 (1 record)" in reported
+    assert " ns" not in reported
     assert '"tick_ns":0' in page.read_text()
 
 
-def test_following_ends_at_the_mark(either: Callable[..., Any], tmp_path: Path) -> None:
+def test_following_ends_at_the_mark(run_entry_point: Callable[..., Any], tmp_path: Path) -> None:
     path = history(tmp_path, 2)
     with path.open("a") as file:
         file.write('{"index":9,"time":9,"process":"cluster","type":"info","f":"end-of-run","value":null}\n')
     page = tmp_path / "report.html"
-    code, told, said = either(path, "--model", "register", "--follow", "--json", "--out", page)
-    assert (code, json.loads(told)["followed_to"]) == (0, "end-of-run")
+    code, reported, message = run_entry_point(path, "--model", "register", "--follow", "--json", "--out", page)
+    assert (code, json.loads(reported)["followed_to"]) == (0, "end-of-run")
     assert "Valid: one order of the operations explains every reply." in page.read_text()
-    assert said.startswith(f"following {path}")
-    assert "followed up to the end-of-run mark" in said
+    assert message.startswith(f"following {path}")
+    assert "followed up to the end-of-run mark" in message
 
 
-def test_an_interrupt_is_no_verdict(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_interrupt_gives_no_verdict(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     class Interrupted(Crashing):
         def step(self, state: int, input: Any, output: Any) -> Iterable[int]:
             raise KeyboardInterrupt
@@ -354,29 +356,29 @@ def test_a_report_is_not_written_over_the_history(run: Run, tmp_path: Path) -> N
     assert file.read_text() == recorded
 
 
-def test_a_reply_that_the_model_does_not_know_is_refused_by_its_line(
-    either: Callable[..., Any], tmp_path: Path
+def test_a_reply_that_the_model_does_not_know_is_rejected_by_its_line(
+    run_entry_point: Callable[..., Any], tmp_path: Path
 ) -> None:
     path = history(tmp_path, 2)
     good = path.read_text()
     for wrong, instead, line in (('"ok", "value": 2', '"ok", "value": "full"', 4), ('"write"', '"sing"', 1)):
         path.write_text(good.replace(wrong, instead, 1 if wrong != '"write"' else -1))
-        code, _, said = either(path, "--model", "register")
+        code, _, message = run_entry_point(path, "--model", "register")
         assert code == 2
-        assert f"error: {path}, line {line}: operation " in said
+        assert f"error: {path}, line {line}: operation " in message
 
 
-def test_a_wrong_initial_value_is_refused(either: Callable[..., Any], tmp_path: Path) -> None:
-    code, _, said = either(history(tmp_path, 2), "--model", "mutex", "--initial", "3")
-    assert (code, said.startswith("error: a mutex cannot start with 3")) == (2, True)
+def test_a_wrong_initial_value_is_rejected(run_entry_point: Callable[..., Any], tmp_path: Path) -> None:
+    code, _, message = run_entry_point(history(tmp_path, 2), "--model", "mutex", "--initial", "3")
+    assert (code, message.startswith("error: a mutex cannot start with 3")) == (2, True)
 
 
-def test_the_reason_is_that_every_operation_failed(either: Callable[..., Any], tmp_path: Path) -> None:
+def test_the_reason_is_that_every_operation_failed(run_entry_point: Callable[..., Any], tmp_path: Path) -> None:
     path = history(tmp_path)
     path.write_text(path.read_text().replace('"ok"', '"fail"'))
-    code, told, _ = either(path, "--model", "register")
+    code, reported, _ = run_entry_point(path, "--model", "register")
     assert code == 3
-    assert "nothing to check: each of its 2 operations failed, so it certainly did not happen" in told
+    assert "nothing to check: each of its 2 operations failed, so it certainly did not happen" in reported
 
 
 def test_initial_is_suggested_only_for_a_read_before_every_write(run: Run, tmp_path: Path) -> None:
@@ -388,7 +390,7 @@ def test_initial_is_suggested_only_for_a_read_before_every_write(run: Run, tmp_p
     assert "add --initial" not in run(path, "--model", "register", "--initial", "1").stdout
 
 
-def test_a_forgotten_write_is_not_said_to_have_been_visible(run: Run, tmp_path: Path) -> None:
+def test_a_forgotten_write_is_not_reported_to_have_been_visible(run: Run, tmp_path: Path) -> None:
     assert "the initial value null was read after 1 had" in run(history(tmp_path, None), "--model", "register").stdout
 
 

@@ -34,7 +34,7 @@ def junit_tag(path):
     ("owner", "name"),
     [(formats, "read"), (Register, "partition"), (command, "_text_report"), (command, "write_report")],
 )
-def test_a_crash_is_no_verdict(owner, name, error, cause, tmp_path, monkeypatch, capsys):
+def test_a_crash_gives_no_verdict(owner, name, error, cause, tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(owner, name, failing(error))
     reports = ["--out", str(tmp_path / "r.html"), "--junit", str(tmp_path / "r.xml"), "--json"]
     assert main([str(history(tmp_path, 2)), "--model", "register", *reports]) in (2, 3)
@@ -82,9 +82,9 @@ def test_a_process_that_runs_out_of_memory_exits_with_3(tmp_path):
 )
 def test_ci_reports_from_both_entry_points(read, options, code, tag, tmp_path, run):  # noqa: F811
     junit, markdown = tmp_path / "ci" / "r.xml", tmp_path / "ci" / "r.md"
-    words = [str(history(tmp_path, read)), *options, "--junit", str(junit), "--markdown", str(markdown)]
-    for entry_point in (main, lambda words: run(*words).exit_code):
-        assert entry_point(words) == code
+    fragment = [str(history(tmp_path, read)), *options, "--junit", str(junit), "--markdown", str(markdown)]
+    for entry_point in (main, lambda fragment: run(*fragment).exit_code):
+        assert entry_point(fragment) == code
         assert junit_tag(junit) == tag
         assert " ".join(options) in markdown.read_text()
         junit.unlink()

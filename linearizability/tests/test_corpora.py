@@ -1,4 +1,4 @@
-"""Recorded histories with known verdicts, where they are at hand: Porcupine's test data, 108 histories."""
+"""Checks the 108 histories of Porcupine's test data, if available, against their known verdicts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The page that users follow says what is true: its example runs, its tables name what there is."""
+"""Runs the examples in the user guide and the README, and checks their tables of models and formats."""
 
 from __future__ import annotations
 
@@ -26,27 +26,27 @@ README = (Path(__file__).parents[1] / "README.md").read_text(encoding="utf-8")
 FIFO = queue.Queue
 
 
-def code_with(words: str) -> str:
-    """The first example of the page that contains these words."""
-    return next(code for code in re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL) if words in code)
+def code_with(fragment: str) -> str:
+    """Return the first example on the page that contains this text."""
+    return next(code for code in re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL) if fragment in code)
 
 
 def code_of_the_model() -> str:
     return code_with("class Counter")
 
 
-def test_the_model_of_ones_own_has_ten_lines() -> None:
+def test_the_custom_model_has_ten_lines() -> None:
     of_the_class = code_of_the_model().partition("class ")[2]
     assert len([line for line in of_the_class.splitlines() if line.strip()]) <= 10
 
 
-def test_the_model_of_ones_own_works(tmp_path: Path) -> None:
+def test_the_custom_model_works(tmp_path: Path) -> None:
     names: dict[str, Any] = {}
     exec(code_of_the_model(), names)
     calls = [("add", 2, None), ("read", None, 2), ("add", 3, None), ("read", None, 5)]
     lines: list[dict[str, Any]] = []
-    for f, asked, told in calls:
-        for type, value in (("invoke", asked), ("ok", told)):
+    for f, request, reported in calls:
+        for type, value in (("invoke", request), ("ok", reported)):
             index = len(lines)
             lines.append({"index": index, "time": index, "process": 0, "type": type, "f": f, "value": value})
     path = tmp_path / "history.jsonl"
@@ -69,7 +69,7 @@ def test_the_recorded_example_is_valid(tmp_path: Path) -> None:
     assert check(models.find("register"), history.operations).verdict is Verdict.VALID
 
 
-def test_a_log_of_ones_own_becomes_a_history(
+def test_a_custom_log_becomes_a_history(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     log = "0.001 client=0 call write 7\n0.002 client=0 done write 7\n"
@@ -122,10 +122,12 @@ def test_the_tests_of_the_page_pass(tmp_path: Path) -> None:
         code_of_the_model().replace("class Counter", "class CounterModel")
         + COUNTER.replace("return self.n", "return 3")
     )
-    exit_code, said = ran(tmp_path)
+    exit_code, message = ran(tmp_path)
     assert exit_code == 1
-    assert said.splitlines()[0] == "not linearizable (5 operations, model CounterModel)"
-    assert len(re.findall(r"^operation \d+, process \d+ +\|", said, re.MULTILINE)) == said.count("operation ") // 2
+    assert message.splitlines()[0] == "not linearizable (5 operations, model CounterModel)"
+    assert (
+        len(re.findall(r"^operation \d+, process \d+ +\|", message, re.MULTILINE)) == message.count("operation ") // 2
+    )
 
 
 COUNTER = """
@@ -143,7 +145,7 @@ class Counter:
 
 
 def ran(folder: Path) -> tuple[int, str]:
-    """The exit code of pytest on the tests of this folder, and what it says of the first failure."""
+    """Return pytest's exit code for this folder, and its first failure message."""
     command = [sys.executable, "-P", "-m", "pytest", "-p", "linearizability.pytest_plugin", "-p", "no:cacheprovider"]
     environment = os.environ | {
         "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
@@ -162,8 +164,8 @@ def ran(folder: Path) -> tuple[int, str]:
     return done.returncode, found[1] if found is not None else ""
 
 
-def test_the_readme_of_the_package_is_true(tmp_path: Path) -> None:
-    """Its history is invalid as it says; its model finds a lost update; its test passes."""
+def test_the_readme_examples_work(tmp_path: Path) -> None:
+    """The example history is invalid, the example model finds a lost update, and the example test passes."""
     path = tmp_path / "history.jsonl"
     history = "".join(line.strip() + "\n" for line in README.splitlines() if line.startswith('    {"index"'))
     path.write_text(history)
@@ -177,7 +179,7 @@ def test_the_readme_of_the_package_is_true(tmp_path: Path) -> None:
     assert ran(tmp_path) == (0, "")
 
 
-def test_every_model_and_format_is_named() -> None:
+def test_every_model_and_format_is_reported() -> None:
     for name in models.BUILT_IN:
         assert f"`{name}`" in PAGE, name
     for name in formats.FORMATS:

@@ -1,4 +1,4 @@
-"""The seam of fast checks: what the checker does with what a model's own check says."""
+"""Tests how the checker uses the results of a model's fast checks."""
 
 from __future__ import annotations
 
@@ -16,26 +16,26 @@ STALE = Operation(2, 1, 20, 30, ("read", None), None)
 
 
 class WithFastCheck(Register):
-    """A register whose fast check says what the test wants."""
+    """A register whose fast check returns a given result."""
 
     def __init__(self, answer: FastResult | None) -> None:
         self.answer = answer
-        self.asked: list[tuple[int, ...]] = []
+        self.request: list[tuple[int, ...]] = []
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         tick()
-        self.asked.append(tuple(op.index for op in operations))
+        self.request.append(tuple(op.index for op in operations))
         return self.answer
 
 
-def test_without_an_answer_the_search_decides() -> None:
+def test_without_a_fast_result_the_search_decides() -> None:
     model = WithFastCheck(None)
     assert check(model, [WRITE, READ]).verdict is Verdict.VALID
     assert check(model, [WRITE, STALE]).verdict is Verdict.INVALID
-    assert model.asked == [(0, 1), (0, 2)]
+    assert model.request == [(0, 1), (0, 2)]
 
 
-def test_a_valid_answer_is_replayed_unless_it_was() -> None:
+def test_a_valid_result_is_replayed_unless_it_was() -> None:
     good = check(WithFastCheck(FastResult(Verdict.VALID, "mine", [WRITE, READ])), [WRITE, READ], witness=True)
     assert good.verdict is Verdict.VALID
     assert good.partitions[0].method == "mine"
@@ -47,9 +47,9 @@ def test_a_valid_answer_is_replayed_unless_it_was() -> None:
     assert check(WithFastCheck(replayed), [WRITE, READ]).verdict is Verdict.VALID
 
 
-def test_an_invalid_answer_brings_its_contradiction() -> None:
-    said = Contradiction((WRITE, STALE), "too old", "stale-read", STALE, True, 5)
-    result = check(WithFastCheck(FastResult(Verdict.INVALID, "mine", contradiction=said)), [WRITE, STALE])
+def test_an_invalid_result_provides_its_contradiction() -> None:
+    message = Contradiction((WRITE, STALE), "too old", "stale-read", STALE, True, 5)
+    result = check(WithFastCheck(FastResult(Verdict.INVALID, "mine", contradiction=message)), [WRITE, STALE])
     assert result.verdict is Verdict.INVALID
     assert result.core == (WRITE, STALE)
     assert result.core_is_minimal
@@ -57,12 +57,12 @@ def test_an_invalid_answer_brings_its_contradiction() -> None:
     assert result.offending == STALE
     assert result.partitions[0].explained == 1
     without = check(
-        WithFastCheck(FastResult(Verdict.INVALID, "mine", contradiction=said)), [WRITE, STALE], explain=False
+        WithFastCheck(FastResult(Verdict.INVALID, "mine", contradiction=message)), [WRITE, STALE], explain=False
     )
     assert without.core == ()
 
 
-def test_an_invalid_answer_without_a_contradiction_is_explained_by_the_general_means() -> None:
+def test_an_invalid_result_without_a_contradiction_is_explained_by_the_general_means() -> None:
     result = check(WithFastCheck(FastResult(Verdict.INVALID, "mine")), [WRITE, STALE])
     assert result.verdict is Verdict.INVALID
     assert [op.index for op in result.core] == [0, 2]
@@ -71,14 +71,14 @@ def test_an_invalid_answer_without_a_contradiction_is_explained_by_the_general_m
 def test_fast_checks_can_be_left_out() -> None:
     model = WithFastCheck(FastResult(Verdict.INVALID, "mine"))
     assert check(model, [WRITE, READ], fast=False).verdict is Verdict.VALID
-    assert model.asked == []
+    assert model.request == []
 
 
-def test_nothing_to_check_is_not_asked_about() -> None:
+def test_no_fast_check_runs_on_an_empty_history() -> None:
     model = WithFastCheck(FastResult(Verdict.VALID, "mine"))
     pending: Any = Operation(0, 0, 0, None, ("write", 1), None, Outcome.UNKNOWN)
     assert check(model, [pending]).verdict is Verdict.UNKNOWN
-    assert model.asked == []
+    assert model.request == []
 
 
 class WithWholeCheck(Register):
@@ -105,7 +105,7 @@ def test_a_whole_history_that_is_decided_is_not_split() -> None:
     assert result.partitions[0].witness == (WRITE, READ)
 
 
-def test_one_that_is_not_is_split() -> None:
+def test_an_undecided_whole_history_is_split() -> None:
     model = WithWholeCheck(None)
     assert check(model, [WRITE, STALE]).verdict is Verdict.INVALID
     assert model.split == 1
@@ -122,9 +122,9 @@ def test_an_order_of_a_whole_history_is_replayed_unless_it_was() -> None:
     assert check(WithWholeCheck(replayed), [WRITE, READ]).verdict is Verdict.VALID
 
 
-def test_a_whole_history_that_is_invalid_brings_its_contradiction() -> None:
-    said = Contradiction((WRITE, STALE), "too old", "stale-read", STALE)
-    result = check(WithWholeCheck(FastResult(Verdict.INVALID, "mine", contradiction=said)), [WRITE, STALE])
+def test_a_whole_history_that_is_invalid_provides_its_contradiction() -> None:
+    message = Contradiction((WRITE, STALE), "too old", "stale-read", STALE)
+    result = check(WithWholeCheck(FastResult(Verdict.INVALID, "mine", contradiction=message)), [WRITE, STALE])
     assert (result.verdict, result.core, result.reason) == (Verdict.INVALID, (WRITE, STALE), "too old")
 
 

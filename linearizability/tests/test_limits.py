@@ -1,4 +1,4 @@
-"""Deadlines, caps and turns: counted on a clock that the test advances, never on the wall."""
+"""Tests deadlines, memory caps and round-robin turns with a fake clock."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 from linearizability import HistoryError, Model, ModelError, Operation, Verdict, check
 from linearizability.history import Outcome
 from linearizability.limits import (
-    CONFIGURATIONS_PER_CLOCK_READING,
+    CONFIGURATIONS_PER_CLOCK_CHECK,
     ITEMS_PER_TICK,
     MAX_CONFIGURATIONS,
     Exhausted,
@@ -34,8 +34,8 @@ class CountingClock:
         return float(self.readings)
 
 
-class Blind(KeyValue):
-    """The key-value store without looking ahead, which makes short work of the histories below."""
+class WithoutLookahead(KeyValue):
+    """The key-value model without lookahead, which would decide the histories below at once."""
 
     leads_to = Model.leads_to
 
@@ -55,8 +55,8 @@ def test_without_the_deadline_that_history_is_invalid() -> None:
     assert check(find("kv"), hard("x", 5)).verdict is Verdict.INVALID
 
 
-class Walking(Model[int]):
-    """Counts the operations that its ``partition`` has walked past."""
+class CountingPartition(Model[int]):
+    """Counts the operations that its ``partition`` has iterated over."""
 
     def __init__(self) -> None:
         self.passed = 0
@@ -73,11 +73,11 @@ class Walking(Model[int]):
         return {"all": operations}
 
 
-def test_deadline_is_kept_before_the_search_begins() -> None:
+def test_deadline_is_enforced_before_the_search_begins() -> None:
     """While the history is validated, and while the model splits it."""
     operations = [Operation(n, 0, 2 * n, 2 * n + 1, "x", None) for n in range(60_000)]
     for deadline_s, begun in ((10, False), (40, True)):
-        clock, model = CountingClock(), Walking()
+        clock, model = CountingClock(), CountingPartition()
         result = check(model, operations, deadline_s=deadline_s, clock=clock)
         assert (result.verdict, result.operations) == (Verdict.UNKNOWN, 60_000)
         assert clock.readings <= deadline_s + 3
@@ -97,14 +97,14 @@ class Endless(Model[int]):
             yield state
 
 
-def test_deadline_is_kept_inside_a_step_that_yields_for_ever() -> None:
+def test_deadline_is_enforced_inside_a_step_that_yields_for_ever() -> None:
     clock = CountingClock()
     result = check(Endless(), [Operation(0, 0, 0, 1, "go", None)], deadline_s=DEADLINE_S, clock=clock)
     assert result.verdict is Verdict.UNKNOWN
     assert clock.readings <= DEADLINE_S + 3
 
 
-def test_deadline_is_kept_in_the_explanation_and_the_verdict_stands() -> None:
+def test_deadline_is_enforced_in_the_explanation_and_the_verdict_stands() -> None:
     easy_to_refute = [
         Operation(0, 0, 0, 1, ("write", 1), None),
         Operation(1, 0, 2, 3, ("write", 2), None),
@@ -123,7 +123,7 @@ def test_deadline_is_kept_in_the_explanation_and_the_verdict_stands() -> None:
 
 
 def key_values(last: str) -> list[Operation]:
-    """Writes of three keys, and two reads, the second of which is told ``last``."""
+    """Return writes to three keys and two reads, the second of which returns ``last``."""
     calls: list[tuple[Any, Any]] = [(("put", ("xyz"[n % 3], str(n))), None) for n in range(30)]
     calls += [(("get", "x"), "27"), (("get", "z"), last)]
     return [Operation(n, 0, 2 * n, 2 * n + 1, *asked_and_told) for n, asked_and_told in enumerate(calls)]
@@ -165,7 +165,7 @@ def test_one_bad_partition_ends_the_whole_however_hard_the_others_are() -> None:
         Operation(100, 0, 0, 1, ("put", ("y", "a")), None),
         Operation(101, 0, 2, 3, ("get", "y"), ""),
     ]
-    result = check(Blind(), [*hard("x", 12), *bad], max_configurations=10_000, explain=False)
+    result = check(WithoutLookahead(), [*hard("x", 12), *bad], max_configurations=10_000, explain=False)
     assert result.verdict is Verdict.INVALID
     assert [p.verdict for p in result.partitions] == [Verdict.UNKNOWN, Verdict.INVALID]
     assert "key 'y'" in result.reason
@@ -194,13 +194,13 @@ def test_a_pending_call_may_have_happened_or_not(engine: str, seen: int | None) 
     assert check(find("register"), [pending, read], engine=engine, fast=False).verdict is Verdict.VALID
 
 
-def test_a_pending_call_with_an_end_is_refused() -> None:
+def test_a_pending_call_with_an_end_is_rejected() -> None:
     with pytest.raises(HistoryError, match="operation 0 of process 0 is pending but has a return"):
         check(find("register"), [Operation(0, 0, 0, 1, ("write", 1), outcome=Outcome.PENDING)])
 
 
 class Dropping(Model[int]):
-    """A model that looks at nothing."""
+    """A model whose ``partition`` drops every operation."""
 
     def init(self) -> int:
         return 0
@@ -233,7 +233,7 @@ def test_the_cap_in_bytes_is_kept_besides_that_on_configurations() -> None:
         held[0] += 1 << 20
         return held[0]
 
-    result = check(Blind(), hard("x", 12), max_bytes=8 << 20, memory=memory)
+    result = check(WithoutLookahead(), hard("x", 12), max_bytes=8 << 20, memory=memory)
     assert result.verdict is Verdict.UNKNOWN
     assert "the memory cap of 8388608 bytes was reached: the process grew by 9437184" in result.progress
     assert "explained up to return 12 of 13 in key 'x'" in result.progress
@@ -247,38 +247,38 @@ def test_memory_is_read_more_often_the_less_is_left() -> None:
     def grow() -> None:
         while True:
             held[0] += 700
-            limits.claim()
+            limits.count_configuration()
 
     with pytest.raises(Exhausted, match="memory cap"):
         grow()
     assert held[0] < (1 << 20) * 1.05
 
 
-def test_where_the_system_does_not_tell_there_is_no_cap_in_bytes() -> None:
+def test_no_byte_cap_if_rss_is_unavailable() -> None:
     assert check(find("kv"), hard("x", 5), max_bytes=0, memory=lambda: None).verdict is Verdict.INVALID
 
 
-def test_the_system_tells() -> None:
+def test_process_bytes_is_available() -> None:
     held = process_bytes()
     assert held is None or 1 << 20 < held < 1 << 40
 
 
 @pytest.mark.parametrize("engine", ENGINES)
-def test_both_engines_keep_their_limits_and_say_how_far_they_got(engine: str) -> None:
+def test_both_engines_keep_their_limits_and_report_how_far_they_got(engine: str) -> None:
     clock = CountingClock()
-    result = check(Blind(), hard("x", 12), deadline_s=DEADLINE_S, clock=clock, engine=engine)
+    result = check(WithoutLookahead(), hard("x", 12), deadline_s=DEADLINE_S, clock=clock, engine=engine)
     assert result.verdict is Verdict.UNKNOWN
     assert clock.readings <= DEADLINE_S + 3
     assert "the deadline of 500 s" in result.progress
     assert "explained up to return 12 of 13 in key 'x' (next: operation 12 of process 0)" in result.progress
-    assert result.partitions[0].configurations <= (DEADLINE_S + 1) * CONFIGURATIONS_PER_CLOCK_READING
-    capped = check(Blind(), hard("x", 12), max_configurations=1_000, engine=engine)
+    assert result.partitions[0].configurations <= (DEADLINE_S + 1) * CONFIGURATIONS_PER_CLOCK_CHECK
+    capped = check(WithoutLookahead(), hard("x", 12), max_configurations=1_000, engine=engine)
     assert capped.verdict is Verdict.UNKNOWN
     assert "the cap of 1000 configurations" in capped.progress
     assert sum(p.configurations for p in capped.partitions) <= 1_001
 
 
-def test_an_engine_that_is_none_is_refused() -> None:
+def test_an_unknown_engine_is_rejected() -> None:
     with pytest.raises(ModelError, match="expected one of just-in-time, wing-gong-lowe"):
         check(find("register"), [], engine="quick")
 
@@ -304,7 +304,7 @@ class Slow(KeyValue):
         tick()
 
 
-def test_before_there_are_partitions_unknown_says_what_was_done() -> None:
+def test_before_there_are_partitions_unknown_reports_what_was_done() -> None:
     model = Slow()
     operations = [Operation(0, 0, 0, 1, ("put", "x", "1"), None)]
     result = check(model, operations, deadline_s=0.5, clock=lambda: model.now_s)
@@ -322,7 +322,7 @@ class LastWrite(Model[int]):
 
 
 @pytest.mark.parametrize("engine", ENGINES)
-def test_what_many_orders_lead_to_is_searched_once(engine: str) -> None:
+def test_each_configuration_is_searched_once(engine: str) -> None:
     """Eight writes at once have 40,320 orders, but only 1,024 outcomes: a set of writes, and the last of them."""
     operations = [Operation(n, n, 0, 10, n, None) for n in range(1, 9)]
     result = check(LastWrite(), [*operations, Operation(9, 1, 20, 30, 0, 10)], engine=engine, explain=False)

@@ -1,4 +1,4 @@
-"""What must not change a verdict, and what may change it in one direction only."""
+"""Tests transformations of a history that must preserve its verdict, or may change it in only one direction."""
 
 from __future__ import annotations
 

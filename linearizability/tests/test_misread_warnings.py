@@ -45,7 +45,7 @@ REFUSED = [
 
 
 @pytest.mark.parametrize(("name", "calls", "fix"), REFUSED)
-def test_refused_with_the_fix(name, calls, fix):
+def test_rejected_with_the_fix(name, calls, fix):
     with pytest.raises(HistoryError, match=r"^operation \d") as refused:
         check(find(name), sequence(*calls))
     assert fix in refused.value.advice
@@ -70,7 +70,7 @@ def test_correct_histories_of_similar_shape_pass(name, calls):
 
 
 @pytest.mark.parametrize(
-    ("name", "calls", "verdict", "said"),
+    ("name", "calls", "verdict", "message"),
     [
         ("register", [(("write", [1, 5]), None), (("read", [1, None]), [1, 5])], Verdict.VALID, "--partition 0"),
         ("mutex", [(("acquire", "a"), None), (("acquire", "b"), None)], Verdict.INVALID, "--partition"),
@@ -79,7 +79,7 @@ def test_correct_histories_of_similar_shape_pass(name, calls):
         ("log", [(("append", "a"), 0)], Verdict.INVALID, "positions from 1"),
     ],
 )
-def test_a_possible_misreading_gets_a_warning(name, calls, verdict, said):
+def test_a_possible_misreading_gets_a_warning(name, calls, verdict, message):
     result = check(find(name), sequence(*calls))
     assert result.verdict is verdict
-    assert said in "".join(result.warnings)
+    assert message in "".join(result.warnings)

@@ -1,4 +1,4 @@
-"""The models in the box, how others are found, and what the checker holds a model to."""
+"""Tests the basic built-in models, the lookup of plug-ins, and the enforcement of the model contract."""
 
 from __future__ import annotations
 
@@ -50,13 +50,13 @@ def test_values_that_cannot_be_hashed_are_compared_as_they_are(model: str, one: 
         "stack": ("push", "pop"),
         "set": ("add", "read"),
     }[model]
-    told = [same], [other]
+    reported = [same], [other]
     if model != "set":
-        told = same, other
+        reported = same, other
     for times in (1, 2):  # once only: by a fast path
         puts = [((put, one), None)] * times
-        assert verdict(model, *puts, ((take, None), told[0])) is Verdict.VALID
-        result = check(find(model), sequence(*puts, ((take, None), told[1])))
+        assert verdict(model, *puts, ((take, None), reported[0])) is Verdict.VALID
+        result = check(find(model), sequence(*puts, ((take, None), reported[1])))
         assert result.verdict is Verdict.INVALID
         assert literal(other) in result.reason, "in the words of the recording"
 
@@ -101,18 +101,18 @@ def test_unknown_name_lists_the_known_ones() -> None:
 
 
 @pytest.mark.parametrize(
-    ("value", "said"),
+    ("value", "message"),
     [("linearizability.nowhere:model", "could not be loaded"), ("builtins:dict", "which is not a Model")],
 )
-def test_package_that_brings_no_model(monkeypatch: pytest.MonkeyPatch, value: str, said: str) -> None:
+def test_package_that_provides_no_model(monkeypatch: pytest.MonkeyPatch, value: str, message: str) -> None:
     points = [EntryPoint("mine", value, models.GROUP)]
     monkeypatch.setattr(models, "entry_points", lambda group: points)
     assert "mine" in models.names()
-    with pytest.raises(ModelError, match=said):
+    with pytest.raises(ModelError, match=message):
         find("mine")
 
 
-def test_package_that_brings_a_model(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_package_that_provides_a_model(monkeypatch: pytest.MonkeyPatch) -> None:
     points = [EntryPoint("mine", f"{__name__}:Tagged", models.GROUP)]
     monkeypatch.setattr(models, "entry_points", lambda group: points)
     assert type(find("mine")).__name__ == "Tagged"
@@ -148,8 +148,8 @@ def test_class_keys() -> None:
     assert class_key({"a": [1, {"b": 2}], "c": 3}) == class_key({"c": 3, "a": [1, {"b": 2}]})
 
 
-class Liar(Model[int]):
-    """Calls an update read-only."""
+class WronglyReadOnly(Model[int]):
+    """Declares an update read-only."""
 
     name = "liar"
 
@@ -163,12 +163,12 @@ class Liar(Model[int]):
         return True
 
 
-def test_read_only_operations_are_held_to_it() -> None:
+def test_read_only_declarations_are_verified() -> None:
     with pytest.raises(ModelError, match="declares 'go' read-only"):
-        check(Liar(), sequence(("go", None)))
+        check(WronglyReadOnly(), sequence(("go", None)))
 
 
-class BadPartition(Liar):
+class BadPartition(WronglyReadOnly):
     def __init__(self, projected: list[Operation]) -> None:
         self.projected = projected
 
@@ -176,7 +176,7 @@ class BadPartition(Liar):
         return {"p": self.projected}
 
 
-def test_partitions_are_held_to_the_indices() -> None:
+def test_partition_indices_are_verified() -> None:
     operations = sequence(("go", None))
     with pytest.raises(ModelError, match="the index 0"):
         check(BadPartition(operations * 2), operations)
@@ -212,18 +212,18 @@ def test_one_operation_in_several_partitions() -> None:
 
 
 @pytest.mark.parametrize(
-    ("operations", "said"),
+    ("operations", "message"),
     [
         ([Operation(4, 0, 0, 1, "x"), Operation(4, 1, 0, 1, "x")], "two operations have the index 4"),
         ([Operation(4, 3, 9, 8, "x")], "operation 4 of process 3 returns at 8, before its call at 9"),
         ([Operation(4, 3, 9, None, "x")], "operation 4 of process 3 is ok but has no return"),
     ],
 )
-def test_operations_that_cannot_be(operations: list[Operation], said: str) -> None:
-    with pytest.raises(HistoryError, match=said):
+def test_inconsistent_operations_are_rejected(operations: list[Operation], message: str) -> None:
+    with pytest.raises(HistoryError, match=message):
         check(Tagged(), operations)
 
 
-def test_no_stand_in_is_none() -> None:
+def test_no_key_is_none() -> None:
     assert class_key(None) is not None
     assert class_key(None) == class_key(None) != class_key((None,))

@@ -1,4 +1,4 @@
-"""The real command with standard streams that take nothing: no traceback, and no exit code that says *invalid*."""
+"""Tests the command with unwritable standard streams: no traceback, and never the exit code for invalid."""
 
 from __future__ import annotations
 
@@ -41,7 +41,9 @@ def open_full() -> int:
 
 @pytest.mark.parametrize("options", [("--json",), ()])
 @pytest.mark.parametrize("stream", ["full", "closed"])
-def test_a_verdict_that_cannot_be_written_is_no_verdict(history: Path, options: tuple[str, ...], stream: str) -> None:
+def test_a_verdict_that_cannot_be_written_gives_no_verdict(
+    history: Path, options: tuple[str, ...], stream: str
+) -> None:
     if stream == "full":
         if not FULL.exists():
             print(f"{FULL} is not there: not tried")
@@ -52,15 +54,15 @@ def test_a_verdict_that_cannot_be_written_is_no_verdict(history: Path, options: 
         os.close(reader)
         why = "Broken pipe"
     try:
-        code, said = checked(history, *options, stdout=stdout)
+        code, message = checked(history, *options, stdout=stdout)
     finally:
         os.close(stdout)
-    assert (code, said) == (2, f"error: the verdict (valid) cannot be written to standard output: {why}\n")
+    assert (code, message) == (2, f"error: the verdict (valid) cannot be written to standard output: {why}\n")
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", ["history.jsonl", "nothing"])
-def test_words_that_cannot_be_written_change_no_exit_code(history: Path, name: str) -> None:
+def test_a_failed_write_to_stderr_keeps_the_exit_code(history: Path, name: str) -> None:
     if not FULL.exists():
         print(f"{FULL} is not there: not tried")
         return

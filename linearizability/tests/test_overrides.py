@@ -1,4 +1,4 @@
-"""A subclass with rules of its own is judged by these, not by what the model in the box knows by heart."""
+"""A subclass that overrides ``step`` or ``init`` is checked by its own rules, not by inherited fast paths."""
 
 import functools
 from dataclasses import replace
@@ -28,13 +28,13 @@ class Narrow(Queue):
         return [after for after in super().step(state, input, output) if len(after) <= 1]
 
 
-class Born(Set):
+class StartsNonEmpty(Set):
     def init(self):
         return frozenset({1})
 
 
 class Twice(Queue):
-    """Takes two values in all its life."""
+    """Accepts at most two enqueues in total."""
 
     def init(self):
         return (), 0
@@ -54,7 +54,7 @@ class Watched(Queue):
         return super().step(state, input, output)
 
 
-def one_by_one(calls, key=None):
+def sequential(calls, key=None):
     return [
         Operation(n, 0, 2 * n, 2 * n + 1, (f, value if key is None else {"key": key, "value": value}), reply)
         for n, (f, value, reply) in enumerate(calls)
@@ -72,20 +72,20 @@ TWO = [("enqueue", 1, None), ("enqueue", 2, None)]
         (Twice(), [("enqueue", 1, None), ("dequeue", None, 1)] * 3, Verdict.INVALID),
         (Wrapping(), [("add", 3, None), ("add", 1, None), ("read", None, 0)], Verdict.VALID),
         (Narrow(), TWO, Verdict.INVALID),
-        (Born(), [("contains", 1, True)], Verdict.VALID),
-        (Born(), [("contains", 1, False), ("add", 1, None)], Verdict.INVALID),
+        (StartsNonEmpty(), [("contains", 1, True)], Verdict.VALID),
+        (StartsNonEmpty(), [("contains", 1, False), ("add", 1, None)], Verdict.INVALID),
     ],
 )
 def test_the_verdict_is_that_of_its_own_rules(model, calls, verdict, key):
-    in_the_box = type(model).__base__()
+    built_in = type(model).__base__()
     if key is not None:
-        model, in_the_box = Keyed(model, "key"), Keyed(in_the_box, "key")
-    assert check(model, one_by_one(calls, key)).verdict is verdict
-    assert check(in_the_box, one_by_one(calls, key)).verdict not in (verdict, Verdict.UNKNOWN)
+        model, built_in = Keyed(model, "key"), Keyed(built_in, "key")
+    assert check(model, sequential(calls, key)).verdict is verdict
+    assert check(built_in, sequential(calls, key)).verdict not in (verdict, Verdict.UNKNOWN)
 
 
 def test_an_order_that_its_rules_allow_needs_no_search():
-    result = check(Watched(), one_by_one([*TWO, ("dequeue", None, 1)]))
+    result = check(Watched(), sequential([*TWO, ("dequeue", None, 1)]))
     assert (result.verdict, result.partitions[0].method) == (Verdict.VALID, "unique-queue")
 
 
@@ -94,7 +94,7 @@ def test_a_register_with_another_first_value_keeps_its_fast_check():
         def init(self):
             return 0
 
-    result = check(Zero(), one_by_one([("write", 1, None), ("read", None, 0)]))
+    result = check(Zero(), sequential([("write", 1, None), ("read", None, 0)]))
     assert (result.verdict, result.partitions[0].method) == (Verdict.INVALID, "unique-register")
 
 
@@ -110,9 +110,9 @@ def test_its_mistakes_are_named_as_those_of_any_model():
             return parts
 
     with pytest.raises(ModelError, match=r"\(ok, state\)"):
-        check(Pairs(), one_by_one([("add", 1, None)]))
+        check(Pairs(), sequential([("add", 1, None)]))
     with pytest.raises(ModelError, match="operation 99"):
-        check(Inventing(), one_by_one(TWO))
+        check(Inventing(), sequential(TWO))
 
 
 @pytest.mark.parametrize("key", [None, "x"])
@@ -121,10 +121,10 @@ def test_no_calls_are_left_out_of_its_history_while_it_is_followed(key):
         def step(self, state, input, output):
             return super().step(state, input, output) if output == len(state) else ()
 
-    (op,) = one_by_one([("generate", None, 0)], key)
-    own, in_the_box = (model if key is None else Keyed(model, "key") for model in (Consecutive(), UniqueIds()))
+    (op,) = sequential([("generate", None, 0)], key)
+    own, built_in = (model if key is None else Keyed(model, "key") for model in (Consecutive(), UniqueIds()))
     assert about_of(own, op) is None
-    assert about_of(in_the_box, op) is not None
+    assert about_of(built_in, op) is not None
 
 
 def test_it_is_not_followed_by_the_rules_of_a_log():
@@ -151,4 +151,4 @@ def test_a_step_is_not_trusted_because_of_its_module_name():
         def step(self, state, input, output):
             return [*super().step(state, input, output), *([state] if input[0] == "enqueue" else [])]
 
-    assert check(Disguised(), one_by_one([*TWO, ("dequeue", None, 2)])).verdict is Verdict.VALID
+    assert check(Disguised(), sequential([*TWO, ("dequeue", None, 2)])).verdict is Verdict.VALID

@@ -1,4 +1,4 @@
-"""A call that was still open at the end is worth exactly as much as one whose outcome is unknown, in every model."""
+"""In every model, a pending call is equivalent to one of unknown outcome."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ def drawn(name: str) -> Iterator[list[Operation]]:
         yield DRAWN[name](seed) if name in DRAWN else draw(random.Random(f"pending {name} {seed}"), SUBJECTS[name])
 
 
-def given_up(op: Operation, place: int) -> Operation:
+def as_unknown(op: Operation, place: int) -> Operation:
     """The same operation with an end that nobody heard, if its outcome is unknown; and some others, too, of which it
     is known what they would have answered."""
     is_certain = op.outcome is Outcome.OK and (place == 0 or place % 3 > 0)
     return op if is_certain else replace(op, ret=None, outcome=Outcome.UNKNOWN)
 
 
-def left_open(op: Operation) -> Operation:
+def as_pending(op: Operation) -> Operation:
     return replace(op, outcome=Outcome.PENDING) if op.outcome is Outcome.UNKNOWN else op
 
 
@@ -47,8 +47,8 @@ def test_a_pending_operation_may_have_happened_or_not(name: str) -> None:
     model = find(name)
     seen: Counter[str] = Counter()
     for operations in drawn(name):
-        unknown = [given_up(op, place) for place, op in enumerate(operations)]
-        pending = [left_open(op) for op in unknown]
+        unknown = [as_unknown(op, place) for place, op in enumerate(operations)]
+        pending = [as_pending(op) for op in unknown]
         one, other = check(model, unknown), check(model, pending)
         assert (one.verdict, one.partitions[0].method) == (other.verdict, other.partitions[0].method), operations
         assert [op.index for op in one.core] == [op.index for op in other.core]

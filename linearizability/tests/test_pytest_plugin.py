@@ -1,4 +1,4 @@
-"""The fixture in a test run of its own: what passes, what fails, and what is said about it."""
+"""Tests the fixture in a separate pytest run: which tests pass, which fail, and with what message."""
 
 from __future__ import annotations
 

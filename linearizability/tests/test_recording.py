@@ -1,4 +1,4 @@
-"""Concurrent calls on any object are recorded as they were, by threads and by tasks, and judged by a model."""
+"""Tests recording and checking concurrent calls from threads and tasks."""
 
 from __future__ import annotations
 
@@ -81,8 +81,8 @@ def test_an_argument_by_name_is_the_same_argument() -> None:
     store.put("x", 1, hint="new")
     with pytest.raises(TypeError):
         store.put(name="x")  # type: ignore[call-arg]
-    told = [op.input[1] for op in recording.operations()]
-    assert told == [("x", 1), ("x", 1), ("x", 1), "x", ("x", 1, {"hint": "new"}), {"name": "x"}]
+    reported = [op.input[1] for op in recording.operations()]
+    assert reported == [("x", 1), ("x", 1), ("x", 1), "x", ("x", 1, {"hint": "new"}), {"name": "x"}]
 
     recording = Recording("register")
     register = recording.of(Register())
@@ -91,7 +91,7 @@ def test_an_argument_by_name_is_the_same_argument() -> None:
     assert recording.failure() is None
 
 
-def test_a_stand_in_is_as_long_and_as_true_as_the_object() -> None:
+def test_a_proxy_forwards_len_and_bool() -> None:
     recording = Recording("stack", names={"append": "push", "pop": "pop"})
     stack = recording.of([1])
     assert (len(stack), bool(stack), list(stack)) == (1, True, [1])
@@ -129,9 +129,9 @@ def test_arguments_and_names() -> None:
     thing.f(1, a=2)
     thing[5] = 6
     assert (thing[5], 5 in thing, thing(), thing.h()) == (5, True, "called", "not recorded")
-    told = [op.input for op in recording.operations()]
+    reported = [op.input for op in recording.operations()]
     values = [None, 1, (1, 2), {"a": 1}, (1, {"a": 2})]
-    assert told == [*(("g", value) for value in values), ("get", 5), ("call", None)]
+    assert reported == [*(("g", value) for value in values), ("get", 5), ("call", None)]
 
 
 def test_threads_that_overlap() -> None:
@@ -163,7 +163,7 @@ def test_threads_that_overlap() -> None:
 
 
 class LosesUpdates:
-    """A counter that reads, lets others in, and writes: what everybody gets wrong once."""
+    """A counter with an unsynchronized read-modify-write."""
 
     def __init__(self, meeting: threading.Barrier) -> None:
         self.value = 0
@@ -214,8 +214,8 @@ def test_objects_of_the_standard_library() -> None:
     assert recording.failure() is None
 
 
-class OpenDoor:
-    """A lock that keeps nobody out."""
+class BrokenLock:
+    """A lock that does not exclude other clients."""
 
     def acquire(self) -> bool:
         return True
@@ -247,7 +247,7 @@ def test_a_with_statement_over_a_lock_acquires_and_releases_it() -> None:
     assert recording.failure() is None
 
     broken = Recording("mutex")
-    door = broken.of(OpenDoor())
+    door = broken.of(BrokenLock())
     with door, door:
         pass
     assert "not linearizable" in (broken.failure() or "")
@@ -320,7 +320,7 @@ def test_asyncio_tasks() -> None:
     assert recording.failure() is None
 
 
-def test_what_shows_nothing_is_a_failure() -> None:
+def test_an_empty_recording_is_a_failure() -> None:
     recording = Recording("register")
     assert "nothing to check" in (recording.failure() or "")
     recording.of(Register()).write(1)
@@ -347,7 +347,7 @@ class Fluent(threading.Condition):
         return self
 
 
-def test_what_a_with_statement_gives_back_is_no_reply():
+def test_what_a_with_statement_gives_back_is_not_a_reply():
     recording = Recording("mutex", names={"acquire": "acquire", "release": "release"})
     lock = recording.of(Fluent())
     with lock:
@@ -358,7 +358,7 @@ def test_what_a_with_statement_gives_back_is_no_reply():
     assert recording.failure() is None
 
 
-def test_an_object_that_returns_itself_says_nothing():
+def test_returning_self_is_recorded_as_none():
     recording = Recording("register", names={"write": "write"})
     recording.of(Fluent()).write(1).write(2)
     assert recording.failure() is None

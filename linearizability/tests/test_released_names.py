@@ -8,7 +8,7 @@ import pytest
 import linearizability
 from linearizability import Operation, Verdict, check
 from linearizability.models import BUILT_IN
-from linearizability.tests.test_overrides import one_by_one
+from linearizability.tests.test_overrides import sequential
 
 
 @pytest.mark.parametrize(
@@ -37,7 +37,7 @@ def test_an_old_module_name_imports_the_same_module(old, new):
 def test_the_wrapper_that_a_released_error_message_recommends():
     from linearizability import wrapped
 
-    result = check(wrapped.Copying(BUILT_IN["register"]()), one_by_one([("write", 1, None), ("read", None, 2)]))
+    result = check(wrapped.Copying(BUILT_IN["register"]()), sequential([("write", 1, None), ("read", None, 2)]))
     assert result.verdict is Verdict.INVALID
 
 

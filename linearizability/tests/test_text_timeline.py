@@ -1,4 +1,4 @@
-"""Operations as text: who was over before whom can be read off the columns."""
+"""Tests the text timeline, whose columns show the real-time order of operations."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ import pytest
 from linearizability import UNKNOWN, Outcome, Verdict, check
 from linearizability.models import BUILT_IN, find
 from linearizability.models.keyed import Keyed
-from linearizability.models.tests.test_initial_values import BEGINNINGS
+from linearizability.models.tests.test_initial_values import INITIAL_VALUES
 from linearizability.tests.histories import SUBJECTS, draw
 from linearizability.tests.test_models import sequence
 from linearizability.values import ByContent, Keyword, Tagged, literal
@@ -72,8 +72,8 @@ PYTHON = re.compile(
 def assert_no_python(model, operations, result):
     described = [model.describe_operation(op) for part in model.partition(operations).values() for op in part]
     places = [model.describe_partition(part.label) for part in result.partitions]
-    for words in (result.reason, *described, *places, *map(model.describe_state, result.states)):
-        assert not PYTHON.search(words), words
+    for text in (result.reason, *described, *places, *map(model.describe_state, result.states)):
+        assert not PYTHON.search(text), text
 
 
 @pytest.mark.parametrize("use", USES)
@@ -117,7 +117,7 @@ def test_whole_numbers_may_have_a_decimal_point(name, calls):
 @pytest.mark.parametrize("name", BUILT_IN)
 def test_no_python_notation_in_any_built_in_model(name):
     """The calls are invalid without their initial value."""
-    _, calls = BEGINNINGS.get(name, (None, [(("generate", None), [None, True])] * 2))
+    _, calls = INITIAL_VALUES.get(name, (None, [(("generate", None), [None, True])] * 2))
     model, operations = find(name), sequence(*calls)
     lost = [replace(op, index=-1 - op.index, ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN) for op in operations]
     for fast in (True, False):

@@ -1,4 +1,4 @@
-"""The folder is a distribution of its own: it needs nothing but Python, and works where nothing else is installed."""
+"""The package is a standalone distribution that depends only on the standard library."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-ROOM = Path(__file__).parents[1]
-PROJECT = tomllib.loads((ROOM / "pyproject.toml").read_text())["project"]
+PACKAGE = Path(__file__).parents[1]
+PROJECT = tomllib.loads((PACKAGE / "pyproject.toml").read_text())["project"]
 
 ALLOWED = {"cli.py": {"typer"}, "pytest_plugin.py": {"pytest"}}
 """Modules that serve another package, and are imported by nobody else."""
@@ -28,7 +28,7 @@ HISTORY = """{"index":0,"time":0,"process":0,"type":"invoke","f":"write","value"
 
 
 def modules() -> Iterator[Path]:
-    return (path for path in sorted(ROOM.rglob("*.py")) if "tests" not in path.relative_to(ROOM).parts)
+    return (path for path in sorted(PACKAGE.rglob("*.py")) if "tests" not in path.relative_to(PACKAGE).parts)
 
 
 def foreign_imports(source: str) -> set[str]:
@@ -45,7 +45,7 @@ def foreign_imports(source: str) -> set[str]:
 
 @pytest.mark.long
 def test_nothing_is_imported_but_the_standard_library() -> None:
-    found = {str(path.relative_to(ROOM)): foreign_imports(path.read_text()) for path in modules()}
+    found = {str(path.relative_to(PACKAGE)): foreign_imports(path.read_text()) for path in modules()}
     assert {name: packages for name, packages in found.items() if packages} == ALLOWED
     assert PROJECT["dependencies"] == []
     assert foreign_imports("import os, numpy.linalg\nfrom trio import sleep\nfrom linearizability import x") == {
@@ -54,7 +54,7 @@ def test_nothing_is_imported_but_the_standard_library() -> None:
     }
 
 
-def test_nobody_imports_what_serves_another_package() -> None:
+def test_optional_integrations_are_never_imported() -> None:
     for path in modules():
         for name in ALLOWED:
             assert f"linearizability.{Path(name).stem}" not in path.read_text(), path
@@ -64,15 +64,15 @@ def test_nobody_imports_what_serves_another_package() -> None:
 def test_the_wheel_works_by_itself(tmp_path: Path) -> None:
     """Built without a network by what is installed here, installed alone into a fresh environment, and used."""
     build = [sys.executable, "-P", "-m", "pip", "wheel", "--no-index", "--no-deps", "--no-build-isolation", "--quiet"]
-    subprocess.run([*build, "--wheel-dir", str(tmp_path), str(ROOM)], check=True, timeout=120, cwd=tmp_path)
+    subprocess.run([*build, "--wheel-dir", str(tmp_path), str(PACKAGE)], check=True, timeout=120, cwd=tmp_path)
     (wheel,) = tmp_path.glob("*.whl")
     with zipfile.ZipFile(wheel) as archive:
         names = set(archive.namelist())
         (metadata,) = (name for name in names if name.endswith("METADATA"))
         assert b"Requires-Dist" not in archive.read(metadata)
         assert b"linearizability.pytest_plugin" in archive.read(metadata.replace("METADATA", "entry_points.txt"))
-    here = {f"linearizability/{path.relative_to(ROOM).as_posix()}" for path in modules()}
-    assets = {f"linearizability/report/assets/{path.name}" for path in (ROOM / "report" / "assets").iterdir()}
+    here = {f"linearizability/{path.relative_to(PACKAGE).as_posix()}" for path in modules()}
+    assets = {f"linearizability/report/assets/{path.name}" for path in (PACKAGE / "report" / "assets").iterdir()}
     assert assets
     assert {name for name in names if ".dist-info/" not in name} == here | assets | {"linearizability/py.typed"}
 
@@ -88,10 +88,12 @@ def test_the_wheel_works_by_itself(tmp_path: Path) -> None:
         for command in ([python, "-m", "linearizability"], [fresh / "bin" / "linearizability"]):
             page = tmp_path / f"{verdict}.html"
             page.unlink(missing_ok=True)
-            words = [*map(str, command), str(history), "--model", "register", "--json", "--out", str(page)]
-            done = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, timeout=60, check=False)
+            fragment = [*map(str, command), str(history), "--model", "register", "--json", "--out", str(page)]
+            done = subprocess.run(fragment, cwd=tmp_path, capture_output=True, text=True, timeout=60, check=False)
             assert (done.returncode, json.loads(done.stdout)["verdict"]) == (code, verdict), done.stderr
             assert page.read_text().startswith("<!DOCTYPE html>")
     where = "import linearizability; print(linearizability.__file__)"
-    told = subprocess.run([python, "-c", where], cwd=tmp_path, capture_output=True, text=True, timeout=60, check=True)
-    assert told.stdout.startswith(str(fresh))
+    reported = subprocess.run(
+        [python, "-c", where], cwd=tmp_path, capture_output=True, text=True, timeout=60, check=True
+    )
+    assert reported.stdout.startswith(str(fresh))

@@ -146,12 +146,12 @@ trees = st.recursive(
 
 @pytest.mark.long
 @given(trees)
-def test_what_was_written_is_read(value: Any) -> None:
+def test_values_round_trip(value: Any) -> None:
     assert values(f"[0 {written(value)}]") == [0, value]
 
 
 @pytest.mark.parametrize(
-    ("text", "line", "said"),
+    ("text", "line", "message"),
     [
         ("0\n}", 2, "'}' closes nothing"),
         ("0\n{:a 1]", 2, "']' does not match the '{' of line 2"),
@@ -179,11 +179,11 @@ def test_what_was_written_is_read(value: Any) -> None:
         ("0\n::a", 2, "not a keyword"),
     ],
 )
-def test_what_is_no_edn_is_refused(text: str, line: int, said: str) -> None:
+def test_invalid_edn_is_rejected(text: str, line: int, message: str) -> None:
     with pytest.raises(HistoryError) as caught:
         values(text)
     assert (caught.value.line, caught.value.source) == (line, "x.edn")
-    assert said in caught.value.fault
+    assert message in caught.value.fault
     assert caught.value.advice
 
 
@@ -235,7 +235,7 @@ def test_with_times_the_order_of_lines_means_nothing(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("record", "said"),
+    ("record", "message"),
     [
         ("[1 2]", "a record is a map, and this is [1, 2]"),
         ("{:type :ok, :f :read}", "the record has no :process"),
@@ -253,18 +253,18 @@ def test_with_times_the_order_of_lines_means_nothing(tmp_path: Path) -> None:
         ("{:type :ok, :f :write, :process 0, :time 1, :index 1, :value #{2 2}}", "a set holds an element twice"),
     ],
 )
-def test_what_is_no_record_is_refused(record: str, said: str, tmp_path: Path) -> None:
+def test_an_invalid_record_is_rejected(record: str, message: str, tmp_path: Path) -> None:
     path = tmp_path / "history.edn"
     path.write_text("{:type :invoke, :f :write, :value 1, :process 0, :time 1, :index 0}\n\n" + record)
     with pytest.raises(HistoryError) as caught:
         formats.read(path)
     assert (caught.value.source, caught.value.line) == (str(path), 3)
-    assert said in caught.value.fault
+    assert message in caught.value.fault
     assert caught.value.advice
 
 
 @pytest.mark.parametrize("text", [JEPSEN[:-3], KNOSSOS[:-2], KNOSSOS[:-3]])
-def test_a_file_that_was_cut_off_is_refused(text: str, tmp_path: Path) -> None:
+def test_a_file_that_was_cut_off_is_rejected(text: str, tmp_path: Path) -> None:
     path = tmp_path / "history.edn"
     path.write_text(text)
     with pytest.raises(HistoryError, match=r"is (incomplete|not closed)\. The file was truncated"):
@@ -282,14 +282,14 @@ def test_nothing_comes_after_the_end_of_a_run(tmp_path: Path) -> None:
         formats.read(path)
 
 
-def test_what_cannot_be_read_is_passed_over_where_nobody_looks(tmp_path):
+def test_malformed_values_under_unused_keys_are_skipped(tmp_path):
     path = tmp_path / "history.edn"
     odd = ":error [:timeout #{2 2} 08 1x], :nodes {:a 1, :a 2}, :at #object[a.B 0x7f10 {:value 2}]"
     path.write_text(f"{{:type :invoke, :f :write, :process 0, {odd}, :value 0x7f}}\n")
     assert formats.read(path).operations[0].input == ("write", 127)
 
 
-def test_minus_one_is_no_time(tmp_path):
+def test_minus_one_means_no_time(tmp_path):
     """Jepsen gives it to records that have no time: to all of them, or to those of a nemesis."""
     path = tmp_path / "history.edn"
     path.write_text(JEPSEN.replace(":time 31, :index 3", ":time -1, :index -1"))
@@ -320,7 +320,7 @@ def as_edn(operations: list[Operation]) -> str:
 
 
 @pytest.mark.parametrize("name", ["register", "cas-register", "set", "counter", "queue", "stack"])
-def test_it_means_what_was_written(name: str, tmp_path: Path) -> None:
+def test_edn_and_json_give_the_same_history(name: str, tmp_path: Path) -> None:
     path, model, seen = tmp_path / "history.edn", find(name), set()
     for seed in range(60):
         drawn = draw(random.Random(f"edn {name} {seed}"), SUBJECTS[name])
@@ -348,7 +348,7 @@ def outcome(take):
         return str(error)
 
 
-def test_the_quick_way_reads_what_the_scanner_reads():
+def test_the_fast_path_agrees_with_the_scanner():
     rng, quick = random.Random(1), 0
 
     def value(depth):

@@ -46,8 +46,8 @@ def test_json_lines(tmp_path: Path) -> None:
     )
     history = formats.read(path)
     assert history.format == "jsonl"
-    told = [(op.index, op.process, op.call, op.ret, op.input, op.output, op.outcome) for op in history.operations]
-    assert told == [
+    reported = [(op.index, op.process, op.call, op.ret, op.input, op.output, op.outcome) for op in history.operations]
+    assert reported == [
         (0, 1, 0, 30, ("write", 7), 7, Outcome.OK),
         (2, 2, 20, 50, ("read", request), {"type": "members"}, Outcome.OK),
         (8, 1, 80, None, ("write", 9), UNKNOWN, Outcome.UNKNOWN),
@@ -86,7 +86,7 @@ GOOD = record(0, 1, "invoke")
         (json.dumps(record(1, 1, "ok"))[:-1], "the last line is incomplete"),
     ],
 )
-def test_damaged_line_is_named(tmp_path: Path, line: dict[str, Any] | str, fault: str) -> None:
+def test_malformed_line_is_reported(tmp_path: Path, line: dict[str, Any] | str, fault: str) -> None:
     path = written(tmp_path, GOOD, line)
     with pytest.raises(HistoryError) as caught:
         jsonl.read(path)
@@ -114,7 +114,7 @@ TWO = json.dumps(GOOD) + "\n" + json.dumps(record(1, 1, "ok", value="é")) + "\n
     ],
     ids=["no last newline", "crlf", "cr", "empty lines", "byte-order mark", "utf-16", "gzip", "both"],
 )
-def test_the_same_history_however_the_file_was_kept(kept: bytes, tmp_path: Path) -> None:
+def test_the_same_history_in_every_encoding(kept: bytes, tmp_path: Path) -> None:
     path = tmp_path / "history"
     path.write_bytes(kept)
     for found in (formats.read(path), jsonl.read(path)):
@@ -131,7 +131,7 @@ def test_a_pipe_is_read_once(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("damaged", "said"),
+    ("damaged", "message"),
     [
         (gzip.compress(TWO.encode())[:-12], "the compressed file is corrupt"),
         (b"\x1f\x8b" + bytes(20), "the compressed file is corrupt"),
@@ -139,14 +139,14 @@ def test_a_pipe_is_read_once(tmp_path: Path) -> None:
     ],
     ids=["cut", "empty", "odd"],  # gzip writes the time into the bytes: they cannot name a test
 )
-def test_a_damaged_envelope_is_named(damaged: bytes, said: str, tmp_path: Path) -> None:
+def test_corrupt_compression_or_encoding_is_reported(damaged: bytes, message: str, tmp_path: Path) -> None:
     path = tmp_path / "history"
     path.write_bytes(damaged)
-    with pytest.raises(HistoryError, match=said):
+    with pytest.raises(HistoryError, match=message):
         formats.read(path)
 
 
-def test_bytes_that_are_no_text(tmp_path: Path) -> None:
+def test_invalid_utf_8_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "history.jsonl"
     path.write_bytes(json.dumps(GOOD).encode() + b"\n\xff\xfe\n")
     with pytest.raises(HistoryError, match="line 2: byte 1 of the line is not UTF-8"):
@@ -228,7 +228,7 @@ def test_the_layouts_of_jepsen_today(tmp_path, before):
     "before", ["", "INFO  jepsen.util - ", "15:28:17\tINFO\t[worker 2] jepsen.util: ", "INFO [worker 2] jepsen.print: "]
 )
 @pytest.mark.parametrize(
-    ("damaged", "said"),
+    ("damaged", "message"),
     [
         ("n/a\t:ok\t:write\t1", "not an operation"),
         ("0\t:ok\t\t1", "not an operation"),
@@ -238,11 +238,11 @@ def test_the_layouts_of_jepsen_today(tmp_path, before):
         ("0\t:ok\t:write\t[1", "not one value"),
     ],
 )
-def test_no_operation_of_jepsen_is_passed_over(tmp_path, before, damaged, said):
+def test_no_jepsen_operation_is_skipped(tmp_path, before, damaged, message):
     """Or its call would count as pending."""
     path = tmp_path / "history.txt"
     path.write_text(f"{before}0\t:invoke\t:write\t1\n\n{before}{damaged}\n")
-    with pytest.raises(HistoryError, match=f"line 3: {said}"):
+    with pytest.raises(HistoryError, match=f"line 3: {message}"):
         formats.read(path)
 
 
@@ -281,7 +281,7 @@ def test_records_need_not_stand_one_in_each_line(tmp_path, text):
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "message"),
     [
         (json.dumps(RECORDS)[:-1], "the list of records is not closed"),
         (json.dumps(RECORDS, indent=1)[:-9], "line 23: the record that begins here is incomplete"),
@@ -292,10 +292,10 @@ def test_records_need_not_stand_one_in_each_line(tmp_path, text):
         ("[\n" + json.dumps(RECORDS[0]) + ",\n" + '{"index": 1}]', "line 3: the record has no 'process'"),
     ],
 )
-def test_what_is_no_list_of_records_is_refused(tmp_path, text, said):
+def test_an_invalid_list_of_records_is_rejected(tmp_path, text, message):
     path = tmp_path / "history.json"
     path.write_text(text)
-    with pytest.raises(HistoryError, match=said):
+    with pytest.raises(HistoryError, match=message):
         formats.read(path, "jsonl")
 
 
@@ -323,7 +323,7 @@ def test_porcupine_key_value(tmp_path: Path) -> None:
         formats.read(path)
 
 
-def test_what_is_no_history(tmp_path: Path) -> None:
+def test_a_file_of_unknown_format_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "notes.txt"
     path.write_text("")
     with pytest.raises(HistoryError, match="the file is empty"):
@@ -335,13 +335,13 @@ def test_what_is_no_history(tmp_path: Path) -> None:
         formats.read(path, "xml")
     with pytest.raises(HistoryError, match="line 1: not JSON"):
         formats.read(path, "jsonl")
-    with pytest.raises(HistoryError, match="no line is of the kind 'INFO"):
+    with pytest.raises(HistoryError, match="no line has the form 'INFO"):
         formats.read(path, "jepsen-log")
 
 
 @pytest.mark.parametrize("format", [None, *formats.FORMATS])
 @pytest.mark.parametrize("text", ["", "\n\n"])
-def test_an_empty_file_is_refused_in_every_format(tmp_path: Path, format: str | None, text: str) -> None:
+def test_an_empty_file_is_rejected_in_every_format(tmp_path: Path, format: str | None, text: str) -> None:
     path = tmp_path / "history"
     path.write_text(text)
     with pytest.raises(HistoryError, match="the file is empty"):

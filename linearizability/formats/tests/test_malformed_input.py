@@ -1,8 +1,4 @@
-"""What no history can hold is refused in every format, with the line and the reason, whole or followed line by line.
-
-Each format spells the same records. Every damage below is planted into each format that can spell it: text formats
-without times cannot say that a call returned before it was made.
-"""
+"""Impossible records are rejected in every format, with line and reason, whether the file is read or followed."""
 
 from __future__ import annotations
 
@@ -14,7 +10,7 @@ from typing import NamedTuple
 import pytest
 
 from linearizability import HistoryError, formats
-from linearizability.formats.reader import Reader
+from linearizability.formats.reader import RecordReader
 
 
 class Line(NamedTuple):
@@ -32,8 +28,8 @@ def json_lines(lines: Sequence[Line]) -> str:
     found = []
     for place, (process, kind, f, value, time, number) in enumerate(lines):
         at = {"index": place if number is None else number, "time": 10 * place if time is None else time}
-        told = {"request": value, "reply": None} if kind == "ok" else value
-        found.append(json.dumps({**at, "process": process, "type": kind, "f": f, "value": told}) + "\n")
+        reported = {"request": value, "reply": None} if kind == "ok" else value
+        found.append(json.dumps({**at, "process": process, "type": kind, "f": f, "value": reported}) + "\n")
     return "".join(found)
 
 
@@ -68,7 +64,7 @@ INVOKED, DONE = Line(1, "invoke", "write", "7"), Line(1, "ok", "write", "7")
 
 class Damage(NamedTuple):
     lines: tuple[Line, ...]  # the last one is refused
-    said: str
+    message: str
     formats: tuple[str, ...] = tuple(SPELLED)
 
 
@@ -100,31 +96,31 @@ PLANTED = [(name, format) for name, damage in DAMAGES.items() for format in dama
 
 
 def refused(text: str, format: str, path: Path) -> HistoryError:
-    """The refusal of this text, which is the same when it is read line by line."""
+    """Return the error for this text, and assert that following it gives the same one."""
     path.write_text(text)
     with pytest.raises(HistoryError) as whole:
         formats.read(path)
     reader = formats.FORMATS[format].reader(str(path))
     with pytest.raises(HistoryError) as by_line:
-        _tell(reader, text)
+        _feed(reader, text)
     assert str(by_line.value) == str(whole.value)
     return whole.value
 
 
-def _tell(reader: Reader, text: str) -> None:
+def _feed(reader: RecordReader, text: str) -> None:
     for number, line in enumerate(text.splitlines(keepends=True), 1):
         reader.take(number, line)
     reader.finish()
 
 
 @pytest.mark.parametrize(("name", "format"), PLANTED)
-def test_what_no_history_can_hold_is_refused(name: str, format: str, tmp_path: Path) -> None:
-    lines, said, _ = DAMAGES[name]
+def test_impossible_records_are_rejected(name: str, format: str, tmp_path: Path) -> None:
+    lines, message, _ = DAMAGES[name]
     path = tmp_path / "history"
     error = refused(SPELLED[format](lines), format, path)
     assert (error.source, error.line) == (str(path), len(lines))
     f = "put" if format == "porcupine-kv" else "write"
-    assert said.replace("'F'", repr(f)) in error.fault
+    assert message.replace("'F'", repr(f)) in error.fault
     assert error.advice
 
 

@@ -1,4 +1,4 @@
-"""One set of rules for records: the same records give the same history, or the same refusal, in every format."""
+"""The same records give the same history, or the same error, in every format."""
 
 from __future__ import annotations
 

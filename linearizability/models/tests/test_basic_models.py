@@ -1,4 +1,4 @@
-"""Set, counter, queue, stack and mutex: what they allow, what they refuse, and how they put it."""
+"""Tests the verdicts, input errors and descriptions of set, counter, queue, stack and mutex."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ def test_an_unknown_outcome_may_be_either(name: str) -> None:
         ("mutex", ("lock", None), None),
     ],
 )
-def test_what_a_model_cannot_read_is_refused(model: str, input: Any, output: Any) -> None:
+def test_what_a_model_cannot_read_is_rejected(model: str, input: Any, output: Any) -> None:
     with pytest.raises(HistoryError, match="operation 0"):
         check(find(model), sequence((input, output)))
 
@@ -123,11 +123,11 @@ SENTENCES: dict[str, tuple[str, Calls, str]] = {
 
 
 @pytest.mark.parametrize("name", SENTENCES)
-def test_a_violation_in_words(name: str) -> None:
-    model, calls, said = SENTENCES[name]
+def test_violation_reasons(name: str) -> None:
+    model, calls, message = SENTENCES[name]
     result = check(find(model), sequence(*calls))
     assert result.verdict is Verdict.INVALID
-    assert said in result.reason
+    assert message in result.reason
 
 
 DESCRIBED: list[tuple[str, tuple[str, Any], Any, str]] = [
@@ -153,8 +153,8 @@ DESCRIBED: list[tuple[str, tuple[str, Any], Any, str]] = [
 ]
 
 
-@pytest.mark.parametrize(("model", "input", "output", "said"), DESCRIBED)
-def test_operations_in_words(model: str, input: tuple[str, Any], output: Any, said: str) -> None:
+@pytest.mark.parametrize(("model", "input", "output", "message"), DESCRIBED)
+def test_operation_descriptions(model: str, input: tuple[str, Any], output: Any, message: str) -> None:
     chosen = find(model)
     ((_, (op,)),) = chosen.partition(sequence((input, output))).items()
-    assert chosen.describe_operation(op) == said
+    assert chosen.describe_operation(op) == message

@@ -1,4 +1,4 @@
-"""Locks with tokens, identifiers, accounts, transactions and maps: verdicts written down, and what they say."""
+"""Tests the verdicts and descriptions of fenced locks, identifiers, banks, transactions and maps."""
 
 from __future__ import annotations
 
@@ -69,12 +69,12 @@ def test_verdicts(model, calls, verdict):
         assert check(find(model), operations, fast=False, engine=engine).verdict is verdict
 
 
-def test_a_token_that_nobody_saw_was_greater_too():
+def test_a_token_that_no_client_saw_was_greater_too():
     lost = Operation(9, 9, 2, None, LOCK, UNKNOWN, Outcome.UNKNOWN)
-    told = [Operation(0, 0, 0, 1, LOCK, 1), Operation(1, 0, 4, 5, ("renew", 1), False)]
+    reported = [Operation(0, 0, 0, 1, LOCK, 1), Operation(1, 0, 4, 5, ("renew", 1), False)]
     for last, verdict in ((3, VALID), (1, INVALID)):
         later = Operation(2, 0, 6, 7, LOCK, last)
-        assert check(find("lease"), [*told, lost, later]).verdict is verdict
+        assert check(find("lease"), [*reported, lost, later]).verdict is verdict
 
 
 def test_registers_that_no_transaction_ties_together_are_checked_apart():
@@ -100,7 +100,7 @@ def test_registers_that_no_transaction_ties_together_are_checked_apart():
         ("bounded-queue", ("enqueue", 1), "full"),
     ],
 )
-def test_what_a_model_cannot_read_is_refused(model, input, output):
+def test_what_a_model_cannot_read_is_rejected(model, input, output):
     with pytest.raises(HistoryError, match="operation 0") as refused:
         check(find(model), sequence((input, output)))
     assert refused.value.advice
@@ -119,16 +119,16 @@ DESCRIBED = [
         [["w", "x", 1], ["r", "y", 2]],
         "write 'x' 1, read 'y': 2",
     ),
-    ("map", ("delete", "x"), True, "delete, it was there"),
+    ("map", ("delete", "x"), True, "delete, key existed"),
     ("bounded-queue", ("enqueue", 1), False, "enqueue, refused"),
 ]
 
 
-@pytest.mark.parametrize(("model", "input", "output", "said"), DESCRIBED)
-def test_operations_in_words(model, input, output, said):
+@pytest.mark.parametrize(("model", "input", "output", "message"), DESCRIBED)
+def test_operation_descriptions(model, input, output, message):
     chosen = find(model)
     ((_, (op,)),) = chosen.partition(sequence((input, output))).items()
-    assert chosen.describe_operation(op) == said
+    assert chosen.describe_operation(op) == message
 
 
 @pytest.mark.parametrize("name", ["fenced-lock", "lease"])
@@ -142,7 +142,7 @@ def test_the_first_token_may_be_any_integer(name, first):
 
 @pytest.mark.parametrize("name", ["fenced-lock", "lease"])
 @pytest.mark.parametrize("refused", ["renew", "release"])
-def test_a_refusal_rules_out_one_value_of_a_token_that_nobody_saw(name, refused):
+def test_a_refusal_rules_out_one_value_of_a_token_that_no_client_saw(name, refused):
     lost = Operation(99, 9, 0, None, LOCK, UNKNOWN, Outcome.UNKNOWN)
     for token, verdict in ((7, INVALID), (6, VALID), (8, VALID)):
         calls = sequence((LOCK, False), ((refused, 7), False), (("renew", token), True))

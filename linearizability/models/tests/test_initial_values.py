@@ -1,4 +1,4 @@
-"""An object need not have started as its model does: what it held can be said for every model in the box."""
+"""Every built-in model accepts an initial value."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from linearizability.search import ENGINES
 from linearizability.tests.test_models import sequence
 from linearizability.values import Keyword, Tagged
 
-BEGINNINGS = {  # the value, and replies that only an object with it can give
+INITIAL_VALUES = {  # the value, and replies that only an object with it can give
     "register": (0, [(("read", None), 0)]),
     "cas-register": ("a", [(("cas", ["a", None]), True), (("read", None), None)]),
     "kv": ({"x": "a"}, [(("append", ("x", "b")), None), (("get", "x"), "ab"), (("get", "y"), "")]),
@@ -47,8 +47,8 @@ BEGINNINGS = {  # the value, and replies that only an object with it can give
 }
 
 
-def test_every_model_in_the_box_takes_an_initial_value():
-    assert {*BEGINNINGS, "unique-ids"} == set(BUILT_IN)
+def test_every_built_in_model_takes_an_initial_value():
+    assert {*INITIAL_VALUES, "unique-ids"} == set(BUILT_IN)
 
 
 def test_identifiers_that_were_in_use_are_not_given_out():
@@ -58,9 +58,9 @@ def test_identifiers_that_were_in_use_are_not_given_out():
         assert check(model, operations, initial=["b", "a"], fast=fast).verdict is Verdict.INVALID
 
 
-@pytest.mark.parametrize("name", BEGINNINGS)
+@pytest.mark.parametrize("name", INITIAL_VALUES)
 def test_what_an_object_held_before_the_first_call(name):
-    initial, calls = BEGINNINGS[name]
+    initial, calls = INITIAL_VALUES[name]
     model, operations = find(name), sequence(*calls)
     assert check(model, operations).verdict is Verdict.INVALID
     for engine in ENGINES:
@@ -72,13 +72,13 @@ def test_what_an_object_held_before_the_first_call(name):
             check(model, operations, initial=object())
 
 
-@pytest.mark.parametrize(("key", "asked"), [("key", {"key": "x"}), ("0", ["x", None]), ("1", [None, "x"])])
-def test_every_key_starts_with_the_same_value(key, asked):
-    model, operations = Keyed(find("register"), key), sequence((("read", asked), None))
-    told = [Operation(0, 0, 0, 1, ("read", asked), {**asked, "value": 5} if key == "key" else [*asked])]
+@pytest.mark.parametrize(("key", "sent"), [("key", {"key": "x"}), ("0", ["x", None]), ("1", [None, "x"])])
+def test_every_key_starts_with_the_same_value(key, sent):
+    model, operations = Keyed(find("register"), key), sequence((("read", sent), None))
+    reported = [Operation(0, 0, 0, 1, ("read", sent), {**sent, "value": 5} if key == "key" else [*sent])]
     assert check(model, operations, initial=5).verdict is Verdict.INVALID
     if key == "key":
-        assert check(model, told, initial=5).verdict is Verdict.VALID
+        assert check(model, reported, initial=5).verdict is Verdict.VALID
 
 
 def test_an_initial_value_alone_is_nothing_to_check():

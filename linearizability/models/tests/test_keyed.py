@@ -26,13 +26,13 @@ def with_position(key: Any, value: Any) -> Any:
     return [key, value]
 
 
-SPELLED = {"key": with_field, "0": with_position}
+KEY_STYLES = {"key": with_field, "0": with_position}
 
 
-@pytest.mark.parametrize("spelling", SPELLED)
+@pytest.mark.parametrize("spelling", KEY_STYLES)
 @pytest.mark.parametrize("name", ["register", "cas-register", "set", "counter", "queue", "mutex"])
 def test_the_verdict_is_that_of_each_key(name: str, spelling: str) -> None:
-    model, spelled, seen = find(name), SPELLED[spelling], set()
+    model, with_key, seen = find(name), KEY_STYLES[spelling], set()
     keys = ["x", 1, True, ("x", 1)]  # Python holds 1 and True for equal
     for seed in range(60):
         histories = [drawn(f"keyed {name} {seed} {key!r}", name) for key in keys]
@@ -40,8 +40,8 @@ def test_the_verdict_is_that_of_each_key(name: str, spelling: str) -> None:
             replace(
                 op,
                 index=op.index * len(keys) + place,
-                input=(op.input[0], spelled(key, op.input[1])),
-                output=op.output if op.output is UNKNOWN else spelled(key, op.output),
+                input=(op.input[0], with_key(key, op.input[1])),
+                output=op.output if op.output is UNKNOWN else with_key(key, op.output),
             )
             for place, (key, history) in enumerate(zip(keys, histories, strict=True))
             for op in history
@@ -69,12 +69,12 @@ def test_the_logs_of_each_key() -> None:
     }
 
 
-def operation(f: str, asked: Any, told: Any = None, index: int = 0) -> Operation:
-    return Operation(index, 0, index, index, (f, asked), told, Outcome.OK)
+def operation(f: str, sent: Any, reported: Any = None, index: int = 0) -> Operation:
+    return Operation(index, 0, index, index, (f, sent), reported, Outcome.OK)
 
 
 @pytest.mark.parametrize(
-    ("key", "asked", "told", "rest", "reply"),
+    ("key", "sent", "reported", "rest", "reply"),
     [
         ("key", {"key": "x", "value": 3}, {"key": "x", "value": 4}, 3, 4),
         ("key", {"key": "x", "value": 3}, 4, 3, 4),
@@ -86,8 +86,8 @@ def operation(f: str, asked: Any, told: Any = None, index: int = 0) -> Operation
         ("0", ["x", 1, 2], False, [1, 2], False),
     ],
 )
-def test_what_is_left_of_a_value(key: str, asked: Any, told: Any, rest: Any, reply: Any) -> None:
-    (part,) = Keyed(Anything(), key).partition([operation("f", asked, told)]).values()
+def test_what_is_left_of_a_value(key: str, sent: Any, reported: Any, rest: Any, reply: Any) -> None:
+    (part,) = Keyed(Anything(), key).partition([operation("f", sent, reported)]).values()
     assert [(op.input, op.output) for op in part] == [(("f", rest), reply)]
 
 
@@ -97,7 +97,7 @@ class Anything(type(find("register"))):  # type: ignore[misc]
 
 
 @pytest.mark.parametrize(
-    ("key", "asked", "told", "said"),
+    ("key", "sent", "reported", "fragment"),
     [
         ("key", 3, None, "operation 0: read has the value 3, which has no field 'key'"),
         ("key", {"value": 3}, None, "which has no field 'key'"),
@@ -108,24 +108,24 @@ class Anything(type(find("register"))):  # type: ignore[misc]
         ("0", [1, None], [True, 3], "read of 1 has a reply of true"),
     ],
 )
-def test_what_cannot_be_split_is_refused(key: str, asked: Any, told: Any, said: str) -> None:
+def test_what_cannot_be_split_is_rejected(key: str, sent: Any, reported: Any, fragment: str) -> None:
     with pytest.raises(HistoryError) as caught:
-        check(Keyed(find("register"), key), [operation("read", asked, told)])
-    assert said in caught.value.fault
+        check(Keyed(find("register"), key), [operation("read", sent, reported)])
+    assert fragment in caught.value.fault
     assert caught.value.advice
 
 
-def test_a_model_that_splits_by_itself_says_so() -> None:
-    with pytest.raises(HistoryError, match=r"once 'key' is taken out of the values.*leave --partition out"):
+def test_a_model_that_splits_by_itself_reports_so() -> None:
+    with pytest.raises(HistoryError, match=r"once 'key' is removed from the values.*Omit --partition"):
         check(Keyed(find("kv"), "key"), [operation("put", {"key": "x", "value": "y"})])
 
 
 def test_parts_are_named() -> None:
-    for model, asked, named in (
+    for model, sent, named in (
         (Keyed(find("register"), "key"), {"key": "x"}, "key 'x'"),
         (Keyed(find("register"), "bucket"), {"bucket": 7}, "bucket 7"),
         (Keyed(find("set"), "0"), ["x", 5], "key 'x', element 5"),
     ):
         f = "contains" if model.name == "set" else "read"
-        (label,) = model.partition([operation(f, asked, UNKNOWN)])
+        (label,) = model.partition([operation(f, sent, UNKNOWN)])
         assert model.describe_partition(label) == named

@@ -4,7 +4,7 @@ The verdicts follow from what the objects promise, not from what a check said: e
 its mistakes.
 
 Steps are separated by a semicolon and come one after the other; calls joined by ``&`` overlap. ``f value = reply`` are
-JSON; without a reply the call was answered by null, and ``?`` stands for one whose answer got lost.
+JSON; without a reply the call returned null, and ``?`` stands for a lost reply.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ SEEN_BOTH, SEEN_NONE = '[["r", "x", 1], ["r", "y", 1]]', '[["r", "x", null], ["r
 X_1, Y_1, GET_X = 'txn [["w", "x", 1]]', 'txn [["w", "y", 1]]', 'txn [["r", "x", null]]'
 
 
-def taken_over(new):
+def read_then_write(new):
     """A transaction that reads 1 and writes another value."""
     return f'txn [["r", "x", null], ["w", "x", {new}]] = [["r", "x", 1], ["w", "x", {new}]]'
 
@@ -77,7 +77,7 @@ VALID = {
         (f"{BOTH}; {LOOK} = {SEEN_BOTH}", "both were written"),
         (f"{BOTH} & {LOOK} = {SEEN_NONE}", "the read came first"),
         (f'{X_1} = ?; {GET_X} = [["r", "x", null]]; {GET_X} = [["r", "x", 1]]', "the write came between the reads"),
-        (f"{X_1}; {taken_over(2)}", "it replaced what it had read"),
+        (f"{X_1}; {read_then_write(2)}", "it replaced what it had read"),
         (f"{X_1} & {Y_1} & {LOOK} = {SEEN_X}", "x was written first"),
     ],
     "map": [
@@ -142,7 +142,7 @@ INVALID = {
         ("acquire = 1; release 1 = true; renew 1 = true", "it was released"),
     ],
     "unique-ids": [
-        ('generate = "a"; generate = "b"; generate = "a"', "a was given out twice"),
+        ('generate = "a"; generate = "b"; generate = "a"', "a was issued twice"),
         ("generate = 1 & generate = 1", "whichever came first"),
     ],
     "bank": [
@@ -159,7 +159,7 @@ INVALID = {
         (f"{BOTH} & {LOOK} = {SEEN_X}", "half of a transaction was seen"),
         (f"{X_1} & {Y_1} & {LOOK} = {SEEN_X} & {LOOK} = {SEEN_Y}", "the readers disagree about which came first"),
         (f'{X_1} = ?; {GET_X} = [["r", "x", 1]]; {GET_X} = [["r", "x", null]]', "what was seen is not undone"),
-        (f"{X_1}; {taken_over(2)} & {taken_over(3)}", "the second one cannot have read 1 any more"),
+        (f"{X_1}; {read_then_write(2)} & {read_then_write(3)}", "the second one cannot have read 1 any more"),
     ],
     "map": [
         ('get "x" = 1', "nobody put it there"),
@@ -211,9 +211,9 @@ def operations_of(history):
     operations = []
     for step, together in enumerate(history.split("; ")):
         for call in together.split(" & "):
-            asked, _, told = call.partition(" = ")
-            f, _, value = asked.partition(" ")
-            index, is_lost = len(operations), told == "?"
+            request, _, reported = call.partition(" = ")
+            f, _, value = request.partition(" ")
+            index, is_lost = len(operations), reported == "?"
             operations.append(
                 Operation(
                     index,
@@ -221,7 +221,7 @@ def operations_of(history):
                     10 * step,
                     None if is_lost else 10 * step + 5,
                     (f, json.loads(value or "null")),
-                    UNKNOWN if is_lost else json.loads(told or "null"),
+                    UNKNOWN if is_lost else json.loads(reported or "null"),
                     Outcome.UNKNOWN if is_lost else Outcome.OK,
                 )
             )

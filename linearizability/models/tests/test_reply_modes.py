@@ -1,4 +1,4 @@
-"""``--replies``: verdicts written down, the warning without it, and agreement with brute force."""
+"""Tests ``--replies``: example verdicts, the warning without it, and agreement with brute force."""
 
 from __future__ import annotations
 
@@ -45,16 +45,16 @@ CASES = [
 ]
 
 
-@pytest.mark.parametrize(("name", "meaning", "before", "asked", "right", "wrong"), CASES)
-def test_replies_are_checked(name, meaning, before, asked, right, wrong):
+@pytest.mark.parametrize(("name", "meaning", "before", "requested", "right", "wrong"), CASES)
+def test_replies_are_checked(name, meaning, before, requested, right, wrong):
     for fast in (True, False):
         for reply, verdict in ((right, Verdict.VALID), (wrong, Verdict.INVALID)):
-            result = check(find(name, replies=meaning), sequence(*before, (asked, reply)), fast=fast)
+            result = check(find(name, replies=meaning), sequence(*before, (requested, reply)), fast=fast)
             assert (result.verdict, result.warnings) == (verdict, ())
 
 
 @pytest.mark.parametrize(
-    ("name", "asked", "reply", "option"),
+    ("name", "requested", "reply", "option"),
     [
         ("counter", ("add", 1), 2, "--replies new-value"),
         ("counter", ("add", 1), 0, "--replies old-value"),
@@ -66,11 +66,11 @@ def test_replies_are_checked(name, meaning, before, asked, right, wrong):
         ("mutex", ("acquire", None), 4, "--model fenced-lock"),
     ],
 )
-def test_ignored_replies_get_a_warning(name, asked, reply, option):
-    (warning,) = check(find(name), sequence((asked, reply))).warnings
+def test_ignored_replies_get_a_warning(name, requested, reply, option):
+    (warning,) = check(find(name), sequence((requested, reply))).warnings
     assert option in warning
-    assert check(find(name, replies="ack"), sequence((asked, reply))).warnings == ()
-    keyed = sequence(((asked[0], ["x", asked[1]]), ["x", reply]))
+    assert check(find(name, replies="ack"), sequence((requested, reply))).warnings == ()
+    keyed = sequence(((requested[0], ["x", requested[1]]), ["x", reply]))
     assert check(Keyed(find(name), "0"), keyed).warnings == (warning,)
 
 
@@ -80,7 +80,7 @@ def test_acknowledgements_and_echoes_get_no_warning(reply):
 
 
 @pytest.mark.parametrize(("name", "meaning"), [("set", "new-value"), ("log", "changed"), ("counter", "new")])
-def test_a_meaning_that_does_not_apply_is_refused(name, meaning):
+def test_a_meaning_that_does_not_apply_is_rejected(name, meaning):
     with pytest.raises(ModelError, match="does not apply"):
         find(name, replies=meaning)
 
@@ -99,8 +99,8 @@ def test_a_meaning_that_does_not_apply_is_refused(name, meaning):
 def test_searches_fast_paths_and_monitors_agree_with_brute_force(name, meaning, replies, monkeypatch):
     plain = SUBJECTS[name]
 
-    def reply(rng, asked):
-        return rng.choice(replies[asked[0]]) if asked[0] in replies else plain.reply(rng, asked)
+    def reply(rng, requested):
+        return rng.choice(replies[requested[0]]) if requested[0] in replies else plain.reply(rng, requested)
 
     monkeypatch.setitem(SUBJECTS, name, Subject(lambda: find(name, replies=meaning), plain.request, reply))
     test_against_brute_force.compare(name, range(120))

@@ -1,4 +1,4 @@
-"""What each model makes of each kind of reply: verdicts written down, and refusals that name what is not known."""
+"""Tests how each model interprets replies to updates, and the errors for unrecognized ones."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ REFUSED = [
 
 
 @pytest.mark.parametrize(("model", "input", "output"), REFUSED)
-def test_a_reply_that_a_model_does_not_know_is_refused(model, input, output):
+def test_a_reply_that_a_model_does_not_know_is_rejected(model, input, output):
     with pytest.raises(HistoryError) as refused:
         check(find(model), [Operation(7, 1, 0, 1, input, output)])
     assert refused.value.fault.startswith("operation 7: ")
@@ -144,7 +144,7 @@ MAYBE_NOT = ["not owner", "PreconditionFailedException", "error 17", {"error": 1
 
 @pytest.mark.parametrize("output", MAYBE_NOT, ids=repr)
 @pytest.mark.parametrize("model", UPDATES)
-def test_what_may_say_no_is_refused(model, output):
+def test_a_reply_that_may_be_a_rejection_is_an_error(model, output):
     with pytest.raises(HistoryError, match="which this model does not recognize"):
         check(find(model), sequence((UPDATES[model], output)))
 

@@ -1,4 +1,4 @@
-"""Monitors never refuse a history that an order explains, and find the plain violations however hard the search is."""
+"""Monitors have no false positives, and find simple violations however hard the search is."""
 
 import os
 import random
@@ -31,13 +31,13 @@ def no_limit():
     pass
 
 
-def in_whole(model, operations):
+def on_complete_history(model, operations):
     parts = model.partition(sorted(operations, key=lambda op: (op.call, op.index))).values()
     return next(filter(None, (run_monitor(model, part, no_limit) for part in parts)), None)
 
 
-def while_it_grows(model, operations):
-    """Told as a recorder writes it, and asked after every event."""
+def incrementally(model, operations):
+    """Feed the events in recorded order, and poll the monitor after each."""
     monitors, labels = {}, {}
     for op in events(operations):
         if op.index not in labels:
@@ -60,7 +60,7 @@ def compare(name, seeds):
         drawn = draw(rng, SUBJECTS[name], LONGEST)
         growing = [ended(op) for op in drawn]
         growing = [replace(op, outcome=Outcome.FAIL, output=UNKNOWN) if rng.random() < 0.05 else op for op in growing]
-        for operations, way in ((drawn, in_whole), (growing, while_it_grows)):
+        for operations, way in ((drawn, on_complete_history), (growing, incrementally)):
             is_invalid = check(model, operations, explain=False, fast=False).verdict is Verdict.INVALID
             found = way(model, operations)
             assert is_invalid or found is None, (seed, found.words, operations)
@@ -80,8 +80,8 @@ def test_no_false_alarm_in_more_histories(name):
     compare(name, range(HISTORIES, HISTORIES + MORE_HISTORIES))
 
 
-def one_by_one(*calls):
-    """Each after the one before. A call without a reply has lost its answer."""
+def sequential(*calls):
+    """Return the calls as sequential operations. A call without a reply has an unknown outcome."""
     return [
         Operation(n, n, 2 * n, 2 * n + 1, (f, value), *reply)
         if reply
@@ -107,9 +107,9 @@ MOVE = ("transfer", {"from": "a", "to": "b", "amount": 2})
 
 
 @pytest.mark.parametrize(
-    ("name", "calls", "core", "said"),
+    ("name", "calls", "core", "message"),
     [
-        ("register", [write(1), read(2)], [1], "found a value that nobody had written"),
+        ("register", [write(1), read(2)], [1], "read a value that was never written"),
         ("register", [write(1), read(None)], [0, 1], "found the value of the beginning"),
         ("register", [write(1), write(2), read(2), read(1)], [0, 2, 3], "had come in between"),
         ("register", [("write", 1), write(2), read(1), write(3), read(1)], [2, 3, 4], "no write is left"),
@@ -136,19 +136,19 @@ MOVE = ("transfer", {"from": "a", "to": "b", "amount": 2})
         ("bounded-queue", [put(1), put(2), put(3, False), ("dequeue", None, 2)], [0, 3], "dequeue 2"),
     ],
 )
-def test_what_a_monitor_finds_and_says(name, calls, core, said):
-    model, operations = find(name), one_by_one(*calls)
-    assert in_whole(model, operations[:-1]) is None
-    for found in (in_whole(model, operations), while_it_grows(model, operations)):
+def test_monitor_findings_and_reasons(name, calls, core, message):
+    model, operations = find(name), sequential(*calls)
+    assert on_complete_history(model, operations[:-1]) is None
+    for found in (on_complete_history(model, operations), incrementally(model, operations)):
         assert [op.index for op in found.operations] == core
-        assert said in found.words
+        assert message in found.words
 
 
 def test_a_read_of_a_write_that_fails_afterwards():
     failed = Operation(0, 0, 0, 9, ("write", 1), UNKNOWN, Outcome.FAIL)
     seen = Operation(1, 1, 2, 3, ("read", None), 1)
-    assert while_it_grows(find("register"), [replace(failed, outcome=Outcome.OK), seen]) is None
-    assert while_it_grows(find("register"), [failed, seen]).operations == (seen,)
+    assert incrementally(find("register"), [replace(failed, outcome=Outcome.OK), seen]) is None
+    assert incrementally(find("register"), [failed, seen]).operations == (seen,)
 
 
 def test_a_model_with_other_rules_inherits_no_monitor():
@@ -164,20 +164,20 @@ def test_a_model_with_other_rules_inherits_no_monitor():
 
 
 def test_a_check_asks_the_monitor_when_the_search_takes_long(monkeypatch):
-    monkeypatch.setattr(checker, "MONITORED_AFTER", 4_000)
-    operations = one_by_one(*(("add", 1 << n) for n in range(25)), read(1 << 25))
+    monkeypatch.setattr(checker, "MONITOR_AFTER_MOVES", 4_000)
+    operations = sequential(*(("add", 1 << n) for n in range(25)), read(1 << 25))
     result = check(find("counter"), operations, max_configurations=20_000)
     assert (result.verdict, result.partitions[0].method) == (Verdict.INVALID, "monitor")
     assert result.core[0].index == 25
     assert check(find("counter"), operations, max_configurations=20_000, fast=False).verdict is Verdict.UNKNOWN
 
 
-def test_reads_of_a_write_that_never_ends_are_judged_once_each(monkeypatch):
-    judged, judge = [], LastWrites._check_read
-    monkeypatch.setattr(LastWrites, "_check_read", lambda *given: judged.append(1) or judge(*given))
+def test_reads_of_a_pending_write_are_checked_once_each(monkeypatch):
+    checked_reads, check_read = [], LastWrites._check_read
+    monkeypatch.setattr(LastWrites, "_check_read", lambda *given: checked_reads.append(1) or check_read(*given))
     monitor = monitor_of(find("register"))
     monitor.called(Operation(-1, 0, -1, None, ("write", 1), outcome=Outcome.PENDING))
-    for op in one_by_one(*[read(1)] * 100):
+    for op in sequential(*[read(1)] * 100):
         monitor.called(op)
         monitor.ended(op)
-    assert (len(judged), monitor.contradiction(no_limit)) == (100, None)
+    assert (len(checked_reads), monitor.contradiction(no_limit)) == (100, None)

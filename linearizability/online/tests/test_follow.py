@@ -22,7 +22,7 @@ from linearizability.history import UNKNOWN
 from linearizability.log.tests import histories as logs
 from linearizability.models import find
 from linearizability.models.keyed import Keyed
-from linearizability.online.follow import IDLE_POLLS, POLL_S, End, follow
+from linearizability.online.follow import IDLE_POLLS, POLL_S, StopReason, follow
 from linearizability.online.watcher import MAX_RECHECK_OPERATIONS, PAUSE_S
 from linearizability.tests.histories import SUBJECTS, draw
 from linearizability.tests.layouts import LAYOUTS, json_lines
@@ -56,7 +56,7 @@ class Recording:
         self.step_s = step_s
         self.pieces = list(pieces)
         self.written = 0
-        self.said: list[str] = []
+        self.messages: list[str] = []
 
     def clock(self) -> float:
         return self.now_s
@@ -70,19 +70,19 @@ class Recording:
             file.write(self.pieces.pop(0))
         self.written += 1
 
-    def followed(self, model: Model[Any], format: str | None = None, initial: Any = None) -> tuple[Verdict, End]:
+    def followed(self, model: Model[Any], format: str | None = None, initial: Any = None) -> tuple[Verdict, StopReason]:
         _, result, end = follow(
-            model, self.path, format, clock=self.clock, sleep=self.sleep, initial=initial, waiting=self.said.append
+            model, self.path, format, clock=self.clock, sleep=self.sleep, initial=initial, on_wait=self.messages.append
         )
         return result.verdict, end
 
 
 def certain(operations: Sequence[Operation]) -> list[Operation]:
-    """What can be written down: replies that are known; the others are left open."""
-    told = [op.outcome is Outcome.OK and op.output is not UNKNOWN for op in operations]
+    """Make every operation without a known reply pending."""
+    reported = [op.outcome is Outcome.OK and op.output is not UNKNOWN for op in operations]
     return [
-        op if is_told else replace(op, ret=None, output=UNKNOWN, outcome=Outcome.PENDING)
-        for op, is_told in zip(operations, told, strict=True)
+        op if has_reply else replace(op, ret=None, output=UNKNOWN, outcome=Outcome.PENDING)
+        for op, has_reply in zip(operations, reported, strict=True)
     ]
 
 
@@ -98,7 +98,7 @@ def drawn(name: str, seed: int) -> list[Operation]:
 
 
 def prefix_verdicts(model: Model[Any], lines: list[str], path: Path) -> list[Verdict]:
-    """What a check says after each line, of what had returned before the last instant."""
+    """Return the verdict after each line, ignoring replies at the latest instant."""
     found = []
     for count in range(1, len(lines) + 1):
         path.write_text("".join(lines[:count]))
@@ -138,13 +138,13 @@ def test_it_stops_at_the_first_violation_and_only_then(name: str, tmp_path: Path
         assert verdict is whole, seed
         if Verdict.INVALID in verdicts:
             first = verdicts.index(Verdict.INVALID) + 1
-            assert end is End.VIOLATION, seed
+            assert end is StopReason.VIOLATION, seed
             # A log may notice late what only counting shows; everything else is seen at the line that settles it.
             assert recording.written == first or (name in ("log", "logs") and recording.written > first), seed
             stopped += 1
         else:
-            assert end in (End.MARK, End.VIOLATION), seed
-            assert end is End.MARK or whole is Verdict.INVALID, seed
+            assert end in (StopReason.MARK, StopReason.VIOLATION), seed
+            assert end is StopReason.MARK or whole is Verdict.INVALID, seed
             assert recording.pieces == [] or whole is Verdict.INVALID
             ended += whole is Verdict.VALID
     assert stopped > least
@@ -154,14 +154,16 @@ def test_it_stops_at_the_first_violation_and_only_then(name: str, tmp_path: Path
 def register_lines(*values: int, mark: bool = False) -> list[str]:
     """1 is written and then 2; then these values are read."""
     calls = [("write", 1, 1), ("write", 2, 2), *(("read", None, value) for value in values)]
-    operations = [Operation(n, n, 2 * n, 2 * n + 1, (f, asked), told) for n, (f, asked, told) in enumerate(calls)]
+    operations = [
+        Operation(n, n, 2 * n, 2 * n + 1, (f, requested), reported) for n, (f, requested, reported) in enumerate(calls)
+    ]
     return lines_of(operations, mark)
 
 
 def test_the_rest_of_the_file_is_not_looked_at(tmp_path: Path) -> None:
     lines = register_lines(2, 1, 2, 2, mark=True)
     recording = Recording(tmp_path / "history.jsonl", [*lines[:9], "garbage\n"])
-    assert recording.followed(find("register")) == (Verdict.INVALID, End.VIOLATION)
+    assert recording.followed(find("register")) == (Verdict.INVALID, StopReason.VIOLATION)
     assert recording.pieces == ["garbage\n"]
 
 
@@ -169,7 +171,7 @@ def test_the_rest_of_the_file_is_not_looked_at(tmp_path: Path) -> None:
 def test_an_interrupt_ends_with_the_last_check(values: tuple[int, ...], tmp_path: Path) -> None:
     recording = Recording(tmp_path / "history.jsonl", [*register_lines(*values), '{"half a li'])
     expected = Verdict.VALID if values == (2, 2) else Verdict.INVALID
-    assert recording.followed(find("register")) == (expected, End.INTERRUPT)
+    assert recording.followed(find("register")) == (expected, StopReason.INTERRUPT)
 
 
 def test_lines_may_come_in_pieces_of_any_size(tmp_path: Path) -> None:
@@ -177,17 +179,17 @@ def test_lines_may_come_in_pieces_of_any_size(tmp_path: Path) -> None:
     for size in (1, 7, 100, len(text)):
         pieces = [text[place : place + size] for place in range(0, len(text), size)]
         recording = Recording(tmp_path / f"{size}.jsonl", pieces, step_s=0.0)
-        assert recording.followed(find("register")) == (Verdict.VALID, End.MARK)
+        assert recording.followed(find("register")) == (Verdict.VALID, StopReason.MARK)
 
 
 def test_every_format_is_followed(tmp_path: Path) -> None:
-    spelled: dict[str, Callable[[int, str, str], str]] = {
+    renderers: dict[str, Callable[[int, str, str], str]] = {
         "edn": lambda p, kind, v: f"{{:process {p}, :type :{kind}, :f :write,\n :value {v}}}\n",
         "jepsen-log": lambda p, kind, v: f"INFO  jepsen.util - {p}\t:{kind}\t:write\t{v}\n",
         "porcupine-kv": lambda p, kind, v: f'{{:process {p}, :type :{kind}, :f :put, :key "x", :value "{v}"}}\n',
     }
-    for format, spell in spelled.items():
-        pieces = [spell(0, "invoke", "1"), spell(0, "ok", "1"), spell(1, "invoke", "2")]
+    for format, render in renderers.items():
+        pieces = [render(0, "invoke", "1"), render(0, "ok", "1"), render(1, "invoke", "2")]
         if format == "jepsen-log":
             pieces.insert(0, "INFO  jepsen.core - Nodes are up\n")
         recording = Recording(tmp_path / format, pieces)
@@ -197,7 +199,7 @@ def test_every_format_is_followed(tmp_path: Path) -> None:
             clock=recording.clock,
             sleep=recording.sleep,
         )
-        assert (found.format, result.verdict, end) == (format, Verdict.VALID, End.INTERRUPT)
+        assert (found.format, result.verdict, end) == (format, Verdict.VALID, StopReason.INTERRUPT)
         assert [op.outcome for op in found.operations] == [Outcome.OK, Outcome.PENDING]
 
 
@@ -225,27 +227,27 @@ def lost_write(name: str, *, is_timed: bool) -> list[dict[str, Any]]:
 @pytest.mark.parametrize("layout", ["json lines", "edn", "history.txt", "jepsen.log"])
 def test_without_times_a_violation_in_the_last_line_ends_it(name: str, layout: str, tmp_path: Path) -> None:
     recording = Recording(tmp_path / "history", [LAYOUTS[layout](lost_write(name, is_timed=False)), *IDLE], POLL_S)
-    assert recording.followed(find(name)) == (Verdict.INVALID, End.VIOLATION)
-    assert recording.said == []
+    assert recording.followed(find(name)) == (Verdict.INVALID, StopReason.VIOLATION)
+    assert recording.messages == []
 
 
 def test_a_violation_in_the_last_line_of_porcupine_or_an_early_log_ends_it(tmp_path: Path) -> None:
     early = "INFO  jepsen.util - 0\t:invoke\t:read\tnil\nINFO  jepsen.util - 0\t:ok\t:read\t3\n"
     get = '{{:process 0, :type :{}, :f :get, :key "k", :value {}}}\n'.format
     for name, text in (("register", early), ("kv", get("invoke", "nil") + get("ok", '"3"'))):
-        assert Recording(tmp_path / name, [text, *IDLE]).followed(find(name)) == (Verdict.INVALID, End.VIOLATION)
+        assert Recording(tmp_path / name, [text, *IDLE]).followed(find(name)) == (Verdict.INVALID, StopReason.VIOLATION)
 
 
 @pytest.mark.parametrize("name", LOST_WRITES)
 @pytest.mark.parametrize("layout", ["json lines", "edn"])
-def test_with_times_it_says_what_the_last_line_waits_for(name: str, layout: str, tmp_path: Path) -> None:
+def test_with_times_it_reports_what_the_last_line_waits_for(name: str, layout: str, tmp_path: Path) -> None:
     """Any later record ends the wait, also one that is not an operation."""
-    spell, later = LAYOUTS[layout], {"process": "nemesis", "type": "info", "f": "heal", "time": 31}
-    pieces = [spell(lost_write(name, is_timed=True)), *IDLE, spell([later]), *IDLE]
+    render, later = LAYOUTS[layout], {"process": "nemesis", "type": "info", "f": "heal", "time": 31}
+    pieces = [render(lost_write(name, is_timed=True)), *IDLE, render([later]), *IDLE]
     recording = Recording(tmp_path / "history", pieces, POLL_S)
-    assert recording.followed(find(name)) == (Verdict.INVALID, End.VIOLATION)
+    assert recording.followed(find(name)) == (Verdict.INVALID, StopReason.VIOLATION)
     assert recording.written > len(IDLE) + 1
-    assert recording.said == [
+    assert recording.messages == [
         "invalid so far, but a call at time 30 could still explain the reply in line 4: "
         "waiting for a record with a later time, the end-of-run mark or Ctrl-C"
     ]
@@ -255,33 +257,33 @@ def test_a_call_at_the_same_instant_explains_the_last_line(tmp_path: Path) -> No
     write = {"process": 1, "type": "invoke", "f": "write", "value": 2, "time": 30}
     pieces = [json_lines(lost_write("register", is_timed=True)), *IDLE, json_lines([write]), *IDLE]
     recording = Recording(tmp_path / "history", pieces)
-    assert recording.followed(find("register")) == (Verdict.VALID, End.INTERRUPT)
-    assert len(recording.said) == 1
+    assert recording.followed(find("register")) == (Verdict.VALID, StopReason.INTERRUPT)
+    assert len(recording.messages) == 1
 
 
 def test_an_idle_valid_history_prints_nothing(tmp_path: Path) -> None:
     recording = Recording(tmp_path / "history", [*register_lines(2, 2), *IDLE])
-    assert (recording.followed(find("register")), recording.said) == ((Verdict.VALID, End.INTERRUPT), [])
+    assert (recording.followed(find("register")), recording.messages) == ((Verdict.VALID, StopReason.INTERRUPT), [])
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "message"),
     [
         ("".join(register_lines(1)).rstrip(), "line 6 is not read yet: waiting for its newline"),
-        ("starting up\n", "the format is not recognised yet: waiting for the first record"),
+        ("starting up\n", "the format is not recognized yet: waiting for the first record"),
     ],
 )
-def test_it_says_why_text_is_not_read(text: str, said: str, tmp_path: Path) -> None:
+def test_it_reports_why_text_is_not_read(text: str, message: str, tmp_path: Path) -> None:
     recording = Recording(tmp_path / "history", [text, *IDLE])
     with suppress(HistoryError):  # at the interrupt, for the file of no format
         recording.followed(find("register"))
-    assert recording.said == [said]
+    assert recording.messages == [message]
 
 
 @pytest.mark.parametrize("layout", ["json array", "edn vector"])
 def test_the_end_of_the_list_of_records_ends_it(layout: str, tmp_path: Path) -> None:
     recording = Recording(tmp_path / "history", [LAYOUTS[layout](lost_write("register", is_timed=True))])
-    assert recording.followed(find("register")) == (Verdict.INVALID, End.MARK)
+    assert recording.followed(find("register")) == (Verdict.INVALID, StopReason.MARK)
 
 
 @pytest.mark.parametrize("name", AT_ONCE)
@@ -298,8 +300,10 @@ def test_unordered_times_give_the_verdict_of_the_whole_file(name: str, tmp_path:
         lines = [json_lines([record | {"index": None}]) for record in (*records, mark)]
         recording = Recording(tmp_path / "history", ["".join(lines[: first + 1]), *lines[first + 1 :]])
         verdict, end = recording.followed(model)
-        assert (verdict, end) == (check(model, operations).verdict, End.MARK), seed
-        assert recording.said == [] or recording.said[0].startswith(f"time goes backwards in line {first + 1}"), seed
+        assert (verdict, end) == (check(model, operations).verdict, StopReason.MARK), seed
+        assert recording.messages == [] or recording.messages[0].startswith(
+            f"time goes backward in line {first + 1}"
+        ), seed
         seen.add(verdict)
     assert {Verdict.VALID, Verdict.INVALID} <= seen
 
@@ -307,8 +311,8 @@ def test_unordered_times_give_the_verdict_of_the_whole_file(name: str, tmp_path:
 def test_with_unordered_times_it_reports_a_violation_and_waits(tmp_path: Path) -> None:
     early = {"process": 1, "type": "invoke", "f": "read", "time": 29}
     recording = Recording(tmp_path / "history", [json_lines([*lost_write("register", is_timed=True), early]), *IDLE])
-    assert recording.followed(find("register")) == (Verdict.INVALID, End.INTERRUPT)
-    assert [line.partition(",")[0] for line in recording.said] == ["time goes backwards in line 5", "invalid so far"]
+    assert recording.followed(find("register")) == (Verdict.INVALID, StopReason.INTERRUPT)
+    assert [line.partition(",")[0] for line in recording.messages] == ["time goes backward in line 5", "invalid so far"]
 
 
 def test_checks_take_at_most_half_of_the_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -329,7 +333,7 @@ def test_checks_take_at_most_half_of_the_time(tmp_path: Path, monkeypatch: pytes
     assert min(pauses) >= 5.0
 
 
-def test_what_cannot_be_followed_is_refused(tmp_path: Path) -> None:
+def test_what_cannot_be_followed_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "history"
     register = find("register")
     damaged = Recording(path, [*register_lines(2)[:2], "{}\n"])
@@ -366,9 +370,9 @@ def test_ctrl_c_in_the_real_command(values: tuple[int, ...], tmp_path: Path) -> 
         assert process.stderr is not None
         assert process.stderr.readline().startswith(f"following {path}; press Ctrl-C to stop")
         process.send_signal(signal.SIGINT)
-        told, said = process.communicate(timeout=60)
-    found = json.loads(told)
-    assert "Traceback" not in said
+        reported, message = process.communicate(timeout=60)
+    found = json.loads(reported)
+    assert "Traceback" not in message
     assert (found["verdict"], process.returncode) == (("valid", 0) if values == (2, 2) else ("invalid", 1))
     assert found["followed_to"] == "interrupt"
 
@@ -387,7 +391,7 @@ def test_a_read_of_a_set_sees_its_initial_and_added_elements(is_keyed, initial, 
     calls += [(("contains", keyed("c")), False)]
     model = Keyed(find("set"), "0") if is_keyed else find("set")
     ended = Recording(tmp_path / "history", lines_of(sequence(*calls))).followed(model, initial=initial)
-    assert ended == ((Verdict.INVALID, End.VIOLATION) if is_lost else (Verdict.VALID, End.MARK))
+    assert ended == ((Verdict.INVALID, StopReason.VIOLATION) if is_lost else (Verdict.VALID, StopReason.MARK))
 
 
 def edn_calls(*calls: tuple[str, str, str]) -> list[str]:
@@ -397,7 +401,7 @@ def edn_calls(*calls: tuple[str, str, str]) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    ("last", "ended"), [("2", (Verdict.VALID, End.INTERRUPT)), ("3", (Verdict.INVALID, End.VIOLATION))]
+    ("last", "ended"), [("2", (Verdict.VALID, StopReason.INTERRUPT)), ("3", (Verdict.INVALID, StopReason.VIOLATION))]
 )
 def test_initial_keys_are_matched_as_they_appear(last, ended, tmp_path):
     pieces = edn_calls(("txn", "[[:r :a nil]]", "[[:r :a 1]]"), ("txn", "[[:r :b nil]]", f"[[:r :b {last}]]"))
@@ -406,7 +410,7 @@ def test_initial_keys_are_matched_as_they_appear(last, ended, tmp_path):
 
 
 @pytest.mark.long
-def test_a_long_history_that_needs_a_partition_is_refused(tmp_path):
+def test_a_long_history_that_needs_a_partition_is_rejected(tmp_path):
     calls = edn_calls(*[("write", "[1 5]", "[1 5]")] * MAX_RECHECK_OPERATIONS, ("read", "[2 nil]", "[2 nil]"))
     with pytest.raises(HistoryError, match="--partition 0"):
         Recording(tmp_path / "history", ["".join(calls), *IDLE]).followed(find("register"))

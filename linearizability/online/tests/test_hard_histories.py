@@ -1,4 +1,4 @@
-"""Many clients and lost answers: the history is read on during a search, and a monitor ends that search."""
+"""With many clients and lost replies, the file is read during a search, and a monitor can end that search."""
 
 import pytest
 
@@ -10,9 +10,9 @@ from linearizability.models.bounded_queue import BoundedQueue
 from linearizability.models.keyed import Keyed
 from linearizability.models.kv import WholeKeyValue
 from linearizability.models.register import Register
-from linearizability.monitors.tests.test_monitors import one_by_one
+from linearizability.monitors.tests.test_monitors import sequential
 from linearizability.online import watcher
-from linearizability.online.follow import End, follow
+from linearizability.online.follow import StopReason, follow
 from linearizability.online.tests.test_follow import Recording
 
 HARD = Shape(700, clients=20, unknown=0.02)
@@ -27,16 +27,16 @@ def written(name, shape):
 
 
 class Busy(Recording):
-    """Time passes whenever somebody looks at the clock. ``late`` is written after many looks without a sleep."""
+    """A recording whose clock advances at every read. ``late`` is written after many reads without a sleep."""
 
     def __init__(self, path, early, late):
         super().__init__(path, ["".join(early)])
-        self.late, self.looks = "".join(late), 0
+        self.late, self.clock_reads = "".join(late), 0
 
     def clock(self):
-        self.looks += 1
+        self.clock_reads += 1
         self.now_s += 0.001
-        if self.looks == 1_000:
+        if self.clock_reads == 1_000:
             with self.path.open("a") as file:
                 file.write(self.late)
         return self.now_s
@@ -49,12 +49,12 @@ class Busy(Recording):
 def test_a_violation_ends_a_search_that_is_under_way(tmp_path):
     busy = Busy(tmp_path / "history.jsonl", *written("bank", HARD))
     _, result, end = follow(find("bank"), busy.path, clock=busy.clock, sleep=busy.sleep)
-    assert (end, result.verdict, result.partitions[0].method) == (End.VIOLATION, Verdict.INVALID, "monitor")
+    assert (end, result.verdict, result.partitions[0].method) == (StopReason.VIOLATION, Verdict.INVALID, "monitor")
     assert result.core[-1].index == 2 * HARD.operations
-    assert busy.looks < 1_700  # two readings at most, and two attempts at a better reason
+    assert busy.clock_reads < 1_700  # two readings at most, and two attempts at a better reason
 
 
-def test_a_damaged_line_is_told_also_during_a_search(tmp_path):
+def test_a_malformed_line_is_reported_during_a_search(tmp_path):
     busy = Busy(tmp_path / "history.jsonl", written("bank", HARD)[0], ["{broken\n", "{}\n"])
     with pytest.raises(HistoryError, match=f"line {2 * HARD.operations + 1}"):
         busy.followed(find("bank"))
@@ -72,7 +72,7 @@ def test_what_is_read_during_a_search_is_checked_after_it(name, tmp_path, monkey
         return recording.now_s
 
     _, result, end = follow(find(name), recording.path, clock=clock, sleep=recording.sleep)
-    assert (end, result.verdict) == (End.VIOLATION, Verdict.INVALID)
+    assert (end, result.verdict) == (StopReason.VIOLATION, Verdict.INVALID)
     assert result.core[-1].index >= len(valid)
 
 
@@ -82,7 +82,7 @@ def test_every_model_stops_at_a_plain_violation(name, tmp_path):
     valid, last = written(name, HARD)
     recording = Recording(tmp_path / "history.jsonl", ["".join(valid + last)])
     _, result, end = follow(find(name), recording.path, clock=recording.clock, sleep=recording.sleep)
-    assert (end, result.verdict) == (End.VIOLATION, Verdict.INVALID)
+    assert (end, result.verdict) == (StopReason.VIOLATION, Verdict.INVALID)
     assert len(result.core) <= 4
     assert result.core[-1].index >= len(valid)
 
@@ -99,13 +99,13 @@ def test_a_check_finds_it_too(name):
 
 def followed(model, calls, tmp_path, **options):
     """These calls one after the other, and the beginning of one more."""
-    lines = json_lines(one_by_one(*calls, calls[-1]))[:-1]
+    lines = json_lines(sequential(*calls, calls[-1]))[:-1]
     recording = Recording(tmp_path / "history.jsonl", ["".join(lines), "", ""])
     return follow(model, recording.path, clock=recording.clock, sleep=recording.sleep, **options)[1]
 
 
 @pytest.mark.parametrize("short", [0, watcher.MAX_RECHECK_OPERATIONS])
-def test_states_and_order_are_told_although_a_monitor_was_first(short, tmp_path, monkeypatch):
+def test_states_and_order_are_reported_although_a_monitor_was_first(short, tmp_path, monkeypatch):
     monkeypatch.setattr(watcher, "MAX_RECHECK_OPERATIONS", short)
     result = followed(find("register"), [*(("write", n, None) for n in range(200)), ("read", None, 198)], tmp_path)
     assert (result.states, len(result.explained_order), result.offending.index) == ((199,), 200, 400)
@@ -141,13 +141,13 @@ def test_no_false_alarm_where_the_rules_are_unusual(model, calls, tmp_path):
 
 
 def test_an_initial_value_of_many_keys_is_taken_apart_once(tmp_path, monkeypatch):
-    model, asked = find("kv"), []
+    model, request = find("kv"), []
     projections = model.projections
-    monkeypatch.setattr(model, "projections", lambda op: asked.append(op) or projections(op))
+    monkeypatch.setattr(model, "projections", lambda op: request.append(op) or projections(op))
     initial = {f"k{n}": str(n) for n in range(100)}
     calls = [("get", f"k{n}", str(n) if n < 100 else "") for n in range(200)]
     assert followed(model, calls, tmp_path, initial=initial).verdict is Verdict.VALID
-    assert len(asked) < 1_000
+    assert len(request) < 1_000
 
 
 def test_every_key_has_the_initial_value(tmp_path):
@@ -164,7 +164,7 @@ def test_a_stale_read_of_a_log_ends_the_following_without_a_check(name, tmp_path
     lines = json_lines([*valid, stale, Operation(10**6, 10**6, stale.ret + 1, None, stale.input)])[:-1]
     recording = Recording(tmp_path / "history.jsonl", ["".join(lines[:-3]), "", "".join(lines[-3:]), "", ""])
     _, result, end = follow(find(name), recording.path, clock=recording.clock, sleep=recording.sleep)
-    assert (end, result.verdict, result.core[-1].index) == (End.VIOLATION, Verdict.INVALID, 2 * len(valid))
+    assert (end, result.verdict, result.core[-1].index) == (StopReason.VIOLATION, Verdict.INVALID, 2 * len(valid))
 
 
 def test_every_key_has_the_initial_value_when_one_order_is_followed(tmp_path, monkeypatch):

@@ -21,17 +21,17 @@ LONGEST = 12
 
 
 def follow(model, operations):
-    """Tell the events one by one. Returns the partition in which a violation was seen; None if there was none."""
-    parts, told = {}, {}
+    """Feed the events one by one. Return the check that found a violation, or None."""
+    parts, reported = {}, {}
     for op in events(operations):
-        if op.index in told and op.outcome is Outcome.PENDING:
+        if op.index in reported and op.outcome is Outcome.PENDING:
             continue  # it has no end
-        told[op.index] = op
+        reported[op.index] = op
         for label, own in model.projections(op).items():
             parts.setdefault(label, IncrementalCheck(model)).add(own)
-        whole = check(model, sorted(told.values(), key=lambda op: (op.call, op.index)), explain=False)
+        whole = check(model, sorted(reported.values(), key=lambda op: (op.call, op.index)), explain=False)
         violated = [part for part in parts.values() if part.is_violated()]
-        assert bool(violated) == (whole.verdict is Verdict.INVALID), sorted(told.values(), key=lambda op: op.call)
+        assert bool(violated) == (whole.verdict is Verdict.INVALID), sorted(reported.values(), key=lambda op: op.call)
         if violated:
             return violated[0]
     return None
@@ -47,12 +47,12 @@ def test_every_event_has_the_verdict_of_a_whole_check(name, monkeypatch):
         violated = follow(model, [ended(op) for op in operations])
         seen[violated is None] += 1
         if violated is not None:
-            assert violated.counterexample().before.offending.outcome is Outcome.OK
+            assert violated.counterexample()[0].offending.outcome is Outcome.OK
     assert min(seen[True], seen[False]) > HISTORIES // 10, seen
 
 
 def ended(op):
-    """What a recorder can tell: a client that gave up knows no reply."""
+    """Return the operation as recorded: without a reply if the client gave up."""
     return replace(op, ret=None, output=UNKNOWN) if op.outcome in (Outcome.UNKNOWN, Outcome.PENDING) else op
 
 

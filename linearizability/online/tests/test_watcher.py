@@ -41,12 +41,12 @@ WORK_MOST = 6_000
 
 
 class Follower:
-    """Tells a ``Watch`` what a recorder writes, and counts its work."""
+    """Feeds events to a ``Watcher`` and counts its work."""
 
     def __init__(self, name, monkeypatch):
         self.now_s = 0.0
         self.work = 0
-        self.told = {}
+        self.reported = {}
         self.watch = watcher.Watcher(find(name), None, lambda: self.now_s, None)
         returned, check = Frontier.returned, watcher.check
 
@@ -61,8 +61,8 @@ class Follower:
         monkeypatch.setattr(Frontier, "returned", counting_returns)
         monkeypatch.setattr(watcher, "check", counting_operations)
 
-    def tell(self, op):
-        self.told[op.index] = op
+    def feed(self, op):
+        self.reported[op.index] = op
         self.watch.add(1, [op])
 
     def is_violated(self):
@@ -72,11 +72,11 @@ class Follower:
         return self.watch.is_violated(self.recorded)
 
     def recorded(self):
-        return History("history", tuple(sorted(self.told.values(), key=lambda op: (op.call, op.index))))
+        return History("history", tuple(sorted(self.reported.values(), key=lambda op: (op.call, op.index))))
 
 
 def events(operations):
-    """What a recorder writes of these operations, one after the other."""
+    """Return the calls and completions of these operations in time order."""
     found = []
     for op in operations:
         found.append((op.call, 0, replace(op, ret=None, output=UNKNOWN, outcome=Outcome.PENDING)))
@@ -88,16 +88,16 @@ def follow_to_the_end(name, count, monkeypatch, unknown, clients=4):
     follower = Follower(name, monkeypatch)
     operations = history(SUBJECTS[name](), Shape(count, clients=clients, unknown=unknown))
     for place, op in enumerate(events(operations), start=1):
-        follower.tell(op)
+        follower.feed(op)
         if place % EVENTS_PER_CHECK == 0:
             assert not follower.is_violated(), place
     end = max(op.ret or op.call for op in operations) + 1
-    asked, told = IMPOSSIBLE[name]
+    request, reported = IMPOSSIBLE[name]
     for step in range(3):  # the last one shows that the instant of the return before is over
-        call = Operation(10**6 + step, 10**6 + step, end + 3 * step, None, asked, UNKNOWN, Outcome.PENDING)
-        follower.tell(call)
+        call = Operation(10**6 + step, 10**6 + step, end + 3 * step, None, request, UNKNOWN, Outcome.PENDING)
+        follower.feed(call)
         if step < 2:
-            follower.tell(replace(call, ret=call.call + 1, output=told, outcome=Outcome.OK))
+            follower.feed(replace(call, ret=call.call + 1, output=reported, outcome=Outcome.OK))
     assert follower.is_violated()
     return follower
 
@@ -113,7 +113,7 @@ def test_a_violation_at_the_end_of_a_long_history(name, monkeypatch):
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", ["counter", "kv", "multi-register"])
-def test_many_clients_lose_answers(name, monkeypatch):
+def test_many_clients_with_lost_replies(name, monkeypatch):
     """All orders are followed to the end, so the violation is seen without a check of the whole."""
     follower = follow_to_the_end(name, 800, monkeypatch, 0.01, clients=20)
     assert follower.work == 0
@@ -122,7 +122,7 @@ def test_many_clients_lose_answers(name, monkeypatch):
 @pytest.mark.slow
 @pytest.mark.parametrize("name", IMPOSSIBLE)
 def test_a_violation_at_the_end_of_a_longer_history(name, monkeypatch):
-    """Longer than ``SHORT``: the reason comes without a check of the whole."""
+    """Above ``MAX_RECHECK_OPERATIONS``, the reason is found without a full check."""
     follower = follow_to_the_end(name, watcher.MAX_RECHECK_OPERATIONS + 1_000, monkeypatch, 0.0)
     assert follower.work < WORK_MOST
     result = follower.watch.verdict(follower.recorded())

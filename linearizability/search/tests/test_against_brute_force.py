@@ -1,4 +1,4 @@
-"""Everything that gives verdicts against the definition of linearizability, on thousands of small histories."""
+"""Compares both engines and the fast checks with brute force on thousands of small histories."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ PARTS = 10
 
 
 def compare(name: str, seeds: range) -> None:
-    """Both engines, the fast checks and brute force say the same."""
+    """Assert that both engines, the fast checks and brute force agree."""
     subject = SUBJECTS[name]
     model = subject.model()
     is_fast = type(model).fast_check is not Model.fast_check
@@ -58,7 +58,7 @@ def test_same_verdict_on_more_histories(name: str, part: int) -> None:
 
 
 @pytest.mark.parametrize("engine", ENGINES)
-def test_a_pending_operation_is_not_spent_for_good(engine: str) -> None:
+def test_a_pending_operation_stays_available_after_backtracking(engine: str) -> None:
     """Valid, unless the search remembers a configuration in which the pending operation was used for the second return
     as one in which it is still free: random histories seldom tell."""
     operations = [

@@ -1,4 +1,4 @@
-"""Looking ahead: the models keep their promises, and what is dropped would have led nowhere."""
+"""Tests that the models keep the lookahead contract, and that pruning loses no order."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def test_which_models_look_ahead() -> None:
 
 
 @pytest.mark.parametrize("name", LOOKING_AHEAD)
-def test_promises_are_kept(name: str) -> None:
+def test_lookahead_contracts_hold(name: str) -> None:
     """From a state that does not lead to a read, that read is illegal, and only a rescuer leads to one that does."""
     subject = SUBJECTS[name]
     model = subject.model()
@@ -87,17 +87,17 @@ def puts_and_appends(keys: int, appends: int) -> list[Operation]:
         for key in range(keys)
         for n in range(appends)
     ]
-    said = "".join(f"{n}." for n in range(appends - 1)) + "x."
-    return [*operations, Operation(keys * appends, 0, 20, 30, ("get", "0"), said, Outcome.OK)]
+    message = "".join(f"{n}." for n in range(appends - 1)) + "x."
+    return [*operations, Operation(keys * appends, 0, 20, 30, ("get", "0"), message, Outcome.OK)]
 
 
 def test_its_work_grows_with_the_length_and_no_faster() -> None:
     """A counter that only grows: no read can be rescued, so all that are to come could be watched from the start."""
-    asked: list[int] = []
+    request: list[int] = []
 
     class Asking(Counter):
         def leads_to(self, state: int, read: Operation) -> bool:
-            asked.append(state)
+            request.append(state)
             return super().leads_to(state, read)
 
     operations = [
@@ -107,10 +107,10 @@ def test_its_work_grows_with_the_length_and_no_faster() -> None:
     search = Search(Asking(), operations, Limits(time.monotonic))
     search.run(UNLIMITED_MOVES)
     assert search.verdict is Verdict.VALID
-    assert 1_000 < len(asked) <= 1_100 * MAX_WATCHED
+    assert 1_000 < len(request) <= 1_100 * MAX_WATCHED
 
 
-def test_it_saves_the_search_from_orders_that_end_nowhere() -> None:
+def test_lookahead_prunes_dead_ends() -> None:
     operations = puts_and_appends(1, 6)
     visited = []
     for model in (find("kv"), without("kv")):

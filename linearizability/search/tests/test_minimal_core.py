@@ -1,4 +1,4 @@
-"""What is reported as a contradiction is one, and nothing of it can be left out."""
+"""A reported core is a contradiction, and no operation can be removed from it."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def contradict_each_other(model: Model[Any], part: Sequence[Operation], core: Se
 
 @pytest.mark.parametrize("name", SUBJECTS)
 def test_core_is_a_contradiction_and_irreducible(name: str) -> None:
-    """The reason of a result, and in place of one that tells of the state before (``test_before``) its core."""
+    """Checks the core of the result, or the irreducible core if the result explains by state."""
     subject = SUBJECTS[name]
     model = subject.model()
     seen = 0
@@ -120,7 +120,7 @@ def of_one_object(model: Model[Any]) -> Model[Any]:
 
 
 class Log(Model[int]):
-    """Appends that are told their position, and reads that are told the length."""
+    """A log whose appends return their position and whose reads return the length."""
 
     name = "log"
 
@@ -191,15 +191,15 @@ def test_general_sentence_names_the_operations() -> None:
     )
 
 
-class Speechless(Log):
+class FailingExplanation(Log):
     def explain(self, core: Sequence[Operation]) -> str | None:
         raise RuntimeError("no words")
 
 
 def test_a_failing_explanation_does_not_hide_the_violation() -> None:
-    result = check(Speechless(), [Operation(0, 0, 0, 1, "read", 5)])
+    result = check(FailingExplanation(), [Operation(0, 0, 0, 1, "read", 5)])
     assert result.verdict is Verdict.INVALID
-    assert "looking for the reason failed: RuntimeError: no words" in result.reason
+    assert "the explanation failed: RuntimeError: no words" in result.reason
 
 
 def test_replies_that_are_lists_have_a_reason_too() -> None:

@@ -1,4 +1,4 @@
-"""The reason that tells of the state before: which states, which calls, which words."""
+"""Tests explanations by the state before a violation: their states, calls and text."""
 
 from __future__ import annotations
 
@@ -13,7 +13,6 @@ import pytest
 from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check
 from linearizability.explanation import DRAWN_MOST
 from linearizability.models import find
-from linearizability.search.frontier import returns_of
 from linearizability.search.witness import replay_error
 from linearizability.tests.collections_played import KINDS, played
 from linearizability.tests.histories import SUBJECTS, draw
@@ -21,6 +20,10 @@ from linearizability.tests.test_models import sequence
 from linearizability.values import MAX_DESCRIPTION_CHARACTERS, shorten
 
 HISTORIES_PER_MODEL = 120
+
+
+def returns_of(operations):
+    return sorted((op for op in operations if op.ret is not None), key=lambda op: op.ret)
 
 
 def ends_of(model: Model[Any], state: Any, left: list[Operation]) -> set[Hashable]:
@@ -81,20 +84,20 @@ def test_where_the_states_are_too_many_the_fast_check_gives_the_order(name: str,
     monkeypatch.setattr("linearizability.fast_paths.minimal_conflicts.SHORT", 0)
     monkeypatch.setattr("linearizability.search.frontier.EXTRA_STATES", -1_000)
     monkeypatch.setattr("linearizability.search.frontier.SHORT_HISTORY", 0)
-    model, invalid, told = find(name), 0, 0
+    model, invalid, reported = find(name), 0, 0
     for seed in range(400):
         operations = played(random.Random(f"order {name} {seed}"), name)
         result = check(model, operations)
         invalid += result.verdict is Verdict.INVALID
         if result.states or not result.explained_order:
             continue
-        told += 1
+        reported += 1
         (part,) = model.partition(operations).values()
         assert result.offending == check(model, operations, fast=False).offending, seed
         past = [op for op in part if op.ret is not None and op.ret < result.offending.ret]
         past += [op for op in result.explained_order if op not in past]
         assert replay_error(model, past, result.explained_order, lambda: None) is None, seed
-    assert told > invalid // 2 > 20
+    assert reported > invalid // 2 > 20
 
 
 def rounds_of_a_lock(count: int) -> list[Operation]:
@@ -122,13 +125,14 @@ def rounds_of_a_lock(count: int) -> list[Operation]:
 
 
 @pytest.mark.parametrize("count", [20, 200, 2_000])
-def test_a_lock_with_two_holders_is_told_by_two_calls(count: int) -> None:
+def test_a_lock_with_two_holders_is_explained_by_two_calls(count: int) -> None:
     result = check(find("mutex"), rounds_of_a_lock(count))
     assert [op.index for op in result.core] == [1_000_000, 1_000_001]
     assert result.states == (True,)
     assert result.reason == (
         "no order of the operations explains the reply to operation 1000001 of process 21: acquire. Every order that "
-        "explains the replies before it leads to this state: held. It comes from operation 1000000 of process 20: "
+        "explains the replies before it leads to this state: held. "
+        "The state was produced by operation 1000000 of process 20: "
         "acquire"
     )
 
@@ -181,11 +185,11 @@ SENTENCES: dict[str, tuple[list[tuple[Any, Any]], str]] = {
 
 @pytest.mark.parametrize("name", SENTENCES)
 def test_each_model_has_its_sentence(name: str) -> None:
-    calls, said = SENTENCES[name]
+    calls, message = SENTENCES[name]
     result = check(find(name), sequence(*calls))
     where = " in key 'k'" if name == "kv" else ""
     general = f"these 2 operations cannot all be true{where}, whether or not the others took effect: "
-    assert result.reason == (general if said.startswith("operation") and name != "log" else "") + said
+    assert result.reason == (general if message.startswith("operation") and name != "log" else "") + message
     assert len(result.core) == 2
 
 
@@ -228,7 +232,7 @@ def test_of_returns_at_one_instant_a_fast_check_names_the_one_that_offends() -> 
 
 def test_a_reason_names_the_offending_reply_or_none_but_never_just_the_last(monkeypatch) -> None:
     monkeypatch.setattr("linearizability.search.frontier.MAX_WIDTH", 0)
-    monkeypatch.setattr("linearizability.explanation.TRIALS", 0)
+    monkeypatch.setattr("linearizability.explanation.CORE_TRIALS", 0)
     calls = [("add", 1, None), ("remove", 1, None), ("add", 1, None), ("read", None, [])]
     calls += [("add", n, None) for n in range(2, 8)]
     operations = [Operation(n, 0, 2 * n, 2 * n + 1, (f, value), reply) for n, (f, value, reply) in enumerate(calls)]
@@ -245,7 +249,7 @@ def test_a_long_list_is_cut_between_its_values() -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "calls", "words"),
+    ("name", "calls", "text"),
     [
         ("set", [("add", 10, None), ("add", "a", None), ("add", 9, None), ("add", 9.5, None)], "[9, 9.5, 10, 'a']"),
         ("unordered-queue", [("enqueue", 10, None), ("enqueue", 9, None)], "[9, 10]"),
@@ -259,13 +263,13 @@ def test_a_long_list_is_cut_between_its_values() -> None:
         ("bounded-queue", [("enqueue", 1, None), ("enqueue", 2, False)], "[1] with room for 1 in all"),
     ],
 )
-def test_states_are_told_in_words_and_numbers_by_size(name, calls, words):
+def test_states_are_described_with_numbers_sorted(name, calls, text):
     model = find(name)
     state = model.init()
     for n, (f, value, reply) in enumerate(calls):
         ((op,),) = model.partition([Operation(n, 0, n, n, (f, value), reply)]).values()
         (state,) = model.step(state, op.input, op.output)
-    assert model.describe_state(state) == words
+    assert model.describe_state(state) == text
 
 
 def test_a_state_does_not_come_from_a_call_that_changed_nothing():

@@ -1,4 +1,4 @@
-"""What the step of a model of one's own may return, and which states it may have."""
+"""Tests which results and states a custom model's ``step`` may have."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from linearizability.search import ENGINES
 from linearizability.tests.test_models import sequence
 
 
-class Answering(Model):
-    """Returns whatever the test wants."""
+class FixedResult(Model):
+    """A model whose ``step`` returns a given result."""
 
     name = "mine"
 
@@ -39,9 +39,9 @@ ODD = {
 
 @pytest.mark.parametrize("engine", ENGINES)
 @pytest.mark.parametrize("name", ODD)
-def test_a_step_that_returns_no_states_is_named(name, engine):
+def test_a_step_that_returns_no_states_is_reported(name, engine):
     with pytest.raises(ModelError, match=r"the step of model 'mine' returned .* Return a list of the states"):
-        check(Answering(*ODD[name]), sequence(("ab", 77), ("cd", 78)), engine=engine)
+        check(FixedResult(*ODD[name]), sequence(("ab", 77), ("cd", 78)), engine=engine)
 
 
 def flag(state, input, output):
@@ -78,10 +78,10 @@ PAIRS_OF_STATES = [
 
 @pytest.mark.parametrize("engine", ENGINES)
 @pytest.mark.parametrize(("initial", "step", "update", "reads"), PAIRS_OF_STATES)
-def test_a_truth_value_may_be_one_of_two_states(initial, step, update, reads, engine):
+def test_a_boolean_may_be_one_of_two_states(initial, step, update, reads, engine):
     for read, verdict in reads.items():
         calls = sequence((update, None), (("read", None), read))
-        assert check(Answering(initial, step), calls, engine=engine).verdict is verdict
+        assert check(FixedResult(initial, step), calls, engine=engine).verdict is verdict
 
 
 MAYBE_MEANT = {
@@ -92,20 +92,20 @@ MAYBE_MEANT = {
 
 
 @pytest.mark.parametrize("name", MAYBE_MEANT)
-def test_what_may_be_meant_keeps_its_meaning_and_is_warned_of(name):
-    initial, step, words = MAYBE_MEANT[name]
-    with pytest.warns(UserWarning, match=rf"the step of model 'mine' returns {words}.* Return a list of the states"):
-        result = check(Answering(initial, step), sequence((("flip", None), 1), (("flip", None), 2)))
+def test_an_ambiguous_step_result_is_accepted_with_a_warning(name):
+    initial, step, text = MAYBE_MEANT[name]
+    with pytest.warns(UserWarning, match=rf"the step of model 'mine' returns {text}.* Return a list of the states"):
+        result = check(FixedResult(initial, step), sequence((("flip", None), 1), (("flip", None), 2)))
     assert result.verdict is Verdict.VALID
 
 
 @pytest.mark.parametrize("engine", ENGINES)
-def test_the_error_of_a_step_that_was_given_its_own_ok_says_so(engine):
+def test_the_error_of_a_step_that_was_given_its_own_ok_reports_so(engine):
     def step(state, input, output):
         return (True, state + input[1]) if input[0] == "append" else (output == state, state)
 
     with pytest.raises(TypeError) as failed:
-        check(Answering("", step), sequence((("append", "a"), None), (("append", "b"), None)), engine=engine)
+        check(FixedResult("", step), sequence((("append", "a"), None), (("append", "b"), None)), engine=engine)
     assert "Return a list of the states" in failed.value.__notes__[0]
 
 
@@ -151,7 +151,7 @@ def of_lists_in_the_end(state, input, output):
 )
 def test_states_need_not_be_hashable(initial, step, engine):
     calls = [(("enqueue", 1), None), (("enqueue", 2), None), (("dequeue", None), 1), (("dequeue", None), 2)]
-    assert check(Answering(initial, step), sequence(*calls), engine=engine).verdict is Verdict.VALID
-    result = check(Answering(initial, step), sequence(*calls[:2], calls[3]), engine=engine)
+    assert check(FixedResult(initial, step), sequence(*calls), engine=engine).verdict is Verdict.VALID
+    result = check(FixedResult(initial, step), sequence(*calls[:2], calls[3]), engine=engine)
     assert (result.verdict, result.model) == (Verdict.INVALID, "mine")
     assert [op.index for op in result.core] == [0, 2]

@@ -1,4 +1,4 @@
-"""An order that explains nothing is refused, whichever search found it."""
+"""The replay rejects an invalid order, whichever search found it."""
 
 from __future__ import annotations
 
@@ -17,23 +17,23 @@ PERHAPS = Operation(2, 2, 8, None, ("write", 2), UNKNOWN, Outcome.UNKNOWN)
 HISTORY = [WRITE, READ, PERHAPS]
 
 
-def said(order: list[Operation]) -> str | None:
+def message(order: list[Operation]) -> str | None:
     return replay_error(find("register"), HISTORY, order, lambda: None)
 
 
 def test_right_orders() -> None:
-    assert said([WRITE, READ]) is None
-    assert said([WRITE, READ, PERHAPS]) is None
+    assert message([WRITE, READ]) is None
+    assert message([WRITE, READ, PERHAPS]) is None
 
 
 def test_wrong_orders() -> None:
-    assert said([WRITE, READ, READ]) == "an operation takes effect twice"
-    assert said([WRITE, READ, Operation(9, 0, 0, 1, ("read", None), 1)]) == (
+    assert message([WRITE, READ, READ]) == "an operation takes effect twice"
+    assert message([WRITE, READ, Operation(9, 0, 0, 1, ("read", None), 1)]) == (
         "an operation takes effect that is not in the history"
     )
-    assert said([WRITE]) == "operation 1 is ok but never takes effect"
-    assert said([READ, WRITE]) == "operation 1 takes effect before one that had returned when it was called"
-    assert said([WRITE, PERHAPS, READ]) == "operation 2 takes effect before one that had returned when it was called"
+    assert message([WRITE]) == "operation 1 is ok but never takes effect"
+    assert message([READ, WRITE]) == "operation 1 takes effect before one that had returned when it was called"
+    assert message([WRITE, PERHAPS, READ]) == "operation 2 takes effect before one that had returned when it was called"
 
 
 def test_order_that_the_model_does_not_allow() -> None:
@@ -43,8 +43,8 @@ def test_order_that_the_model_does_not_allow() -> None:
     )
 
 
-class Moody(Model[int]):
-    """Not a function: says yes to the search and no to the replay."""
+class Impure(Model[int]):
+    """A model that allows a step during the search and forbids it during the replay."""
 
     def __init__(self) -> None:
         self.calls = count()
@@ -57,6 +57,6 @@ class Moody(Model[int]):
 
 
 def test_no_valid_verdict_without_a_replay_that_succeeds() -> None:
-    result = check(Moody(), [WRITE])
+    result = check(Impure(), [WRITE])
     assert result.verdict is Verdict.UNKNOWN
     assert "failed its replay" in result.progress
