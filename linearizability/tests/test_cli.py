@@ -125,7 +125,7 @@ def test_a_report_that_cannot_be_written_gives_no_verdict(run: Run, tmp_path: Pa
     page = tmp_path / "nowhere" / "report.html"
     outcome = run(history(tmp_path, 2, 1), "--model", "register", "--out", page, "--json")
     assert outcome.exit_code == 2
-    assert only_object(outcome)["verdict"] == "invalid", "the verdict is said all the same"
+    assert only_object(outcome)["verdict"] == "invalid", "the verdict is still printed"
     assert f"error: the report cannot be written to {page}: No such file or directory" in outcome.stderr
     assert "Traceback" not in outcome.output
 

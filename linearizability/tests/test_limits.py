@@ -308,7 +308,7 @@ def test_before_there_are_partitions_unknown_reports_what_was_done() -> None:
     model = Slow()
     operations = [Operation(0, 0, 0, 1, ("put", "x", "1"), None)]
     result = check(model, operations, deadline_s=0.5, clock=lambda: model.now_s)
-    assert result.progress == "the deadline of 0.5 s was reached while one order of the only operation was looked for"
+    assert result.progress == "the deadline of 0.5 s was reached while searching for an order of the only operation"
 
 
 class LastWrite(Model[int]):

@@ -89,7 +89,7 @@ DAMAGES = {
     ),
     "an index twice": Damage((INVOKED, DONE._replace(number=0)), "index 0 comes after index 0", TIMED),
     "answers another request": Damage(
-        (INVOKED, DONE._replace(value="8")), "the reply is to another request", REPEATING
+        (INVOKED, DONE._replace(value="8")), "the reply is to a different request", REPEATING
     ),
 }
 PLANTED = [(name, format) for name, damage in DAMAGES.items() for format in damage.formats]

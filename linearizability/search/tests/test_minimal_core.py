@@ -58,7 +58,7 @@ def test_core_is_a_contradiction_and_irreducible(name: str) -> None:
             found = irreducible_core(model, part, result.offending, Limits(time.monotonic))
             assert found.is_minimal
             core = found.operations
-            assert len(core) > DRAWN_MOST, "a short contradiction is told as such"
+            assert len(core) > DRAWN_MOST, "a short contradiction is reported as a core"
         assert contradict_each_other(model, part, core), seed
         for op in core:
             others = [o for o in core if o.index != op.index]

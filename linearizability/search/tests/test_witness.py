@@ -39,7 +39,7 @@ def test_wrong_orders() -> None:
 def test_order_that_the_model_does_not_allow() -> None:
     wrong = Operation(1, 1, 6, 7, ("read", None), 2)
     assert replay_error(find("register"), [WRITE, wrong], [WRITE, wrong], lambda: None) == (
-        "the model does not allow operation 1 in its place"
+        "the model does not allow operation 1 at its position in the order"
     )
 
 
