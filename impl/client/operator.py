@@ -28,7 +28,7 @@ NO_MAJORITY = (
 )
 
 Json = dict[str, Any]
-Answer = TypeVar("Answer")
+Decoded = TypeVar("Decoded")
 
 decode_object = msgspec.json.Decoder(Json).decode
 
@@ -87,7 +87,7 @@ class NodeApi:
         """Call any operation that returns a JSON object."""
         return self._decoded(decode_object, await self._send(method, path, body, headers))
 
-    def _decoded(self, decode: Callable[[bytes], Answer], response: httpx2.Response) -> Answer:
+    def _decoded(self, decode: Callable[[bytes], Decoded], response: httpx2.Response) -> Decoded:
         try:
             return decode(response.content)
         except ValueError as error:
@@ -105,8 +105,8 @@ class NodeApi:
                     method, self.url + path, json=body, headers=headers, timeout=REQUEST_TIMEOUT_S
                 )
             except httpx2.RequestError as error:
-                if fault := describe_tls_failure(error):
-                    raise OperatorError(f"{self.url}: {fault}") from error
+                if failure := describe_tls_failure(error):
+                    raise OperatorError(f"{self.url}: {failure}") from error
                 if method == "GET" and isinstance(error, httpx2.RemoteProtocolError):  # a change may have been made
                     hint = "use the client port, not the peer port"
                     raise OperatorError(f"{self.url} responded, but not with HTTP ({error}): {hint}") from error

@@ -10,7 +10,7 @@ from impl.api.app import create_app
 from impl.api.openapi import OPERATIONS
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import FakeCluster
-from impl.api.tests.test_subscriptions import Talking
+from impl.api.tests.subscription_server import SubscribableService
 
 DOCUMENT = json.loads(openapi.document())
 
@@ -52,11 +52,11 @@ def minimal_request(operation, user, chat):
 
 @pytest.fixture
 async def service():
-    talking = Talking()
-    await talking.begin()
-    await talking.say("a secret")
-    talking.machine.needs_sessions = True
-    return talking
+    subscribable = SubscribableService()
+    await subscribable.begin()
+    await subscribable.say("a secret")
+    subscribable.machine.needs_sessions = True
+    return subscribable
 
 
 @pytest.mark.parametrize("operation", OPERATIONS, ids=lambda operation: operation.endpoint)

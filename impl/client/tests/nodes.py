@@ -6,7 +6,7 @@ from functools import partial
 import trio
 
 from impl.api.app import create_app
-from impl.api.tests.test_subscriptions import Talking
+from impl.api.tests.subscription_server import SubscribableService
 from impl.http.server import serve
 
 
@@ -14,7 +14,7 @@ class Nodes:
     """Servers that can be stopped, and started again at the same address."""
 
     def __init__(self, nursery):
-        self.service = Talking()
+        self.service = SubscribableService()
         self.urls = []
         self._nursery = nursery
         self._ends = {}

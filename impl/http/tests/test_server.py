@@ -17,7 +17,7 @@ from structlog.testing import capture_logs
 from impl.api.app import create_app
 from impl.api.tests.fake_service import FakeCluster, FakeService
 from impl.http import limits
-from impl.http.connection_limiter import IDLE_MIN_S, WAIT_S
+from impl.http.connection_limiter import IDLE_MIN_S, POLL_S
 from impl.http.counters import HttpCounters
 from impl.http.server import HEAD_MAX_BYTES, REFUSALS_MAX, ServerLimits, serve_on, within_open_files
 from impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
@@ -348,7 +348,7 @@ async def test_a_connection_that_has_just_become_idle_is_left_a_moment(autojump_
         await trio.sleep(IDLE_MIN_S / 2)
         assert (await first.ask(STATUS)).status == 200
         assert (await second.ask(STATUS)).status == 200
-        assert 10 + IDLE_MIN_S * 1.5 <= trio.current_time() <= 10 + IDLE_MIN_S * 1.5 + WAIT_S
+        assert 10 + IDLE_MIN_S * 1.5 <= trio.current_time() <= 10 + IDLE_MIN_S * 1.5 + POLL_S
         assert await first.is_closed()
 
 
