@@ -95,9 +95,9 @@ LISTED = {
         "3 unknown.",
     },
     "telegraft.harness.cli:register": {
-        "demo": "Real nodes, clients that chat, random faults, and a verdict on everything the clients were told.",
+        "demo": "Run a chat workload on a local cluster under random faults, and check its history.",
         "verify": "Check that the code conforms to the specification. Exit code: 0 valid, 1 invalid, 3 unknown.",
-        "harness": "Break real clusters, and judge what they said meanwhile.",
+        "harness": "Run fault-injection tests on real clusters.",
     },
     "telegraft.harness.bench.cli:register": {
         "bench": "Run benchmarks and compare the results with their targets.",

@@ -45,7 +45,7 @@ def test_from_the_first_user_to_the_second_administrator(auth, monkeypatch):
         assert auth("register", name, typed=OLD) == ""
     assert "there is no user 'cid'" in auth("require", "cid")
     assert auth("require", "ann") == ""
-    assert "everybody has to log in here: export TELEGRAFT_TOKEN=" in auth("require", "bob")
+    assert "this cluster requires login: export TELEGRAFT_TOKEN=" in auth("require", "bob")
     assert "The username or password is wrong" in auth("log-in", "ann", typed=NEW)
     token = auth("log-in", "ann", typed=OLD)
     assert re.fullmatch(r"tgs_\d+_[\w-]{43}", token)

@@ -64,8 +64,8 @@ def test_a_renewed_certificate_has_the_same_names_and_another_key(tmp_path):
 @pytest.mark.parametrize(
     ("nodes", "renew", "words"),
     [
-        (["1"], False, "node-1.pem exists: to replace it by a new one with the same names, use --renew"),
-        (["2"], True, "node-2.pem does not exist: leave out --renew to make it"),
+        (["1"], False, "node-1.pem exists: use --renew to replace it with a new one for the same names"),
+        (["2"], True, "node-2.pem does not exist: omit --renew to create it"),
         (["1=10.0.0.1"], True, "a renewed certificate keeps its hosts: write 1"),
         (["0"], False, "'0' is not a valid node: give its id and hosts, as in 1="),
         (["1024"], False, "'1024' is not a valid node"),

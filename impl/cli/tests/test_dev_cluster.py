@@ -64,7 +64,7 @@ async def test_a_node_that_is_given_up_is_named_with_the_command_that_starts_it(
     await supervise(FAILS, FAILS)
     first, _, last = capfd.readouterr().out.splitlines()
     assert first == "node 1  cannot be started: the log is damaged"
-    assert last.startswith("node 1  stays down; once that is repaired, start it with: telegraft node --config ")
+    assert last.startswith("node 1  stays down; once that is fixed, start it with: telegraft node --config ")
 
 
 def test_one_is_informed_once_how_to_talk_when_it_is_possible(capfd):

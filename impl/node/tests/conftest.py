@@ -7,7 +7,7 @@ import re
 import pytest
 
 from impl.chat.out_of_process import proxy
-from impl.chat.out_of_process.tests.in_thread import ThreadPool
+from impl.chat.out_of_process.tests.in_thread import InThread
 from impl.node.service import NotDone
 
 
@@ -15,7 +15,7 @@ from impl.node.service import NotDone
 def everywhere(request, monkeypatch):
     """The same test with the state machine in the node, and as if it were in another process."""
     monkeypatch.setenv("TELEGRAFT_CHAT_PROCESS", "none" if request.param == "in the node" else "child")
-    monkeypatch.setattr(proxy, "Process", ThreadPool)
+    monkeypatch.setattr(proxy, "Process", InThread)
 
 
 @pytest.fixture(autouse=True)

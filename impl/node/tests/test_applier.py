@@ -32,7 +32,7 @@ from impl.chat.commands import (
 )
 from impl.chat.node.data_directory import is_disk_full
 from impl.chat.node.node import MAX_ITEMS_IN_PLACE, is_short
-from impl.chat.out_of_process.tests.in_thread import ThreadPool, opened, served
+from impl.chat.out_of_process.tests.in_thread import InThread, opened, served
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.logical_state import Progress
 from impl.node.applier import (
@@ -95,7 +95,7 @@ def places(request, tmp_path):
         yield in_memory
         return
     path = tmp_path / "chat.db"
-    machine = opened(ThreadPool(path, machine_class=FullDiskStateMachine), path)
+    machine = opened(InThread(path, machine_class=FullDiskStateMachine), path)
     yield lambda: machine
     machine.close()
 

@@ -19,7 +19,7 @@ def test_slow_checksums_are_reported_by_a_node_and_by_doctor(tmp_path, capsys, m
     for implementation, times in (("c", 0), ("python", 1)):
         monkeypatch.setattr(google_crc32c, "implementation", implementation)
         with capture_logs() as logged:
-            node_process.say_if_checksums_are_slow()
+            node_process.warn_about_slow_checksums()
         assert [("1,000 times slower" in one["event"], one["log_level"]) for one in logged] == [(True, "error")] * times
         report.main(tmp_path)
         assert capsys.readouterr().err.count("install google-crc32c with its C extension") == times
