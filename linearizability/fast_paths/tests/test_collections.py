@@ -14,7 +14,7 @@ from linearizability.models import find
 from linearizability.search import ENGINES
 from linearizability.search.witness import replay_error
 from linearizability.tests.brute_force import explainable
-from linearizability.tests.collections_played import KINDS, played
+from linearizability.tests.collection_histories import KINDS, played
 
 HISTORIES = 800
 

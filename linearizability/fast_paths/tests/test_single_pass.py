@@ -9,7 +9,7 @@ from linearizability.fast_paths import set_element, single_pass, unique_priority
 from linearizability.fast_paths.tests.test_collections import compare
 from linearizability.models import find
 from linearizability.search.witness import replay_error
-from linearizability.tests.collections_played import KINDS, played
+from linearizability.tests.collection_histories import KINDS, played
 
 NAMES = ("stack", "priority-queue", "unordered-queue")
 
@@ -35,7 +35,7 @@ def test_without_the_pass_verdict_matches_brute_force(name, monkeypatch):
 def test_the_pass_finds_an_order_of_valid_histories_without_peeks(name, monkeypatch):
     model, valid, missed = find(name), 0, []
     for seed in range(600):
-        recorded = [op for op in played(random.Random(seed), name, 9) if op.input[0] != KINDS[name].looks]
+        recorded = [op for op in played(random.Random(seed), name, 9) if op.input[0] != KINDS[name].peeks]
         if check(model, recorded, explain=False, fast=False).verdict is not Verdict.VALID:
             continue
         valid += 1

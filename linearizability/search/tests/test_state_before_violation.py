@@ -14,7 +14,7 @@ from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check
 from linearizability.explanation import DRAWN_MOST
 from linearizability.models import find
 from linearizability.search.witness import replay_error
-from linearizability.tests.collections_played import KINDS, played
+from linearizability.tests.collection_histories import KINDS, played
 from linearizability.tests.histories import SUBJECTS, draw
 from linearizability.tests.test_models import sequence
 from linearizability.values import MAX_DESCRIPTION_CHARACTERS, shorten

@@ -21,7 +21,7 @@ class Kind(NamedTuple):
 
     puts: str
     takes: str
-    clock_reads: str
+    peeks: str
 
 
 KINDS = {
@@ -50,7 +50,7 @@ def played(rng: random.Random, name: str, most: int = 7, values: int = 0) -> lis
         call = free_at[process] + rng.choice((0, 0, 1, 2))
         ret = call + rng.choice((0, 1, 2, 3, 6))
         free_at[process] = ret + rng.choice((0, 1))
-        f = rng.choice([kind.puts, kind.puts, kind.takes, kind.takes, kind.clock_reads])
+        f = rng.choice([kind.puts, kind.puts, kind.takes, kind.takes, kind.peeks])
         op = Operation(index, process, call, ret, (f, next(drawn) if f == kind.puts else None), None)
         request.append((rng.uniform(call, ret), op, rng.random() < share_lost))
     state: Hashable = model.init()
