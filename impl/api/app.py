@@ -62,8 +62,8 @@ def create_app(
     per-user rate limiter ``writes`` (default: unlimited) are shared with the fast path. ``proxies`` lists the addresses
     whose ``X-Forwarded-For`` header is trusted.
     """
-    feed = getattr(service, "subscriptions", None)
-    context = Context(request_timeout_s, make_id, writes or user_write_limiter(0), cluster, metrics, feed)
+    subscriptions = getattr(service, "subscriptions", None)
+    context = Context(request_timeout_s, make_id, writes or user_write_limiter(0), cluster, metrics, subscriptions)
     authenticator = authenticator or Authenticator(service, request_timeout_s=request_timeout_s)
     by_path: dict[str, dict[str, Endpoint]] = {}
     for group in openapi.ENDPOINT_GROUPS:

@@ -29,7 +29,7 @@ class Context:
     writes: RateLimiter
     cluster: ClusterService | None = None
     metrics: Callable[[], bytes] | None = None
-    feed: Dispatcher | None = None
+    subscriptions: Dispatcher | None = None
     passwords: Passwords = field(default_factory=Passwords)
     account_logins: RateLimiter = field(default_factory=lambda: RateLimiter(*LOGIN_LIMIT_PER_ACCOUNT))
     address_logins: RateLimiter = field(default_factory=lambda: RateLimiter(*LOGIN_LIMIT_PER_ADDRESS))

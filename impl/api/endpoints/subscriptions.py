@@ -77,12 +77,12 @@ class SubscriptionEndpoints(EndpointGroup):
     @operation("PUT", "/v1/chats/{chat}/typing", problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND))
     async def type(self, actor: Caller, chat: ChatId) -> schemas.Done:
         """Report that the caller is typing. The indicator expires after a few seconds and is not stored."""
-        feed = self._get_feed()
+        dispatcher = self._dispatcher()
         await self._run(commands.ListMembers(actor, chat, commands.Page(0, 2)))  # rejects non-members
-        feed.presence.set_typing(chat, actor)
+        dispatcher.presence.set_typing(chat, actor)
         return schemas.Done()
 
-    def _get_feed(self) -> Dispatcher:
+    def _dispatcher(self) -> Dispatcher:
         if self._context.subscriptions is None:
             raise Problem(problems.NOT_FOUND, "This server does not support subscriptions.")
         return self._context.subscriptions
@@ -90,7 +90,7 @@ class SubscriptionEndpoints(EndpointGroup):
     def _listen(
         self, actor: int, position: int, only_chat: int, *, skips: bool, wants_presence: bool = False
     ) -> Subscriber:
-        return self._get_feed().subscribe(
+        return self._dispatcher().subscribe(
             actor,
             session_id=session_id_of(self._service),
             position=position,
