@@ -62,7 +62,7 @@ def test_a_command_of_an_unknown_package_is_found(strange, command):
     assert "as registered" in CliRunner().invoke(cli.build(command), ["odd"]).output
     shown = CliRunner().invoke(cli.build(""), ["--help"]).output
     assert "An odd command." in shown
-    assert "Real nodes, clients that chat" in shown
+    assert "Run a chat workload on a local cluster" in shown
 
 
 def test_an_unknown_package_is_not_imported_for_a_command_that_is_known(strange):

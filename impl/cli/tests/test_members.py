@@ -209,6 +209,6 @@ def test_what_is_no_url_is_reported(url):
 async def test_another_server_at_the_address_is_reported(answer, autojump_clock):
     http = open_http(1.0, httpx2.MockTransport(lambda request: httpx2.Response(200, content=answer)))
     api = NodeApi("http://printer", http)
-    for ask in (api.status, api.group):
+    for ask in (api.status, api.cluster):
         with pytest.raises(OperatorError, match="http://printer sent an unexpected response"):
             await ask()

@@ -149,7 +149,7 @@ async def test_a_node_without_space_that_is_asked_to_take_over_refuses_and_logs_
                 for _ in range(times):
                     await follower.raft.deliver(asked)
                     await trio.testing.wait_all_tasks_blocked()
-            return [(line["event"], line.get("why", "")) for line in logged if line["event"].startswith("asked")]
+            return [(line["event"], line.get("why", "")) for line in logged if "transfer" in line["event"]]
 
         follower.raft.driver.post(DiskSpace(True))
         assert await ask_to_take_over(3) == [("leadership transfer refused", "its disk is full")]
