@@ -201,7 +201,7 @@ def default_sigint_handler():
     signal.signal(signal.SIGINT, before)
 
 
-@pytest.mark.usefixtures("ctrl_c_counts")
+@pytest.mark.usefixtures("default_sigint_handler")
 def test_ctrl_c_reports_the_partial_result(monkeypatch: pytest.MonkeyPatch) -> None:
     def interrupting(constants: Any, state: Any) -> bool:
         if signal.getsignal(signal.SIGINT) is not signal.default_int_handler:

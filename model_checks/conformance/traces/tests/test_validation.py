@@ -365,7 +365,7 @@ def test_numbers_that_the_specification_does_not_have_are_compared(
 def test_the_index_of_an_entry_that_was_recovered_is_compared(trace: Recorded, tmp_path: Path) -> None:
     node, at = find(trace, lambda record: record.get("entries"))
     result = rejected(trace, tmp_path, lambda corrupted: add(corrupted[node][at]["entries"][-1], 0, 5))
-    assert "does not follow entry" in result.why
+    assert "do not follow entry" in result.why
 
 
 def test_a_message_that_nobody_sent_is_detected(trace: Recorded, tmp_path: Path) -> None:
