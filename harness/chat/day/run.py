@@ -123,7 +123,7 @@ class DayRun(ChatRun):
 
     def verdict_extras(self) -> dict[str, Any]:
         filled = {"bytes": 0, "messages": 0, "audited": 0}
-        if hasattr(self, "filling"):
+        if hasattr(self, "bulk_writer"):
             filled = {
                 "bytes": self.bulk_writer.bytes,
                 "messages": self.bulk_writer.messages,

@@ -245,7 +245,7 @@ def test_what_would_override_the_config_files_is_kept_from_the_nodes(monkeypatch
     assert environment["HOME"] == "/home/somebody"
 
 
-def test_a_injected_bug_changes_the_program_and_nothing_else() -> None:
+def test_an_injected_bug_changes_the_program_and_nothing_else() -> None:
     plain, with_bug = node_command(Path("/x.toml"), ""), node_command(Path("/x.toml"), "early-ack")
     assert plain[3:8] == ["harness.chat.node_main", "--config", "/x.toml", "--disk", "/x.disk"]
     assert plain[8:] == ["--end-with-parent", "--parent-id", str(os.getpid())]

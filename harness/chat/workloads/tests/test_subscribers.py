@@ -245,14 +245,16 @@ ANSWERS_FROM_THE_PAST = Bug(
     ],
     ids=["lost-at-reconnect", "doubled-after-snapshot", "shown-after-removal", "answers-from-the-past"],
 )
-async def test_a_injected_bug_is_found_and_named(bug, what, tmp_path, small_limits, autojump_clock):
+async def test_an_injected_bug_is_found_and_named(bug, what, tmp_path, small_limits, autojump_clock):
     found = []
     with injected(bug):
         for seed in range(1, MAX_SEEDS + 1):
             if not found:
                 (folder := tmp_path / str(seed)).mkdir()
                 found = await wrong_streams(folder, seed)
-    assert re.search(f"user [0-9]+ was (not )?told of message [0-9]+ of chat [0-9]+.*{what}", " ".join(found)), found
+    assert re.search(
+        f"user [0-9]+ (received|did not receive) message [0-9]+ of chat [0-9]+.*{what}", " ".join(found)
+    ), found
 
 
 async def on_a_socket(seconds):
