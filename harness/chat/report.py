@@ -17,7 +17,7 @@ from harness.chat.oracle.commands import BY_NAME
 from harness.report.data import TEXT_COLUMNS, RecordedRun, short_text
 from linearizability.history import CheckError, History, Operation, Outcome, by_call, validated
 from linearizability.report.formatting import plural, shortened, visible
-from linearizability.report.log_length_plot import Stairs, chosen
+from linearizability.report.log_length_plot import LogPlot, select_plots
 
 TAIL_DIGITS = 6
 """The number of last digits that distinguish an id from others: ids of one run share their leading digits."""
@@ -73,15 +73,15 @@ class Names:
 class ChatRecording(RecordedRun):
     """A run of the chat workload."""
 
-    group = "chat"
-    searched = "message text, transaction id, #record"
+    group_noun = "chat"
+    search_hint = "message text, transaction id, #record"
     first_kinds = tuple(BY_NAME)
 
     @cached_property
     def names(self) -> Names:
         return Names(self.history.operations)
 
-    def grouped(self, history: History) -> tuple[list[str], dict[int, int]]:
+    def group_operations(self, history: History) -> tuple[list[str], dict[int, int]]:
         chats: dict[str, int] = {}
         group_of: dict[int, int] = {}
         for op in sorted([*history.operations, *history.failed], key=by_call):
@@ -92,22 +92,23 @@ class ChatRecording(RecordedRun):
     def with_names(self, text: str) -> str:
         return self.names.substitute(text)
 
-    def asked(self, op: Operation) -> str:
-        return describe_request(op, self.names) or super().asked(op)
+    def request_text(self, op: Operation) -> str:
+        return describe_request(op, self.names) or super().request_text(op)
 
-    def answered(self, op: Operation) -> str:
+    def response_text(self, op: Operation) -> str:
         describe = _REPLIES.get(str(reply(op).get("type")))
-        return describe(reply(op), self.names) if describe else super().answered(op)
+        return describe(reply(op), self.names) if describe else super().response_text(op)
 
     def core_notes(self) -> dict[int, str]:
         return _transactions(self.core)
 
-    def log_lengths(self) -> list[Stairs]:
+    def log_lengths(self) -> list[LogPlot]:
         try:
             logs = chat_model().logs(validated(self.history.operations))
         except CheckError:
             return []
-        return chosen({self.with_names(log): claims for log, claims in logs.items()}, [op.index for op in self.core])
+        named = {self.with_names(log): claims for log, claims in logs.items()}
+        return select_plots(named, [op.index for op in self.core])
 
     def columns(self) -> dict[str, list[Any]]:
         return {"txn": [visible(str(request(op).get("txn_id") or "")) for op in self.operations]} | super().columns()

@@ -22,10 +22,10 @@ from linearizability.formats.reader import numbered_lines, open_history
 from linearizability.history import History, HistoryError, Operation, Outcome, Record
 from linearizability.report.formatting import shortened, visible
 from linearizability.report.history_view import HistoryView
-from linearizability.report.log_length_plot import Stairs
+from linearizability.report.log_length_plot import LogPlot
 from linearizability.report.outcome_symbols import DisplayOutcome
 
-RECORDINGS = {"chat": "harness.chat.report:ChatRecording"}
+RUN_CLASSES = {"chat": "harness.chat.report:ChatRecording"}
 """The subclass of ``RecordedRun`` for each model that has its own presentation, imported on demand."""
 
 TEXT_COLUMNS = 200
@@ -46,7 +46,7 @@ class WallClock:
     def __init__(self) -> None:
         self.steps: list[tuple[int, int]] = []
 
-    def note(self, time_ns: int, utc: object) -> None:
+    def add(self, time_ns: int, utc: object) -> None:
         """Add a record's two timestamps, in history order. A ``utc`` without a time zone is ignored."""
         try:
             at = datetime.fromisoformat(utc) if isinstance(utc, str) else None
@@ -106,7 +106,7 @@ class System(BaseModel):
         return " ".join(filter(None, [self.name, self.version, *(f"{name}={v}" for name, v in self.options.items())]))
 
 
-class FirstLook(BaseModel):
+class SmokeTest(BaseModel):
     """The result of an adapter's smoke test, a run without faults."""
 
     headline: str = ""
@@ -132,14 +132,14 @@ class Verdict(BaseModel):
     violation: str | None = Field(default=None, alias="class")
     anomaly: str = ""  # more specific than the class, where the model has no classes
     violations: dict[str, int] = Field(default_factory=dict)  # lower bounds, by class
-    history_verdict: str | None = None  # on the replies alone
+    history_verdict: str | None = None  # on the client history alone
     core: list[int] = Field(default_factory=list)
     replay: str | None = None
     bug: str | None = None  # the injected bug
-    system: System | None = None  # if it is not Telegraft's chat
-    adapter: FirstLook = Field(default_factory=FirstLook)
+    system: System | None = None  # None for Telegraft's chat
+    adapter: SmokeTest = Field(default_factory=SmokeTest)
     progress: Any = None  # how far an undecided check got
-    liveness: Any = None  # what did not make progress after everything was healed
+    liveness: Any = None  # what stalled after all faults were healed
     crashes: list[str] = Field(default_factory=list)
     problems: list[str] = Field(default_factory=list)
     sanity: list[Requirement] = Field(default_factory=list)
@@ -147,14 +147,14 @@ class Verdict(BaseModel):
 
 
 class RecordedRun(HistoryView):
-    """The data of a run's report. A workload can subclass it to present its operations (``RECORDINGS``).
+    """The data of a run's report. A workload can subclass it to present its operations (``RUN_CLASSES``).
 
-    ``ends``  the record that ended each operation, by the operation's index; none while it is open.
+    ``ends``  the record that ended each operation, by the operation's index; absent if it is pending.
     ``core``  the operations that an invalid verdict names, in the order of their calls.
     """
 
-    endings = tuple(DisplayOutcome)
-    where = 'In history.jsonl: the record with "index":'
+    outcomes = tuple(DisplayOutcome)
+    location_prefix = 'In history.jsonl: the record with "index":'
 
     def __init__(
         self,
@@ -170,10 +170,10 @@ class RecordedRun(HistoryView):
         self.verdict = verdict
         self.params = params
         self.wall_clock = wall_clock
-        self.history = history
+        self.history = history  # for ``group_operations``
         clients = params.get("clients")
         known = clients if type(clients) is int and clients > 0 else None
-        super().__init__(history, *self.grouped(history), known)
+        super().__init__(history, *self.group_operations(history), known)
         named = set(verdict.core) if verdict.verdict == "invalid" else set()  # only an invalid verdict has a core
         self.core = [op for op in self.operations if op.index in named]
 
@@ -181,7 +181,7 @@ class RecordedRun(HistoryView):
     def name(self) -> str:
         return Path(self.verdict.run_dir).name if self.verdict.run_dir else self.folder.resolve().name
 
-    def grouped(self, history: History) -> tuple[list[str], dict[int, int]]:
+    def group_operations(self, history: History) -> tuple[list[str], dict[int, int]]:
         """Return the names of the groups of operations, and the group of each operation by its index."""
         return [], {}
 
@@ -193,52 +193,57 @@ class RecordedRun(HistoryView):
         """Return remarks on the operations of the contradiction, by index."""
         return {}
 
-    def log_lengths(self) -> list[Stairs]:
+    def log_lengths(self) -> list[LogPlot]:
         """Return the length over time of each log that the report plots."""
         return []
 
     def columns(self) -> dict[str, list[Any]]:
         """Return further columns of the operations, for the page's scripts."""
-        return {key: [self.noted(op, key) or 0 for op in self.operations] for key in ("node", "attempts")}
+        return {key: [self.completion_field(op, key) or 0 for op in self.operations] for key in ("node", "attempts")}
 
     def script_data(self) -> dict[str, Any]:
         """Return further data for the page's scripts. ``utc`` has ``WallClock.steps``, with the start in ms."""
         return {"utc": [[at_ns, start_us / 1000] for at_ns, start_us in self.wall_clock.steps]}
 
-    def asked(self, op: Operation) -> str:
+    def request_text(self, op: Operation) -> str:
         return short_text(f"{op.input[0]} {_json(op.input[1])}")
 
-    def answered(self, op: Operation) -> str:
+    def response_text(self, op: Operation) -> str:
         if op.outcome is Outcome.OK:
             return short_text(_json(op.output))
         if (end := self.ends.get(op.index)) is None:
-            return "outcome unknown: no answer before the history ends"
+            return "outcome unknown: no response before the end of the history"
         value = end.value if isinstance(end.value, dict) else {}
         why = ", ".join(str(value[key]) for key in ("error", "detail") if value.get(key)) or "no reason recorded"
         return f"{'not done' if op.outcome is Outcome.FAIL else 'outcome unknown'}: {short_text(why)}"
 
-    def ending(self, op: Operation) -> DisplayOutcome:
+    def outcome(self, op: Operation) -> DisplayOutcome:
         is_rejected = op.outcome is Outcome.OK and isinstance(op.output, dict) and op.output.get("type") == "rejected"
-        return DisplayOutcome.REJECTED if is_rejected else super().ending(op)
+        return DisplayOutcome.REJECTED if is_rejected else super().outcome(op)
 
-    def until(self, op: Operation) -> int | None:
+    def end_time(self, op: Operation) -> int | None:
         end = self.ends.get(op.index)
         return None if end is None else end.time
 
-    def noted(self, op: Operation, key: str) -> int | None:
+    def completion_field(self, op: Operation, key: str) -> int | None:
         """Return an integer field of the operation's completion record: ``node`` or ``attempts``."""
         end = self.ends.get(op.index)
         number = end.value.get(key) if end is not None and isinstance(end.value, dict) else None
         return number if isinstance(number, int) else None
 
 
+def as_text(value: object) -> str:
+    """Return a string unchanged and any other value as JSON."""
+    return value if isinstance(value, str) else _json(value)
+
+
 def short_text(value: object) -> str:
-    """Return a string as it is and any other value as JSON, shortened and with control characters made visible."""
-    return visible(shortened(value if isinstance(value, str) else _json(value), TEXT_COLUMNS))
+    """Return ``as_text(value)``, shortened and with control characters made visible."""
+    return visible(shortened(as_text(value), TEXT_COLUMNS))
 
 
 def _json(value: object) -> str:
-    return json.dumps(value, ensure_ascii=False, separators=(", ", ": "), default=str)
+    return json.dumps(value, ensure_ascii=False, default=str)
 
 
 def read_run(run_dir: Path) -> RecordedRun:
@@ -256,29 +261,27 @@ def read_run(run_dir: Path) -> RecordedRun:
                     if reader.record is not None and op.outcome is not Outcome.PENDING:
                         ends[op.index] = reader.record
                 if reader.record is not None:
-                    wall_clock.note(reader.record.time, reader.record.utc)
+                    wall_clock.add(reader.record.time, reader.record.utc)
         reader.finish()
     except HistoryError as error:
         raise ReportError(f"{error}. If the file cannot be restored, run again with the seed of the run.") from error
     except OSError as error:
-        raise ReportError(f"{reader.source} cannot be read: {error.strerror}. Name the folder of a run.") from error
-    name = None if verdict.system else RECORDINGS.get(str(params.get("model", "chat")))
-    recording: type[RecordedRun] = resolve_name(name) if name else RecordedRun
-    run = recording(run_dir, reader.history(), ends, verdict, params, wall_clock)
+        raise ReportError(f"{reader.source} cannot be read: {error.strerror}. Specify a run folder.") from error
+    name = None if verdict.system else RUN_CLASSES.get(str(params.get("model", "chat")))
+    run_class: type[RecordedRun] = resolve_name(name) if name else RecordedRun
+    run = run_class(run_dir, reader.history(), ends, verdict, params, wall_clock)
     missing = set(verdict.core) - {op.index for op in run.operations} if verdict.verdict == "invalid" else set()
     if missing:
         raise ReportError(
             f"{run_dir / 'verdict.json'}: the contradiction names record {min(missing)}, but history.jsonl has no "
-            f"invocation with that index. The two files are not of the same run: check the history again with "
+            f"invocation with that index. The files belong to different runs; check the history again with "
             f"`telegraft check {run_dir / 'history.jsonl'} --model chat`."
         )
     return run
 
 
 def _read_verdict(path: Path) -> Verdict:
-    advice = (
-        "The harness writes it when the check of a run is done; `telegraft check HISTORY --model chat` checks again."
-    )
+    advice = "It is written at the end of a run; to check again, run `telegraft check HISTORY --model chat`."
     try:
         return Verdict.model_validate_json(path.read_bytes())
     except FileNotFoundError:
@@ -300,4 +303,4 @@ def _read_params(path: Path) -> Mapping[str, Any]:
     except OSError as error:
         raise ReportError(f"{path} cannot be read: {error.strerror}.") from error
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise ReportError(f"{path}: {error}. Mend or remove the file: the report can do without it.") from error
+        raise ReportError(f"{path}: {error}. Fix or remove the file; it is optional.") from error

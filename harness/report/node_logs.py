@@ -16,40 +16,39 @@ from pathlib import Path
 
 from harness.cluster import log_timestamps
 from harness.cluster.log_timestamps import Growth
-from harness.report.data import RecordedRun, ReportError
-from harness.report.tables import plain
+from harness.report.data import RecordedRun, ReportError, as_text
 from linearizability.history import Operation
 from linearizability.report.formatting import NS_PER_S, count, escaped, plural, shortened
-from linearizability.report.html_document import section
+from linearizability.report.html_document import note, section
 
-AROUND_NS = 1_000_000_000
+MARGIN_NS = 1_000_000_000
 """The time shown before and after the operations and their faults."""
 
-LINES = 16
+MAX_LINES = 16
 """Maximum lines per node, so that three nodes fill a screen or two."""
 
-COLUMNS = 280
+MAX_COLUMNS = 280
 """Maximum line width, since some systems log entire requests."""
 
-READ_BYTES = 1 << 20
+MAX_READ_BYTES = 1 << 20
 """Maximum bytes read per log and interval, since some systems log every request."""
 
 NUMBER = re.compile(r"\w*\d\w*")
-COLOUR = re.compile(r"\x1b\[[0-9;]*m")
+ANSI_COLOR = re.compile(r"\x1b\[[0-9;]*m")
 
-MESSAGES = ("msg", "message", "event")
-TIMES = ("ts", "time", "timestamp")
+MESSAGE_KEYS = ("msg", "message", "event")
+TIME_KEYS = ("ts", "time", "timestamp")
 """The names of the message and of the time in lines that are JSON objects."""
 
 
 @dataclass(frozen=True, order=True)
 class Line:
-    """A line of a log. ``alike``: further lines that differ from it only in numbers."""
+    """A line of a log. ``similar``: further lines that differ from it only in numbers."""
 
     at: int
     offset: int
     text: str
-    alike: int = 0
+    similar: int = 0
 
 
 def node_logs(run: RecordedRun) -> str:
@@ -57,28 +56,24 @@ def node_logs(run: RecordedRun) -> str:
     try:
         logs = log_timestamps.read(run.folder / "nodes") if run.core else {}
     except ValueError as error:
-        raise ReportError(f"{error}. Remove the file: the report can do without it.") from error
+        raise ReportError(f"{error}. Remove the file; it is optional.") from error
     spans = intervals(run)
     found: dict[int, list[Line]] = {}
     for node, growth in sorted(logs.items()):
         path = run.folder / "nodes" / f"{node}.log"
-        found[node] = [line for span in spans for line in lines_of(path, growth, span)]
+        found[node] = [line for span in spans for line in read_lines(path, growth, span)]
     if not any(found.values()):
         return ""
-    kept = {node: chosen(run, lines) for node, lines in found.items()}
-    hidden = sum(map(len, found.values())) - sum(1 + line.alike for lines in kept.values() for line in lines)
+    kept = {node: select_lines(run, lines) for node, lines in found.items()}
+    hidden = sum(map(len, found.values())) - sum(1 + line.similar for lines in kept.values() for line in lines)
     times = " and ".join(f"from {_seconds(max(begin, 0))} to {_seconds(end)}" for begin, end in spans)
-    words = (
-        f"What the nodes wrote {times}: around the operations of the contradiction, and the faults during them. A line "
-        f"is shown with the time at which the harness saw it, some {log_timestamps.POLL_S:g} s after it was written. "
-        "Lines "
-        "that differ only in numbers are shown once."
+    text = (
+        f"Log lines {times}, around the contradiction and its faults. Times are when the harness read each line, about "
+        f"{log_timestamps.POLL_S:g} s after it was written. Lines that differ only in numbers are shown once."
     )
     if hidden:
-        words += f" {plural(hidden, 'more line')} of frequent kinds {'is' if hidden == 1 else 'are'} left out."
-    return section(
-        "node-logs", "The nodes’ logs at that time", f'<p class="note">{words}</p>{_table(kept, events_in(run, spans))}'
-    )
+        text += f" {plural(hidden, 'frequent line is', 'frequent lines are')} omitted."
+    return section("node-logs", "Node logs", note(text) + _table(kept, events_in(run, spans)))
 
 
 def intervals(run: RecordedRun) -> list[tuple[int, int]]:
@@ -86,9 +81,9 @@ def intervals(run: RecordedRun) -> list[tuple[int, int]]:
     found: list[tuple[int, int]] = []
     for op in run.core:
         begin, end = _times(op, run)
-        around = [fault for fault in run.faults if fault.start <= end and fault.until(run.end) >= begin]
-        begin = min([begin, *(fault.start for fault in around)]) - AROUND_NS
-        end = max([end, *(fault.until(run.end) for fault in around)]) + AROUND_NS
+        around = [fault for fault in run.faults if fault.start <= end and fault.end_or(run.end) >= begin]
+        begin = min([begin, *(fault.start for fault in around)]) - MARGIN_NS
+        end = max([end, *(fault.end_or(run.end) for fault in around)]) + MARGIN_NS
         found.append((begin, end))
     merged: list[tuple[int, int]] = []
     for begin, end in sorted(found):
@@ -99,13 +94,13 @@ def intervals(run: RecordedRun) -> list[tuple[int, int]]:
     return merged
 
 
-def lines_of(path: Path, growth: Growth, span: tuple[int, int]) -> Iterator[Line]:
+def read_lines(path: Path, growth: Growth, span: tuple[int, int]) -> Iterator[Line]:
     """Yield the log lines that were written in this interval."""
     first, last = (growth.size_at(at) for at in span)
     try:
         with path.open("rb") as log:
             log.seek(max(first - 1, 0))
-            content = log.read(min(last - first, READ_BYTES) + min(first, 1))
+            content = log.read(min(last - first, MAX_READ_BYTES) + min(first, 1))
     except OSError:  # the folder was copied without it
         return
     offset = first
@@ -113,7 +108,7 @@ def lines_of(path: Path, growth: Growth, span: tuple[int, int]) -> Iterator[Line
         cut = 1 if content[:1] == b"\n" else content.find(b"\n") + 1 or len(content)
         offset, content = first - 1 + cut, content[cut:]
     for line in content.splitlines(keepends=True):
-        text = format_line(COLOUR.sub("", line.decode(errors="replace")).expandtabs(4).strip())
+        text = format_line(ANSI_COLOR.sub("", line.decode(errors="replace")).expandtabs(4).strip())
         if text:
             yield Line(growth.written_at(offset), offset, text)
         offset += len(line)
@@ -127,24 +122,24 @@ def format_line(line: str) -> str:
         return line
     if not isinstance(record, dict):
         return line
-    message = next((plain(record.pop(name)) for name in MESSAGES if name in record), "")
-    fields = (f"{name}={plain(value)}" for name, value in record.items() if name not in TIMES)
+    message = next((as_text(record.pop(name)) for name in MESSAGE_KEYS if name in record), "")
+    fields = (f"{name}={as_text(value)}" for name, value in record.items() if name not in TIME_KEYS)
     return " ".join([message, *fields]).strip()
 
 
-def chosen(run: RecordedRun, lines: Iterable[Line]) -> list[Line]:
+def select_lines(run: RecordedRun, lines: Iterable[Line]) -> list[Line]:
     """Select the rarest line patterns, each represented by the line closest in time to the contradiction."""
     instants = [at for op in run.core for at in _times(op, run)]
 
     def distance(line: Line) -> int:
         return min(abs(line.at - at) for at in instants)
 
-    kinds: dict[str, list[Line]] = {}
+    by_pattern: dict[str, list[Line]] = {}
     for line in lines:
-        kinds.setdefault(NUMBER.sub("0", line.text), []).append(line)
-    nearest = [(len(alike), min(alike, key=distance)) for alike in kinds.values()]
+        by_pattern.setdefault(NUMBER.sub("0", line.text), []).append(line)
+    nearest = [(len(similar), min(similar, key=distance)) for similar in by_pattern.values()]
     nearest.sort(key=lambda one: (one[0], distance(one[1])))
-    return sorted(replace(line, alike=times - 1) for times, line in nearest[:LINES])
+    return sorted(replace(line, similar=times - 1) for times, line in nearest[:MAX_LINES])
 
 
 def events_in(run: RecordedRun, spans: Sequence[tuple[int, int]]) -> list[tuple[int, str]]:
@@ -152,21 +147,21 @@ def events_in(run: RecordedRun, spans: Sequence[tuple[int, int]]) -> list[tuple[
     found: list[tuple[int, str]] = []
     for op in run.core:
         begin, end = _times(op, run)
-        node = run.noted(op, "node")
-        asked = f"#{op.index} {op.input[0]}"
-        found.append((begin, f"{asked} is asked"))
-        found.append((end, f"{asked} has ended" + (f", answered by node {node}" if node is not None else "")))
+        node = run.completion_field(op, "node")
+        name = f"#{op.index} {op.input[0]}"
+        found.append((begin, f"{name} is called"))
+        found.append((end, f"{name} ends" + (f", answered by node {node}" if node is not None else "")))
     for fault in run.faults:
-        found.append((fault.start, fault.words))
+        found.append((fault.start, fault.label))
         if fault.end is not None:
-            found.append((fault.end, f"healed: {fault.words}"))
-    found += [(leader.start, leader.words) for leader in run.leaders]
-    return sorted((at, words) for at, words in found if any(begin <= at <= end for begin, end in spans))
+            found.append((fault.end, f"healed: {fault.label}"))
+    found += [(leader.start, leader.label) for leader in run.leaders]
+    return sorted((at, text) for at, text in found if any(begin <= at <= end for begin, end in spans))
 
 
 def _times(op: Operation, run: RecordedRun) -> tuple[int, int]:
     """Return when the operation was invoked, and when it completed or its client gave up."""
-    until = run.until(op)
+    until = run.end_time(op)
     return op.call, op.call if until is None else until
 
 
@@ -174,10 +169,10 @@ def _table(kept: Mapping[int, Sequence[Line]], events: Sequence[tuple[int, str]]
     """Render one column of log lines per node, with events as full-width rows."""
     heads = "".join(f'<th scope="col">node {node}</th>' for node in kept)
     # A line was written before it was seen, so it precedes an event with the same time.
-    told = [(line.at, False, node, line) for node, lines in kept.items() for line in lines]
-    told += [(at, True, 0, Line(at, 0, words)) for at, words in events]
+    entries = [(line.at, False, node, line) for node, lines in kept.items() for line in lines]
+    entries += [(at, True, 0, Line(at, 0, text)) for at, text in events]
     rows = ""
-    for is_event, group in groupby(sorted(told), key=lambda one: one[1]):
+    for is_event, group in groupby(sorted(entries), key=lambda one: one[1]):
         column: dict[int, str] = defaultdict(str)
         for _, _, node, line in group:
             column[node] += _paragraph(line)
@@ -191,8 +186,8 @@ def _table(kept: Mapping[int, Sequence[Line]], events: Sequence[tuple[int, str]]
 
 
 def _paragraph(line: Line) -> str:
-    alike = f" <i>and {count(line.alike)} like it</i>" if line.alike else ""
-    return f"<p><b>{_seconds(line.at)}</b> {escaped(shortened(line.text, COLUMNS))}{alike}</p>"
+    similar = f" <i>and {count(line.similar)} similar</i>" if line.similar else ""
+    return f"<p><b>{_seconds(line.at)}</b> {escaped(shortened(line.text, MAX_COLUMNS))}{similar}</p>"
 
 
 def _seconds(at: int) -> str:

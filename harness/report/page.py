@@ -2,23 +2,28 @@
 
 from __future__ import annotations
 
-import json
 from collections import Counter
+from collections.abc import Mapping
 from typing import Any
 
-from harness.report import tables, violation
-from harness.report.data import RecordedRun
+from harness.report import violation
+from harness.report.data import RecordedRun, as_text
 from harness.report.next_steps import next_steps
 from harness.report.node_logs import node_logs
 from linearizability.history import Operation
-from linearizability.report import contradiction as text_format
-from linearizability.report import sections
-from linearizability.report.contradiction import Row
-from linearizability.report.formatting import count, duration, plural
+from linearizability.report import outcome_symbols, sections
+from linearizability.report.contradiction import Row, contradiction_lines
+from linearizability.report.formatting import count, duration, escaped, plural
 from linearizability.report.headline import faults_at
-from linearizability.report.html_document import section
+from linearizability.report.history_view import DISPLAY_OUTCOMES
+from linearizability.report.html_document import Column, Html, note, section, table
 from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.report.payload import pack
+
+COUNTS_DIFFER = (
+    '<p class="warning">The counts in verdict.json differ from those of history.jsonl, which are shown here. '
+    "One of the files was modified or replaced.</p>"
+)
 
 
 def render(run: RecordedRun) -> str:
@@ -29,39 +34,35 @@ def render(run: RecordedRun) -> str:
         contradictions(run),
         node_logs(run),
         next_steps(run),
-        section("operations", "Operations", tables.operations(run)),
-        section("timeline", "Over time", sections.timeline(run, logs, has_core)),
+        section("operations", "Operations", operations(run)),
+        section("timeline", "Timeline", sections.timeline(run, logs, has_core)),
         section("faults", "Faults", sections.faults_table(run)),
-        section("reading", "How to read this page", sections.legend(run, logs, has_core)),
-        tables.params(run.params),
+        section("reading", "Legend", sections.legend(run, logs, has_core)),
+        params(run.params),
     ]
-    return sections.page(
-        title=f"{run.verdict.verdict} – {run.name} – Telegraft",
-        brand="Telegraft, fault-injection run",
-        name=run.name,
-        main="\n".join(main),
-        made_from="Made from history.jsonl, verdict.json, params.json and the nodes’ logs of this run.",
-        data=pack(run, [op.index for op in run.core], logs, run.columns()) | run.script_data(),
-    )
+    title = f"{run.verdict.verdict} – {run.name} – Telegraft"
+    footer = "Generated from the run’s history.jsonl, verdict.json, params.json and node logs."
+    data = pack(run, [op.index for op in run.core], logs, run.columns()) | run.script_data()
+    return sections.page(title, "Telegraft, fault-injection run", run.name, main, footer, data)
 
 
 def headline(run: RecordedRun) -> str:
     """Return the verdict as one sentence."""
-    if look := run.verdict.adapter.headline:
-        return f"{run.verdict.verdict.capitalize()}: {look}."
+    if smoke_test := run.verdict.adapter.headline:
+        return f"{run.verdict.verdict.capitalize()}: {smoke_test}."
     match run.verdict.verdict:
         case "valid":
             despite = f", despite {plural(len(run.faults), 'fault')}" if run.faults else ""
-            return f"Valid: every reply can be explained by one order of all operations{despite}."
+            return f"Valid: the history is linearizable{despite}."
         case "invalid" if run.verdict.history_verdict == "valid":
-            return f"Violation: {violation.title(_record(run))}. The replies alone can be explained."
+            return f"Violation: {violation.title(_verdict_record(run))}. The client history is linearizable."
         case "invalid":
-            return f"Violation: {violation.title(_record(run))}."
+            return f"Violation: {violation.title(_verdict_record(run))}."
         case _:
-            return "Unknown: the run shows neither that every reply was right, nor that one was wrong."
+            return "Unknown: the run was inconclusive."
 
 
-def _record(run: RecordedRun) -> dict[str, Any]:
+def _verdict_record(run: RecordedRun) -> dict[str, Any]:
     """Return verdict.json with the fault context from the history, since earlier releases did not store it."""
     context = faults_at(run.faults, run.core, run.origin).sentence if run.core else ""
     fired = run.verdict.faults or Counter(fault.family for fault in run.faults)
@@ -70,15 +71,15 @@ def _record(run: RecordedRun) -> dict[str, Any]:
 
 def banner(run: RecordedRun) -> str:
     verdict = run.verdict
-    endings = Counter(map(run.ending, run.operations))
+    outcomes = Counter(map(run.outcome, run.operations))
     facts = [("operations", count(len(run.operations)))]
-    facts += [(ending.value, count(endings[ending])) for ending in run.endings]
+    facts += [(outcome.value, count(outcomes[outcome])) for outcome in run.outcomes]
     clients = {run.lane_of[op.process] for op in run.operations}
     facts += [("clients", count(len(clients))), ("faults", count(len(run.faults)))]
     changes = verdict.leader_changes if verdict.leader_changes is not None else max(len(run.leaders) - 1, 0)
     facts.append(("leader changes", count(changes)))
-    lasted_ns = run.end if verdict.duration_s is None else verdict.duration_s * 1e9
-    facts.append(("duration", duration(lasted_ns)))
+    duration_ns = run.end if verdict.duration_s is None else verdict.duration_s * 1e9
+    facts.append(("duration", duration(duration_ns)))
     if verdict.check_s is not None:
         facts.append(("checked in", duration(verdict.check_s * 1e9)))
     if verdict.seed is not None:
@@ -91,37 +92,30 @@ def banner(run: RecordedRun) -> str:
         facts.append(("injected bug", verdict.bug))
     replay = sections.copyable("replay", "replay", verdict.replay) if verdict.replay else ""
     if verdict.adapter.go_on:
-        go_on = sections.copyable("", "go-on", verdict.adapter.go_on)  # on a phone captions are hidden
-        replay = f"{sections.statement('The next run, with all faults')}{go_on}{replay}"
-    told = [run.with_names(words) for words in statements(run)]
-    return sections.banner(verdict.verdict, headline(run), told, facts, replay)
+        next_run = sections.copyable("", "go-on", verdict.adapter.go_on)  # on a phone captions are hidden
+        replay = f"{sections.statement('Next, run with all faults')}{next_run}{replay}"
+    sentences = [run.with_names(text) for text in statements(run)]
+    return sections.banner(verdict.verdict, headline(run), sentences, facts, replay)
 
 
 def statements(run: RecordedRun) -> list[str]:
     """Return the messages in verdict.json without duplicates; the reason often contains the others."""
     verdict = run.verdict
     kept: list[str] = []
-    causes = (said(verdict.liveness), *verdict.crashes, *verdict.problems, said(verdict.progress))
+    causes = [as_text(x) for x in (verdict.liveness, *verdict.crashes, *verdict.problems, verdict.progress) if x]
     busy = verdict.machine.busy if verdict.verdict == "unknown" else ""
-    reasons = violation.statements(_record(run)) if verdict.verdict == "invalid" else [verdict.reason]
-    for words in (*reasons, *verdict.adapter.hints, busy, *causes):
-        if words and not any(words in earlier for earlier in kept):
-            kept.append(words)
+    reasons = violation.statements(_verdict_record(run)) if verdict.verdict == "invalid" else [verdict.reason]
+    for text in (*reasons, *verdict.adapter.hints, busy, *causes):
+        if text and not any(text in earlier for earlier in kept):
+            kept.append(text)
     return kept
-
-
-def said(value: object) -> str:
-    """Return a string unchanged, an empty value as "", and any other value as JSON."""
-    if not value:
-        return ""
-    return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False, sort_keys=True)
 
 
 def contradictions(run: RecordedRun) -> str:
     """Render the contradicting operations, or return "" if the verdict names none."""
     if not run.core:
         return ""
-    details = violation.details(_record(run))
+    details = violation.details(_verdict_record(run))
     return sections.contradiction(run, contradiction_rows(run), run.with_names(details))
 
 
@@ -131,20 +125,20 @@ def contradiction_rows(run: RecordedRun) -> list[Row]:
     return [_row(run, op, notes.get(op.index, "")) for op in run.core]
 
 
-def _row(run: RecordedRun, op: Operation, note: str) -> Row:
-    lane, node = run.lanes[run.lane_of[op.process]], run.noted(op, "node")
-    is_open = run.ending(op) is DisplayOutcome.UNKNOWN  # may take effect even after its client gave up
+def _row(run: RecordedRun, op: Operation, remark: str) -> Row:
+    lane, node = run.lanes[run.lane_of[op.process]], run.completion_field(op, "node")
+    is_open = run.outcome(op) is DisplayOutcome.UNKNOWN  # may take effect even after its client gave up
     return Row(
         index=op.index,
         name=lane,
-        who=f"#{op.index} · {lane} · {op.input[0]}" + (f" · node {node}" if node is not None else ""),
-        asked=run.asked(op),
-        answered=run.answered(op),
+        heading=f"#{op.index} · {lane} · {op.input[0]}" + (f" · node {node}" if node is not None else ""),
+        request=run.request_text(op),
+        response=run.response_text(op),
         call=run.ticks(op.call),
         end=None if is_open or op.ret is None else run.ticks(op.ret),
-        ending=run.ending(op),
-        gave_up=run.until(op) if is_open else None,
-        note=note,
+        outcome=run.outcome(op),
+        timeout_at=run.end_time(op) if is_open else None,
+        note=remark,
     )
 
 
@@ -152,7 +146,56 @@ def contradiction_as_text(run: RecordedRun) -> str:
     """Return the contradiction as plain text, or "" if the verdict names no operations."""
     if not run.core:
         return ""
-    lines = text_format.as_text(contradiction_rows(run))
+    lines = contradiction_lines(contradiction_rows(run))
     if run.verdict.reason:
         lines += ["", run.with_names(run.verdict.reason)]
     return "\n".join(lines) + "\n"
+
+
+def operations(run: RecordedRun) -> str:
+    """Render operations by type and outcome with their latencies, and faults by family."""
+    warning = COUNTS_DIFFER if differs_from_verdict(run) else ""
+    counts = sections.operations_table(run)
+    return f'{warning}<div class="side-by-side"><div>{counts}</div><div>{families(run)}</div></div>{coverage(run)}'
+
+
+def differs_from_verdict(run: RecordedRun) -> bool:
+    """Return whether the operation counts in verdict.json disagree with the history."""
+    counted = Counter((op.input[0], str(DISPLAY_OUTCOMES[op.outcome])) for op in run.operations)
+    claimed = Counter(
+        {(kind, outcome): number for kind, row in run.verdict.operations.items() for outcome, number in row}
+    )
+    return claimed.total() > 0 and +counted != +claimed
+
+
+def families(run: RecordedRun) -> str:
+    """Render the count and the total duration of each fault family."""
+    present = {fault.family for fault in run.faults} | set(run.verdict.faults)
+    if not present:
+        return note("No fault was injected.")
+    rows = []
+    for family in sorted(present):
+        durations = [fault.end_or(run.end) - fault.start for fault in run.faults if fault.family == family]
+        name = Html(outcome_symbols.swatch(run.family_colors.get(family, "none")) + escaped(family))
+        rows.append([name, count(len(durations)), duration(sum(durations)) if durations else "–"])
+    return table([Column("fault family", "nowrap"), Column("count", "n"), Column("total duration", "n")], rows)
+
+
+def coverage(run: RecordedRun) -> str:
+    """Render the coverage requirements, collapsed if all are met."""
+    if not (required := run.verdict.sanity):
+        return ""
+    unmet = sum(not row.ok for row in required)
+    columns = [Column("event"), Column("required", "n"), Column("observed", "n"), Column("")]
+    rows = [[row.name, f"{row.required:,}", f"{row.observed:,}", "✓" if row.ok else "✗ too few"] for row in required]
+    summary = f"<summary>Coverage requirements: {f'{unmet} not met' if unmet else 'all met'}</summary>"
+    return f'<details class="coverage"{" open" if unmet else ""}>{summary}{table(columns, rows)}</details>'
+
+
+def params(values: Mapping[str, Any]) -> str:
+    """Render the run's parameters, collapsed."""
+    if not values:
+        return ""
+    rows = [[key, as_text(value)] for key, value in values.items()]
+    html = table([Column("parameter"), Column("value", "words mono")], rows)
+    return f'<section id="parameters"><details><summary>Parameters (params.json)</summary>{html}</details></section>'

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from linearizability.report import headline
-from linearizability.report.headline import NO_FAULT_YET, counted, split_reason
+from linearizability.report.headline import NO_FAULT_YET, counts_sentence, split_reason
 
 
 def title(record: Mapping[str, Any]) -> str:
@@ -24,7 +24,7 @@ def statements(record: Mapping[str, Any]) -> list[str]:
         faults = f"The time of the violation is not known. Faults in this run: {fired}." if fired else NO_FAULT_YET
     if ", during: " in lost:  # it names the faults itself
         faults = ""
-    return list(filter(None, [lost or reason, counted(record.get("violations", {})), faults]))
+    return list(filter(None, [lost or reason, counts_sentence(record.get("violations", {})), faults]))
 
 
 def details(record: Mapping[str, Any]) -> str:

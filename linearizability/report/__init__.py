@@ -17,7 +17,7 @@ from typing import Any
 from linearizability.history import History
 from linearizability.model import Model
 from linearizability.report import page
-from linearizability.report.contradiction import as_text
+from linearizability.report.contradiction import contradiction_lines
 from linearizability.report.formatting import clock_of
 from linearizability.report.html_document import write_atomically
 from linearizability.verdict import Result
@@ -37,4 +37,4 @@ def write_report(
 
 def contradiction_text(model: Model[Any], history: History, result: Result) -> list[str]:
     """Return the lines that draw the contradicting operations in a terminal; [] if there are none."""
-    return as_text(page.rows_of(model, result), clock_of(history))
+    return contradiction_lines(page.rows_of(model, result), clock_of(history))

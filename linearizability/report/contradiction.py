@@ -12,16 +12,17 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import repeat
 from math import ceil, floor, log10
+from typing import NamedTuple
 
-from linearizability.report.fault_intervals import Strip
 from linearizability.report.formatting import NANOSECONDS, Clock, columns, escaped, shortened, visible, wrapped
 from linearizability.report.outcome_symbols import DisplayOutcome
 
-ROWS_MAX = 12
+MAX_ROWS = 12
 """Longer contradictions are truncated. One that the checker could minimize has at most four rows."""
 
-PADDING_SHARE = 0.03
+PADDING_FRACTION = 0.03
 """Padding on both sides of the time window, as a fraction of its length."""
 
 
@@ -29,28 +30,33 @@ PADDING_SHARE = 0.03
 class Row:
     """One operation of a contradiction. Rows are listed by call time, in ticks of the page's clock.
 
-    ``index``     the operation's index in the history
-    ``name``      the caller, such as ``client 3``; ``who`` is the longer label
-    ``asked``     the request, and the response too if ``answered`` is empty
-    ``end``       when it had certainly taken effect; None if it may do so at any later time
-    ``gave_up``   when the client timed out, if that was recorded
-    ``note``      an optional detail, such as its transaction
+    ``name`` is the caller, such as ``client 3``, and ``heading`` the row's heading. ``request`` includes the response
+    if ``response`` is empty.
     """
 
-    index: int
+    index: int  # in the history
     name: str
-    who: str
-    asked: str
-    answered: str
+    heading: str
+    request: str
+    response: str
     call: int
-    end: int | None
-    ending: DisplayOutcome
-    gave_up: int | None = None
-    note: str = ""
+    end: int | None  # when it had certainly taken effect; None if it may do so at any later time
+    outcome: DisplayOutcome
+    timeout_at: int | None = None  # if the client timed out and the time was recorded
+    note: str = ""  # a detail such as its transaction
 
 
-@dataclass(frozen=True, slots=True)
-class Precedence:
+class Strip(NamedTuple):
+    """A labeled interval above the rows, for a fault or a leader."""
+
+    color: str
+    label: str
+    start: int
+    end: int
+    is_shade: bool  # whether it shades the rows beneath
+
+
+class Precedence(NamedTuple):
     """``before`` had ended ``gap`` ticks before ``after`` was called. Both are positions in the list of rows."""
 
     before: int
@@ -76,8 +82,8 @@ def precedences(rows: Sequence[Row]) -> list[Precedence]:
 def window_of(rows: Sequence[Row]) -> tuple[int, int]:
     """Return the time range to draw: all operations, with padding."""
     start = min(row.call for row in rows)
-    end = max(max(row.call, row.end or 0, row.gave_up or 0) for row in rows)
-    padding = max(int((end - start) * PADDING_SHARE), 1)
+    end = max(max(row.call, row.end or 0, row.timeout_at or 0) for row in rows)
+    padding = max(int((end - start) * PADDING_FRACTION), 1)
     return max(start - padding, min(start, 0)), end + padding  # not before the clock began
 
 
@@ -87,14 +93,14 @@ TEXT_WIDTH = 60
 MIN_BAR_PERCENT = 1.0
 """Minimum width of a bar on narrow screens, in percent of the axis."""
 
-OPEN_ENDED = "may happen at any later time"
+OPEN_ENDED = "may take effect at any later time"
 
 
 class Contradiction:
-    """The first ``ROWS_MAX`` of at least one row, with their time window and real-time order."""
+    """The first ``MAX_ROWS`` of at least one row, with their time window and real-time order."""
 
     def __init__(self, rows: Sequence[Row], clock: Clock = NANOSECONDS) -> None:
-        self.rows = rows[:ROWS_MAX]
+        self.rows = rows[:MAX_ROWS]
         self.omitted = len(rows) - len(self.rows)
         self.clock = clock
         self.start, self.until = window_of(self.rows)
@@ -102,14 +108,14 @@ class Contradiction:
         self.order = precedences(self.rows)
         self.overlap_note = ""
         if not self.order and len(rows) > 1 and not self.omitted:  # with rows omitted, the order is not fully known
-            self.overlap_note = f"at the same time, and not {'both' if len(rows) == 2 else 'all'} true"
+            self.overlap_note = "concurrent, but no order is valid"
 
     def instant(self, at: int) -> str:
         return self.clock.instant(at, self.decimals)
 
-    def ending_time(self, row: Row) -> str:
+    def format_end(self, row: Row) -> str:
         """Format the time at which an operation ended, with its duration."""
-        return "open" if row.end is None else f"{self.instant(row.end)} ({self.clock.duration(row.end - row.call)})"
+        return "no end" if row.end is None else f"{self.instant(row.end)} ({self.clock.duration(row.end - row.call)})"
 
     def svg(self, strips: Sequence[Strip] = ()) -> str:
         """Render one bar per operation, with arrows for real-time order and ``strips`` for faults and leaders."""
@@ -120,34 +126,34 @@ class Contradiction:
         items = []
         for position, row in enumerate(self.rows):
             gaps = [
-                f"asked {self.clock.duration(step.gap)} after #{self.rows[step.before].index} had ended"
+                f"called {self.clock.duration(step.gap)} after #{self.rows[step.before].index} returned"
                 for step in self.order
                 if step.after == position
             ]
-            until = f"; {OPEN_ENDED}" if row.end is None else f" to {self.ending_time(row)}"
+            until = f"; {OPEN_ENDED}" if row.end is None else f" to {self.format_end(row)}"
             items.append(
-                f'<li class="{row.ending.value}">'
-                + _paragraphs("who", row.who)
-                + _paragraphs("asked", row.asked)
-                + _paragraphs("answered", row.answered and f"→ {row.answered}", row.note)
+                f'<li class="{row.outcome.value}">'
+                + _paragraphs("label", row.heading)
+                + _paragraphs("request", row.request)
+                + _paragraphs("response", row.response and f"→ {row.response}", row.note)
                 + _paragraphs("gap", *gaps)
-                + self._narrow_bar(row.call, row.end, "bar open" if row.end is None else "bar")
+                + self._narrow_bar(row.call, row.end, 'class="bar open"' if row.end is None else 'class="bar"')
                 + _paragraphs("time", self.instant(row.call) + until)
                 + "</li>"
             )
         if self.overlap_note:
             items.append(f"<li>{_paragraphs('gap', self.overlap_note)}</li>")
         for strip in strips:
-            bar = self._narrow_bar(strip.start, strip.end, strip.slot_class)
-            items.append(f'<li class="strip">{_paragraphs("time", strip.words)}{bar}</li>')
+            bar = self._narrow_bar(strip.start, strip.end, f'style="fill:{strip.color}"')
+            items.append(f'<li class="strip">{_paragraphs("time", strip.label)}{bar}</li>')
         return f'<ul class="core-list">{"".join(items)}</ul>'
 
-    def _narrow_bar(self, start: int, end: int | None, css_class: str) -> str:
+    def _narrow_bar(self, start: int, end: int | None, attributes: str) -> str:
         span = self.until - self.start
         left = max(start - self.start, 0) * 100 / span
         right = 100.0 if end is None else min(end - self.start, span) * 100 / span
         width = max(right - left, MIN_BAR_PERCENT)
-        bar = f'<rect x="{min(left, 100 - width):.2f}" y="0" width="{width:.2f}" height="10" class="{css_class}"/>'
+        bar = f'<rect x="{min(left, 100 - width):.2f}" y="0" width="{width:.2f}" height="10" {attributes}/>'
         return f'<svg viewBox="0 0 100 10" preserveAspectRatio="none" aria-hidden="true">{bar}</svg>'
 
     def text_lines(self) -> list[str]:
@@ -167,19 +173,19 @@ class Contradiction:
             left, right = column(row.call), TEXT_WIDTH - 1 if row.end is None else column(row.end)
             bar = "|" if left == right else "|" + "=" * (right - left - 1) + (">" if row.end is None else "|")
             bars.append(name.ljust(margin) + " " * left + bar)
-            details += [f"{name}, {self.instant(row.call)} to {self.ending_time(row)}", f"    {visible(row.asked)}"]
-            details += [f"    {visible(text)}" for text in (row.answered and f"→ {row.answered}", row.note) if text]
+            details += [f"{name}, {self.instant(row.call)} to {self.format_end(row)}", f"    {visible(row.request)}"]
+            details += [f"    {visible(text)}" for text in (row.response and f"→ {row.response}", row.note) if text]
         for step in self.order:
             before, after = self.rows[step.before].index, self.rows[step.after].index
-            details.append(f"#{before} had ended {self.clock.duration(step.gap)} before #{after} was asked.")
+            details.append(f"#{before} returned {self.clock.duration(step.gap)} before #{after} was called.")
         if self.overlap_note:
-            details.append("All of them overlap in time.")
+            details.append("All of these operations are concurrent.")
         if self.omitted:
             details.append(f"... and {self.omitted} more operations.")
         return [*bars, "", *details]
 
 
-def as_text(rows: Sequence[Row], clock: Clock = NANOSECONDS) -> list[str]:
+def contradiction_lines(rows: Sequence[Row], clock: Clock = NANOSECONDS) -> list[str]:
     """Render the rows for a terminal; return [] if there are none."""
     return Contradiction(rows, clock).text_lines() if rows else []
 
@@ -207,13 +213,13 @@ LABEL_COLUMNS = 56
 LABEL_LINES = 2
 """Lines for the request, and for the response. Longer text is truncated, and complete in the tooltip."""
 
-LINE = 18
-BAR = 20
-STRIP = 18
-CHAR = 7.2
+LINE_HEIGHT = 18
+BAR_HEIGHT = 20
+STRIP_HEIGHT = 18
+CHAR_WIDTH = 7.2
 """Width of one fixed-width character at the size of labels: 0.6 of 12 units, as in every common monospaced font."""
 
-SMALL_CHAR = 6.6
+SMALL_CHAR_WIDTH = 6.6
 """The width of a character in the smaller font used for times."""
 
 ARROW_SPACING = 19
@@ -222,7 +228,7 @@ ARROW_SPACING = 19
 MAX_LABELED_ARROWS = 10
 """With more arrows their labels would overlap, so only the plain text has them."""
 
-MIN_BAR = 3.0
+MIN_BAR_WIDTH = 3.0
 """The minimum width of a bar, so that very short operations stay visible."""
 
 EXPECTED_DECIMALS = 3
@@ -242,7 +248,7 @@ class _Drawing:
     def __init__(self, source: Contradiction, strips: Sequence[Strip]) -> None:
         self.source, self.strips = source, strips
         self.rows, self.clock, self.start, self.until = source.rows, source.clock, source.start, source.until
-        wider = max(source.decimals - EXPECTED_DECIMALS, 0) * SMALL_CHAR
+        wider = max(source.decimals - EXPECTED_DECIMALS, 0) * SMALL_CHAR_WIDTH
         self.margins = MARGIN_LEFT + wider, MARGIN_RIGHT + wider
         self.parts: list[str] = []
 
@@ -252,29 +258,30 @@ class _Drawing:
         share = (at - self.start) / (self.until - self.start)
         return PLOT_LEFT + left + inside * min(max(share, 0.0), 1.0)
 
-    def text(self, x: float, y: float, words: str, kind: str, anchor: str = "start") -> None:
-        self.parts.append(
-            f'<text x="{x:.1f}" y="{y:.1f}" class="{kind}" text-anchor="{anchor}">{escaped(words)}</text>'
-        )
+    def text(self, x: float, y: float, text: str, kind: str, anchor: str = "start") -> None:
+        self.parts.append(f'<text x="{x:.1f}" y="{y:.1f}" class="{kind}" text-anchor="{anchor}">{escaped(text)}</text>')
+
+    def line(self, x0: float, y0: float, x1: float, y1: float, css_class: str) -> None:
+        self.parts.append(f'<line x1="{x0:.1f}" y1="{y0:.1f}" x2="{x1:.1f}" y2="{y1:.1f}" class="{css_class}"/>')
 
     def svg(self) -> str:
-        top = 8 + STRIP * len(self.strips)
+        top = 8 + STRIP_HEIGHT * len(self.strips)
         labels = [self.label(row) for row in self.rows]
-        heights = [max(4, 1 + len(question) + len(answer)) * LINE + 26 for question, answer in labels]
+        heights = [max(4, len(label)) * LINE_HEIGHT + 26 for label in labels]
         tops = [top + 6 + sum(heights[:i]) for i in range(len(heights))]
         bottom = tops[-1] + heights[-1]
         height = bottom + 40
-        described = f"{len(self.rows)} operations that cannot all be true, drawn to time scale"
+        described = f"{len(self.rows)} conflicting operations, drawn to time scale"
         self.shades(top, bottom)
         self.axis(top, bottom)
         for position, strip in enumerate(self.strips):
-            self.strip(8 + STRIP * position, strip)
+            self.strip(8 + STRIP_HEIGHT * position, strip)
         middles = [y + heights[i] / 2 for i, y in enumerate(tops)]
         for y in tops[1:]:
-            self.parts.append(f'<line x1="0" y1="{y:.1f}" x2="{WIDTH}" y2="{y:.1f}" class="rule"/>')
+            self.line(0, y, WIDTH, y, "rule")
         self.arrows(middles)  # beneath the bars and the times: an arrow may have to pass them
         for i, row in enumerate(self.rows):
-            self.row(row, middles[i], *labels[i])
+            self.row(row, middles[i], labels[i])
         return (
             f'<svg class="core" viewBox="0 0 {WIDTH} {height:.0f}" role="img" aria-label="{escaped(described)}">'
             '<defs><marker id="head" viewBox="0 0 10 10" refX="9" refY="5" markerWidth="7" markerHeight="7" '
@@ -283,68 +290,55 @@ class _Drawing:
             '<line x1="0" y1="0" x2="0" y2="7" class="hatch"/></pattern></defs>' + "".join(self.parts) + "</svg>"
         )
 
-    def label(self, row: Row) -> tuple[list[str], list[str]]:
-        if not row.answered:
-            return wrapped(row.asked, LABEL_COLUMNS, 2 * LABEL_LINES), wrapped(row.note, LABEL_COLUMNS, 1)
-        question = wrapped(row.asked, LABEL_COLUMNS, LABEL_LINES)
-        answer = wrapped("→ " + row.answered, LABEL_COLUMNS, LABEL_LINES)
-        return question, answer + wrapped(row.note, LABEL_COLUMNS, 1)
+    def label(self, row: Row) -> list[tuple[str, str]]:
+        """Return the lines of text to the left of an operation's bar, each with its CSS class."""
+        request = wrapped(row.request, LABEL_COLUMNS, LABEL_LINES if row.response else 2 * LABEL_LINES)
+        response = wrapped(row.response and f"→ {row.response}", LABEL_COLUMNS, LABEL_LINES)
+        response += wrapped(row.note, LABEL_COLUMNS, 1)
+        return [(row.heading, "label"), *zip(request, repeat("request")), *zip(response, repeat("response"))]
 
-    def row(self, row: Row, middle: float, question: list[str], answer: list[str]) -> None:
-        lines = 1 + len(question) + len(answer)
-        y = middle - lines * LINE / 2 + 13
-        full = f"#{row.index} {row.name}: {row.asked}" + (f" → {row.answered}" if row.answered else "")
-        self.parts.append(
-            f'<g class="operation {row.ending.value}" id="core-{row.index}"><title>{escaped(full)}</title>'
-        )
-        self.text(0, y, row.who, "who")
-        for line in question:
-            y += LINE
-            self.text(0, y, line, "asked")
-        for line in answer:
-            y += LINE
-            self.text(0, y, line, "answered")
+    def row(self, row: Row, middle: float, label: list[tuple[str, str]]) -> None:
+        tip = f"#{row.index} {row.name}: {row.request}" + (f" → {row.response}" if row.response else "")
+        self.parts.append(f'<g class="operation {row.outcome}" id="core-{row.index}"><title>{escaped(tip)}</title>')
+        for number, (text, css_class) in enumerate(label):
+            self.text(0, middle + (number - len(label) / 2) * LINE_HEIGHT + 13, text, css_class)
         self.bar(row, middle)
         self.parts.append("</g>")
 
     def bar(self, row: Row, middle: float) -> None:
-        x0, y = self.x(row.call), middle - BAR / 2
+        x0, y = self.x(row.call), middle - BAR_HEIGHT / 2
         self.text(x0 - 7, middle + 4, self.source.instant(row.call), "time", "end")
         if row.end is None:
-            x1 = WIDTH - 22
-            gave_up = self.x(row.gave_up) if row.gave_up is not None else x1
+            x1, slope = WIDTH - 22, BAR_HEIGHT // 2 + 2
             self.parts.append(
-                f'<path d="M{x1} {y:.1f} H{x0:.1f} V{y + BAR:.1f} H{x1}" class="bar open"/>'
-                f'<path d="M{x1} {y - 2:.1f} l14 {BAR / 2 + 2:.1f} l-14 {BAR / 2 + 2:.1f}" class="bar open"/>'
+                f'<path d="M{x1} {y:.1f} H{x0:.1f} V{y + BAR_HEIGHT:.1f} H{x1}" class="bar open"/>'
+                f'<path d="M{x1} {y - 2:.1f} l14 {slope} l-14 {slope}" class="bar open"/>'
             )
-            if row.gave_up is not None:
-                self.parts.append(
-                    f'<line x1="{gave_up:.1f}" x2="{gave_up:.1f}" y1="{y:.1f}" y2="{y + BAR:.1f}" class="mark"/>'
-                )
+            if row.timeout_at is not None:
+                self.line(self.x(row.timeout_at), y, self.x(row.timeout_at), y + BAR_HEIGHT, "mark")
             self.text(x1, y - 6, OPEN_ENDED, "time over", "end")
             return
-        width = max(self.x(row.end) - x0, MIN_BAR)
-        self.parts.append(f'<rect x="{x0:.1f}" y="{y:.1f}" width="{width:.1f}" height="{BAR}" rx="2" class="bar"/>')
-        if row.ending is DisplayOutcome.FAIL:
-            self.parts.append(
-                f'<rect x="{x0:.1f}" y="{y:.1f}" width="{width:.1f}" height="{BAR}" rx="2" class="hatched"/>'
-            )
-        self.text(x0 + width + 7, middle + 4, self.source.ending_time(row), "time")
+        width = max(self.x(row.end) - x0, MIN_BAR_WIDTH)
+        rect = f'<rect x="{x0:.1f}" y="{y:.1f}" width="{width:.1f}" height="{BAR_HEIGHT}" rx="2"'
+        self.parts.append(f'{rect} class="bar"/>')
+        if row.outcome is DisplayOutcome.FAIL:
+            self.parts.append(f'{rect} class="hatched"/>')
+        self.text(x0 + width + 7, middle + 4, self.source.format_end(row), "time")
 
     def arrows(self, middles: list[float]) -> None:
         order = self.source.order
         if self.source.overlap_note:
             x = WIDTH - 10
-            first, last = middles[0] - BAR / 2, middles[-1] + BAR / 2
+            first, last = middles[0] - BAR_HEIGHT / 2, middles[-1] + BAR_HEIGHT / 2
             self.parts.append(f'<path d="M{x - 8} {first:.1f} H{x} V{last:.1f} H{x - 8}" class="arrow"/>')
             self.text(x - 8, (first + last) / 2, self.source.overlap_note, "gap", "end")
         leaving = dict.fromkeys(range(len(self.rows)), 0)
         for arrow in order:
             before, after = self.rows[arrow.before], self.rows[arrow.after]
             assert before.end is not None  # an operation without an end precedes nothing
-            bar_end = max(self.x(before.end), self.x(before.call) + MIN_BAR)
+            bar_end = max(self.x(before.end), self.x(before.call) + MIN_BAR_WIDTH)
             x0, x1 = bar_end - 1.5, self.x(after.call) + 1.5
-            y0, y1 = middles[arrow.before] + BAR / 2, middles[arrow.after] - BAR / 2
+            y0, y1 = middles[arrow.before] + BAR_HEIGHT / 2, middles[arrow.after] - BAR_HEIGHT / 2
             bend = y0 + 22 + ARROW_SPACING * leaving[arrow.before]
             leaving[arrow.before] += 1
             self.parts.append(
@@ -353,24 +347,23 @@ class _Drawing:
             )
             if len(order) > MAX_LABELED_ARROWS:
                 continue
-            words = f"{self.clock.duration(arrow.gap)} later"
-            needs = columns(words) * CHAR + 12
-            if x1 - x0 > needs:
-                self.text((x0 + x1) / 2, bend - 5, words, "gap", "middle")
-            elif max(x0, x1) + needs < WIDTH:
-                self.text(max(x0, x1) + 8, bend + 12, words, "gap")
+            text = f"{self.clock.duration(arrow.gap)} later"
+            text_width = columns(text) * CHAR_WIDTH + 12
+            if x1 - x0 > text_width:
+                self.text((x0 + x1) / 2, bend - 5, text, "gap", "middle")
+            elif max(x0, x1) + text_width < WIDTH:
+                self.text(max(x0, x1) + 8, bend + 12, text, "gap")
             else:
-                self.text(min(x0, x1) - 8, bend + 12, words, "gap", "end")
-
-    # Faults and leaders during that time, as strips above and shades behind.
+                self.text(min(x0, x1) - 8, bend + 12, text, "gap", "end")
 
     def strip(self, y: float, strip: Strip) -> None:
         x0, x1 = self.band(strip.start, strip.end)
+        size = f'width="{max(x1 - x0, MIN_BAR_WIDTH):.1f}" height="{STRIP_HEIGHT - 4}"'
         self.parts.append(
-            f'<g class="strip {strip.slot_class}"><title>{escaped(strip.words)}</title>'
-            f'<rect x="{x0:.1f}" y="{y + 3}" width="{max(x1 - x0, MIN_BAR):.1f}" height="{STRIP - 4}" rx="2"/></g>'
+            f'<g style="fill:{strip.color}"><title>{escaped(strip.label)}</title>'
+            f'<rect x="{x0:.1f}" y="{y + 3}" {size} rx="2"/></g>'
         )
-        self.text(PLOT_LEFT - 10, y + 14, shortened(strip.words, LABEL_COLUMNS), "strip-name", "end")
+        self.text(PLOT_LEFT - 10, y + 14, shortened(strip.label, LABEL_COLUMNS), "strip-name", "end")
 
     def shades(self, top: float, bottom: float) -> None:
         for strip in self.strips:
@@ -378,7 +371,7 @@ class _Drawing:
                 x0, x1 = self.band(strip.start, strip.end)
                 self.parts.append(
                     f'<rect x="{x0:.1f}" y="{top}" width="{max(x1 - x0, 1):.1f}" height="{bottom - top:.1f}" '
-                    f'class="shade {strip.slot_class}"/>'
+                    f'class="shade" style="fill:{strip.color}"/>'
                 )
 
     def band(self, start: int, end: int) -> tuple[float, float]:
@@ -388,10 +381,10 @@ class _Drawing:
         return x0, x1
 
     def axis(self, top: float, bottom: float) -> None:
-        self.parts.append(f'<line x1="{PLOT_LEFT}" y1="{bottom:.1f}" x2="{WIDTH}" y2="{bottom:.1f}" class="axis"/>')
+        self.line(PLOT_LEFT, bottom, WIDTH, bottom, "axis")
         instants, step = ticks_of(self.start, self.until, 5)
         for tick in instants:
             x = self.x(tick)
-            self.parts.append(f'<line x1="{x:.1f}" y1="{top}" x2="{x:.1f}" y2="{bottom + 5:.1f}" class="grid"/>')
+            self.line(x, top, x, bottom + 5, "grid")
             self.text(x, bottom + 20, self.clock.instant(tick, max(0, 9 - floor(log10(step)))), "tick", "middle")
         self.text(0, bottom + 20, self.clock.axis, "tick")

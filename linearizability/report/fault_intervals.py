@@ -13,7 +13,6 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any
 
-from linearizability.report.palette import family_slots, node_slots
 from linearizability.values import literal
 
 
@@ -28,14 +27,14 @@ class Fault:
     start: int
     end: int | None  # None: never ended in this history
 
-    def until(self, recording_end: int) -> int:
-        return recording_end if self.end is None else self.end
+    def end_or(self, history_end: int) -> int:
+        return history_end if self.end is None else self.end
 
     @property
-    def words(self) -> str:
+    def label(self) -> str:
         """A one-line description of the fault."""
-        done = self.description or " ".join([self.kind, ", ".join(self.nodes)]).strip()
-        return f"{self.family}: {done}"
+        action = self.description or " ".join([self.kind, ", ".join(self.nodes)]).strip()
+        return f"{self.family}: {action}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,19 +47,8 @@ class Leadership:
     end: int
 
     @property
-    def words(self) -> str:
+    def label(self) -> str:
         return f"leader: node {self.node}, term {self.term}"
-
-
-@dataclass(frozen=True, slots=True)
-class Strip:
-    """A labeled interval above the rows of a drawing. ``slot_class`` is its color, such as "fault-2"."""
-
-    slot_class: str
-    words: str
-    start: int
-    end: int
-    is_shade: bool  # whether it shades the rows beneath
 
 
 class FaultPairing:
@@ -70,55 +58,36 @@ class FaultPairing:
         self._open: dict[tuple[str, str, tuple[str, ...]], deque[tuple[int, str]]] = {}
         self._faults: list[Fault] = []
 
-    def take(self, at: int, family: str, value: Any) -> None:
+    def add(self, at: int, family: str, value: Any) -> None:
         """Add a record. An unrecognized value becomes an instant. Raise ``ValueError`` if its nodes are not a list."""
         fields: Mapping[str, Any] = value if isinstance(value, Mapping) else {}
         nodes = fields.get("nodes") or []
         if not isinstance(nodes, Sequence) or isinstance(nodes, str):
             raise ValueError(f"the nodes of fault {family} are not a list")
         key = (family, str(fields.get("kind") or family), tuple(str(node) for node in nodes))
-        words = str(fields.get("description") or "")
+        description = str(fields.get("description") or "")
         phase = fields.get("phase")
         if not fields and value is not None:
-            words = value if isinstance(value, str) else literal(value)
+            description = value if isinstance(value, str) else literal(value)
         if phase == "start":
-            self._open.setdefault(key, deque()).append((at, words))
+            self._open.setdefault(key, deque()).append((at, description))
         elif phase == "end" and self._open.get(key):
             start, started = self._open[key].popleft()
-            self._faults.append(Fault(*key, started or words, start, at))
+            self._faults.append(Fault(*key, started or description, start, at))
         else:
-            self._faults.append(Fault(*key, words, at, at))
+            self._faults.append(Fault(*key, description, at, at))
 
     def faults(self) -> tuple[Fault, ...]:
         """Return all faults, sorted by start."""
-        unclosed = [Fault(*key, words, at, None) for key, starts in self._open.items() for at, words in starts]
+        unclosed = [Fault(*key, text, at, None) for key, starts in self._open.items() for at, text in starts]
         return tuple(sorted([*self._faults, *unclosed], key=lambda fault: fault.start))
 
 
-def leaderships(seen: Iterable[tuple[int, str, int]], recording_end: int) -> tuple[Leadership, ...]:
+def leaderships(observations: Iterable[tuple[int, str, int]], history_end: int) -> tuple[Leadership, ...]:
     """Merge chronological observations ``(time, node, term)`` into intervals."""
     changes: list[tuple[int, str, int]] = []
-    for at, node, term in seen:
+    for at, node, term in observations:
         if not changes or changes[-1][1:] != (node, term):
             changes.append((at, node, term))
-    marks = [*changes, (recording_end, "", 0)]
+    marks = [*changes, (history_end, "", 0)]
     return tuple(Leadership(node, term, start, end) for (start, node, term), (end, _, _) in pairwise(marks))
-
-
-def strips(
-    faults: Sequence[Fault], leaders: Sequence[Leadership], window: tuple[int, int], recording_end: int
-) -> list[Strip]:
-    """Return the leaders and then the faults that overlap a time window."""
-    start, until = window
-    nodes = node_slots(leader.node for leader in leaders)
-    families = family_slots(fault.family for fault in faults)
-    found = [
-        Strip(f"node-{nodes[leader.node]}", leader.words, leader.start, leader.end, False)
-        for leader in leaders
-        if leader.start <= until and leader.end >= start
-    ]
-    for fault in faults:
-        end = fault.until(recording_end)
-        if fault.start <= until and end >= start:
-            found.append(Strip(f"fault-{families[fault.family]}", fault.words, fault.start, end, True))
-    return found

@@ -49,16 +49,16 @@ TITLES = {
 
 NO_FAULT_YET = "No fault had started yet."
 
-FAULTS_NAMED = 4
+MAX_FAULTS_LISTED = 4
 """The maximum number of faults listed in one sentence."""
 
-_QUOTED_OR_FULL_STOP = re.compile(r"""(?<!\w)'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|(?<!\.)(\. )(?=[A-Z])""")
+_QUOTED_OR_PERIOD = re.compile(r"""(?<!\w)'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|(?<!\.)(\. )(?=[A-Z])""")
 
 
 def term(anomaly: str, number: int = 1) -> str:
     """Return the standard term for ``number`` anomalies of a class, such as ``stale reads``."""
-    words = anomaly.replace("-", " ").replace("_", " ")
-    return TERMS.get(anomaly, (words, f"{words}s"))[number != 1]
+    name = anomaly.replace("-", " ").replace("_", " ")
+    return TERMS.get(anomaly, (name, f"{name}s"))[number != 1]
 
 
 def title(anomaly: str) -> str:
@@ -70,11 +70,11 @@ def split_reason(reason: str, anomaly: str | None) -> tuple[str, str]:
     """Split a reason into its first sentence, without the leading anomaly class, and the remaining details."""
     if anomaly and reason.startswith(f"{anomaly} in "):
         reason = reason.removeprefix(f"{anomaly} ")
-    stop = next((found for found in _QUOTED_OR_FULL_STOP.finditer(reason) if found[1]), None)
+    stop = next((found for found in _QUOTED_OR_PERIOD.finditer(reason) if found[1]), None)
     return (reason, "") if stop is None else (reason[: stop.start()], reason[stop.end() :])
 
 
-def counted(violations: Mapping[str, int]) -> str:
+def counts_sentence(violations: Mapping[str, int]) -> str:
     """Return a sentence with the violation counts by class, which are lower bounds; empty if there are none."""
     kinds = [f"{number:,} {term(anomaly, number)}" for anomaly, number in violations.items()]
     if len(kinds) > 1:
@@ -99,16 +99,16 @@ def faults_at(faults: Sequence[Fault], core: Sequence[Operation], origin: int = 
     started = [fault for fault in faults if fault.start <= last]
     if not started:
         return FaultContext([], NO_FAULT_YET)
-    during = (f for f in started if any(f.start <= end and f.until(last) >= begin for begin, end in spans))
-    active = list(dict.fromkeys(_named(fault) for fault in during))
+    during = (f for f in started if any(f.start <= end and f.end_or(last) >= begin for begin, end in spans))
+    active = list(dict.fromkeys(_describe(fault) for fault in during))
     if active:
-        more = f"; and {len(active) - FAULTS_NAMED} more" if len(active) > FAULTS_NAMED else ""
-        return FaultContext(active, f"Faults active at the violation: {'; '.join(active[:FAULTS_NAMED])}{more}.")
-    latest = max(started, key=lambda fault: fault.until(last))
+        more = f"; and {len(active) - MAX_FAULTS_LISTED} more" if len(active) > MAX_FAULTS_LISTED else ""
+        return FaultContext(active, f"Faults active at the violation: {'; '.join(active[:MAX_FAULTS_LISTED])}{more}.")
+    latest = max(started, key=lambda fault: fault.end_or(last))
     if any(fault.start == fault.end for fault in started):  # recorded without an end, so it may still have been active
-        return FaultContext([], f"Last fault event before the violation: {latest.words}.")
-    return FaultContext([], f"No fault was active at the violation. Last healed: {_named(latest)}.")
+        return FaultContext([], f"Last fault event before the violation: {latest.label}.")
+    return FaultContext([], f"No fault was active at the violation. Last healed: {_describe(latest)}.")
 
 
-def _named(fault: Fault) -> str:
-    return fault.description if fault.description and fault.start != fault.end else fault.words
+def _describe(fault: Fault) -> str:
+    return fault.description if fault.description and fault.start != fault.end else fault.label

@@ -4,8 +4,8 @@ Charts show the recorded requests and responses, in the same form for every mode
 the page stays loadable. If the first timestamp is far from zero, as with Unix time, times are relative to it.
 
 Each client has one *lane*. A client takes a new process number after each unknown outcome; as in Jepsen, process p
-belongs to client p modulo the number of clients. If that number is neither given nor inferable (``clients_of``), every
-process has a lane. Operations that represent an initial value have the last lane.
+belongs to client p modulo the number of clients. If that number is neither given nor inferable (``infer_clients``),
+every process has a lane. Operations that represent an initial value have the last lane.
 """
 
 from __future__ import annotations
@@ -14,42 +14,44 @@ import json
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from functools import cached_property
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
 from linearizability.history import UNKNOWN, History, Operation, Outcome, Process
 from linearizability.model import INITIAL
+from linearizability.report import palette
 from linearizability.report.fault_intervals import Fault, FaultPairing, Leadership, leaderships
 from linearizability.report.formatting import NANOSECONDS, NS_PER_S, clock_of, shortened, visible
 from linearizability.report.outcome_symbols import DisplayOutcome
 from linearizability.values import sorted_for_display
 
-WORDS = 120
+VALUE_COLUMNS = 120
 """Values are truncated to this many columns, so that a page of 100,000 operations stays loadable."""
 
-ENDS = 3
+LIST_END_ITEMS = 3
 """The number of items of a long list that are shown at either end."""
 
-FAR_FROM_ZERO = 10_000 * NS_PER_S
+MAX_ABSOLUTE_START = 10_000 * NS_PER_S
 """If the first timestamp is later than this, displayed times are relative to it."""
 
-KINDS_MAX = 60
+MAX_KINDS = 60
 """The maximum number of operation kinds on a page; the rarest are merged."""
 
 OTHER_KINDS = "other"
 
-ENDINGS = {
+DISPLAY_OUTCOMES = {
     Outcome.OK: DisplayOutcome.OK,
     Outcome.FAIL: DisplayOutcome.FAIL,
     Outcome.UNKNOWN: DisplayOutcome.UNKNOWN,
     Outcome.PENDING: DisplayOutcome.UNKNOWN,
 }
 
-NO_ANSWER = {
+NO_RESPONSE = {
     Outcome.OK: "reply not recorded",
     Outcome.FAIL: "not done",
     Outcome.UNKNOWN: "outcome unknown",
-    Outcome.PENDING: "still open when the recording ended",
+    Outcome.PENDING: "still pending at the end of the history",
 }
 
 
@@ -60,9 +62,9 @@ class HistoryView:
     group. ``clients`` is the number of clients, if known.
     """
 
-    group = "partition"
-    searched = "a value, a key, #operation"
-    endings: tuple[DisplayOutcome, ...] = (DisplayOutcome.OK, DisplayOutcome.FAIL, DisplayOutcome.UNKNOWN)
+    group_noun = "partition"
+    search_hint = "a value, a key, #operation"
+    outcomes: tuple[DisplayOutcome, ...] = (DisplayOutcome.OK, DisplayOutcome.FAIL, DisplayOutcome.UNKNOWN)
     first_kinds: tuple[str, ...] = ()  # listed in this order; all others follow by name
 
     def __init__(
@@ -78,39 +80,39 @@ class HistoryView:
         self.clock = clock_of(history)
         self.operations = sorted([*history.operations, *history.failed], key=lambda op: (op.call, op.index))
         instants = [record.time for record in (*history.faults, *history.observations)]
-        instants += [at for op in self.operations for at in (op.call, self.until(op)) if at is not None]
+        instants += [at for op in self.operations for at in (op.call, self.end_time(op)) if at is not None]
         self.start, self.end = min(instants, default=0), max(instants, default=0)
-        self.origin = self.start if self.clock is NANOSECONDS and self.start > FAR_FROM_ZERO else 0
+        self.origin = self.start if self.clock is NANOSECONDS and self.start > MAX_ABSOLUTE_START else 0
         self.lanes, self.lane_of = self._lanes(clients)
 
-    # --- the words of a system, for subclasses to replace -----------------------------------------------------------
+    # --- hooks for subclasses -----------------------------------------------------------------------------------------
 
     @property
-    def where(self) -> str:
+    def location_prefix(self) -> str:
         """A phrase that, followed by an index, locates an operation in the history file."""
         return f"In {self.name}: operation"
 
-    def asked(self, op: Operation) -> str:
+    def request_text(self, op: Operation) -> str:
         """Format the recorded request."""
         if isinstance(op.input, tuple) and len(op.input) == 2 and isinstance(op.input[0], str):
             f, value = op.input
             return display_text(f if value is None else f"{f} {format_value(value)}")
         return display_text(format_value(op.input))
 
-    def answered(self, op: Operation) -> str:
+    def response_text(self, op: Operation) -> str:
         """Format the recorded response, or the outcome if there is none."""
         if op.output is UNKNOWN or op.outcome is not Outcome.OK:
-            return NO_ANSWER[op.outcome]
+            return NO_RESPONSE[op.outcome]
         return display_text(format_value(op.output))
 
-    def ending(self, op: Operation) -> DisplayOutcome:
-        return ENDINGS[op.outcome]
+    def outcome(self, op: Operation) -> DisplayOutcome:
+        return DISPLAY_OUTCOMES[op.outcome]
 
-    def until(self, op: Operation) -> int | None:
+    def end_time(self, op: Operation) -> int | None:
         """Return when the client got its response or timed out; None if that was not recorded."""
         return op.ret
 
-    # --- what is the same for all -----------------------------------------------------------------------------------
+    # --- shared behavior ----------------------------------------------------------------------------------------------
 
     @property
     def name(self) -> str:
@@ -124,22 +126,18 @@ class HistoryView:
     @cached_property
     def kinds(self) -> list[str]:
         """The operation names, in a fixed order so that similar runs use the same colors."""
-        times = Counter(map(name_of, self.operations))
-        if len(times) <= KINDS_MAX:
-            return sorted(times, key=self._place)
-        most = {kind for kind, _ in times.most_common(KINDS_MAX - 1)} - {OTHER_KINDS}
-        return [*sorted(most, key=self._place), OTHER_KINDS]
+        counts = Counter(map(name_of, self.operations))
+        if len(counts) <= MAX_KINDS:
+            return sorted(counts, key=self._kind_order)
+        frequent = {kind for kind, _ in counts.most_common(MAX_KINDS - 1)} - {OTHER_KINDS}
+        return [*sorted(frequent, key=self._kind_order), OTHER_KINDS]
 
-    def _place(self, kind: str) -> tuple[int, str]:
+    def _kind_order(self, kind: str) -> tuple[int, str]:
         return self.first_kinds.index(kind) if kind in self.first_kinds else len(self.first_kinds), kind
 
     def kind(self, op: Operation) -> str:
         name = name_of(op)
-        return name if name in self._known_kinds else OTHER_KINDS
-
-    @cached_property
-    def _known_kinds(self) -> frozenset[str]:
-        return frozenset(self.kinds)
+        return name if name in self.kind_colors else OTHER_KINDS
 
     def _lanes(self, clients: int | None) -> tuple[tuple[str, ...], dict[Process, int]]:
         """Return the lane names and the lane of each process."""
@@ -148,16 +146,13 @@ class HistoryView:
         unknown = {op.process for op in self.operations if op.outcome in (Outcome.UNKNOWN, Outcome.PENDING)}
         numbers = [process for process in processes if isinstance(process, int)]
         if clients is None and len(numbers) == len(processes):
-            inferred = clients_of(numbers, unknown)
+            inferred = infer_clients(numbers, unknown)
             clients = inferred if inferred is not None and inferred < len(numbers) else None
         if clients is not None and len(numbers) == len(processes):
             names = tuple(f"client {lane}" for lane in range(clients))
             lane_of: dict[Process, int] = {process: process % clients for process in numbers}
         else:
-            ordered: list[Process] = [
-                *sorted(numbers),
-                *sorted(str(process) for process in processes if isinstance(process, str)),
-            ]
+            ordered: list[Process] = [*sorted(numbers), *sorted(name for name in processes if isinstance(name, str))]
             names = tuple(visible(f"process {process}") for process in ordered)
             lane_of = {process: lane for lane, process in enumerate(ordered)}
         if len(processes) < len(all_processes):
@@ -171,9 +166,9 @@ class HistoryView:
         pairing = FaultPairing()
         for record in self.history.faults:
             try:
-                pairing.take(self.ticks(record.time), record.f, record.value)
+                pairing.add(self.ticks(record.time), record.f, record.value)
             except ValueError:
-                pairing.take(self.ticks(record.time), record.f, format_value(record.value))
+                pairing.add(self.ticks(record.time), record.f, format_value(record.value))
         return pairing.faults()
 
     @cached_property
@@ -187,8 +182,20 @@ class HistoryView:
                 seen += [] if node is None else [(self.ticks(record.time), str(node), value["term"])]
         return leaderships(seen, self.ticks(self.end))
 
+    @cached_property
+    def kind_colors(self) -> dict[str, str]:
+        return dict(zip(self.kinds, palette.kind_colors(len(self.kinds)), strict=True))
 
-def clients_of(processes: Collection[int], unknown: Collection[Process]) -> int | None:
+    @cached_property
+    def family_colors(self) -> dict[str, str]:
+        return palette.family_colors(fault.family for fault in self.faults)
+
+    @cached_property
+    def node_colors(self) -> dict[str, str]:
+        return palette.node_colors(leader.node for leader in self.leaders)
+
+
+def infer_clients(processes: Collection[int], unknown: Collection[Process]) -> int | None:
     """Infer the smallest number of clients that explains the process numbers; None if there is none.
 
     With c clients, every process p >= c must follow a process p - c that is in ``unknown``: it had an unknown outcome.
@@ -206,34 +213,29 @@ def name_of(op: Operation) -> str:
     return given[0] if isinstance(given, tuple) and given and isinstance(given[0], str) else "operation"
 
 
-def display_text(words: str) -> str:
-    return visible(shortened(words, WORDS))
+def display_text(text: str) -> str:
+    return visible(shortened(text, VALUE_COLUMNS))
 
 
 def format_value(value: Any, depth: int = 4) -> str:
     """Format a value as JSON if possible, abbreviating long lists and strings."""
-    if value is None:
-        return "null"
-    if isinstance(value, bool):
-        return "true" if value else "false"
+    if value is None or isinstance(value, bool):
+        return json.dumps(value)
     if isinstance(value, int | float):
         return repr(value)
     if isinstance(value, str):
-        return json.dumps(value if len(value) <= WORDS else value[:WORDS], ensure_ascii=False)
+        return json.dumps(value[:VALUE_COLUMNS], ensure_ascii=False)
     if depth == 0:
         return "…"
     if isinstance(value, Mapping):
-        return (
-            "{"
-            + ", ".join(f"{format_value(k, 1)}: {format_value(v, depth - 1)}" for k, v in list(value.items())[:WORDS])
-            + "}"
-        )
+        items = islice(value.items(), VALUE_COLUMNS)
+        return "{" + ", ".join(f"{format_value(k, 1)}: {format_value(v, depth - 1)}" for k, v in items) + "}"
     if isinstance(value, set | frozenset):
         return format_value(sorted_for_display(value), depth)
     if isinstance(value, Sequence) and not isinstance(value, bytes):
-        if len(value) <= 2 * ENDS + 1:
+        if len(value) <= 2 * LIST_END_ITEMS + 1:
             return "[" + ", ".join(format_value(item, depth - 1) for item in value) + "]"
-        first = [format_value(item, depth - 1) for item in value[:ENDS]]
-        last = [format_value(item, depth - 1) for item in value[-ENDS:]]
-        return "[" + ", ".join([*first, f"… {len(value) - 2 * ENDS:,} more …", *last]) + "]"
+        first = [format_value(item, depth - 1) for item in value[:LIST_END_ITEMS]]
+        last = [format_value(item, depth - 1) for item in value[-LIST_END_ITEMS:]]
+        return "[" + ", ".join([*first, f"… {len(value) - 2 * LIST_END_ITEMS:,} more …", *last]) + "]"
     return repr(value)

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from linearizability.report.formatting import escaped
-from linearizability.report.palette import kind_slots
+from linearizability.report.palette import kind_colors
 
 LEFT, TOP, BOTTOM = 52, 24, 40
 """Margins around the plot area."""
@@ -57,7 +57,7 @@ def log_axis(values: Sequence[float], unit: str = "", multiples: Sequence[int] =
 
 def figure(title: str, lines: Sequence[Line], x_axis: Axis, y_axis: Axis) -> str:
     """Return an HTML figure as wide as a phone, in the page's colors, with a legend below."""
-    colors = [f"var(--kind-{slot})" for slot in kind_slots(len(lines))]
+    colors = kind_colors(len(lines))
     legend = "".join(
         f'<li><svg viewBox="0 0 12 12" class="dot" style="fill:{colors[number]}">{_marker(number, 6, 6)}</svg>'
         f"{escaped(line.name)}</li>"

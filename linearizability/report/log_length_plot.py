@@ -1,4 +1,4 @@
-"""Compute the report's step plot of a log's length over time.
+"""Computes the report's step plot of a log's length over time.
 
 Position p is written between ``earliest[p]`` and ``latest[p]`` (``linearizability.log.bounds``). At time t the log is
 *possibly* as long as the last p with earliest[p] <= t, and *certainly* as long as the last p with latest[p] <= t; the
@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import chain, pairwise
 from typing import Any, TypeAlias
 
 from linearizability.log.bounds import Bounds
@@ -23,23 +24,23 @@ from linearizability.log.claims import NO_BOUND, NO_POSITION, Append, Claims, Ob
 from linearizability.log.content import shown_messages
 from linearizability.report.formatting import shortened, visible
 
-LOGS_MAX = 24
+MAX_LOGS = 24
 """Maximum logs per page: those in the contradiction first, then the longest."""
 
-POINTS_MAX = 1_000_000
+MAX_POINTS = 1_000_000
 """Maximum positions and marks per page; logs that exceed it are skipped, except the first."""
 
-TOLD_MAX = 2_000_000
+MAX_READ_MESSAGES = 2_000_000
 """If reads return more messages than this, only the positions returned by appends are used."""
 
-BEYOND = 20
+MAX_EXTRA_POSITIONS = 20
 """Maximum positions drawn beyond the number of appends, for claims of a greater length."""
 
 NAME_COLUMNS = 60
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class LengthRead:
     """An operation that observed a length from ``least`` to ``most`` (None if unbounded)."""
 
     index: int
@@ -48,14 +49,14 @@ class Look:
 
 
 @dataclass(frozen=True, slots=True)
-class Stairs:
+class LogPlot:
     """The plot of one log. Entry p - 1 of ``earliest`` and ``latest`` bounds position p (None if unbounded).
     ``appends`` holds (operation index, position) for each append whose position is known."""
 
     name: str
     earliest: tuple[int | None, ...]
     latest: tuple[int | None, ...]
-    looks: tuple[Look, ...]
+    reads: tuple[LengthRead, ...]
     appends: tuple[tuple[int, int], ...]
 
     @property
@@ -68,35 +69,31 @@ class Stairs:
         both = zip(self.earliest, self.latest, strict=True)
         return any(early is not None and late is not None and early > late for early, late in both)
 
-    @property
-    def points(self) -> int:
-        return self.length + len(self.looks)
 
-
-def stairs_of(name: str, claims: Claims, core: Collection[int] | None = None) -> Stairs:
+def build_plot(name: str, claims: Claims, core: Collection[int] | None = None) -> LogPlot:
     """Build the plot of one log. The lines cross only where the operations with indices in ``core`` conflict, or, if
     ``core`` is None, wherever any operations do."""
     position_of = _positions(claims)
-    claimed = max([*position_of.values(), *(look.least for look in claims.observations)], default=0)
-    size = min(claimed, len(claims.appends) + BEYOND)
+    claimed = max([*position_of.values(), *(read.least for read in claims.observations)], default=0)
+    size = min(claimed, len(claims.appends) + MAX_EXTRA_POSITIONS)
     appends = [
         (append, position_of.get(append.message, NO_POSITION)) for append in claims.appends if append.op.index >= 0
     ]
     located = [(append, position) for append, position in appends if NO_POSITION < position <= size]
     present = [p.observation(position_of[p.message]) for p in claims.presences if p.message in position_of]
-    looks = sorted([*claims.observations, *present], key=lambda look: (look.op.call, look.op.index))
-    earliest, latest = _lines(size, located, looks)
+    reads = sorted([*claims.observations, *present], key=lambda read: (read.op.call, read.op.index))
+    earliest, latest = _lines(size, located, reads)
     if core is not None:
-        named = _lines(size, [a for a in located if a[0].op.index in core], [k for k in looks if k.op.index in core])
-        earliest, latest = _crossing_only_as(named, earliest, latest)
-    return Stairs(
+        of_core = _lines(size, [a for a in located if a[0].op.index in core], [k for k in reads if k.op.index in core])
+        earliest, latest = _limit_crossings(of_core, earliest, latest)
+    return LogPlot(
         name=name,
         earliest=tuple(None if at == -NO_BOUND else at for at in earliest),
         latest=tuple(None if at == NO_BOUND else at for at in latest),
-        looks=tuple(
-            Look(look.op.index, min(look.least, size), None if look.most >= NO_BOUND else look.most)
-            for look in looks
-            if look.least or look.most < NO_BOUND
+        reads=tuple(
+            LengthRead(read.op.index, min(read.least, size), None if read.most >= NO_BOUND else read.most)
+            for read in reads
+            if read.least or read.most < NO_BOUND
         ),
         appends=tuple((append.op.index, position) for append, position in located),
     )
@@ -106,7 +103,7 @@ _Lines: TypeAlias = tuple[Sequence[int], Sequence[int]]
 """The earliest and latest write time of each position; both are nondecreasing."""
 
 
-def _lines(size: int, appends: Sequence[tuple[Append, int]], looks: Sequence[Observation]) -> _Lines:
+def _lines(size: int, appends: Sequence[tuple[Append, int]], reads: Sequence[Observation]) -> _Lines:
     """Compute the lines for positions 1 to ``size`` from these operations."""
     bounds = Bounds(size)
     called: dict[int, int] = {}
@@ -116,83 +113,76 @@ def _lines(size: int, appends: Sequence[tuple[Append, int]], looks: Sequence[Obs
             bounds.written_by(position, append.op.ret)
     for position, call in called.items():
         bounds.written_after(position, call)
-    for look in looks:
-        if look.most < size:
-            bounds.written_after(look.most + 1, look.op.call)
-        if 0 < look.least <= size and look.op.ret is not None:
-            bounds.written_by(look.least, look.op.ret)
+    for read in reads:
+        bounds.observe(read)
     bounds.propagate()
     return bounds.earliest[1:], bounds.latest[1:]
 
 
-def _crossing_only_as(named: _Lines, earliest: Sequence[int], latest: Sequence[int]) -> _Lines:
-    """Make the lines meet where they cross and those of ``named`` do not. Pointwise minima and maxima keep them
+def _limit_crossings(of_core: _Lines, earliest: Sequence[int], latest: Sequence[int]) -> _Lines:
+    """Make the lines meet where they cross and those of ``of_core`` do not. Pointwise minima and maxima keep them
     nondecreasing."""
-    possible = [min(early, max(late, own)) for early, late, own in zip(earliest, latest, named[0], strict=True)]
-    certain = [max(late, min(early, own)) for early, late, own in zip(possible, latest, named[1], strict=True)]
+    possible = [min(early, max(late, own)) for early, late, own in zip(earliest, latest, of_core[0], strict=True)]
+    certain = [max(late, min(early, own)) for early, late, own in zip(possible, latest, of_core[1], strict=True)]
     return possible, certain
 
 
 def _positions(claims: Claims) -> dict[Hashable, int]:
     found: dict[Hashable, int] = {a.message: a.position for a in claims.appends if a.position != NO_POSITION}
-    if sum(len(look.shown) for look in claims.observations) > TOLD_MAX:
+    if sum(len(read.shown) for read in claims.observations) > MAX_READ_MESSAGES:
         return found
     for _, position, message in shown_messages(claims):
         found.setdefault(message, position)
     return found
 
 
-def chosen(logs: Mapping[str, Claims], core: Iterable[int]) -> list[Stairs]:
+def select_plots(logs: Mapping[str, Claims], core: Iterable[int]) -> list[LogPlot]:
     """Select the plots for a page: logs with operations in ``core`` first, then the longest. ``core`` holds the indices
     of the operations named by an invalid verdict."""
-    named = set(core)
+    core_indices = set(core)
 
-    def is_of_core(claims: Claims) -> bool:
-        return any(a.op.index in named for a in claims.appends) or any(k.op.index in named for k in claims.observations)
+    def is_in_core(claims: Claims) -> bool:
+        both: Iterable[Append | Observation] = chain(claims.appends, claims.observations)
+        return any(claim.op.index in core_indices for claim in both)
 
-    def weight(item: tuple[str, Claims]) -> tuple[bool, int, str]:
+    def priority(item: tuple[str, Claims]) -> tuple[bool, int, str]:
         name, claims = item
-        return (not is_of_core(claims), -len(claims.appends) - len(claims.observations), name)
+        return (not is_in_core(claims), -len(claims.appends) - len(claims.observations), name)
 
-    made: list[Stairs] = []
+    plots: list[LogPlot] = []
     points = 0
-    for name, claims in sorted(logs.items(), key=weight)[:LOGS_MAX]:
-        stairs = stairs_of(name, claims, named)
-        points += stairs.points
-        if not stairs.length or (made and points > POINTS_MAX):
-            continue
-        made.append(stairs)
-    return made
+    for name, claims in sorted(logs.items(), key=priority)[:MAX_LOGS]:
+        plot = build_plot(name, claims, core_indices)
+        points += plot.length + len(plot.reads)
+        if plot.length and (not plots or points <= MAX_POINTS):
+            plots.append(plot)
+    return plots
 
 
-def packed(
-    found: Sequence[Stairs], position_of: Mapping[int, int], ticks: Callable[[int], int]
+def encode_plots(
+    found: Sequence[LogPlot], position_of: Mapping[int, int], ticks: Callable[[int], int]
 ) -> list[dict[str, Any]]:
     """Encode plots for the page's scripts. ``position_of`` maps an operation's index to its position on the page.
 
-    ``earliest`` and ``latest`` are nondecreasing times, delta-encoded. The first ``free`` positions have no earliest
-    time, and those past the end of ``latest`` have no latest time. In ``most``, -1 means unbounded.
+    ``earliest`` and ``latest`` are nondecreasing times, delta-encoded. The first ``unbounded`` positions have no
+    earliest time, and those past the end of ``latest`` have no latest time. In ``most``, -1 means unbounded.
     """
     return [
         {
-            "name": visible(shortened(stairs.name, NAME_COLUMNS)),
-            "length": stairs.length,
-            "free": sum(at is None for at in stairs.earliest),
-            "earliest": _differences([ticks(at) for at in stairs.earliest if at is not None]),
-            "latest": _differences([ticks(at) for at in stairs.latest if at is not None]),
-            "looks": [position_of[look.index] for look in stairs.looks if look.index in position_of],
-            "least": [look.least for look in stairs.looks if look.index in position_of],
-            "most": [-1 if look.most is None else look.most for look in stairs.looks if look.index in position_of],
-            "appends": [position_of[index] for index, _ in stairs.appends if index in position_of],
-            "at": [position for index, position in stairs.appends if index in position_of],
+            "name": visible(shortened(plot.name, NAME_COLUMNS)),
+            "length": plot.length,
+            "unbounded": sum(at is None for at in plot.earliest),
+            "earliest": _deltas([ticks(at) for at in plot.earliest if at is not None]),
+            "latest": _deltas([ticks(at) for at in plot.latest if at is not None]),
+            "reads": [position_of[read.index] for read in plot.reads if read.index in position_of],
+            "least": [read.least for read in plot.reads if read.index in position_of],
+            "most": [-1 if read.most is None else read.most for read in plot.reads if read.index in position_of],
+            "appends": [position_of[index] for index, _ in plot.appends if index in position_of],
+            "positions": [position for index, position in plot.appends if index in position_of],
         }
-        for stairs in found
+        for plot in found
     ]
 
 
-def _differences(ascending: Sequence[int]) -> list[int]:
-    last, found = 0, []
-    for value in ascending:
-        found.append(value - last)
-        last = value
-    return found
+def _deltas(times: Sequence[int]) -> list[int]:
+    return [later - earlier for earlier, later in pairwise([0, *times])]

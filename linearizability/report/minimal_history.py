@@ -7,7 +7,7 @@ sources of its values, each of which is possible by itself.
 
 The candidates are the core alone; the core with the updates that mention its values; with the last few updates; and
 with all. Each is minimized by delta debugging, and the first that shows the same violation is returned. If none does
-within ``WORK_MAX``, the result is the entire prefix if that is short, and otherwise the core alone.
+within ``MAX_WORK``, the result is the entire prefix if that is short, and otherwise the core alone.
 
 Every result has been written as JSON Lines, parsed again and found invalid, because that format cannot express
 everything (such as ok without a recorded response). Limits count work, not time, so the result is deterministic.
@@ -33,16 +33,16 @@ from linearizability.model import INITIAL, Model
 from linearizability.report.history_view import name_of
 from linearizability.verdict import Result, Verdict
 
-CONFIGURATIONS = 20_000
+MAX_CONFIGURATIONS = 20_000
 """The search limit for each candidate: enough for any history that is small enough to show."""
 
-WORK_MAX = 20_000
+MAX_WORK = 20_000
 """The total budget of checked operations and visited configurations: about a second."""
 
 EXPLANATION_COST = 3
 """Explaining a violation without a class costs about this many times the check."""
 
-OPERATIONS_MAX = 200
+MAX_OPERATIONS = 200
 """The maximum length of a reproduction."""
 
 SOURCES_TRIED = 8
@@ -51,12 +51,12 @@ SOURCES_TRIED = 8
 LAST_TRIED = (*range(1, 13), 25, 50, 100)
 """Numbers of trailing updates to try. The first one must be valid in the initial state: an acquire, not a release."""
 
-ENDINGS = {Outcome.OK: "ok", Outcome.FAIL: "fail", Outcome.UNKNOWN: "info"}
+RECORD_TYPES = {Outcome.OK: "ok", Outcome.FAIL: "fail", Outcome.UNKNOWN: "info"}
 
 
 @dataclass(frozen=True, slots=True)
 class Reproduction:
-    """A small invalid history as JSON ``lines``, with the class (``shows``) and ``reason`` of its violation.
+    """A small invalid history as JSON ``lines``, with the class (``anomaly``) and ``reason`` of its violation.
 
     ``is_same`` is whether that is the original violation. If ``is_renumbered``, records have their old index in
     ``was``.
@@ -64,7 +64,7 @@ class Reproduction:
 
     lines: str
     operations: int
-    shows: str | None
+    anomaly: str | None
     is_renumbered: bool
     reason: str = ""
     is_same: bool = True
@@ -78,26 +78,26 @@ def reproduction(model: Model[Any], history: History, result: Result) -> Reprodu
     """Return a small history with the violation of ``result``; None if none is found or can be written."""
     core = {op.index for op in result.core}
     recorded = [op for op in history.operations if op.index in core]
-    if not recorded or len(recorded) > OPERATIONS_MAX:
+    if not recorded or len(recorded) > MAX_OPERATIONS:
         return None
     trials = _Trials(model, core, result.anomaly)
     alone: Reproduction | None = None
     with suppress(_NotJson):
-        alone = trials.of(recorded)
+        alone = trials.check(recorded)
         if alone is not None and alone.is_same:
             return alone
         end = max(max(op.call, op.ret or 0) for op in recorded)
         past = [op for op in history.operations if op.call <= end]
-        prefix = trials.of(past) if len(past) <= OPERATIONS_MAX else None
+        prefix = trials.check(past) if len(past) <= MAX_OPERATIONS else None
         updates = [op for op in past if op.index not in core and not trials.only_reads(op)]
         recent = (updates[-count:] for count in LAST_TRIED if count < len(updates))
         last, earlier = _sources(recorded, updates)
         trials.sources = {op.index for op in last}
         singly = ([op] for op in (*last[:SOURCES_TRIED], *earlier))
         for others in (*singly, last, *recent, updates):
-            if (made := _minimize(trials, sorted([*recorded, *others], key=by_call))) is not None:
-                return made
-        if prefix is not None and prefix.shows == result.anomaly:
+            if (candidate := _minimize(trials, sorted([*recorded, *others], key=by_call))) is not None:
+                return candidate
+        if prefix is not None and prefix.anomaly == result.anomaly:
             return replace(prefix, is_same=True)
     return alone
 
@@ -136,23 +136,23 @@ def _scalars(value: Any) -> Iterator[str | int | float]:
 def _minimize(trials: _Trials, kept: Sequence[Operation]) -> Reproduction | None:
     """Remove as many non-core operations as possible. Return None if the violation differs or too many remain."""
 
-    def shown(operations: Sequence[Operation]) -> Reproduction | None:
-        made = trials.of(operations)
-        return made if made is not None and made.is_same else None
+    def attempt(operations: Sequence[Operation]) -> Reproduction | None:
+        candidate = trials.check(operations)
+        return candidate if candidate is not None and candidate.is_same else None
 
-    best = shown(kept)
+    best = attempt(kept)
     size = (len(kept) + 1) // 2 if best is not None else 0
     while size:
         at = 0
         while at < len(kept) and len(kept) - size <= trials.left:  # the trial fits in the remaining budget
             rest = [op for n, op in enumerate(kept) if not at <= n < at + size or op.index in trials.core]
-            made = shown(rest) if len(rest) < len(kept) else None
-            if made is not None:
-                kept, best = rest, made
+            candidate = attempt(rest) if len(rest) < len(kept) else None
+            if candidate is not None:
+                kept, best = rest, candidate
             else:
                 at += size
         size = size // 2
-    return best if len(kept) <= OPERATIONS_MAX else None
+    return best if len(kept) <= MAX_OPERATIONS else None
 
 
 LONE_SURROGATE = re.compile("[\ud800-\udfff]")
@@ -160,14 +160,14 @@ LONE_SURROGATE = re.compile("[\ud800-\udfff]")
 
 
 class _Trials:
-    """Writes, parses and checks candidate histories, within ``WORK_MAX``."""
+    """Writes, parses and checks candidate histories, within ``MAX_WORK``."""
 
     def __init__(self, model: Model[Any], core: set[int], anomaly: str | None) -> None:
         self.model = model
         self.core = core
         self.anomaly = anomaly
         self.sources: set[int] = set()  # indices of the updates that supply the core's values
-        self.left = WORK_MAX
+        self.left = MAX_WORK
 
     def only_reads(self, op: Operation) -> bool:
         """Return whether the model considers the operation read-only."""
@@ -176,17 +176,17 @@ class _Trials:
         except Exception:  # the model may understand only the inputs that its partition makes
             return False
 
-    def of(self, operations: Sequence[Operation]) -> Reproduction | None:
+    def check(self, operations: Sequence[Operation]) -> Reproduction | None:
         """Return the operations as a reproduction if they are invalid, otherwise None. Raises ``_NotJson``."""
         if self.left < len(operations):
             return None
-        lines, is_renumbered = written(operations)
+        lines, is_renumbered = to_json_lines(operations)
         with TemporaryDirectory() as folder:
             path = Path(folder) / "history.jsonl"
             path.write_text(lines, encoding="utf-8")
             try:
-                again = jsonl.read(path).operations
-                result = self._checked(again, explain=True)
+                parsed = jsonl.read(path).operations
+                result = self._run(parsed, explain=True)
             except CheckError:
                 self.left -= len(operations)
                 return None
@@ -194,9 +194,9 @@ class _Trials:
             return None
         given = sorted((op for op in operations if op.outcome is not Outcome.FAIL), key=by_call)
         blamed = {op.index for op in result.core}
-        named = {old.index: new for new, old in zip(again, given, strict=True) if new.index in blamed}
+        named = {old.index: new for new, old in zip(parsed, given, strict=True) if new.index in blamed}
         is_same = result.anomaly == self.anomaly and (
-            self.anomaly is not None or self._is_conflict_in_core(named, again)
+            self.anomaly is not None or self._is_conflict_in_core(named, parsed)
         )
         return Reproduction(lines, len(operations), result.anomaly, is_renumbered, result.reason, is_same)
 
@@ -217,48 +217,48 @@ class _Trials:
         """Return whether ``held`` is possible if each other operation may or may not have taken effect."""
         relaxed = [op if op is held else replace(op, outcome=Outcome.UNKNOWN) for op in operations]
         try:
-            return self._checked(relaxed, explain=False).verdict is not Verdict.INVALID
+            return self._run(relaxed, explain=False).verdict is not Verdict.INVALID
         except Exception:  # the model does not support unknown outcomes
             return True
 
-    def _checked(self, operations: Sequence[Operation], *, explain: bool) -> Result:
-        result = check(self.model, operations, max_configurations=CONFIGURATIONS, max_bytes=None, explain=explain)
+    def _run(self, operations: Sequence[Operation], *, explain: bool) -> Result:
+        result = check(self.model, operations, max_configurations=MAX_CONFIGURATIONS, max_bytes=None, explain=explain)
         self.left -= len(operations) + sum(part.configurations for part in result.partitions)
         return result
 
 
-def written(operations: Sequence[Operation]) -> tuple[str, bool]:
+def to_json_lines(operations: Sequence[Operation]) -> tuple[str, bool]:
     """Return the operations as JSON Lines, and whether they were renumbered. Raises ``_NotJson``.
 
     Indices are kept unless they leave no room for the completion records, or are negative, as for initial values.
     """
     start = min(0, *(op.call for op in operations))
-    numbers = _numbers(operations)
+    numbers = _process_numbers(operations)
     events: list[tuple[tuple[int, int, int, int], Operation, str]] = []
     for op in operations:
         # At the same instant ends come before calls; but an operation that took no time ends after its own call.
         events.append(((op.call, 1, op.index, 0), op, "invoke"))
-        if op.ret is not None and op.outcome in ENDINGS:
+        if op.ret is not None and op.outcome in RECORD_TYPES:
             is_instant = op.ret == op.call
             key = (op.ret, 1, op.index, 1) if is_instant else (op.ret, 0, op.index, 1)
-            events.append((key, op, ENDINGS[op.outcome]))
+            events.append((key, op, RECORD_TYPES[op.outcome]))
     events.sort(key=lambda event: event[0])
 
     indices: list[int] = []
     for _, op, kind in events:
         indices.append(op.index if kind == "invoke" else (indices[-1] + 1))
-    keeps = indices[0] >= 0 and all(a < b for a, b in pairwise(indices))
+    keeps_indices = indices[0] >= 0 and all(a < b for a, b in pairwise(indices))
     lines = []
     for position, ((at, *_), op, kind) in enumerate(events):
         record = {
-            "index": indices[position] if keeps else position,
+            "index": indices[position] if keeps_indices else position,
             "time": at - start,
             "process": numbers[op.process],
             "type": kind,
             "f": name_of(op),
             "value": _value(op) if kind == "invoke" else _reply(op, kind),
         }
-        if not keeps and kind == "invoke":
+        if not keeps_indices and kind == "invoke":
             record["was"] = op.index
         try:
             line = json.dumps(record, ensure_ascii=False, allow_nan=False)
@@ -268,12 +268,12 @@ def written(operations: Sequence[Operation]) -> tuple[str, bool]:
         except (TypeError, ValueError) as error:
             raise _NotJson(str(error)) from error
         if not same and not isinstance(record["value"], tuple | list):
-            raise _NotJson("a value changes when it is written down")
+            raise _NotJson("a value changes when it is written as JSON")
         lines.append(line + "\n")
-    return "".join(lines), not keeps
+    return "".join(lines), not keeps_indices
 
 
-def _numbers(operations: Sequence[Operation]) -> dict[Process, int]:
+def _process_numbers(operations: Sequence[Operation]) -> dict[Process, int]:
     """Number the processes: integers keep their value, and named processes get the next ones."""
     processes = dict.fromkeys(op.process for op in operations)
     numbers: dict[Process, int] = {process: process for process in processes if isinstance(process, int)}
@@ -284,7 +284,7 @@ def _numbers(operations: Sequence[Operation]) -> dict[Process, int]:
 def _value(op: Operation) -> Any:
     given = op.input
     if not (isinstance(given, tuple) and len(given) == 2 and isinstance(given[0], str)):
-        raise _NotJson(f"the request {given!r} is no pair of a name and a value")
+        raise _NotJson(f"the request {given!r} is not a pair of a name and a value")
     return given[1]
 
 

@@ -42,18 +42,19 @@ _POINTS = {
 }
 
 
-def bar(ending: DisplayOutcome) -> str:
-    return f'<svg class="swatch" viewBox="0 0 22 13" aria-hidden="true">{_BARS[ending]}</svg>'
+def bar(outcome: DisplayOutcome) -> str:
+    """Return the legend symbol of an outcome in the lanes."""
+    return f'<svg class="swatch" viewBox="0 0 22 13" aria-hidden="true">{_BARS[outcome]}</svg>'
 
 
-def point(ending: DisplayOutcome) -> str:
-    return f'<svg class="dot" viewBox="0 0 11 11" aria-hidden="true">{_POINTS[ending]}</svg>'
+def point(outcome: DisplayOutcome) -> str:
+    """Return the legend symbol of an outcome in the latency plot."""
+    return f'<svg class="dot" viewBox="0 0 11 11" aria-hidden="true">{_POINTS[outcome]}</svg>'
 
 
-def swatch(slot_class: str) -> str:
-    """Return a swatch of a palette color, such as ``fault-2``, ``kind-4`` or ``node-0``."""
-    sample = f'<rect width="11" height="11" class="{slot_class}"/>'
-    return f'<svg class="dot" viewBox="0 0 11 11" aria-hidden="true">{sample}</svg>'
+def swatch(color: str) -> str:
+    """Return a small square of a CSS color."""
+    return f'<svg class="dot" aria-hidden="true"><rect width="11" height="11" style="fill:{color}"/></svg>'
 
 
 def line(width: float, dashes: str) -> str:

@@ -4,99 +4,91 @@ To load 100,000 operations quickly, the layout is columnar, times are delta-enco
 
     tick_ns           nanoseconds per tick; 0 if time counts a ``unit``, "line" or "record"
     start, end        times of the first and the last record
-    kinds, outcomes, chats, lanes, answers     the strings that the columns refer to
-    kind_slots        the color of each kind
+    kinds, outcomes, groups, lanes, responses  the strings that the columns refer to
+    kind_colors       the color of each kind
     operations        columns, by call time: index, process, lane, call (delta), dur (-1: never ended), kind, outcome,
-                      group (into chats; -1: none), asked, answer, and any that the caller adds
+                      group (into groups; -1: none), request, response, and any that the caller adds
     faults, leaders   intervals; the end of a fault that never ended is null
     core              positions of the contradicting operations
-    where             a phrase that, followed by an index, locates an operation in the history file
-    stairs            the length of each log over time; see ``log_length_plot``
+    location          a phrase that, followed by an index, locates an operation in the history file
+    logs              the length of each log over time; see ``log_length_plot``
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import asdict
 from typing import Any
 
 from linearizability.report import log_length_plot
 from linearizability.report.formatting import visible
 from linearizability.report.history_view import HistoryView
-from linearizability.report.log_length_plot import Stairs
+from linearizability.report.log_length_plot import LogPlot
 from linearizability.report.outcome_symbols import DisplayOutcome
-from linearizability.report.palette import family_slots, kind_slots, node_slots
 
 
 def pack(
-    recording: HistoryView,
+    view: HistoryView,
     core: Collection[int],
-    logs: Sequence[Stairs],
-    more: Mapping[str, Sequence[Any]] | None = None,
+    logs: Sequence[LogPlot],
+    extra_columns: Mapping[str, Sequence[Any]] | None = None,
 ) -> dict[str, Any]:
-    """Return the chart data. ``core`` holds the indices of the contradicting operations, and ``more`` extra columns."""
-    kind_number = {kind: number for number, kind in enumerate(recording.kinds)}
-    ending_number = {ending: number for number, ending in enumerate(DisplayOutcome)}
-    answers: dict[str, int] = {}  # numbered as they first occur
-    names = ("index", "process", "lane", "call", "dur", "kind", "outcome", "group", "asked", "answer")
+    """Return the chart data. ``core`` holds the indices of the contradicting operations."""
+    kind_number = {kind: number for number, kind in enumerate(view.kinds)}
+    outcome_number = {outcome: number for number, outcome in enumerate(DisplayOutcome)}
+    responses: dict[str, int] = {}  # numbered as they first occur
+    names = ("index", "process", "lane", "call", "dur", "kind", "outcome", "group", "request", "response")
     rows: list[tuple[Any, ...]] = []
-    last = recording.origin
-    for op in recording.operations:
-        until = recording.until(op)
+    last = view.origin
+    for op in view.operations:
+        end = view.end_time(op)
         rows.append(
             (
                 op.index,
                 op.process,
-                recording.lane_of[op.process],
+                view.lane_of[op.process],
                 op.call - last,
-                -1 if until is None else until - op.call,
-                kind_number[recording.kind(op)],
-                ending_number[recording.ending(op)],
-                recording.group_of.get(op.index, -1),
-                recording.asked(op),
-                answers.setdefault(recording.answered(op), len(answers)),
+                -1 if end is None else end - op.call,
+                kind_number[view.kind(op)],
+                outcome_number[view.outcome(op)],
+                view.group_of.get(op.index, -1),
+                view.request_text(op),
+                responses.setdefault(view.response_text(op), len(responses)),
             )
         )
         last = op.call
     columns = zip(*rows, strict=True) if rows else [()] * len(names)
-    position_of = {op.index: position for position, op in enumerate(recording.operations)}
-    families = family_slots(fault.family for fault in recording.faults)
-    nodes = node_slots(leader.node for leader in recording.leaders)
+    position_of = {op.index: position for position, op in enumerate(view.operations)}
     return {
-        "tick_ns": recording.clock.tick_ns,
-        "unit": recording.clock.unit,
-        "start": recording.ticks(recording.start),
-        "end": recording.ticks(recording.end),
-        "kinds": [visible(kind) for kind in recording.kinds],
-        "kind_slots": kind_slots(len(recording.kinds)),
-        "outcomes": [ending.value for ending in DisplayOutcome],
-        "chats": list(recording.groups),
-        "lanes": list(recording.lanes),
-        "answers": list(answers),
+        "tick_ns": view.clock.tick_ns,
+        "unit": view.clock.unit,
+        "start": view.ticks(view.start),
+        "end": view.ticks(view.end),
+        "kinds": [visible(kind) for kind in view.kinds],
+        "kind_colors": list(view.kind_colors.values()),
+        "outcomes": [*DisplayOutcome],
+        "groups": list(view.groups),
+        "lanes": list(view.lanes),
+        "responses": list(responses),
         "operations": {name: list(column) for name, column in zip(names, columns, strict=True)}
-        | {name: list(values) for name, values in (more or {}).items()},
+        | {name: list(values) for name, values in (extra_columns or {}).items()},
         "faults": [
             {
                 "family": visible(fault.family),
-                "slot": families[fault.family],
+                "color": view.family_colors[fault.family],
                 "kind": visible(fault.kind),
-                "nodes": [visible(node) for node in fault.nodes],
-                "words": visible(fault.description),
+                "nodes": visible(", ".join(fault.nodes)),
+                "description": visible(fault.description),
                 "start": fault.start,
                 "end": fault.end,
             }
-            for fault in recording.faults
+            for fault in view.faults
         ],
         "leaders": [
-            {
-                "node": visible(leader.node),
-                "slot": nodes[leader.node],
-                "term": leader.term,
-                "start": leader.start,
-                "end": leader.end,
-            }
-            for leader in recording.leaders
+            asdict(leader) | {"node": visible(leader.node), "color": view.node_colors[leader.node]}
+            for leader in view.leaders
         ],
         "core": [position_of[index] for index in core],
-        "where": recording.where,
-        "stairs": log_length_plot.packed(logs, position_of, recording.ticks),
+        "location": view.location_prefix,
+        "logs": log_length_plot.encode_plots(logs, position_of, view.ticks),
     }

@@ -107,7 +107,7 @@ def test_text_output(run: Run, tmp_path: Path) -> None:
         "    write 2",
         "#6 process 0, 0.000000006 s to 0.000000007 s (1 ns)",
         "    read 1",
-        "#2 had ended 3 ns before #6 was asked.",
+        "#2 returned 3 ns before #6 was called.",
     ]
 
 
@@ -329,7 +329,7 @@ def test_following_ends_at_the_mark(run_entry_point: Callable[..., Any], tmp_pat
     page = tmp_path / "report.html"
     code, reported, message = run_entry_point(path, "--model", "register", "--follow", "--json", "--out", page)
     assert (code, json.loads(reported)["followed_to"]) == (0, "end-of-run")
-    assert "Valid: one order of the operations explains every reply." in page.read_text()
+    assert "Valid: the history is linearizable." in page.read_text()
     assert message.startswith(f"following {path}")
     assert "followed up to the end-of-run mark" in message
 

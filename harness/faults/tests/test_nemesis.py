@@ -23,8 +23,8 @@ from harness.faults.registry import FAMILIES
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.randomness import substream
 from harness.recorder import Recorder
-from harness.run.params import DEFAULT_FAULTS, OPTIONAL_FAULTS, SYSTEM_FAULTS, RunParams
-from linearizability.report.palette import FAMILY_SLOTS, family_slots
+from harness.run.params import DEFAULT_FAULTS, OPTIONAL_FAULTS, RunParams
+from linearizability.report.palette import family_colors
 
 NOWHERE = ("127.0.0.1", 1)
 
@@ -273,10 +273,6 @@ def test_victim_sets_have_the_size_of_their_kind(nodes: int) -> None:
             assert count < nodes
 
 
-def test_every_family_has_a_color_of_its_own_in_every_report() -> None:
+def test_every_family_has_a_color_of_its_own() -> None:
     assert FAMILIES.keys() == {*DEFAULT_FAULTS, *OPTIONAL_FAULTS}
-    assert set(DEFAULT_FAULTS) <= FAMILY_SLOTS.keys()
-    assert len(set(FAMILY_SLOTS.values())) == len(FAMILY_SLOTS)
-    of_systems = {*SYSTEM_FAULTS, *OPTIONAL_FAULTS}
-    assert len(set(family_slots(of_systems).values())) == len(of_systems)
-    assert all(family_slots([family])[family] == family_slots(of_systems)[family] for family in of_systems)
+    assert len(set(family_colors(FAMILIES).values())) == len(FAMILIES)

@@ -61,9 +61,9 @@ class History:
 
 
 def everything(folder: Path, verdict: str, text: str = "hello") -> Path:
-    """A run with an operation of each ending, a fault that never ends, a leader, and a read that misses a message.
+    """A run with an operation of each outcome, a fault that never ends, a leader, and a read that misses a message.
 
-    ``text`` stands wherever a client, a node or the harness can put words."""
+    ``text`` appears in every field that a client, a node or the harness controls."""
     history = History()
     created = {"type": "chat_created", "chat_id": GENERAL, "as_of": 1}
     history.call(1, 2, 0, "create_user", {"username": text, "txn_id": text}, {"type": "user_created", "user_id": ALICE})

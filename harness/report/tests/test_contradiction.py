@@ -47,7 +47,7 @@ def test_the_same_as_plain_text(tmp_path: Path) -> None:
     assert lines[1].startswith("#3 client 0")
     assert lines[2].startswith("#6 client 1")
     assert lines[1].index("|") < lines[2].index("|")
-    assert "#3 had ended 747 ms before #6 was asked." in lines
+    assert "#3 returned 747 ms before #6 was called." in lines
     assert lines[-1] == REASON
 
 
@@ -59,7 +59,7 @@ def test_an_unknown_operation_is_open_and_precedes_nothing(tmp_path: Path) -> No
     text = write_report(history.write(tmp_path, verdict="invalid", core=[unknown, read])).read_text()
     assert 'class="bar open"' in text
     assert 'class="mark"' in text, "where its client gave up"
-    assert "had ended" not in contradiction_text(tmp_path)
+    assert " returned " not in contradiction_text(tmp_path)
 
 
 def test_nothing_is_drawn_without_a_core(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""Reading a run folder: operations, lanes, faults and leaders; and what is refused, by file and line."""
+"""Reading a run folder: operations, lanes, faults and leaders; and errors with file and line."""
 
 from __future__ import annotations
 
@@ -24,19 +24,19 @@ def test_outcomes_and_latencies(tmp_path: Path) -> None:
     history.add(90, 0, "info", "leave", {"request": request, "error": "timeout"})
     history.add(95, 2, "invoke", "join", request)
     run = read_run(history.write(tmp_path))
-    endings = [
+    outcomes = [
         DisplayOutcome.OK,
         DisplayOutcome.REJECTED,
         DisplayOutcome.FAIL,
         DisplayOutcome.UNKNOWN,
         DisplayOutcome.UNKNOWN,
     ]
-    assert [run.ending(op) for op in run.operations] == endings
-    assert [run.until(op) for op in run.operations] == [14 * MS, 21 * MS, 31 * MS, 90 * MS, None]
-    assert [run.answered(op) for op in run.operations[2:]] == [
+    assert [run.outcome(op) for op in run.operations] == outcomes
+    assert [run.end_time(op) for op in run.operations] == [14 * MS, 21 * MS, 31 * MS, 90 * MS, None]
+    assert [run.response_text(op) for op in run.operations[2:]] == [
         "not done: no-leader, election",
         "outcome unknown: timeout",
-        "outcome unknown: no answer before the history ends",
+        "outcome unknown: no response before the end of the history",
     ]
 
 
@@ -84,7 +84,7 @@ def test_faults_are_paired_by_family_kind_and_nodes(tmp_path: Path) -> None:
         ("partition", ("2",), 40, None),
         ("partition", ("2",), 50, 50),
     ]
-    assert run.faults[1].until(run.end) == 60 * MS
+    assert run.faults[1].end_or(run.end) == 60 * MS
 
 
 def test_leaders_hold_until_the_next_other_one(tmp_path: Path) -> None:
@@ -99,7 +99,7 @@ def test_leaders_hold_until_the_next_other_one(tmp_path: Path) -> None:
     ]
 
 
-def test_a_damaged_history_is_refused_with_its_line(tmp_path: Path) -> None:
+def test_a_corrupt_history_is_rejected_with_its_line(tmp_path: Path) -> None:
     history = History()
     history.add(1, 0, "invoke", "send", {})
     folder = history.write(tmp_path)
@@ -124,7 +124,7 @@ def test_a_damaged_history_is_refused_with_its_line(tmp_path: Path) -> None:
         ("[]", "Input should be an object"),
     ],
 )
-def test_a_damaged_verdict_is_refused_with_its_key(tmp_path: Path, content: str | None, says: str) -> None:
+def test_a_corrupt_verdict_is_rejected_with_its_key(tmp_path: Path, content: str | None, says: str) -> None:
     history = History()
     history.send(1, 2, 0, "x", 1)
     folder = history.write(tmp_path)

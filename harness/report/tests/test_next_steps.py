@@ -1,4 +1,4 @@
-"""From a violation to its cause: commands to copy, the nodes' logs, and what tells two operations apart."""
+"""Tests the next steps after a violation: commands to copy, log search and transaction notes."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_the_next_run_has_the_seed_and_the_options_of_this_one(tmp_path: Path, n
     assert found["trace"] == "telegraft model trace kept/latest"
 
 
-def test_steps_that_were_recorded_are_checked_at_once(tmp_path: Path) -> None:
+def test_recorded_traces_are_validated_without_a_new_run(tmp_path: Path) -> None:
     violation(tmp_path)
     (tmp_path / "params.json").write_text(json.dumps({"clients": 2, "trace": True}))
     found = commands(write_report(tmp_path).read_text())
@@ -58,7 +58,7 @@ def test_steps_that_were_recorded_are_checked_at_once(tmp_path: Path) -> None:
     assert found["trace"] == f"telegraft model trace {RUN_DIR}"
 
 
-def test_a_command_that_records_no_steps_is_not_given_the_option(tmp_path: Path) -> None:
+def test_a_command_without_tracing_is_not_given_the_option(tmp_path: Path) -> None:
     assert not {"again", "trace"} & set(commands(violation(tmp_path, replay="telegraft harness day --seed 7")))
 
 
@@ -97,11 +97,11 @@ def test_logs_without_the_time_are_named_with_what_to_look_for(log: str, tmp_pat
     (tmp_path / "nodes" / "2").mkdir(parents=True)
     page = violation(tmp_path, logs={"1.log": log, "2.log": log})
     assert "logs" not in commands(page)
-    steps = page[page.index("Where to look next") : page.index('<section id="operations"')]
+    steps = page[page.index("Next steps") : page.index('<section id="operations"')]
     assert f"<code>{RUN_DIR}/nodes</code>" in steps
     assert "12:00:00 UTC" in steps
     assert "sends “x” to" in steps
-    assert "answered by node 2: <code>2.log</code>, and its own files in <code>2/</code>" in steps
+    assert "answered by node 2: <code>2.log</code>, and its data in <code>2/</code>" in steps
 
 
 def test_recordings_without_the_time_of_day_open(tmp_path: Path) -> None:
@@ -125,12 +125,12 @@ def test_the_time_of_day_may_be_set_during_a_run() -> None:
         (3 * 10**9, "2026-01-01T12:00:00"),
         (3 * 10**9, None),
     ):
-        clock.note(time_ns, utc)
+        clock.add(time_ns, utc)
     assert len(clock.steps) == 2
     assert [clock.at(n * 10**9) for n in (1, 3)] == ["2026-01-01T12:00:01.000000Z", "2026-01-01T11:00:03.000000Z"]
 
 
-def test_a_duplicate_is_told_by_its_transaction(tmp_path: Path) -> None:
+def test_a_duplicate_is_identified_by_its_transaction(tmp_path: Path) -> None:
     history = History()
     sent = history.send(1, 2, 0, "hello", 2)
     request = {"actor": ALICE, "chat": GENERAL, "after": 1, "limit": 9}

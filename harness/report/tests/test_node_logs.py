@@ -1,4 +1,4 @@
-"""The nodes' logs beside a contradiction: the right lines in the right column, and no more than a reader can take."""
+"""Tests the selection and layout of the log lines around a contradiction."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 from harness.cluster import log_timestamps
 from harness.cluster.log_timestamps import Growth
 from harness.report import ReportError, write_report
-from harness.report.node_logs import COLUMNS, LINES, lines_of
+from harness.report.node_logs import MAX_COLUMNS, MAX_LINES, read_lines
 from harness.report.tests.fixtures import MS, History
 from linearizability.report.tests.fixtures import HOSTILE, checked
 
@@ -45,17 +45,17 @@ def cells(page: str) -> list[str]:
     return [" ".join(["|"] * (kind == "colspan") + words) for kind, words in plain]
 
 
-def test_lines_stand_by_node_between_what_happened_elsewhere(tmp_path: Path) -> None:
+def test_lines_are_grouped_by_node_between_events(tmp_path: Path) -> None:
     first = [(3_000, "long before"), (16_000, "lost the others"), (22_500, "follows 2"), (30_000, "long after")]
     second = [(16_500, '{"ts": "12:00", "msg": "leads", "term": 2}'), (20_002, "took 7 ms"), (20_004, "took 12 ms")]
     assert cells(run_with(tmp_path, {1: first, 2: second})) == [
         "| partition: partition of [1]",
         "lost the others",
         "leads term=2",
-        "| #1 send is asked #1 send has ended #3 read is asked",
+        "| #1 send is called #1 send ends #3 read is called",
         "",
-        "took 7 ms and 1 like it",
-        "| #3 read has ended healed: partition: partition of [1]",
+        "took 7 ms and 1 similar",
+        "| #3 read ends healed: partition: partition of [1]",
         "follows 2",
         "",
     ]
@@ -71,12 +71,12 @@ def test_a_line_stays_text(tmp_path: Path, text: str) -> None:
 @pytest.mark.long
 def test_the_rarest_lines_are_kept_and_long_ones_are_cut(tmp_path: Path) -> None:
     words = [f"{chr(97 + i)}{chr(97 + j)}" for i in range(10) for j in range(10)]
-    frequent = [(19_000 + n, f"{word} {'y' * 2 * COLUMNS}") for n, word in enumerate(words * 2)]
+    frequent = [(19_000 + n, f"{word} {'y' * 2 * MAX_COLUMNS}") for n, word in enumerate(words * 2)]
     page = run_with(tmp_path, {1: [(15_500, "elected"), *frequent]})
     lines = [cell for cell in cells(page) if not cell.startswith("|") and cell]
     assert lines[0].startswith("elected ")
-    assert page.count("…</p>") + page.count("… <i>") == LINES - 1
-    assert f"{2 * (len(words) - LINES + 1)} more lines of frequent kinds are left out" in page
+    assert page.count("…</p>") + page.count("… <i>") == MAX_LINES - 1
+    assert f"{2 * (len(words) - MAX_LINES + 1)} frequent lines are omitted" in page
     assert len(page[page.index('<section id="node-logs"') : page.index('<section id="next-steps"')]) < 10_000
 
 
@@ -96,7 +96,7 @@ def test_a_line_that_was_seen_in_two_parts_belongs_to_its_beginning(tmp_path: Pa
     path.write_bytes(b"one\ntwo\nthree\n")
     growth = Growth([10, 20, 30], [4, 6, 14])
     found = {
-        span: [(line.at, line.text) for line in lines_of(path, growth, span)] for span in ((0, 9), (0, 25), (20, 30))
+        span: [(line.at, line.text) for line in read_lines(path, growth, span)] for span in ((0, 9), (0, 25), (20, 30))
     }
     assert found == {(0, 9): [], (0, 25): [(10, "one"), (20, "tw")], (20, 30): [(30, "three")]}
 

@@ -38,16 +38,19 @@ def test_the_verdict_needs_no_script_and_everything_is_counted(tmp_path: Path, v
     assert list(accumulate(data["operations"]["call"])) == [op.call for op in run.operations]
 
 
-def test_replies_that_can_be_explained_are_not_blamed(tmp_path):
+def test_a_linearizable_history_is_not_blamed_for_another_violation(tmp_path):
     folder = everything(tmp_path, "invalid")
     found = json.loads((folder / "verdict.json").read_text())
     found |= {"class": "not-deterministic", "history_verdict": "valid", "core": []}
     (folder / "verdict.json").write_text(json.dumps(found))
     text = write_report(folder).read_text()
-    assert "<span>Violation: replica divergence. The program is not deterministic. The replies alone can be" in text
+    assert (
+        "<span>Violation: replica divergence. The program is not deterministic. The client history is linearizable."
+        in text
+    )
 
 
-def test_the_same_input_gives_the_same_bytes_wherever_it_lies(tmp_path: Path) -> None:
+def test_the_same_input_gives_the_same_bytes_in_any_folder(tmp_path: Path) -> None:
     folder = everything(tmp_path / "run", "invalid")
     first = write_report(folder).read_bytes()
     shutil.copytree(folder, tmp_path / "copy")
@@ -72,9 +75,9 @@ def test_a_read_of_messages_that_all_agree_upon_is_one_run(tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize("text", HOSTILE)
-def test_hostile_texts_stay_texts(tmp_path: Path, text: str) -> None:
+def test_untrusted_text_cannot_add_markup(tmp_path: Path, text: str) -> None:
     page = write_report(everything(tmp_path / "hostile", "invalid", text)).read_text()
-    assert data_of(page)["operations"]["asked"][2].count("sends “") == 1
+    assert data_of(page)["operations"]["request"][2].count("sends “") == 1
     # Whatever the words, the elements are those of a page with harmless ones; only lines of text may be more or fewer.
     harmless = write_report(everything(tmp_path / "harmless", "invalid", "words")).read_text()
     assert elements(checked(page)) == elements(checked(harmless))
@@ -97,35 +100,33 @@ def test_only_what_the_verdict_names_is_drawn_as_a_contradiction(tmp_path: Path,
     history.write(tmp_path, verdict=verdict, core=[second, stale])
     page = write_report(tmp_path).read_text()
     data = data_of(page)
-    crossed = [
-        certain(stairs, at) > possible(stairs, at) for stairs in data["stairs"] for at in range(0, 10 * MS, MS // 10)
-    ]
+    crossed = [certain(plot, at) > possible(plot, at) for plot in data["logs"] for at in range(0, 10 * MS, MS // 10)]
     assert any(crossed) == (verdict == "invalid")
     assert bool(data["core"]) == (verdict == "invalid")
     assert ("contradiction" in page[page.index("<body>") : page.index('id="run-data"')]) == (verdict == "invalid")
 
 
-def certain(stairs: dict[str, Any], at: int) -> int:
-    return sum(instant <= at for instant in accumulate(stairs["latest"]))
+def certain(plot: dict[str, Any], at: int) -> int:
+    return sum(instant <= at for instant in accumulate(plot["latest"]))
 
 
-def possible(stairs: dict[str, Any], at: int) -> int:
-    return int(stairs["free"]) + sum(instant <= at for instant in accumulate(stairs["earliest"]))
+def possible(plot: dict[str, Any], at: int) -> int:
+    return int(plot["unbounded"]) + sum(instant <= at for instant in accumulate(plot["earliest"]))
 
 
 def test_a_verdict_of_another_run_is_noticed(tmp_path: Path) -> None:
     history = History()
     history.send(1, 2, 0, "x", 1)
     history.write(tmp_path, operations={"send": {"ok": 2, "fail": 0, "unknown": 0}})
-    assert "The counts in verdict.json are not those of history.jsonl" in write_report(tmp_path).read_text()
+    assert "The counts in verdict.json differ from those of history.jsonl" in write_report(tmp_path).read_text()
 
 
-@pytest.mark.parametrize(("verdict", "told"), [("unknown", True), ("valid", False)])
-def test_a_busy_machine_is_told_where_it_may_be_the_cause(tmp_path: Path, verdict: str, told: bool) -> None:
+@pytest.mark.parametrize(("verdict", "expected"), [("unknown", True), ("valid", False)])
+def test_a_busy_machine_is_reported_where_it_may_be_the_cause(tmp_path: Path, verdict: str, expected: bool) -> None:
     history = History()
     history.send(1, 2, 0, "x", 1)
     history.write(tmp_path, verdict=verdict, machine={"busy": "the machine was busy: load 9", "load": 9.0})
-    assert ("The machine was busy: load 9" in write_report(tmp_path).read_text()) is told
+    assert ("The machine was busy: load 9" in write_report(tmp_path).read_text()) is expected
 
 
 def test_an_unclosed_fault_lasts_until_the_end(tmp_path: Path) -> None:
@@ -148,19 +149,19 @@ def test_unknown_operations_are_open_in_the_data(tmp_path: Path) -> None:
     assert columns["dur"] == [8 * MS, -1]
     assert columns["lane"] == [0, 0]
     assert [data["outcomes"][outcome] for outcome in columns["outcome"]] == ["unknown", "unknown"]
-    assert [data["answers"][answer] for answer in columns["answer"]] == [
+    assert [data["responses"][answer] for answer in columns["response"]] == [
         "outcome unknown: timeout, no answer within 8 ms",
-        "outcome unknown: no answer before the history ends",
+        "outcome unknown: no response before the end of the history",
     ]
 
 
-def test_what_a_run_failed_to_see_is_unfolded(tmp_path: Path) -> None:
+def test_unmet_coverage_requirements_are_expanded(tmp_path: Path) -> None:
     rows = [
         {"name": "leader changes", "required": 1, "observed": 0, "ok": False},
         {"name": "faults that fired", "required": 1, "observed": 3, "ok": True},
     ]
     page = write_report(History().write(tmp_path, verdict="unknown", sanity=rows)).read_text()
-    assert '<details class="sanity" open>' in page
+    assert '<details class="coverage" open>' in page
     assert "✗ too few" in page
 
 
@@ -168,8 +169,8 @@ def test_histories_of_other_systems_are_shown_as_they_are(tmp_path: Path) -> Non
     history = History()
     history.call(1, 2, 0, "cas", {"from": 1, "to": 2}, {"type": "swapped", "value": 2})
     data = data_of(write_report(history.write(tmp_path)).read_text())
-    assert data["operations"]["asked"] == ['cas {"from": 1, "to": 2}']
-    assert data["answers"] == ['{"type": "swapped", "value": 2}']
+    assert data["operations"]["request"] == ['cas {"from": 1, "to": 2}']
+    assert data["responses"] == ['{"type": "swapped", "value": 2}']
 
 
 def test_a_report_that_cannot_be_written_says_so(tmp_path: Path) -> None:
@@ -198,7 +199,7 @@ def test_names_stand_for_ids_in_the_reason(tmp_path: Path) -> None:
 
 
 def test_the_script_draws_the_quantile_lines_of_the_key() -> None:
-    drawn = re.findall(r"\{ share: ([\d.]+), width: ([\d.]+), dash: \[([\d, ]*)\] \}", asset("plots.js"))
+    drawn = re.findall(r"\{ fraction: ([\d.]+), width: ([\d.]+), dash: \[([\d, ]*)\] \}", asset("plots.js"))
     assert [(float(width), dash.replace(",", "") or "none") for _, width, dash in drawn] == [
         (width, dashes) for _, width, dashes in QUANTILE_LINES
     ]

@@ -79,7 +79,7 @@ def test_earlier_logs_are_found_at_any_distance() -> None:
     for n in range(300):
         logs.append(Entries(logs[-1], n))
     for length in (0, 1, 2, 63, 64, 65, 299, 300):
-        assert logs[300].prefix_through(length) is logs[length]
+        assert logs[300].up_to(length) is logs[length]
         assert logs[300].window(length + 1, 5) == [*range(length, min(300, length + 5))]
     again = EMPTY
     for n in range(300):

@@ -12,22 +12,38 @@ const byId = (id) => document.getElementById(id);
 
 // --- colors come from the stylesheet, so that canvases match the page in light mode, dark mode and print ---
 
-let colors = {};
+let colors = {}, hatches = new Map();
 
 function readColors() {
   const style = getComputedStyle(document.documentElement);
   const get = (name) => style.getPropertyValue(`--${name}`).trim();
-  const palette = (name) => Array.from({ length: 8 }, (_, i) => get(`${name}-${i}`));
+  const resolve = (color) => color.replace(/var\(--([\w-]+)\)/, (_, name) => get(name));
   colors = {
     ink: get("ink"), soft: get("soft"), faint: get("faint"), line: get("line"), strong: get("line-strong"),
     paper: get("paper"), card: get("card"), arrow: get("arrow"), focus: get("focus"), shade: Number(get("shade")),
-    outcome: [get("ok"), get("rejected"), get("fail"), get("unknown")],
-    fault: palette("fault"), node: palette("node"), kind: palette("kind"),
+    outcome: data.outcomes.map(get), kind: data.kind_colors.map(resolve),
   };
+  for (const interval of [...data.faults, ...data.leaders]) interval.fill = resolve(interval.color);
   hatches = new Map();
 }
 
-let hatches = new Map();
+// Start a new path of straight lines. Each argument is one polyline: [x0, y0, x1, y1, ...].
+function path(ctx, ...polylines) {
+  ctx.beginPath();
+  for (const points of polylines) {
+    ctx.moveTo(points[0], points[1]);
+    for (let n = 2; n < points.length; n += 2) ctx.lineTo(points[n], points[n + 1]);
+  }
+}
+
+function strokeLines(ctx, color, width, ...polylines) {
+  ctx.strokeStyle = color;
+  ctx.lineWidth = width;
+  path(ctx, ...polylines);
+  ctx.stroke();
+}
+
+const crisp = (at) => Math.round(at) + 0.5; // the middle of a pixel, where a thin line is not blurred
 
 // Patterns that distinguish outcomes without color: rejected is dotted, fail is hatched, unknown is striped.
 function fillFor(ctx, which) {
@@ -38,15 +54,12 @@ function fillFor(ctx, which) {
     const t = tile.getContext("2d");
     t.fillStyle = which === REJECTED ? colors.card : colors.outcome[which];
     t.fillRect(0, 0, 6, 6);
-    t.strokeStyle = t.fillStyle = which === REJECTED ? colors.outcome[REJECTED] : colors.card;
-    t.lineWidth = 1.4;
     if (which === REJECTED) {
+      t.fillStyle = colors.outcome[REJECTED];
       t.fillRect(0, 0, 3, 3);
       t.fillRect(3, 3, 3, 3);
     } else {
-      t.beginPath();
-      if (which === FAIL) { t.moveTo(-1, 7); t.lineTo(7, -1); } else { t.moveTo(3, 0); t.lineTo(3, 6); }
-      t.stroke();
+      strokeLines(t, colors.card, 1.4, which === FAIL ? [-1, 7, 7, -1] : [3, 0, 3, 6]);
     }
     hatches.set(which, ctx.createPattern(tile, "repeat"));
   }
@@ -55,12 +68,13 @@ function fillFor(ctx, which) {
 
 // --- charts ---
 
-// tall() in pixels; paint(chart) draws the ground on chart.ctx, marks(chart) what lies above it on chart.front;
-// hit(chart, x, y) -> {operation, others} or {words: [...]} or null
+// Register a chart. Its parts are: measure() returns its height in pixels; paint(chart) draws the background on
+// chart.ctx; mark(ctx, i, color, isFlagged) highlights an operation; hit(chart, x, y) returns what is under the
+// pointer, as {operation, others}, {lines} or null.
 function addChart(id, parts) {
-  const canvas = byId(id), ground = document.createElement("canvas");
+  const canvas = byId(id), background = document.createElement("canvas");
   const chart = {
-    id, canvas, ground, ctx: ground.getContext("2d"), front: canvas.getContext("2d"), width: 0, height: 0,
+    id, canvas, background, ctx: background.getContext("2d"), foreground: canvas.getContext("2d"), width: 0, height: 0,
     x: xOf, time: timeAt, ...parts,
   };
   charts.push(chart);
@@ -72,22 +86,22 @@ let timeWidth = 600; // pixels of the time axis: the narrowest chart's, so that 
 function fit() {
   const scale = window.devicePixelRatio || 1;
   for (const chart of charts) {
-    chart.height = chart.tall();
+    chart.height = chart.measure();
     chart.canvas.style.height = `${chart.height}px`;
   }
   for (const chart of charts) {
     chart.width = chart.canvas.clientWidth;
-    chart.canvas.width = chart.ground.width = Math.round(chart.width * scale);
-    chart.canvas.height = chart.ground.height = Math.round(chart.height * scale);
+    chart.canvas.width = chart.background.width = Math.round(chart.width * scale);
+    chart.canvas.height = chart.background.height = Math.round(chart.height * scale);
     chart.scale = scale;
   }
   timeWidth = Math.max(Math.min(...charts.map((chart) => chart.width)) - GUTTER - RIGHT, 50);
 }
 
-let waiting = false, groundOld = true;
+let waiting = false, isStale = true;
 
 function repaint() {
-  groundOld = true;
+  isStale = true;
   repaintMarks();
 }
 
@@ -99,19 +113,18 @@ function repaintMarks() {
 
 function paintNow() {
   waiting = false;
-  placeView();
+  updateAxisRange();
   for (const chart of charts) {
     if (!chart.width) continue;
-    if (groundOld) {
+    if (isStale) {
       clear(chart.ctx, chart);
       chart.paint(chart);
     }
-    clear(chart.front, chart);
-    chart.front.drawImage(chart.ground, 0, 0, chart.width, chart.height);
-    chart.marks?.(chart);
-    paintSelection(chart.front, chart);
+    clear(chart.foreground, chart);
+    chart.foreground.drawImage(chart.background, 0, 0, chart.width, chart.height);
+    clipped(chart.foreground, chart.height, () => paintMarks(chart.foreground, chart));
   }
-  groundOld = false;
+  isStale = false;
 }
 
 function clear(ctx, chart) {
@@ -122,57 +135,69 @@ function clear(ctx, chart) {
   ctx.globalAlpha = 1;
 }
 
-let seen = { from: 0, span: 1 }; // the view on the axis; see placed()
+let axisRange = { from: 0, span: 1 }; // the view on the axis; see toAxis()
 
-function placeView() {
-  const from = placed(view.from);
-  seen = { from, span: placed(view.to) - from };
+function updateAxisRange() {
+  const from = toAxis(view.from);
+  axisRange = { from, span: toAxis(view.to) - from };
 }
 
-const xOf = (t) => GUTTER + ((placed(t) - seen.from) / seen.span) * timeWidth;
-const timeAt = (x) => unplaced(seen.from + ((x - GUTTER) / timeWidth) * seen.span);
+const xOf = (t) => GUTTER + ((toAxis(t) - axisRange.from) / axisRange.span) * timeWidth;
+const timeAt = (x) => fromAxis(axisRange.from + ((x - GUTTER) / timeWidth) * axisRange.span);
 const perPixel = (x) => (byOrder ? timeAt(x + 0.5) - timeAt(x - 0.5) : (view.to - view.from) / timeWidth); // time, at x
 
-function clipTime(ctx, height) {
+// Call draw() with the canvas clipped to the time axis, and restore its state afterwards.
+function clipped(ctx, height, draw) {
+  ctx.save();
   ctx.beginPath();
   ctx.rect(GUTTER, 0, timeWidth, height);
   ctx.clip();
-}
-
-// Fault bands, every other term, and a dotted line where the leader changes.
-function paintBands(ctx, top, bottom) {
-  ctx.save();
-  clipTime(ctx, bottom);
-  data.leaders.forEach((leader, position) => {
-    const x = xOf(leader.start);
-    if (position % 2) {
-      ctx.globalAlpha = 0.035;
-      ctx.fillStyle = colors.ink;
-      ctx.fillRect(x, top, xOf(leader.end) - x, bottom - top);
-    }
-  });
-  ctx.globalAlpha = colors.shade;
-  for (const fault of data.faults) {
-    const x0 = xOf(fault.start);
-    ctx.fillStyle = colors.fault[fault.slot];
-    ctx.fillRect(x0, top, Math.max(xOf(fault.end ?? runEnd) - x0, 1), bottom - top);
-  }
-  ctx.globalAlpha = 0.75;
-  ctx.strokeStyle = colors.soft;
-  ctx.setLineDash([2, 3]);
-  ctx.lineWidth = 1;
-  for (const leader of data.leaders) {
-    const x = Math.round(xOf(leader.start)) + 0.5;
-    ctx.beginPath();
-    ctx.moveTo(x, top);
-    ctx.lineTo(x, bottom);
-    ctx.stroke();
-  }
+  draw();
   ctx.restore();
 }
 
+// Paint a chart with a value axis. Each of the rules is a horizontal grid line: [y, label, color].
+function paintPlot({ ctx, height }, rules, draw) {
+  const bottom = height - AXIS;
+  paintBackdrop(ctx, bottom);
+  ctx.textAlign = "right";
+  ctx.fillStyle = colors.soft;
+  for (const [y, label, color] of rules) {
+    strokeLines(ctx, color, 1, [GUTTER, crisp(y), GUTTER + timeWidth, crisp(y)]);
+    ctx.fillText(label, GUTTER - 8, clamp(crisp(y), 7, bottom - 6));
+  }
+  ctx.textAlign = "left";
+  clipped(ctx, bottom, () => draw(ctx, bottom));
+  paintTimes(ctx, bottom);
+}
+
+// Paint fault bands, a shade for every other term, a dotted line where the leader changes, and the grid.
+function paintBackdrop(ctx, height) {
+  clipped(ctx, height, () => {
+    ctx.globalAlpha = 0.035;
+    ctx.fillStyle = colors.ink;
+    data.leaders.forEach(({ start, end }, n) => { if (n % 2) ctx.fillRect(xOf(start), 0, xOf(end) - xOf(start), height); });
+    paintFaults(ctx, xOf, height, colors.shade);
+    ctx.globalAlpha = 0.75;
+    ctx.setLineDash([2, 3]);
+    for (const leader of data.leaders) paintVertical(ctx, leader.start, height, colors.soft);
+  });
+  paintGrid(ctx, height);
+}
+
+function paintFaults(ctx, x, height, alpha) {
+  ctx.globalAlpha = alpha;
+  for (const fault of data.faults) {
+    ctx.fillStyle = fault.fill;
+    ctx.fillRect(x(fault.start), 0, Math.max(x(fault.end ?? runEnd) - x(fault.start), 1), height);
+  }
+  ctx.globalAlpha = 1;
+}
+
+const paintVertical = (ctx, t, height, color) => strokeLines(ctx, color, 1, [crisp(xOf(t)), 0, crisp(xOf(t)), height]);
+
 function timeTicks() {
-  if (byOrder) { // round times would crowd: whatever time it is at equal distances
+  if (byOrder) { // round times would cluster, so space the ticks evenly
     const count = Math.max(Math.floor(timeWidth / 130), 2);
     const ticks = Array.from({ length: count }, (_, n) => timeAt(GUTTER + ((n + 0.5) / count) * timeWidth));
     return { ticks, step: Math.max((view.to - view.from) / (20 * count), 1) };
@@ -183,16 +208,8 @@ function timeTicks() {
   return { ticks, step };
 }
 
-function paintGrid(ctx, top, bottom) {
-  ctx.strokeStyle = colors.line;
-  ctx.lineWidth = 1;
-  ctx.beginPath();
-  for (const tick of timeTicks().ticks) {
-    const x = Math.round(xOf(tick)) + 0.5;
-    ctx.moveTo(x, top);
-    ctx.lineTo(x, bottom);
-  }
-  ctx.stroke();
+function paintGrid(ctx, height) {
+  for (const tick of timeTicks().ticks) paintVertical(ctx, tick, height, colors.line);
 }
 
 const AXIS = 22; // height of the row of times
@@ -202,10 +219,10 @@ function paintTimes(ctx, top) {
   ctx.fillStyle = colors.soft;
   ctx.textAlign = "center";
   for (const tick of ticks) {
-    const words = instant(tick, step);
-    const half = ctx.measureText(words).width / 2;
-    const x = Math.min(Math.max(xOf(tick), GUTTER + half), GUTTER + timeWidth + RIGHT - half);
-    ctx.fillText(words, x, top + AXIS / 2 + 1);
+    const text = instant(tick, step);
+    const half = ctx.measureText(text).width / 2;
+    const x = clamp(xOf(tick), GUTTER + half, GUTTER + timeWidth + RIGHT - half);
+    ctx.fillText(text, x, top + AXIS / 2 + 1);
   }
   ctx.textAlign = "left";
 }
@@ -213,34 +230,27 @@ function paintTimes(ctx, top) {
 // The time range being selected with the pointer.
 const selection = { from: null, to: null };
 
-function paintSelection(ctx, { x, height }) {
+let pinned = -1, hovered = -1; // positions of operations; -1 if there is none
+
+// Paint the highlighted operations and the selection.
+function paintMarks(ctx, { x, height, mark }) {
+  if (mark) {
+    for (const i of framed) mark(ctx, i, colors.arrow, true);
+    if (hovered >= 0) mark(ctx, hovered, colors.soft, false);
+    if (pinned >= 0) mark(ctx, pinned, colors.ink, false);
+  }
   if (selection.from === null) return;
-  const x0 = x(Math.min(selection.from, selection.to)), x1 = x(Math.max(selection.from, selection.to));
-  ctx.save();
-  clipTime(ctx, height);
   ctx.fillStyle = colors.focus;
   ctx.globalAlpha = 0.16;
-  ctx.fillRect(x0, 0, x1 - x0, height);
-  ctx.restore();
+  ctx.fillRect(x(selection.from), 0, x(selection.to) - x(selection.from), height);
 }
 
 // Truncate text to a measured width.
-function fitted(ctx, words, width) {
-  if (ctx.measureText(words).width <= width) return words;
-  let low = 0, high = words.length;
-  while (low < high) {
-    const middle = (low + high + 1) >> 1;
-    if (ctx.measureText(`${words.slice(0, middle)}…`).width <= width) low = middle; else high = middle - 1;
-  }
-  return low > 1 ? `${words.slice(0, low)}…` : "";
+function truncated(ctx, text, width) {
+  if (ctx.measureText(text).width <= width) return text;
+  const low = bisect(text.length, (n) => ctx.measureText(`${text.slice(0, n + 1)}…`).width <= width);
+  return low > 1 ? `${text.slice(0, low)}…` : "";
 }
 
 // Return the first position in a list sorted by call time whose call is not before t.
-function firstFrom(list, t) {
-  let low = 0, high = list.length;
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if (call[list[middle]] < t) low = middle + 1; else high = middle;
-  }
-  return low;
-}
+const firstFrom = (list, t) => bisect(list.length, (n) => call[list[n]] < t);

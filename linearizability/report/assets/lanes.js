@@ -3,7 +3,7 @@
 // --- strips ---
 
 const STRIP = 18;
-const stripRows = []; // {name, blocks: [{start, end, color(), words, tip, open}]}
+const stripRows = []; // {name, blocks: [{start, end, source, text, tip, open}]}
 
 (function planStrips() {
   if (data.leaders.length) {
@@ -11,9 +11,9 @@ const stripRows = []; // {name, blocks: [{start, end, color(), words, tip, open}
       name: "leader",
       blocks: data.leaders.map((leader) => ({
         start: leader.start, end: leader.end, open: false,
-        color: () => colors.node[leader.slot],
-        words: `node ${leader.node} · term ${leader.term}`,
-        tip: [`Leader: node ${leader.node}, term ${leader.term}`, `seen from ${instant(leader.start)} to ${instant(leader.end)}`],
+        source: leader,
+        text: `node ${leader.node} · term ${leader.term}`,
+        tip: [`Leader: node ${leader.node}, term ${leader.term}`, `observed from ${instant(leader.start)} to ${instant(leader.end)}`],
       })),
     });
   }
@@ -26,45 +26,44 @@ const stripRows = []; // {name, blocks: [{start, end, color(), words, tip, open}
     const until = fault.end === null ? "never ended" : `until ${instant(fault.end)} (${duration(fault.end - fault.start)})`;
     row.push({
       start: fault.start, end: fault.end ?? Infinity, open: fault.end === null,
-      color: () => colors.fault[fault.slot],
-      words: fault.words || `${fault.kind} ${fault.nodes.join(", ")}`,
-      tip: [`${fault.family}: ${fault.words || fault.kind}`, `${fault.kind}, nodes ${fault.nodes.join(", ") || "–"}`, `from ${instant(fault.start)}, ${until}`],
+      source: fault,
+      text: fault.description || `${fault.kind} ${fault.nodes}`,
+      tip: [`${fault.family}: ${fault.description || fault.kind}`, `${fault.kind}, nodes ${fault.nodes || "–"}`, `from ${instant(fault.start)}, ${until}`],
     });
   }
   for (const [name, rows] of families) rows.forEach((blocks, n) => stripRows.push({ name: n ? "" : name, blocks }));
 })();
 
+function paintBlock(ctx, block, y) {
+  if (block.start > view.to || block.end < view.from) return;
+  const x0 = Math.max(xOf(block.start), GUTTER - 4), x1 = Math.min(xOf(Math.min(block.end, runEnd)), GUTTER + timeWidth);
+  const width = Math.max(x1 - x0, 2);
+  let fill = block.source.fill;
+  if (block.open) {
+    fill = ctx.createLinearGradient(x1 - 46, 0, x1, 0);
+    fill.addColorStop(0, block.source.fill);
+    fill.addColorStop(1, "transparent");
+  }
+  ctx.fillStyle = fill;
+  ctx.beginPath();
+  ctx.roundRect(x0 + 0.5, y + 1.5, Math.max(width - 1, 1.5), STRIP - 4, 2.5);
+  ctx.fill();
+  if (width > 40) {
+    ctx.fillStyle = colors.paper;
+    ctx.fillText(truncated(ctx, block.text, width - 12), Math.max(x0, GUTTER) + 6, y + STRIP / 2);
+  }
+}
+
 addChart("strips", {
-  tall: () => stripRows.length * STRIP + AXIS,
-  paint({ ctx, width, height }) {
+  measure: () => stripRows.length * STRIP + AXIS,
+  paint({ ctx, height }) {
     const bottom = stripRows.length * STRIP;
-    paintGrid(ctx, 0, bottom);
+    paintGrid(ctx, bottom);
     stripRows.forEach((row, n) => {
       const y = n * STRIP;
       ctx.fillStyle = colors.soft;
       ctx.fillText(row.name, 0, y + STRIP / 2);
-      ctx.save();
-      clipTime(ctx, height);
-      for (const block of row.blocks) {
-        if (block.start > view.to || block.end < view.from) continue;
-        const x0 = Math.max(xOf(block.start), GUTTER - 4), x1 = Math.min(xOf(Math.min(block.end, runEnd)), GUTTER + timeWidth);
-        const wide = Math.max(x1 - x0, 2);
-        let fill = block.color();
-        if (block.open) {
-          fill = ctx.createLinearGradient(x1 - 46, 0, x1, 0);
-          fill.addColorStop(0, block.color());
-          fill.addColorStop(1, "transparent");
-        }
-        ctx.fillStyle = fill;
-        ctx.beginPath();
-        ctx.roundRect(x0 + 0.5, y + 1.5, Math.max(wide - 1, 1.5), STRIP - 4, 2.5);
-        ctx.fill();
-        if (wide > 40) {
-          ctx.fillStyle = colors.paper;
-          ctx.fillText(fitted(ctx, block.words, wide - 12), Math.max(x0, GUTTER) + 6, y + STRIP / 2);
-        }
-      }
-      ctx.restore();
+      clipped(ctx, height, () => row.blocks.forEach((block) => paintBlock(ctx, block, y)));
     });
     paintTimes(ctx, bottom);
   },
@@ -72,81 +71,62 @@ addChart("strips", {
     const row = stripRows[Math.floor(y / STRIP)];
     const t = timeAt(x), slack = perPixel(x) * 3;
     const block = row?.blocks.find((candidate) => candidate.start - slack <= t && t <= candidate.end + slack);
-    return block ? { words: block.tip } : null;
+    return block ? { lines: block.tip } : null;
   },
 });
 
 // --- lanes ---
 
 const ROW = 24;
-const LANES_TALL = 620; // must match the stylesheet; taller lanes scroll
+const MAX_LANES_HEIGHT = 620; // must match the stylesheet; taller lanes scroll
 const HEIGHTS = [13, 13, 17, 17]; // failures are taller than successes
-const WORST = [0, 1, 2, 3]; // priority of the outcomes that share a pixel column
 
 const lanesScroll = byId("lanes-scroll");
-const lanesTall = data.lanes.length * ROW;
+const lanesHeight = data.lanes.length * ROW;
 
 function paintOperation(ctx, i, y, x0, x1) {
-  const tall = HEIGHTS[outcome[i]], top = y + (ROW - tall) / 2, wide = x1 - x0;
+  const height = HEIGHTS[outcome[i]], top = y + (ROW - height) / 2, width = x1 - x0;
   const color = colors.outcome[outcome[i]];
   if (outcome[i] === UNKNOWN) {
-    ctx.strokeStyle = color;
-    ctx.lineWidth = 1.6;
-    const tip = Math.min(5, wide / 2);
-    ctx.beginPath();
-    ctx.moveTo(x1 - tip, top + 1.5);
-    ctx.lineTo(x0 + 1, top + 1.5);
-    ctx.lineTo(x0 + 1, top + tall - 1.5);
-    ctx.lineTo(x1 - tip, top + tall - 1.5);
-    if (wide > 7) {
-      ctx.moveTo(x1 - tip, top - 0.5);
-      ctx.lineTo(x1, top + tall / 2);
-      ctx.lineTo(x1 - tip, top + tall + 0.5);
-    }
-    ctx.stroke();
+    const neck = x1 - Math.min(5, width / 2), bottom = top + height;
+    strokeLines(ctx, color, 1.6, [neck, top + 1.5, x0 + 1, top + 1.5, x0 + 1, bottom - 1.5, neck, bottom - 1.5]);
+    if (width > 7) strokeLines(ctx, color, 1.6, [neck, top - 0.5, x1, top + height / 2, neck, bottom + 0.5]);
   } else if (outcome[i] === REJECTED) {
     ctx.fillStyle = colors.paper;
-    ctx.fillRect(x0, top, wide, tall);
+    ctx.fillRect(x0, top, width, height);
     ctx.strokeStyle = color;
     ctx.lineWidth = 1.5;
-    ctx.strokeRect(x0 + 0.75, top + 0.75, Math.max(wide - 1.5, 0.5), tall - 1.5);
+    ctx.strokeRect(x0 + 0.75, top + 0.75, Math.max(width - 1.5, 0.5), height - 1.5);
   } else {
     ctx.fillStyle = color;
-    ctx.fillRect(x0, top, wide, tall);
-    if (outcome[i] === FAIL && wide > 5) {
-      ctx.strokeStyle = colors.paper;
-      ctx.lineWidth = 1.5;
-      ctx.beginPath();
-      for (let x = x0 + 3; x < Math.min(x1, x0 + 30) - 1; x += 7) {
-        ctx.moveTo(x - 2, top + tall);
-        ctx.lineTo(x + 3, top);
-      }
-      ctx.stroke();
+    ctx.fillRect(x0, top, width, height);
+    if (outcome[i] === FAIL && width > 5) {
+      for (let x = x0 + 3; x < Math.min(x1, x0 + 30) - 1; x += 7) strokeLines(ctx, colors.paper, 1.5, [x - 2, top + height, x + 3, top]);
     }
   }
-  if (wide > 44) {
+  if (width > 44) {
     const from = Math.max(x0, GUTTER) + (outcome[i] === FAIL ? 34 : 5);
     const solid = outcome[i] === OK || outcome[i] === FAIL;
     ctx.fillStyle = solid ? colors.paper : colors.ink;
     const room = Math.min(x1, GUTTER + timeWidth) - from - 8;
-    const words = room > 150 ? said(i) : data.kinds[kind[i]];
-    if (room > 24) ctx.fillText(fitted(ctx, words, room), from, y + ROW / 2 + 0.5);
+    const text = room > 150 ? summary(i) : data.kinds[kind[i]];
+    if (room > 24) ctx.fillText(truncated(ctx, text, room), from, y + ROW / 2 + 0.5);
   }
 }
 
 function paintLane(ctx, list, y) {
-  let column = -1, worst = -1, clear = false; // the crowded column being gathered
+  let column = -1, worst = -1, isLit = false; // the current pixel column; it shows the greatest outcome
   const flush = () => {
     if (column < 0) return;
-    const tall = HEIGHTS[worst];
-    ctx.globalAlpha = clear ? 1 : 0.16;
+    const height = HEIGHTS[worst];
+    ctx.globalAlpha = isLit ? 1 : 0.16;
     ctx.fillStyle = colors.outcome[worst];
-    const top = y + (ROW - tall) / 2;
-    if (worst === REJECTED) { // hollow, as far as one pixel can be
+    const top = y + (ROW - height) / 2;
+    if (worst === REJECTED) { // approximate a hollow bar
       ctx.fillRect(column, top, 1, 3.5);
-      ctx.fillRect(column, top + tall - 3.5, 1, 3.5);
+      ctx.fillRect(column, top + height - 3.5, 1, 3.5);
     } else {
-      ctx.fillRect(column, top, 1, tall);
+      ctx.fillRect(column, top, 1, height);
     }
     column = -1;
   };
@@ -163,11 +143,11 @@ function paintLane(ctx, list, y) {
         flush();
         column = at;
         worst = outcome[i];
-        clear = lit;
-      } else if (lit && !clear) {
+        isLit = lit;
+      } else if (lit && !isLit) {
         worst = outcome[i];
-        clear = true;
-      } else if (lit === clear && WORST[outcome[i]] > WORST[worst]) {
+        isLit = true;
+      } else if (lit === isLit && outcome[i] > worst) {
         worst = outcome[i];
       }
       continue;
@@ -180,55 +160,34 @@ function paintLane(ctx, list, y) {
   ctx.globalAlpha = 1;
 }
 
-function frame(ctx, i, y, color, flag) {
+function paintFrame(ctx, i, color, flag) {
   if (end[i] < view.from || call[i] > view.to) return;
+  const y = lane[i] * ROW - lanesScroll.scrollTop;
   const x0 = Math.max(xOf(call[i]), GUTTER - 9) - 2.5, x1 = Math.min(xOf(end[i]), GUTTER + timeWidth + 9) + 2.5;
   ctx.strokeStyle = ctx.fillStyle = color;
   ctx.lineWidth = 2;
   ctx.strokeRect(x0, y + 1.5, Math.max(x1 - x0, 7), ROW - 3);
   if (flag) {
-    ctx.beginPath();
-    ctx.moveTo(x0 - 1, y + 0.5);
-    ctx.lineTo(x0 + 11, y + 0.5);
-    ctx.lineTo(x0 - 1, y + 10.5);
+    path(ctx, [x0 - 1, y + 0.5, x0 + 11, y + 0.5, x0 - 1, y + 10.5]);
     ctx.fill();
   }
 }
 
-let pinned = -1, hovered = -1;
-
 const lanesChart = addChart("lanes", {
-  tall: () => Math.min(lanesTall, LANES_TALL),
+  measure: () => Math.min(lanesHeight, MAX_LANES_HEIGHT),
   paint({ ctx, height }) {
     const offset = lanesScroll.scrollTop;
-    paintBands(ctx, 0, height);
-    paintGrid(ctx, 0, height);
+    paintBackdrop(ctx, height);
     const first = Math.floor(offset / ROW), last = Math.min(Math.ceil((offset + height) / ROW), data.lanes.length);
     for (let n = first; n < last; n++) {
       const y = n * ROW - offset;
       ctx.fillStyle = filters.lane >= 0 && filters.lane !== n ? colors.faint : colors.soft;
       ctx.fillText(data.lanes[n], 0, y + ROW / 2);
-      ctx.strokeStyle = colors.line;
-      ctx.lineWidth = 1;
-      ctx.beginPath();
-      ctx.moveTo(0, Math.round(y + ROW) - 0.5);
-      ctx.lineTo(GUTTER + timeWidth, Math.round(y + ROW) - 0.5);
-      ctx.stroke();
-      ctx.save();
-      clipTime(ctx, height);
-      paintLane(ctx, laneOperations[n], y);
-      ctx.restore();
+      strokeLines(ctx, colors.line, 1, [0, crisp(y + ROW - 1), GUTTER + timeWidth, crisp(y + ROW - 1)]);
+      clipped(ctx, height, () => paintLane(ctx, laneOperations[n], y));
     }
   },
-  marks({ front: ctx, height }) {
-    const offset = lanesScroll.scrollTop;
-    ctx.save();
-    clipTime(ctx, height);
-    for (const i of framed) frame(ctx, i, lane[i] * ROW - offset, colors.arrow, true);
-    if (hovered >= 0) frame(ctx, hovered, lane[hovered] * ROW - offset, colors.soft, false);
-    if (pinned >= 0) frame(ctx, pinned, lane[pinned] * ROW - offset, colors.ink, false);
-    ctx.restore();
-  },
+  mark: paintFrame,
   // Return the most notable operation under the pointer, and the number of others.
   hit(chart, x, y) {
     const list = laneOperations[Math.floor((y + lanesScroll.scrollTop) / ROW)];
@@ -241,8 +200,8 @@ const lanesChart = addChart("lanes", {
       const i = list[n];
       if (!shown[i]) continue;
       others++;
-      const away = Math.max(call[i] - t, t - end[i], 0) / perPixel(x);
-      const score = away - 1.5 * WORST[outcome[i]] - (isCore[i] ? 20 : 0) - (found && found[i] ? 10 : 0);
+      const distance = Math.max(call[i] - t, t - end[i], 0) / perPixel(x);
+      const score = distance - 1.5 * outcome[i] - (isCore[i] ? 20 : 0) - (found && found[i] ? 10 : 0);
       if (score < bestScore) { best = i; bestScore = score; }
     }
     return best < 0 ? null : { operation: best, others };

@@ -18,7 +18,7 @@ const ended = new Uint8Array(total);
 const lane = Uint32Array.from(columns.lane);
 const kind = Uint8Array.from(columns.kind);
 const outcome = Uint8Array.from(columns.outcome);
-const chat = Int32Array.from(columns.group);
+const group = Int32Array.from(columns.group);
 const laneOperations = data.lanes.map(() => []);
 for (let i = 0, at = 0; i < total; i++) {
   at += columns.call[i];
@@ -28,13 +28,25 @@ for (let i = 0, at = 0; i < total; i++) {
   laneOperations[lane[i]].push(i);
 }
 for (const list of laneOperations) list.forEach((i, n) => { if (!ended[i] && n + 1 < list.length) end[i] = call[list[n + 1]]; });
-const FRAMED_MAX = 200; // a larger core is not highlighted operation by operation
-const framed = data.core.slice(0, FRAMED_MAX);
+const MAX_FRAMED = 200; // a larger core is not highlighted operation by operation
+const framed = data.core.slice(0, MAX_FRAMED);
 const isCore = new Uint8Array(total);
 for (const i of data.core) isCore[i] = 1;
 
-const answer = (i) => data.answers[columns.answer[i]];
-const said = (i) => answer(i) ? `${columns.asked[i]} → ${answer(i)}` : columns.asked[i];
+const response = (i) => data.responses[columns.response[i]];
+const summary = (i) => response(i) ? `${columns.request[i]} → ${response(i)}` : columns.request[i];
+
+// Return the first index below length for which isBefore is false. It must be true for a prefix only.
+function bisect(length, isBefore) {
+  let low = 0, high = length;
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    if (isBefore(middle)) low = middle + 1; else high = middle;
+  }
+  return low;
+}
+
+const clamp = (value, low, high) => Math.min(Math.max(value, low), high);
 
 // --- the visible time range ---
 
@@ -44,8 +56,8 @@ const SPAN_MIN = TICK_NS ? 20 : 4; // ticks; zooming further shows nothing new
 const view = { from: runStart, to: runEnd };
 
 function setView(from, to) {
-  const span = Math.min(Math.max(to - from, SPAN_MIN), runSpan);
-  const start = Math.min(Math.max(from + (to - from - span) / 2, runStart), runEnd - span);
+  const span = clamp(to - from, SPAN_MIN, runSpan);
+  const start = clamp(from + (to - from - span) / 2, runStart, runEnd - span);
   view.from = start;
   view.to = start + span;
   repaint();
@@ -54,88 +66,84 @@ function setView(from, to) {
 // The axis is either time to scale, or one equal step per event time, which shows the order within bursts.
 // The view is stored as times in both cases.
 let byOrder = false;
-let stamps = null; // the distinct event times, computed on first use
+let eventTimes = null; // the distinct event times, computed on first use
 
-function instantsOf() {
-  if (stamps) return stamps;
+function allEventTimes() {
+  if (eventTimes) return eventTimes;
   const all = new Float64Array(2 * total + 2);
   all.set(call);
   all.set(end, total);
   all[2 * total] = runStart;
   all[2 * total + 1] = runEnd;
   all.sort();
-  return (stamps = all.filter((at, n) => n === 0 || at !== all[n - 1]));
+  return (eventTimes = all.filter((at, n) => n === 0 || at !== all[n - 1]));
 }
 
 // Convert between a time and its position on the axis: the time itself, or its rank among the event times.
-function placed(t) {
+function toAxis(t) {
   if (!byOrder) return t;
-  const all = instantsOf(), last = all.length - 1;
+  const all = allEventTimes(), last = all.length - 1;
   if (t <= all[0]) return (t - all[0]) / runSpan;
   if (t >= all[last]) return last + Math.min((t - all[last]) / runSpan, 1);
-  let low = 0, high = last;
-  while (high - low > 1) {
-    const middle = (low + high) >> 1;
-    if (all[middle] <= t) low = middle; else high = middle;
-  }
+  const low = bisect(last, (n) => all[n] <= t) - 1;
   return low + (t - all[low]) / (all[low + 1] - all[low]);
 }
 
-function unplaced(place) {
+function fromAxis(place) {
   if (!byOrder) return place;
-  const all = instantsOf(), last = all.length - 1;
-  const n = Math.floor(Math.min(Math.max(place, 0), last - 1));
+  const all = allEventTimes(), last = all.length - 1;
+  const n = Math.floor(clamp(place, 0, last - 1));
   return all[n] + (place - n) * (all[n + 1] - all[n]);
 }
 
 function zoom(factor, around) {
-  const from = placed(view.from), to = placed(view.to);
-  const at = around === undefined ? (from + to) / 2 : placed(around);
-  setView(unplaced(at - (at - from) * factor), unplaced(at + (to - at) * factor));
+  const from = toAxis(view.from), to = toAxis(view.to);
+  const at = around === undefined ? (from + to) / 2 : toAxis(around);
+  setView(fromAxis(at - (at - from) * factor), fromAxis(at + (to - at) * factor));
 }
 
-function move(share) {
-  const from = placed(view.from), to = placed(view.to), by = (to - from) * share;
-  const bounded = Math.min(Math.max(by, placed(runStart) - from), placed(runEnd) - to);
-  setView(unplaced(from + bounded), unplaced(to + bounded));
+function move(fraction) {
+  const from = toAxis(view.from), to = toAxis(view.to), by = (to - from) * fraction;
+  const bounded = clamp(by, toAxis(runStart) - from, toAxis(runEnd) - to);
+  setView(fromAxis(from + bounded), fromAxis(to + bounded));
 }
 
 // --- filters and search ---
 
-const filters = { kind: new Set(data.kinds.keys()), outcome: new Set(data.outcomes.keys()), chat: -1, lane: -1 };
+const filters = { kind: new Set(data.kinds.keys()), outcome: new Set(data.outcomes.keys()), group: -1, lane: -1 };
 const shown = new Uint8Array(total).fill(1); // passes the filters
-let found = null; // Uint8Array while a search is on: matches the words
+let found = null; // Uint8Array while a search is on: matches the query
 let foundList = []; // positions that pass the filters and match
 let version = 0; // counts filter changes, to invalidate caches
 
 function applyFilters() {
   for (let i = 0; i < total; i++) {
     shown[i] = filters.kind.has(kind[i]) && filters.outcome.has(outcome[i]) &&
-      (filters.chat < 0 || chat[i] === filters.chat) && (filters.lane < 0 || lane[i] === filters.lane) ? 1 : 0;
+      (filters.group < 0 || group[i] === filters.group) && (filters.lane < 0 || lane[i] === filters.lane) ? 1 : 0;
   }
   version++;
   listFound();
   repaint();
 }
 
-let haystacks = null; // one lower-case text per operation, made at the first search
+let searchTexts = null; // one lower-case text per operation, made at the first search
 
-function haystack(i) {
-  return `#${columns.index[i]} ${columns.asked[i]} ${answer(i)} ${columns.txn?.[i] ?? ""} ${data.chats[chat[i]] ?? ""}`.toLowerCase();
+function searchText(i) {
+  return `#${columns.index[i]} ${columns.request[i]} ${response(i)} ${columns.txn?.[i] ?? ""} ${data.groups[group[i]] ?? ""}`.toLowerCase();
 }
 
-function search(words) {
-  const needle = words.trim().toLowerCase();
+function search(query) {
+  const needle = query.trim().toLowerCase();
   if (needle === "") {
     found = null;
   } else {
-    haystacks ??= Array.from({ length: total }, (_, i) => haystack(i));
+    searchTexts ??= Array.from({ length: total }, (_, i) => searchText(i));
     found = new Uint8Array(total);
     if (/^#\d+$/.test(needle)) {
       const index = Number(needle.slice(1));
       for (let i = 0; i < total; i++) found[i] = columns.index[i] === index ? 1 : 0;
     } else {
-      for (let i = 0; i < total; i++) found[i] = haystacks[i].includes(needle) ? 1 : 0;
+      for (let i = 0; i < total; i++) found[i] = searchTexts[i].includes(needle) ? 1 : 0;
       findReaders(needle);
     }
   }

@@ -1,6 +1,6 @@
 // Draws the overview, and latency and throughput over time.
 
-// --- operations that ended, per bin and outcome ---
+// --- completed operations per bin and outcome ---
 
 function endsPerBin(from, to, bins) {
   const counts = data.outcomes.map(() => new Float64Array(bins));
@@ -12,16 +12,18 @@ function endsPerBin(from, to, bins) {
   return counts;
 }
 
+const tallestStack = (counts) => counts[0].reduce((most, _, b) => Math.max(most, counts.reduce((sum, bins) => sum + bins[b], 0)), 0);
+
 // --- overview: the whole run, with a window on what is shown below ---
 
-const overview = { tall: 44, key: "", counts: null, bins: 0 };
+const overview = { key: "", counts: null };
 const overviewX = (t) => GUTTER + ((t - runStart) / runSpan) * timeWidth;
-const overviewTime = (x) => runStart + Math.min(Math.max((x - GUTTER) / timeWidth, 0), 1) * runSpan;
+const overviewTime = (x) => runStart + clamp((x - GUTTER) / timeWidth, 0, 1) * runSpan;
 
 addChart("overview", {
   x: overviewX,
   time: overviewTime,
-  tall: () => overview.tall,
+  measure: () => 44,
   paint({ ctx, height }) {
     const bins = Math.max(Math.floor(timeWidth / 3), 10), key = `${bins} ${version}`;
     if (overview.key !== key) {
@@ -29,33 +31,24 @@ addChart("overview", {
       overview.counts = endsPerBin(runStart, runEnd, bins);
     }
     const { counts } = overview;
-    let top = 1;
-    for (let b = 0; b < bins; b++) top = Math.max(top, counts[OK][b] + counts[REJECTED][b] + counts[FAIL][b] + counts[UNKNOWN][b]);
+    const top = Math.max(tallestStack(counts), 1);
     ctx.fillStyle = colors.soft;
     ctx.fillText("whole run", 0, height / 2 + 3);
-    ctx.globalAlpha = colors.shade * 1.6;
-    for (const fault of data.faults) {
-      ctx.fillStyle = colors.fault[fault.slot];
-      ctx.fillRect(overviewX(fault.start), 0, Math.max(overviewX(fault.end ?? runEnd) - overviewX(fault.start), 1), height);
-    }
-    ctx.globalAlpha = 1;
-    const wide = timeWidth / bins, room = height - 8;
+    paintFaults(ctx, overviewX, height, colors.shade * 1.6);
+    const binWidth = timeWidth / bins, room = height - 8;
     for (let b = 0; b < bins; b++) {
       const good = ((counts[OK][b] + counts[REJECTED][b]) / top) * room, bad = ((counts[FAIL][b] + counts[UNKNOWN][b]) / top) * room;
       ctx.fillStyle = colors.faint;
-      ctx.fillRect(GUTTER + b * wide, height - good, Math.max(wide - 0.6, 0.6), good);
+      ctx.fillRect(GUTTER + b * binWidth, height - good, Math.max(binWidth - 0.6, 0.6), good);
       if (bad > 0) {
         ctx.fillStyle = colors.outcome[UNKNOWN];
-        ctx.fillRect(GUTTER + b * wide, height - good - Math.max(bad, 1.5), Math.max(wide - 0.6, 1), Math.max(bad, 1.5));
+        ctx.fillRect(GUTTER + b * binWidth, height - good - Math.max(bad, 1.5), Math.max(binWidth - 0.6, 1), Math.max(bad, 1.5));
       }
     }
     for (const i of framed) {
       const x = overviewX(call[i]);
       ctx.fillStyle = colors.arrow;
-      ctx.beginPath();
-      ctx.moveTo(x - 5, 0);
-      ctx.lineTo(x + 5, 0);
-      ctx.lineTo(x, 8);
+      path(ctx, [x - 5, 0, x + 5, 0, x, 8]);
       ctx.fill();
       ctx.fillRect(x - 0.5, 0, 1, height);
     }
@@ -74,14 +67,14 @@ addChart("overview", {
 
 // --- latency ---
 
-const LATENCY_TALL = 320;
+const LATENCY_HEIGHT = 320;
 const BIN_PIXELS = 16; // width of a bin of the quantile lines, when there are enough operations
 const BIN_OPERATIONS = 20; // fewer than this on average and the bins get wider: a quantile of three is noise
-const QUANTILES = [ // as in page.py
-  { share: 0.5, width: 2.2, dash: [] },
-  { share: 0.95, width: 1.8, dash: [7, 3] },
-  { share: 0.99, width: 1.5, dash: [2, 3] },
-  { share: 1, width: 0.9, dash: [] },
+const QUANTILES = [ // must match QUANTILE_LINES in sections.py
+  { fraction: 0.5, width: 2.2, dash: [] },
+  { fraction: 0.95, width: 1.8, dash: [7, 3] },
+  { fraction: 0.99, width: 1.5, dash: [2, 3] },
+  { fraction: 1, width: 0.9, dash: [] },
 ];
 
 const decades = (() => { // the scale is that of the whole run, so that zooming does not move the points
@@ -95,12 +88,12 @@ const decades = (() => { // the scale is that of the whole run, so that zooming 
   const from = Math.floor(Math.log10(low)), to = Math.ceil(Math.log10(high));
   return { low: from, high: Math.max(to, from + 1) };
 })();
-const latencyY = (us) => {
-  const inside = LATENCY_TALL - AXIS - 12;
-  return 6 + inside * (1 - (Math.log10(Math.max(us, 1)) - decades.low) / (decades.high - decades.low));
+const latencyY = (ticks) => {
+  const inside = LATENCY_HEIGHT - AXIS - 12;
+  return 6 + inside * (1 - (Math.log10(Math.max(ticks, 1)) - decades.low) / (decades.high - decades.low));
 };
 // Format a power of ten of ticks in the unit in which it is round.
-function decadeWords(d) {
+function decadeLabel(d) {
   if (!TICK_NS) return `${(10 ** d).toLocaleString("en")}`;
   const ns = d + Math.round(Math.log10(TICK_NS));
   const unit = Math.min(Math.floor(ns / 3), 3);
@@ -110,31 +103,16 @@ function decadeWords(d) {
 const byCall = Uint32Array.from({ length: total }, (_, i) => i); // operations are in the order of their calls
 
 function paintPoint(ctx, i, x, y, r) {
-  switch (outcome[i]) {
-    case OK:
-      ctx.fillRect(x - r * 0.85, y - r * 0.85, r * 1.7, r * 1.7);
-      return;
-    case REJECTED:
-      ctx.beginPath();
-      ctx.moveTo(x, y - r - 1.5);
-      ctx.lineTo(x + r + 1.5, y);
-      ctx.lineTo(x, y + r + 1.5);
-      ctx.lineTo(x - r - 1.5, y);
-      ctx.closePath();
-      break;
-    case FAIL:
-      ctx.beginPath();
-      ctx.moveTo(x - r - 1, y - r - 1);
-      ctx.lineTo(x + r + 1, y + r + 1);
-      ctx.moveTo(x + r + 1, y - r - 1);
-      ctx.lineTo(x - r - 1, y + r + 1);
-      break;
-    default:
-      ctx.beginPath();
-      ctx.moveTo(x, y - r - 2);
-      ctx.lineTo(x + r + 2, y + r + 1);
-      ctx.lineTo(x - r - 2, y + r + 1);
-      ctx.closePath();
+  if (outcome[i] === OK) {
+    ctx.fillRect(x - r * 0.85, y - r * 0.85, r * 1.7, r * 1.7);
+    return;
+  }
+  if (outcome[i] === FAIL) {
+    path(ctx, [x - r - 1, y - r - 1, x + r + 1, y + r + 1], [x + r + 1, y - r - 1, x - r - 1, y + r + 1]);
+  } else {
+    if (outcome[i] === REJECTED) path(ctx, [x, y - r - 1.5, x + r + 1.5, y, x, y + r + 1.5, x - r - 1.5, y]);
+    else path(ctx, [x, y - r - 2, x + r + 2, y + r + 1, x - r - 2, y + r + 1]);
+    ctx.closePath();
   }
   ctx.stroke();
 }
@@ -149,47 +127,24 @@ function paintRing(ctx, i, color) {
 }
 
 addChart("latency", {
-  tall: () => LATENCY_TALL,
-  paint({ ctx, height }) {
-    const bottom = height - AXIS;
-    paintBands(ctx, 0, bottom);
-    paintGrid(ctx, 0, bottom);
-    ctx.textAlign = "right";
-    for (let d = decades.low; d <= decades.high; d++) {
-      const y = Math.round(latencyY(10 ** d)) + 0.5;
-      ctx.strokeStyle = colors.strong;
-      ctx.beginPath();
-      ctx.moveTo(GUTTER, y);
-      ctx.lineTo(GUTTER + timeWidth, y);
-      ctx.stroke();
-      ctx.fillStyle = colors.soft;
-      const words = decadeWords(d);
-      ctx.fillText(words, GUTTER - 8, Math.min(Math.max(y, 7), bottom - 6));
-    }
-    ctx.textAlign = "left";
-    ctx.save();
-    clipTime(ctx, bottom);
-    paintPoints(ctx, bottom);
-    paintQuantiles(ctx);
-    ctx.restore();
-    paintTimes(ctx, bottom);
+  measure: () => LATENCY_HEIGHT,
+  paint(chart) {
+    const rules = [];
+    for (let d = decades.low; d <= decades.high; d++) rules.push([latencyY(10 ** d), decadeLabel(d), colors.strong]);
+    paintPlot(chart, rules, (ctx, bottom) => {
+      paintPoints(ctx, bottom);
+      paintQuantiles(ctx);
+    });
   },
-  marks({ front: ctx, height }) {
-    ctx.save();
-    clipTime(ctx, height - AXIS);
-    for (const i of framed) paintRing(ctx, i, colors.arrow);
-    if (hovered >= 0) paintRing(ctx, hovered, colors.soft);
-    if (pinned >= 0) paintRing(ctx, pinned, colors.ink);
-    ctx.restore();
-  },
+  mark: paintRing,
   hit(chart, x, y) {
     if (x < GUTTER) return null;
     const reach = 7 * perPixel(x), t = timeAt(x);
-    let best = -1, bestAway = 7;
+    let best = -1, bestDistance = 7;
     for (let i = firstFrom(byCall, t - reach); i < total && call[i] <= t + reach; i++) {
       if (!shown[i] || !ended[i]) continue;
-      const away = Math.hypot(xOf(call[i]) - x, latencyY(end[i] - call[i]) - y) - (isCore[i] ? 3 : 0);
-      if (away < bestAway) { best = i; bestAway = away; }
+      const distance = Math.hypot(xOf(call[i]) - x, latencyY(end[i] - call[i]) - y) - (isCore[i] ? 3 : 0);
+      if (distance < bestDistance) { best = i; bestDistance = distance; }
     }
     return best < 0 ? null : { operation: best, others: 0 };
   },
@@ -203,10 +158,10 @@ function paintPoints(ctx, bottom) {
   const cells = Math.ceil(timeWidth / 2) + 1, rows = Math.ceil(bottom / 2) + 1;
   const taken = new Uint8Array(cells * rows);
   ctx.lineWidth = 1.4;
-  for (const troubled of [false, true]) {
+  for (const notOk of [false, true]) {
     let color = -1, bright = null;
     for (let i = first; i < last; i++) {
-      if (!shown[i] || !ended[i] || (outcome[i] !== OK) !== troubled) continue;
+      if (!shown[i] || !ended[i] || (outcome[i] !== OK) !== notOk) continue;
       const x = xOf(call[i]), y = latencyY(end[i] - call[i]);
       const cell = (Math.max(y, 0) >> 1) * cells + ((x - GUTTER) >> 1);
       const lit = !dimmed(i), mark = 1 << (outcome[i] + (lit ? 0 : 4));
@@ -214,11 +169,11 @@ function paintPoints(ctx, bottom) {
       taken[cell] |= mark;
       if (lit !== bright) {
         bright = lit;
-        ctx.globalAlpha = lit ? (troubled ? 0.95 : 0.7) : 0.18;
+        ctx.globalAlpha = lit ? (notOk ? 0.95 : 0.7) : 0.18;
       }
       if (kind[i] !== color) {
         color = kind[i];
-        ctx.fillStyle = ctx.strokeStyle = colors.kind[data.kind_slots[color]];
+        ctx.fillStyle = ctx.strokeStyle = colors.kind[color];
       }
       paintPoint(ctx, i, x, y, r);
     }
@@ -238,14 +193,14 @@ function quantiles() {
     if (shown[i] && (outcome[i] === OK || outcome[i] === REJECTED)) inView.push(i);
   }
   const bins = Math.max(1, Math.min(Math.floor(timeWidth / BIN_PIXELS), Math.floor(inView.length / BIN_OPERATIONS)));
-  const wide = (view.to - view.from) / bins;
+  const binWidth = (view.to - view.from) / bins;
   const groups = Array.from({ length: bins }, () => []);
-  for (const i of inView) groups[Math.min(Math.floor((call[i] - view.from) / wide), bins - 1)].push(end[i] - call[i]);
+  for (const i of inView) groups[Math.min(Math.floor((call[i] - view.from) / binWidth), bins - 1)].push(end[i] - call[i]);
   quantileBins = groups.map((group, b) => {
     const sorted = Float64Array.from(group).sort();
     return {
-      from: view.from + b * wide, to: view.from + (b + 1) * wide,
-      values: sorted.length ? QUANTILES.map(({ share }) => sorted[Math.max(0, Math.ceil(share * sorted.length) - 1)]) : null,
+      from: view.from + b * binWidth, to: view.from + (b + 1) * binWidth,
+      values: sorted.length ? QUANTILES.map(({ fraction }) => sorted[Math.max(0, Math.ceil(fraction * sorted.length) - 1)]) : null,
     };
   });
   return quantileBins;
@@ -273,61 +228,40 @@ function paintQuantiles(ctx) {
       ctx.stroke();
     }
   });
-  ctx.setLineDash([]);
-  ctx.globalAlpha = 1;
 }
 
 // --- throughput ---
 
-const RATE_TALL = 190;
+const RATE_HEIGHT = 190;
 
 addChart("rate", {
-  tall: () => RATE_TALL,
+  measure: () => RATE_HEIGHT,
   paint(chart) {
-    const { ctx, height } = chart;
-    const bottom = height - AXIS, room = bottom - 10;
+    const bottom = chart.height - AXIS, room = bottom - 10;
     const step = roundStep(((view.to - view.from) / timeWidth) * 7);
     const first = Math.floor(view.from / step), last = Math.ceil(view.to / step);
     const bins = Math.max(last - first, 1);
     const counts = endsPerBin(first * step, last * step, bins);
-    let top = 0;
-    for (let b = 0; b < bins; b++) {
-      let sum = 0;
-      for (const column of counts) sum += column[b];
-      top = Math.max(top, sum);
-    }
-    const perSecond = PER_SECOND / step, most = Math.max(top * perSecond, 1), grid = roundStep(most / 4);
+    const perSecond = PER_SECOND / step, most = Math.max(tallestStack(counts) * perSecond, 1), grid = roundStep(most / 4);
     const y = (rate) => bottom - (rate / most) * room;
-    paintBands(ctx, 0, bottom);
-    paintGrid(ctx, 0, bottom);
+    const rules = [];
     for (let rate = 0; rate <= most; rate += grid) {
-      const at = Math.round(y(rate)) + 0.5;
-      ctx.strokeStyle = rate ? colors.line : colors.strong;
-      ctx.beginPath();
-      ctx.moveTo(GUTTER, at);
-      ctx.lineTo(GUTTER + timeWidth, at);
-      ctx.stroke();
-      ctx.fillStyle = colors.soft;
-      ctx.textAlign = "right";
-      ctx.fillText(`${rate.toLocaleString("en")}${TICK_NS ? " /s" : ""}`, GUTTER - 8, Math.min(at, bottom - 6));
+      rules.push([y(rate), `${rate.toLocaleString("en")}${TICK_NS ? " /s" : ""}`, rate ? colors.line : colors.strong]);
     }
-    ctx.textAlign = "left";
-    ctx.save();
-    clipTime(ctx, bottom);
-    for (let b = 0; b < bins; b++) {
-      const x0 = xOf((first + b) * step), x1 = xOf((first + b + 1) * step);
-      let from = 0;
-      for (const which of [OK, REJECTED, FAIL, UNKNOWN]) {
-        if (!counts[which][b]) continue;
-        const to = from + counts[which][b] * perSecond;
-        ctx.fillStyle = fillFor(ctx, which);
-        ctx.fillRect(x0 + 0.5, y(to), Math.max(x1 - x0 - 1, 1), Math.max(y(from) - y(to), which === OK ? 0 : 1.5));
-        from = to;
+    paintPlot(chart, rules, (ctx) => {
+      for (let b = 0; b < bins; b++) {
+        const x0 = xOf((first + b) * step), x1 = xOf((first + b + 1) * step);
+        let from = 0;
+        for (const which of [OK, REJECTED, FAIL, UNKNOWN]) {
+          if (!counts[which][b]) continue;
+          const to = from + counts[which][b] * perSecond;
+          ctx.fillStyle = fillFor(ctx, which);
+          ctx.fillRect(x0 + 0.5, y(to), Math.max(x1 - x0 - 1, 1), Math.max(y(from) - y(to), which === OK ? 0 : 1.5));
+          from = to;
+        }
       }
-    }
-    ctx.restore();
-    paintTimes(ctx, bottom);
-    chart.bins = { step, first, counts, perSecond };
+    });
+    chart.bins = { step, first, counts };
   },
   hit(chart, x) {
     if (x < GUTTER || !chart.bins) return null;
@@ -335,6 +269,6 @@ addChart("rate", {
     const b = Math.floor(timeAt(x) / step) - first;
     if (!(b >= 0 && b < counts[0].length)) return null;
     const parts = data.outcomes.map((name, o) => `${name} ${counts[o][b]}`).join(", ");
-    return { words: [`${instant((first + b) * step, step)} to ${instant((first + b + 1) * step, step)}`, `ended: ${parts}`] };
+    return { lines: [`${instant((first + b) * step, step)} to ${instant((first + b + 1) * step, step)}`, `completed: ${parts}`] };
   },
 });

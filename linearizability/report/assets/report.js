@@ -4,11 +4,11 @@
 
 const tip = byId("tip"), panel = byId("pinned");
 
-function element(name, kindOf, words) {
-  const made = document.createElement(name);
-  if (kindOf) made.className = kindOf;
-  if (words !== undefined) made.textContent = words; // never markup, because history text is untrusted
-  return made;
+function element(name, className, content) {
+  const node = document.createElement(name);
+  if (className) node.className = className;
+  if (content !== undefined) node.textContent = content; // never markup, because history text is untrusted
+  return node;
 }
 
 // Format the wall-clock time as in the logs, if it was recorded.
@@ -18,26 +18,26 @@ function timeOfDay(t) {
 }
 
 function describe(i) {
-  const facts = [`from ${instant(call[i])}`, ended[i] ? duration(end[i] - call[i]) : "no end in this history"];
+  const facts = [`from ${instant(call[i])}`, ended[i] ? duration(end[i] - call[i]) : "never completed"];
   if (outcome[i] === UNKNOWN) facts.push("may take effect at any later time");
   if (columns.node?.[i]) facts.push(`node ${columns.node[i]}`);
   if (columns.attempts?.[i] > 1) facts.push(`${columns.attempts[i]} attempts`);
   facts.push(`process ${columns.process[i]}`);
   if (columns.txn?.[i]) facts.push(`transaction ${columns.txn[i]}`);
-  if (timeOfDay(call[i])) facts.push(`in the logs ${timeOfDay(call[i])}`);
+  if (timeOfDay(call[i])) facts.push(`log time ${timeOfDay(call[i])}`);
   const core = isCore[i] ? " · part of the contradiction" : "";
   return [
     element("div", "head", `#${columns.index[i]} · ${data.lanes[lane[i]]} · ${data.kinds[kind[i]]} · ${data.outcomes[outcome[i]]}${core}`),
-    element("div", "", columns.asked[i]),
-    ...(answer(i) ? [element("div", "", `→ ${answer(i)}`)] : []),
+    element("div", "", columns.request[i]),
+    ...(response(i) ? [element("div", "", `→ ${response(i)}`)] : []),
     element("div", "soft", facts.join(", ")),
   ];
 }
 
 function showTip(hit, x, y) {
   if (!hit) { tip.hidden = true; return; }
-  const lines = hit.words
-    ? hit.words.map((words, n) => element("div", n ? "soft" : "head", words))
+  const lines = hit.lines
+    ? hit.lines.map((content, n) => element("div", n ? "soft" : "head", content))
     : describe(hit.operation);
   if (hit.others > 0) lines.push(element("div", "soft", `and ${hit.others} more here: zoom in`));
   tip.replaceChildren(...lines);
@@ -65,26 +65,26 @@ function pin(i) {
       for (const name of ["position", "kind", "author", "text", "transaction", "message id"]) head.append(element("th", "", name));
       for (const [, seq, id, what, author, txn, text] of rows.slice(0, MESSAGES_LISTED)) {
         const row = table.insertRow();
-        for (const words of [seq, what, author, text, txn, id]) row.append(element("td", "", String(words)));
+        for (const content of [seq, what, author, text, txn, id]) row.append(element("td", "", String(content)));
       }
       const scroll = element("div", "scroll");
       scroll.append(table);
       if (rows.length > MESSAGES_LISTED) scroll.append(element("p", "soft", `and ${rows.length - MESSAGES_LISTED} more`));
       panel.append(scroll);
     }
-    panel.append(element("div", "soft", `${data.where} ${columns.index[i]}.`));
+    panel.append(element("div", "soft", `${data.location} ${columns.index[i]}.`));
   }
   repaintMarks();
 }
 
 function goTo(i) {
-  const wide = Math.min(view.to - view.from, Math.max((end[i] - call[i]) * 12, runSpan / 60));
-  const middle = (call[i] + Math.min(end[i], call[i] + wide)) / 2;
+  const width = Math.min(view.to - view.from, Math.max((end[i] - call[i]) * 12, runSpan / 60));
+  const middle = (call[i] + Math.min(end[i], call[i] + width)) / 2;
   const y = lane[i] * ROW;
   if (y < lanesScroll.scrollTop || y + ROW > lanesScroll.scrollTop + lanesChart.height) {
     lanesScroll.scrollTop = y - lanesChart.height / 2;
   }
-  setView(middle - wide / 2, middle + wide / 2);
+  setView(middle - width / 2, middle + width / 2);
   pin(i);
 }
 
@@ -133,7 +133,7 @@ for (const chart of charts) {
       if (drag.moving) {
         const pixels = (x - drag.x) / timeWidth;
         if (chart.id === "overview") {
-          const bounded = Math.min(Math.max(pixels * runSpan, runStart - drag.from), runEnd - drag.to);
+          const bounded = clamp(pixels * runSpan, runStart - drag.from, runEnd - drag.to);
           setView(drag.from + bounded, drag.to + bounded);
         } else {
           view.from = drag.from;
@@ -141,7 +141,7 @@ for (const chart of charts) {
           move(-pixels);
         }
       } else if (Math.abs(x - drag.x) >= DRAG_MIN) {
-        const inside = (t) => Math.min(Math.max(t, runStart), runEnd);
+        const inside = (t) => clamp(t, runStart, runEnd);
         selection.from = inside(drag.time);
         selection.to = inside(chart.time(x));
         repaintMarks();
@@ -184,7 +184,7 @@ for (const chart of charts) {
     } else if (event.ctrlKey || document.activeElement === canvas) {
       event.preventDefault(); // otherwise the wheel scrolls the page
       const { x } = place(event);
-      zoom(Math.exp(Math.min(Math.max(event.deltaY, -200), 200) * 0.003), chart.id === "overview" ? undefined : timeAt(Math.max(x, GUTTER)));
+      zoom(Math.exp(clamp(event.deltaY, -200, 200) * 0.003), chart.id === "overview" ? undefined : timeAt(Math.max(x, GUTTER)));
     }
   }, { passive: false });
   canvas.addEventListener("keydown", (event) => {
@@ -211,7 +211,7 @@ for (const group of document.querySelectorAll("[data-filter]")) {
     showMatches();
   });
 }
-for (const name of ["chat", "lane"]) {
+for (const name of ["group", "lane"]) {
   byId(`filter-${name}`).addEventListener("change", (event) => {
     filters[name] = event.target.value === "" ? -1 : Number(event.target.value);
     applyFilters();
@@ -220,14 +220,14 @@ for (const name of ["chat", "lane"]) {
 }
 
 const SEARCH_AFTER_MS = 150; // debounce, so that typing stays responsive with 100,000 operations
-let typed = 0;
+let searchTimer = 0;
 byId("search").addEventListener("input", (event) => {
-  clearTimeout(typed);
-  typed = setTimeout(() => { search(event.target.value); showMatches(); }, SEARCH_AFTER_MS);
+  clearTimeout(searchTimer);
+  searchTimer = setTimeout(() => { search(event.target.value); showMatches(); }, SEARCH_AFTER_MS);
 });
 byId("search").addEventListener("keydown", (event) => {
   if (event.key !== "Enter") return;
-  clearTimeout(typed);
+  clearTimeout(searchTimer);
   if (!found) search(event.target.value);
   step(event.shiftKey ? -1 : 1);
   showMatches();
@@ -249,7 +249,7 @@ byId("to-core")?.addEventListener("click", () => {
 
 // --- resizing, color scheme and printing ---
 
-byId("lanes-full").style.height = `${lanesTall}px`;
+byId("lanes-full").style.height = `${lanesHeight}px`;
 lanesScroll.addEventListener("scroll", repaint);
 
 function refresh() {
@@ -262,9 +262,7 @@ addEventListener("resize", refresh);
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", refresh);
 addEventListener("beforeprint", () => {
   document.documentElement.classList.add("printing");
-  readColors();
-  fit();
-  groundOld = true;
+  refresh();
   paintNow();
 });
 addEventListener("afterprint", () => {

@@ -1,4 +1,4 @@
-"""Small histories and the pages made of them; and a parser that holds a page to what every page promises."""
+"""Small histories, their reports, and a parser that checks the guarantees of every page."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ VOID = {"meta", "input", "br", "link", "img", "hr"}
 
 
 def done(index: int, process: int, call: int, ret: int, f: str, value: Any, output: Any) -> Operation:
-    """An operation that was answered."""
+    """Return an operation with a response."""
     return Operation(index, process, call, ret, (f, value), output)
 
 
 def lost(index: int, process: int, call: int, f: str, value: Any) -> Operation:
-    """An operation whose outcome nobody knows."""
+    """Return an operation of unknown outcome."""
     return Operation(index, process, call, None, (f, value), outcome=Outcome.UNKNOWN)
 
 
@@ -42,13 +42,13 @@ STALE_LOG = (
     done(4, 0, 20 * MS, 23 * MS, "read", None, ["a"]),
     lost(6, 1, 21 * MS, "append", "c"),
 )
-"""``b`` was acknowledged 11 ms before a read was asked for that shows only ``a``."""
+"""``b`` was acknowledged 11 ms before the call of a read that shows only ``a``."""
 
 GOOD_LOG = (*STALE_LOG[:2], done(4, 0, 20 * MS, 23 * MS, "read", None, ["a", "b"]), STALE_LOG[3])
 
 
 def page_of(model: str, recorded: History, **how: Any) -> str:
-    """The page of checking this history."""
+    """Check the history and return its report."""
     chosen = models.find(model)
     return page.render(chosen, recorded, check(chosen, recorded.operations, **how))
 
@@ -90,7 +90,7 @@ class Document(HTMLParser):
 
 
 def checked(text: str) -> Document:
-    """The page, held to what every page promises: well formed, loads nothing, runs nothing but its own script."""
+    """Parse a page and assert that it is well formed, loads nothing and runs only its own script."""
     document = Document(text)
     assert len(document.ids()) == len(set(document.ids())), "ids are unique"
     assert [tag for tag, _ in document.tags].count("h1") == 1
@@ -121,7 +121,7 @@ HOSTILE = (
 
 
 def data_of(text: str) -> dict[str, Any]:
-    """What the scripts of a page draw from."""
+    """Return the chart data embedded in a page."""
     found = re.search(r'<script type="application/json" id="run-data">(.*?)</script>', text, re.DOTALL)
     assert found
     value = json.loads(found[1])
@@ -130,5 +130,5 @@ def data_of(text: str) -> dict[str, Any]:
 
 
 def without_script(text: str) -> str:
-    """What of a page is there without a script."""
+    """Return the static HTML body of a page."""
     return text[text.index("<body>") : text.index('id="run-data"')]

@@ -1,30 +1,31 @@
-"""The few operations that cannot all be true: their order, their drawing, their plain text."""
+"""Tests the order, the drawing and the plain text of a contradiction."""
 
 from __future__ import annotations
 
 import re
+from itertools import combinations
 
 import pytest
 
 from linearizability.report.contradiction import (
-    ROWS_MAX,
+    MAX_ROWS,
     Contradiction,
     Precedence,
     Row,
-    as_text,
+    Strip,
+    contradiction_lines,
     precedences,
     ticks_of,
     window_of,
 )
-from linearizability.report.fault_intervals import Strip
 from linearizability.report.formatting import LINES, NANOSECONDS
 from linearizability.report.outcome_symbols import DisplayOutcome
-from linearizability.report.palette import FAMILY_SLOTS, SLOTS, family_slots
+from linearizability.report.palette import family_colors
 
 
-def row(index: int, call: int, end: int | None, asked: str = "x", gave_up: int | None = None) -> Row:
-    ending = DisplayOutcome.UNKNOWN if end is None else DisplayOutcome.OK
-    return Row(index, f"process {index}", f"#{index}", asked, "", call, end, ending, gave_up)
+def row(index: int, call: int, end: int | None, request: str = "x", timeout_at: int | None = None) -> Row:
+    outcome = DisplayOutcome.UNKNOWN if end is None else DisplayOutcome.OK
+    return Row(index, f"process {index}", f"#{index}", request, "", call, end, outcome, timeout_at)
 
 
 def draw(rows, strips=()):
@@ -35,7 +36,7 @@ def listed(rows, strips=()):
     return Contradiction(rows).html_list(strips)
 
 
-def test_order_is_strict_and_without_what_follows() -> None:
+def test_precedences_are_strict_and_transitively_reduced() -> None:
     rows = [row(0, 0, 10), row(1, 10, 20), row(2, 21, 30), row(3, 31, 40), row(4, 5, None)]
     assert precedences(rows) == [Precedence(0, 2, 11), Precedence(1, 2, 1), Precedence(2, 3, 1)]
 
@@ -47,68 +48,72 @@ def test_the_window_never_begins_before_the_clock() -> None:
 
 
 def test_the_text_is_drawn_to_scale() -> None:
-    lines = as_text([row(0, 1000, 1500), row(1, 1960, None), row(2, 2000, 2000)], NANOSECONDS)
+    lines = contradiction_lines([row(0, 1000, 1500), row(1, 1960, None), row(2, 2000, 2000)], NANOSECONDS)
     assert lines[1] == "#0 process 0   |============================|"
-    assert lines[2].endswith("|==>"), "nobody knows its end"
-    assert "#0 had ended 460 ns before #1 was asked." in lines
-    assert "#1 process 1, 0.00000196 s to open" in lines
+    assert lines[2].endswith("|==>"), "its end is unknown"
+    assert "#0 returned 460 ns before #1 was called." in lines
+    assert "#1 process 1, 0.00000196 s to no end" in lines
 
 
 def test_operations_are_drawn_below_each_other_and_faults_above_them():
-    drawing = draw([row(n, 10 * n, 10 * n + 5) for n in range(4)], [Strip("fault-0", "kill of node 1", 5, 15, True)])
+    drawing = draw([row(n, 10 * n, 10 * n + 5) for n in range(4)], [Strip("red", "kill of node 1", 5, 15, True)])
     heights = {words: float(y) for y, words in re.findall(r'<text x="[^"]*" y="([^"]*)"[^>]*>([^<]*)<', drawing)}
     names = ["kill of node 1", "#0", "#1", "#2", "#3", "time, to scale"]
     assert sorted(heights.keys() & set(names), key=heights.get) == names
 
 
-def test_every_family_of_faults_has_a_color():
-    slots = family_slots(["kill", "mine", "yours"])
-    assert slots["kill"] == FAMILY_SLOTS["kill"]
-    assert len(set(slots.values())) == len(slots) == 3
-    assert set(family_slots(f"family {number}" for number in range(20)).values()) == set(range(SLOTS))
+@pytest.mark.parametrize("count", [2, 3, 11, 12, 20])
+def test_fault_families_of_equal_lightness_have_distant_hues(count):
+    names = [f"family {number}" for number in range(count)]
+    colors = family_colors(names)
+    assert colors == family_colors([*reversed(names), *names])
+    parsed = [re.fullmatch(r"oklch\((\S+) \S+ (\d+)\)", colors[name]).groups() for name in names]
+    for (lightness, hue), (other_lightness, other_hue) in combinations(parsed, 2):
+        distance = abs((int(hue) - int(other_hue) + 180) % 360 - 180)
+        assert distance >= (1 + (lightness == other_lightness)) * 360 // (count + 1) - 1
 
 
-def test_many_arrows_carry_no_words() -> None:
-    few, many = ([row(n, 10 * n, 10 * n + (5 if width == 1 else 15)) for n in range(ROWS_MAX)] for width in (1, 2))
+def test_many_arrows_have_no_labels() -> None:
+    few, many = ([row(n, 10 * n, 10 * n + (5 if width == 1 else 15)) for n in range(MAX_ROWS)] for width in (1, 2))
     assert draw(few[:4]).count(" later<") == 3
     assert " later<" not in draw(many)
     assert "marker-end" in draw(many)
 
 
-def test_what_overlaps_is_said_to() -> None:
+def test_concurrent_operations_are_labeled() -> None:
     rows = [row(0, 0, 10), row(1, 5, 15)]
-    assert as_text(rows)[-1].startswith("All of them overlap in time")
-    assert "at the same time, and not both true" in draw(rows)
+    assert contradiction_lines(rows)[-1].startswith("All of these operations are concurrent")
+    assert "concurrent, but no order is valid" in draw(rows)
 
 
 def test_an_operation_without_an_end_is_open_and_marked_where_its_client_gave_up() -> None:
-    drawing = draw([row(0, 0, None, gave_up=40), row(1, 50, 60)])
+    drawing = draw([row(0, 0, None, timeout_at=40), row(1, 50, 60)])
     assert 'class="bar open"' in drawing
     assert 'class="mark"' in drawing
-    assert "may happen at any later time" in drawing
+    assert "may take effect at any later time" in drawing
     assert "marker-end" not in drawing, "it precedes nothing"
 
 
-def test_long_contradictions_are_cut_and_say_so() -> None:
-    rows = [row(n, 10 * n, 10 * n + 5) for n in range(ROWS_MAX + 3)]
-    assert draw(rows).count('class="operation ok"') == ROWS_MAX
-    assert as_text(rows)[-1] == "... and 3 more operations."
+def test_long_contradictions_are_truncated_with_a_note() -> None:
+    rows = [row(n, 10 * n, 10 * n + 5) for n in range(MAX_ROWS + 3)]
+    assert draw(rows).count('class="operation ok"') == MAX_ROWS
+    assert contradiction_lines(rows)[-1] == "... and 3 more operations."
 
 
-def test_of_a_part_of_the_contradiction_nothing_is_said() -> None:
-    rows = [row(n, 0, 10 * n) for n in range(ROWS_MAX + 1)]
-    assert "not all true" not in draw(rows)
-    assert "contradict each other" not in "\n".join(as_text(rows))
-    assert "not all true" in draw(rows[:3])
+def test_a_truncated_contradiction_is_not_labeled_concurrent() -> None:
+    rows = [row(n, 0, 10 * n) for n in range(MAX_ROWS + 1)]
+    assert "no order is valid" not in draw(rows)
+    assert "concurrent" not in "\n".join(contradiction_lines(rows))
+    assert "no order is valid" in draw(rows[:3])
 
 
 def test_nothing_to_draw() -> None:
-    assert as_text([]) == []
+    assert contradiction_lines([]) == []
 
 
-def test_hostile_words_are_made_visible() -> None:
+def test_untrusted_text_is_escaped() -> None:
     rows = [row(0, 0, 1, "\x1b[31m<b>\u202e"), row(1, 2, 3)]
-    assert "\x1b" not in "\n".join(as_text(rows))
+    assert "\x1b" not in "\n".join(contradiction_lines(rows))
     drawing = draw(rows)
     assert "&lt;b&gt;" in drawing
     assert "\u202e" not in drawing
@@ -123,7 +128,7 @@ def test_instants_have_the_digits_that_the_window_needs(span: int, decimals: int
 
 def test_a_clock_of_lines() -> None:
     assert (LINES.instant(7), LINES.duration(1), LINES.duration(1200)) == ("line 7", "1 line", "1,200 lines")
-    assert "#0 had ended 11 lines before #1 was asked." in as_text([row(0, 2, 4), row(1, 15, 16)], LINES)
+    assert "#0 returned 11 lines before #1 was called." in contradiction_lines([row(0, 2, 4), row(1, 15, 16)], LINES)
 
 
 @pytest.mark.parametrize(("start", "until"), [(0, 1000), (13_196_000_000, 14_098_000_000), (5, 6), (7, 70_000_000_000)])
@@ -137,12 +142,12 @@ def test_ticks_are_round_few_and_inside(start: int, until: int) -> None:
 def test_narrow_screens_have_everything_in_lines_of_their_own() -> None:
     words = "a long text, which a narrow screen wraps and does not cut, whatever it says " * 3
     rows = [row(0, 0, 10, words), row(1, 5, None), row(2, 60, 70, "<b>")]
-    narrow = listed(rows, [Strip("fault-1", "kill: node 1", 30, 90, is_shade=True)])
-    assert f'<p class="asked">{words}</p>' in narrow
-    assert '<p class="asked">&lt;b&gt;</p><p class="gap">asked 50 ns after #0 had ended</p>' in narrow
-    assert "may happen at any later time" in narrow
+    narrow = listed(rows, [Strip("red", "kill: node 1", 30, 90, is_shade=True)])
+    assert f'<p class="request">{words}</p>' in narrow
+    assert '<p class="request">&lt;b&gt;</p><p class="gap">called 50 ns after #0 returned</p>' in narrow
+    assert "may take effect at any later time" in narrow
     assert "kill: node 1" in narrow
     bars = [tuple(map(float, bar)) for bar in re.findall(r'x="([\d.]+)" y="0" width="([\d.]+)"', narrow)]
     assert all(left + wide <= 100.01 for left, wide in bars)
     assert bars[2][0] - bars[0][0] == pytest.approx(6 * bars[0][1], abs=0.1), "all share one axis, to scale"
-    assert "at the same time, and not both true" in listed([row(0, 0, 9), row(1, 3, 9)])
+    assert "concurrent, but no order is valid" in listed([row(0, 0, 9), row(1, 3, 9)])

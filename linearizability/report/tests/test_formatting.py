@@ -1,4 +1,4 @@
-"""Hostile texts made harmless, and numbers made readable."""
+"""Tests the escaping of untrusted text and the formatting of numbers."""
 
 from __future__ import annotations
 

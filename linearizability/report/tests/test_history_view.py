@@ -1,4 +1,4 @@
-"""What of a history the charts show: words, kinds, lanes."""
+"""Tests the text, kinds and lanes that the charts show."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from linearizability import Operation, Outcome, models
 from linearizability.model import initial_operations
 from linearizability.report import sections
 from linearizability.report.fault_intervals import FaultPairing, leaderships
-from linearizability.report.history_view import KINDS_MAX, OTHER_KINDS, HistoryView, clients_of, format_value
+from linearizability.report.history_view import MAX_KINDS, OTHER_KINDS, HistoryView, format_value, infer_clients
 from linearizability.report.tests.fixtures import done, history, lost
 
 
@@ -29,14 +29,14 @@ from linearizability.report.tests.fixtures import done, history, lost
         ("x" * 1000, '"' + "x" * 120 + '"'),
     ],
 )
-def test_values_are_spelled_like_json_and_long_ones_by_their_ends(value: object, words: str) -> None:
+def test_values_are_formatted_as_json_and_abbreviated(value: object, words: str) -> None:
     assert format_value(value) == words
 
 
-def test_requests_and_replies_in_words() -> None:
+def test_request_and_response_text() -> None:
     shown = HistoryView(history([]))
     words = [
-        (shown.asked(op), shown.answered(op))
+        (shown.request_text(op), shown.response_text(op))
         for op in (
             done(0, 0, 0, 1, "read", None, ["a"]),
             lost(1, 0, 2, "append", "b"),
@@ -47,16 +47,16 @@ def test_requests_and_replies_in_words() -> None:
     assert words == [
         ("read", '["a"]'),
         ('append "b"', "outcome unknown"),
-        ("7", "still open when the recording ended"),
+        ("7", "still pending at the end of the history"),
         ("write 1", "reply not recorded"),
     ]
 
 
 def test_very_many_kinds_share_a_name() -> None:
-    recording = HistoryView(history([done(n, n, n, n + 1, f"f{n % 100}", None, None) for n in range(200)]))
-    assert len(recording.kinds) == KINDS_MAX
-    assert recording.kinds[-1] == OTHER_KINDS
-    assert {recording.kind(op) for op in recording.operations} == set(recording.kinds)
+    view = HistoryView(history([done(n, n, n, n + 1, f"f{n % 100}", None, None) for n in range(200)]))
+    assert len(view.kinds) == MAX_KINDS
+    assert view.kinds[-1] == OTHER_KINDS
+    assert {view.kind(op) for op in view.operations} == set(view.kinds)
 
 
 @pytest.mark.parametrize(
@@ -73,30 +73,30 @@ def test_very_many_kinds_share_a_name() -> None:
         ([], [], None),
     ],
 )
-def test_how_many_clients_the_numbers_tell_of(processes: list[int], unknown: list[int], clients: int | None) -> None:
-    assert clients_of(processes, unknown) == clients
+def test_the_number_of_clients_is_inferred(processes: list[int], unknown: list[int], clients: int | None) -> None:
+    assert infer_clients(processes, unknown) == clients
 
 
 def test_a_client_keeps_its_lane_under_its_new_number() -> None:
     operations = [done(n, n, 0, 10, "size", None, 0) for n in (0, 2)]
     operations += [lost(1, 1, 0, "append", "x"), done(4, 4, 11, 12, "size", None, 0)]
-    recording = HistoryView(history(operations))
-    assert recording.lanes == ("client 0", "client 1", "client 2")
-    assert recording.lane_of == {0: 0, 1: 1, 2: 2, 4: 1}
+    view = HistoryView(history(operations))
+    assert view.lanes == ("client 0", "client 1", "client 2")
+    assert view.lane_of == {0: 0, 1: 1, 2: 2, 4: 1}
 
 
-def test_an_initial_value_has_a_lane_beside_those_of_the_clients() -> None:
+def test_an_initial_value_has_its_own_lane() -> None:
     calls = [done(0, 0, 0, 10, "read", None, 0), lost(1, 1, 0, "write", 1), done(4, 3, 11, 12, "read", None, 0)]
     model = models.find("register")
-    recording = HistoryView(history([*initial_operations(model, 0, calls), *calls]))
-    assert recording.lanes == ("client 0", "client 1", "initial")
-    assert recording.lane_of == {0: 0, 1: 1, 3: 1, "initial": 2}
+    view = HistoryView(history([*initial_operations(model, 0, calls), *calls]))
+    assert view.lanes == ("client 0", "client 1", "initial")
+    assert view.lane_of == {0: 0, 1: 1, 3: 1, "initial": 2}
 
 
 def test_the_oldest_of_equal_faults_ends_first_and_one_may_never_end() -> None:
     pairing = FaultPairing()
     for at, phase in ((1, "start"), (2, "start"), (5, "end"), (7, "start")):
-        pairing.take(at, "kill", {"phase": phase, "nodes": [1]})
+        pairing.add(at, "kill", {"phase": phase, "nodes": [1]})
     assert [(fault.start, fault.end) for fault in pairing.faults()] == [(1, 5), (2, None), (7, None)]
 
 
@@ -106,6 +106,6 @@ def test_a_leader_that_is_seen_again_still_leads() -> None:
 
 
 def test_operations_that_are_called_all_are_counted_once() -> None:
-    recording = HistoryView(history([done(0, 0, 0, 1, "all", None, []), done(2, 0, 2, 3, "one", 1, 1)]))
-    rows = re.findall(r'<th scope="row".*?</tr>', sections.operations_table(recording))
+    view = HistoryView(history([done(0, 0, 0, 1, "all", None, []), done(2, 0, 2, 3, "one", 1, 1)]))
+    rows = re.findall(r'<th scope="row".*?</tr>', sections.operations_table(view))
     assert [re.findall(r'<td class="n">(\d+)', row)[0] for row in rows] == ["1", "1", "2"]

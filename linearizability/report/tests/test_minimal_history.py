@@ -1,4 +1,4 @@
-"""The reproduction: a history that is read, that is invalid, and that shows what it should."""
+"""A reproduction is a parsable, invalid history with the original violation."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from linearizability.log.tests import histories as logs
 from linearizability.model import initial_operations
 from linearizability.models import find
 from linearizability.report.minimal_history import (
-    OPERATIONS_MAX,
-    WORK_MAX,
+    MAX_OPERATIONS,
+    MAX_WORK,
     Reproduction,
     _Trials,
     reproduction,
-    written,
+    to_json_lines,
 )
 from linearizability.report.page import render
 from linearizability.report.tests.fixtures import STALE_LOG, done, history, lost
@@ -38,36 +38,36 @@ def read_back(made: Reproduction | str, folder: Path) -> tuple[Operation, ...]:
     return formats.read(path).operations
 
 
-def of(model: Model[Any], operations: tuple[Operation, ...]) -> tuple[Reproduction | None, Any]:
+def reproduce(model: Model[Any], operations: tuple[Operation, ...]) -> tuple[Reproduction | None, Any]:
     result = check(model, operations)
     return reproduction(model, history(operations), result), result
 
 
-def test_the_core_alone_where_it_shows_the_same(tmp_path: Path) -> None:
+def test_the_core_alone_is_used_if_it_shows_the_same_violation(tmp_path: Path) -> None:
     operations = (
         done(3, 0, 0, 4, "put", {"key": "x", "value": "1"}, None),
         done(5, 1, 1, 2, "put", {"key": "y", "value": "1"}, None),
         done(9, 1, 6, 8, "get", "x", ""),
     )
-    made, result = of(models.find("kv"), operations)
+    made, result = reproduce(models.find("kv"), operations)
     assert made is not None
-    assert (made.operations, made.shows, made.is_renumbered) == (2, result.anomaly, False)
+    assert (made.operations, made.anomaly, made.is_renumbered) == (2, result.anomaly, False)
     assert read_back(made, tmp_path) == (operations[0], operations[2]), "with their own indices and instants"
 
 
-def test_the_core_among_what_it_needs_to_show_the_same(tmp_path: Path) -> None:
+def test_context_is_added_if_the_core_needs_it(tmp_path: Path) -> None:
     more = tuple(done(20 + 2 * n, 2, 30_000_000 + n, 30_000_000 + n, "size", None, 2) for n in range(5))
-    made, result = of(models.find("log"), (*STALE_LOG[:3], lost(6, 1, 21_000_000, "append", "c"), *more))
+    made, result = reproduce(models.find("log"), (*STALE_LOG[:3], lost(6, 1, 21_000_000, "append", "c"), *more))
     assert result.anomaly == "stale-read"
     assert made is not None
-    assert made.shows == "stale-read"
+    assert made.anomaly == "stale-read"
     assert [op.index for op in read_back(made, tmp_path)] == [0, 2, 4], "what is read must have been appended"
 
 
 @pytest.mark.long
 def test_a_long_history_gives_the_core_alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     tried: list[int] = []
-    right = _Trials.of
+    right = _Trials.reproduce
 
     def counted(trials: _Trials, operations: Sequence[Operation]) -> Reproduction | None:
         tried.append(len(operations))
@@ -77,12 +77,12 @@ def test_a_long_history_gives_the_core_alone(tmp_path: Path, monkeypatch: pytest
     good = log_history(Shape(3000, clients=8))
     end = max(op.ret or op.call for op in good)
     stale = done(10**6, 10**6, end + 1, end + 2, "size", None, 500)
-    made, result = of(models.find("log"), (*good, stale))
+    made, result = reproduce(models.find("log"), (*good, stale))
     assert result.anomaly == "stale-read"
     assert made is not None
-    assert made.operations == len(result.core) < OPERATIONS_MAX
-    assert made.shows == "phantom", "nobody appended what stands before"
-    assert sum(tried) < 2 * WORK_MAX, "nothing is tried when there is no work left for it"
+    assert made.operations == len(result.core) < MAX_OPERATIONS
+    assert made.anomaly == "phantom", "nobody appended what stands before"
+    assert sum(tried) < 2 * MAX_WORK, "nothing is tried when there is no work left for it"
     assert check(models.find("log"), read_back(made, tmp_path)).verdict is Verdict.INVALID
 
 
@@ -91,7 +91,7 @@ def test_every_violation_of_random_histories_is_reproduced(tmp_path: Path, name:
     rng, model, invalid = random.Random(f"reproduction {name}"), models.find(name), 0
     for _ in range(HISTORIES):
         operations = tuple(logs.draw(rng) if name == "log" else draw(rng, SUBJECTS[name]))
-        made, result = of(model, operations)
+        made, result = reproduce(model, operations)
         if result.verdict is not Verdict.INVALID:
             assert made is None
             continue
@@ -104,15 +104,15 @@ def test_every_violation_of_random_histories_is_reproduced(tmp_path: Path, name:
 
 
 def is_writable(op: Operation) -> bool:
-    """Whether JSON lines can say all that is known of it; of messages, some are tuples of Python and none of JSON's."""
+    """Return whether JSON Lines can represent the operation; some messages are Python tuples."""
     if op.outcome is not Outcome.OK:
         return op.ret is None and op.output is UNKNOWN
     return op.output is not UNKNOWN
 
 
-def test_indices_that_leave_no_room_are_numbered_anew(tmp_path: Path) -> None:
+def test_indices_that_leave_no_room_are_renumbered(tmp_path: Path) -> None:
     operations = (done(0, 0, 0, 5, "write", 1, None), done(1, 1, 6, 7, "read", None, 2))
-    lines, is_renumbered = written(operations)
+    lines, is_renumbered = to_json_lines(operations)
     assert is_renumbered
     assert '"was": 1' in lines
     assert [op.index for op in read_back(lines, tmp_path)] == [0, 2]
@@ -125,7 +125,7 @@ def test_what_happens_at_one_instant_can_be_read_again(tmp_path: Path) -> None:
         done(4, 0, 7, 7, "read", None, 1),  # and again
         done(6, 1, 7, 9, "read", None, 1),
     )
-    lines, is_renumbered = written(operations)
+    lines, is_renumbered = to_json_lines(operations)
     again = read_back(lines, tmp_path)
     assert [(op.process, op.call, op.ret, op.input, op.output) for op in again] == [
         (op.process, op.call, op.ret, op.input, op.output) for op in operations
@@ -135,7 +135,7 @@ def test_what_happens_at_one_instant_can_be_read_again(tmp_path: Path) -> None:
 
 def test_processes_with_names_get_numbers(tmp_path: Path) -> None:
     operations = (Operation(0, "web", 0, 1, ("write", 1), None), Operation(2, "job", 2, 3, ("read", None), 2))
-    assert [op.process for op in read_back(written(operations)[0], tmp_path)] == [0, 1]
+    assert [op.process for op in read_back(to_json_lines(operations)[0], tmp_path)] == [0, 1]
 
 
 @pytest.mark.parametrize(
@@ -163,30 +163,30 @@ def test_a_contradiction_with_the_initial_value_is_reproduced(tmp_path, name, in
 
 def test_what_looks_like_a_request_and_a_reply_is_written_as_both(tmp_path: Path) -> None:
     told = {"request": 1, "reply": 2}
-    again = read_back(written((done(0, 0, 0, 1, "ask", "x", told),))[0], tmp_path)
+    again = read_back(to_json_lines((done(0, 0, 0, 1, "ask", "x", told),))[0], tmp_path)
     assert again[0].output == told
 
 
 @pytest.mark.parametrize("value", [object(), float("nan"), {1: 2}, {"a"}])
 def test_values_that_json_does_not_have_are_not_reproduced(value: Any) -> None:
     operations = (done(0, 0, 0, 1, "read", value, 2), done(2, 0, 3, 4, "read", value, 3))
-    made, result = of(models.find("register"), operations)
+    made, result = reproduce(models.find("register"), operations)
     assert result.verdict is Verdict.INVALID
     assert made is None
 
 
 def test_valid_histories_have_none() -> None:
-    assert of(models.find("log"), STALE_LOG[:2])[0] is None
+    assert reproduce(models.find("log"), STALE_LOG[:2])[0] is None
 
 
-def after_each_other(calls) -> tuple[Operation, ...]:
+def sequential(calls) -> tuple[Operation, ...]:
     return tuple(done(2 * n, n % 3, 2 * n, 2 * n + 1, *call) for n, call in enumerate(calls))
 
 
 @pytest.mark.parametrize("name", MODELS)
 def test_the_reproduction_of_a_long_history_blames_the_same_operations(tmp_path, name) -> None:
     valid, last = with_violation(name, Shape(300, clients=3, unknown=0.0))
-    made, result = of(find(name), (*valid, *last))
+    made, result = reproduce(find(name), (*valid, *last))
     again = check(find(name), read_back(made, tmp_path))
     assert {(op.call, op.ret) for op in result.core} <= {(op.call, op.ret) for op in again.core}
     assert made.is_same
@@ -195,11 +195,11 @@ def test_the_reproduction_of_a_long_history_blames_the_same_operations(tmp_path,
 
 @pytest.mark.parametrize(("name", "puts", "takes"), [("queue", "enqueue", "dequeue"), ("stack", "push", "pop")])
 def test_the_call_that_put_a_value_in_is_found_however_long_the_history(tmp_path, monkeypatch, name, puts, takes):
-    monkeypatch.setattr("linearizability.report.minimal_history.WORK_MAX", 50)
+    monkeypatch.setattr("linearizability.report.minimal_history.MAX_WORK", 50)
     rounds = [call for n in range(100) for call in ((puts, n, None), (takes, None, n))]
     wrong = "b" if name == "queue" else "a"
-    made, result = of(
-        find(name), after_each_other([*rounds, (puts, "a", None), (puts, "b", None), (takes, None, wrong)])
+    made, result = reproduce(
+        find(name), sequential([*rounds, (puts, "a", None), (puts, "b", None), (takes, None, wrong)])
     )
     assert f"'{wrong}' was {'enqueued' if name == 'queue' else 'pushed'} by operation 40" in result.reason
     assert made.is_same
@@ -212,14 +212,14 @@ def test_the_page_says_if_the_operations_alone_are_refused_for_another_reason() 
     def page_of(appends: int) -> str:
         texts = [f"{n}," for n in range(appends)]
         calls = [("append", {"key": "x", "value": text}, None) for text in texts]
-        recorded = history(after_each_other([*calls, ("get", "x", "".join(texts[:-1]))]))
+        recorded = history(sequential([*calls, ("get", "x", "".join(texts[:-1]))]))
         return render(model, recorded, check(model, recorded.operations))
 
-    assert "so its check says something else" in page_of(OPERATIONS_MAX + 1)
+    assert "it fails for a different reason" in page_of(MAX_OPERATIONS + 1)
     assert "with this contradiction." in page_of(3)
 
 
-def test_a_model_that_takes_every_reply_for_granted_gets_its_reproduction() -> None:
+def test_a_model_without_unknown_replies_gets_its_reproduction() -> None:
     class Tickets(Model):
         def init(self):
             return 0
@@ -227,7 +227,7 @@ def test_a_model_that_takes_every_reply_for_granted_gets_its_reproduction() -> N
         def step(self, state, input, output):
             return [output] if output > state else []
 
-    made, result = of(Tickets(), after_each_other([("take", None, 2), ("take", None, 1)]))
+    made, result = reproduce(Tickets(), sequential([("take", None, 2), ("take", None, 1)]))
     assert (len(result.core), made.operations, made.is_same) == (2, 2, True)
 
 
@@ -240,7 +240,7 @@ def test_a_model_that_takes_every_reply_for_granted_gets_its_reproduction() -> N
     ],
 )
 def test_each_reply_of_a_reproduction_has_what_it_needs(tmp_path, name, calls) -> None:
-    made, _ = of(find(name), after_each_other(calls))
+    made, _ = reproduce(find(name), sequential(calls))
     assert made.is_same
     assert [op.input for op in read_back(made, tmp_path)] == [(f, value) for f, value, _ in calls]
 
@@ -250,14 +250,14 @@ def test_if_a_lost_take_could_excuse_an_order_the_take_that_got_the_value_is_nam
     rounds = [call for n in range(150) for call in ((puts, n, None), (takes, None, n))]
     wrong = "ba" if name == "queue" else "ab"
     calls = [*rounds, (puts, "a", None), (puts, "b", None), *((takes, None, value) for value in wrong)]
-    made, result = of(find(name), (lost(-2, 9, -1, takes, None), *after_each_other(calls)))
+    made, result = reproduce(find(name), (lost(-2, 9, -1, takes, None), *sequential(calls)))
     assert [op.output for op in result.core] == list(wrong)
     assert (made.is_same, made.operations) == (True, 4)
 
 
-def test_the_calls_behind_a_state_are_not_said_to_contradict_the_reply() -> None:
+def test_a_state_based_core_is_not_described_as_a_conflict() -> None:
     model = find("mutex")
-    recorded = history(after_each_other([(f, None, None) for f in ["acquire", "release"] * 150 + ["acquire"] * 2]))
+    recorded = history(sequential([(f, None, None) for f in ["acquire", "release"] * 150 + ["acquire"] * 2]))
     result = check(model, recorded.operations)
     assert result.core_is_of_state
     text = render(model, recorded, result)
@@ -266,5 +266,5 @@ def test_the_calls_behind_a_state_are_not_said_to_contradict_the_reply() -> None
 
 
 def test_the_page_says_if_it_has_no_reproduction() -> None:
-    model, recorded = find("register"), history(after_each_other([("read", {"a"}, 2)]))
+    model, recorded = find("register"), history(sequential([("read", {"a"}, 2)]))
     assert "No short history was found" in render(model, recorded, check(model, recorded.operations))

@@ -14,7 +14,7 @@ import pytest
 from harness.bench.histories.objects import log_history
 from harness.bench.histories.simulation import Shape
 from linearizability import History, Operation, Outcome
-from linearizability.report.minimal_history import written
+from linearizability.report.minimal_history import to_json_lines
 from linearizability.report.sections import script
 from linearizability.report.tests.fixtures import (
     GOOD_LOG,
@@ -33,10 +33,10 @@ from linearizability.report.tests.fixtures import (
 )
 
 
-def keys(told: str) -> History:
-    """Two clients write to three keys and read them; the last read is answered ``told``."""
+def keys(expected: str) -> History:
+    """Two clients write to three keys and read them; the last read is answered ``expected``."""
     calls = [("put", {"key": f"k{n % 3}", "value": f"v{n}"}, None) for n in range(30)]
-    calls += [("get", "k1", "v28"), ("get", "k2", told)]
+    calls += [("get", "k1", "v28"), ("get", "k2", expected)]
     operations = [done(2 * n, n % 2, 10 * n, 10 * n + 9, *call) for n, call in enumerate(calls)]
     return history([*operations, lost(100, 2, 15, "put", {"key": "k0", "value": "?"})])
 
@@ -61,10 +61,10 @@ PAGES = {
 
 OPENINGS = {
     "log stale": ("invalid", "Violation: non-monotonic read."),
-    "log good": ("valid", "Valid: one order of the operations explains every reply."),
+    "log good": ("valid", "Valid: the history is linearizable."),
     "kv stale": ("invalid", "Violation"),
-    "kv good": ("valid", "Valid: one order of the operations in each partition explains every reply."),
-    "unknown": ("unknown", "Unknown: the check shows neither that every reply was right, nor that one was wrong."),
+    "kv good": ("valid", "Valid: every partition is linearizable."),
+    "unknown": ("unknown", "Unknown: the check was inconclusive."),
     "empty": ("unknown", "Unknown: "),
 }
 
@@ -82,12 +82,12 @@ def test_a_page_is_self_contained_and_gives_the_verdict_without_its_script(name:
         return
     code = script()
     asked = set(re.findall(r'byId\("([\w-]+)"\)(?!\?)', code)) | set(re.findall(r'addChart\("([\w-]+)"', code))
-    of_logs = set() if name.startswith("log") else {"staircase", "stairs-log", "stairs-section"}
+    of_logs = set() if name.startswith("log") else {"log-length", "log-select"}
     assert asked - set(document.ids()) == of_logs, "the script finds every element that it asks for"
-    assert bool(data_of(text)["stairs"]) == name.startswith("log")
+    assert bool(data_of(text)["logs"]) == name.startswith("log")
 
 
-def test_the_contradiction_is_drawn_to_scale_with_what_went_on_meanwhile() -> None:
+def test_the_contradiction_is_drawn_to_scale_with_its_faults() -> None:
     faults = (fault(15 * MS, "partition", {"phase": "start", "kind": "halves", "nodes": [1]}),)
     shown = without_script(page_of("log", history(STALE_LOG, faults=faults)))
     drawing = shown[shown.index('<svg class="core"') : shown.index("</svg>", shown.index('<svg class="core"'))]
@@ -101,13 +101,13 @@ def test_the_contradiction_is_drawn_to_scale_with_what_went_on_meanwhile() -> No
     per_ms = (x1 - x0) / (20 - 5)
     assert wide0 == pytest.approx(4 * per_ms, abs=0.2)
     assert wide1 == pytest.approx(3 * per_ms, abs=0.2)
-    assert "Clocks that were off by 5.50 ms each way would excuse it." in shown
-    assert "#2 had ended 11.0 ms before #4 was asked." in shown, "the same as plain text"
+    assert "A clock error of ± 5.50 ms would explain this violation." in shown
+    assert "#2 returned 11.0 ms before #4 was called." in shown, "the same as plain text"
 
 
 def test_nothing_of_a_page_depends_on_the_process_or_the_order_of_hashing(tmp_path: Path) -> None:
     path = tmp_path / "h.jsonl"
-    path.write_text(written(keys("v26").operations)[0])
+    path.write_text(to_json_lines(keys("v26").operations)[0])
     code = (
         "import sys; from pathlib import Path; from linearizability import check, formats, models\n"
         "from linearizability.report import write_report\n"
@@ -125,7 +125,7 @@ def test_nothing_of_a_page_depends_on_the_process_or_the_order_of_hashing(tmp_pa
 
 
 def page_full_of(text: str) -> str:
-    """A page in which ``text`` stands wherever a recording can put words."""
+    """Return a report with ``text`` in every place that a history controls."""
     operations = (
         done(0, 0, 0, 4, "put", {"key": text, "value": text}, None),
         done(2, 1, 6, 9, "get", text, "x" + text),
@@ -137,17 +137,17 @@ def page_full_of(text: str) -> str:
 
 
 @pytest.mark.parametrize("text", HOSTILE)
-def test_hostile_texts_stay_texts(text: str) -> None:
+def test_untrusted_text_cannot_add_markup(text: str) -> None:
     shown = page_full_of(text)
     assert elements(checked(shown)) == elements(checked(page_full_of("words")))
 
 
 def elements(document: Document) -> list[str]:
-    """The elements, but for lines of text in drawings, of which longer words may need more."""
+    """Return the element names, except SVG text lines, whose number depends on wrapping."""
     return [tag for tag, _ in document.tags if tag != "text"]
 
 
-def test_the_data_can_be_put_together_again() -> None:
+def test_the_chart_data_round_trips() -> None:
     recorded = sorted(keys("v26").operations, key=lambda op: op.call)
     data = data_of(PAGES["kv stale"]())
     columns, at = data["operations"], 0
@@ -160,7 +160,7 @@ def test_the_data_can_be_put_together_again() -> None:
         assert data["kinds"][columns["kind"][position]] == op.input[0]
         assert data["outcomes"][columns["outcome"][position]] == op.outcome
         key = op.input[1]["key"] if op.input[0] == "put" else op.input[1]
-        assert data["chats"][columns["group"][position]] == f"key '{key}'"
+        assert data["groups"][columns["group"][position]] == f"key '{key}'"
 
 
 def test_formats_without_a_clock_count_lines() -> None:
@@ -176,7 +176,7 @@ def test_formats_without_a_clock_count_lines() -> None:
     assert data_of(text)["tick_ns"] == 0
 
 
-def test_clocks_that_count_from_long_ago_are_shown_from_the_first_record_on() -> None:
+def test_large_timestamps_are_shown_relative_to_the_first_record() -> None:
     since_1970 = 1_700_000_000_123_456_789
     moved = [
         Operation(
@@ -190,21 +190,18 @@ def test_clocks_that_count_from_long_ago_are_shown_from_the_first_record_on() ->
     assert (data["start"], data["end"]) == (0, 23 * MS)
     assert data["faults"][0]["start"] == 6 * MS
     assert data["operations"]["call"][0] == 0
-    assert (
-        "Times on this page count from the first record, which is at 1,700,000,000,123,456,789 ns of its clock."
-        in shown
-    )
+    assert "Times on this page are relative to the first record, at 1,700,000,000,123,456,789 ns." in shown
     assert "1700000000" not in shown[: shown.index('id="reproduction"')], "nor does the drawing"
     drawing = shown[shown.index('<svg class="core"') : shown.index("</svg>", shown.index('<svg class="core"'))]
     assert "kill: kill 1" in drawing
 
 
-def test_many_partitions_are_listed_with_those_that_decide_first() -> None:
+def test_many_partitions_are_listed_with_invalid_ones_first() -> None:
     operations: list[Operation] = []
     for n in range(60):
         operations.append(done(4 * n, 0, 10 * n, 10 * n + 1, "put", {"key": f"k{n:02}", "value": "1"}, None))
-        told = "2" if n == 55 else "1"
-        operations.append(done(4 * n + 2, 0, 10 * n + 2, 10 * n + 3, "get", f"k{n:02}", told))
+        expected = "2" if n == 55 else "1"
+        operations.append(done(4 * n + 2, 0, 10 * n + 2, 10 * n + 3, "get", f"k{n:02}", expected))
     shown = without_script(page_of("kv", history(operations)))
     table = shown[shown.index('id="partitions"') : shown.index('id="operations"')]
     assert table.index("k55") < table.index("k00")

@@ -12,7 +12,7 @@ def test_the_order_before_a_violation_can_be_followed_step_by_step() -> None:
     text = page_of("mutex", history([done(n, n // 2, 10 * n, 10 * n + 5, *call) for n, call in enumerate(calls)]))
     checked(text)
     table = without_script(text).partition("Step by step: ")[2].partition("</table>")[0]
-    assert table.startswith("an order that explains every reply before #3 (3 operations)")
+    assert table.startswith("a valid order up to #3 (3 operations)")
     cells = [row.split("<td")[-1].partition(">")[2].partition("<")[0] for row in table.split("<tr>")[2:]]
     assert cells == ["held", "free", "held", "impossible here"]
 
@@ -21,7 +21,7 @@ def test_a_valid_history_has_no_such_steps() -> None:
     assert "Step by step" not in page_of("mutex", history([done(0, 0, 0, 5, "acquire", None, None)]))
 
 
-def test_of_a_long_order_the_impossible_step_is_in_sight_and_the_earlier_ones_unfold() -> None:
+def test_a_long_order_shows_its_last_steps_and_collapses_the_rest() -> None:
     calls = [(f, None, None) for f in ["acquire", "release"] * 150 + ["acquire"] * 2]
     text = page_of("mutex", history([done(n, 0, 10 * n, 10 * n + 5, *call) for n, call in enumerate(calls)]))
     checked(text)
