@@ -53,4 +53,4 @@ def test_a_load_registers_logs_in_and_uses_tls(url, monkeypatch):
         assert bool(run.log_ins_ms) is (run.step.workload == "send-beside-log-ins")
     monkeypatch.delenv(CA_VARIABLE)
     refused = CliRunner().invoke(bench_app, ["load", "--cluster", url])
-    assert (refused.exit_code, "certificate is refused" in refused.output) == (1, True)
+    assert (refused.exit_code, "certificate was rejected" in refused.output) == (1, True)
