@@ -2,9 +2,9 @@
 
 ``PartitionMonitors`` get each operation at once, even during a search. ``PartitionChecks`` get it between searches.
 
-A partition starts with an ``IncrementalCheck``. If it has too many possible orders, it falls back to running ``check``,
-with its fast paths, on a window: ``ValueRecheck`` drops old values, which needs ``Model.about``; ``SuffixRecheck``
-drops a prefix of the last order found, which needs ``Model.projections``. A model with neither is rechecked in full.
+A partition starts with an ``IncrementalCheck``. If it has too many possible orders, it falls back to a ``Recheck``,
+which runs ``check`` with its fast paths: on the recent values if the model implements ``about``, else on the whole
+partition. A model without ``projections`` is a single partition that is always rechecked.
 """
 
 from __future__ import annotations
@@ -18,17 +18,14 @@ from typing import Any
 
 from linearizability.explanation import Violation, explain_by_state, partition_suffix
 from linearizability.fast_check import Contradiction, FastResult, Monitor, poll
-from linearizability.history import Operation, Outcome, by_call
+from linearizability.history import Operation, Outcome
 from linearizability.limits import Limits
 from linearizability.model import WHOLE, Model, initial_operations, object_label
-from linearizability.model_wrappers import CopyingModel, ModelWrapper, fast_check_of
+from linearizability.model_wrappers import ModelWrapper
 from linearizability.monitors.recent_values import ValueWindow
 from linearizability.online.incremental_check import IncrementalCheck
 from linearizability.overrides import about_of, has_built_in_partition, monitor_of, online_of
 from linearizability.verdict import PartitionResult, Result, Verdict
-
-SUFFIX_OPERATIONS = 300
-"""Operations at the end of an order that may still be reordered: many times the number of concurrent calls."""
 
 
 class InitialOperations:
@@ -133,7 +130,7 @@ class PartitionChecks:
         self._starts_whole: dict[Hashable, bool] = {}  # by object: whether its first operation was on all of it
         self._joined: set[Hashable] = set()  # objects whose partitions were merged
         self._labels: dict[int, Iterable[Hashable]] = {}  # of pending operations, by index
-        self._checks: dict[Hashable, IncrementalCheck | ValueRecheck | SuffixRecheck | None] = {}  # None: rebuild
+        self._checks: dict[Hashable, IncrementalCheck | Recheck | None] = {}  # None: rebuild
         self._changed: dict[Hashable, None] = {}
 
     def add(self, op: Operation) -> None:
@@ -161,7 +158,7 @@ class PartitionChecks:
                 self._checks[label] = IncrementalCheck(self._model, self._initial.of(label, op), self._clock)
             check = self._checks[label]
             if check is not None:
-                check.add(op if isinstance(check, ValueRecheck) else own)
+                check.add(op if isinstance(check, Recheck) and not check.is_projected else own)
 
     def _project(self, op: Operation) -> dict[Hashable, Operation]:
         """Return the projections of an operation, and merge the partitions that it ties together."""
@@ -203,20 +200,19 @@ class PartitionChecks:
             check = self._checks[label] = self._new_recheck(label, settled())
         return check.is_violated()
 
-    def _new_recheck(self, label: Hashable, settled: Sequence[Operation]) -> ValueRecheck | SuffixRecheck:
+    def _new_recheck(self, label: Hashable, settled: Sequence[Operation]) -> Recheck:
         """Build the recheck of a partition from all operations so far."""
         operations = Limits(self._clock, math.inf, max_bytes=None).interruptible(settled)  # keeps the file being read
         own = {op.index: projected[label] for op in operations if label in (projected := self._project(op))}
         recorded = [op for op in operations if op.index in own]
         # A window cannot tell whether an initial value is still present, so it could not drop any value.
         by_value = self._initial.value is None and all(about_of(self._model, op) is not None for op in operations)
-        check: ValueRecheck | SuffixRecheck
+        window = ValueWindow(self._model, keeps_all=not by_value)
         if by_value or not self._is_split:
             self.checks_everything = not by_value
-            window = ValueWindow(self._model, keeps_all=not by_value)
-            check = ValueRecheck(window, partial(self._check, self._model, initial=self._initial.value))
+            check = Recheck(window, partial(self._check, self._model, initial=self._initial.value), is_projected=False)
         else:
-            check = SuffixRecheck(self._model, label, self._check)
+            check = Recheck(window, partial(self._check, _OnePartition(self._model, label)), is_projected=True)
             recorded = [*(self._initial.of(label, recorded[0]) if recorded else ()), *own.values()]
         for op in recorded:
             check.add(op)
@@ -237,11 +233,15 @@ class PartitionChecks:
         return finding.result(Verdict.INVALID, self._model, count, time.monotonic() - started_s, (part,))
 
 
-class ValueRecheck:
-    """Rechecks the recorded operations in a ``ValueWindow``. For a model without ``about``, that is all of them."""
+class Recheck:
+    """Runs ``check`` on all operations in a window, which are projected (``is_projected``) or as recorded.
 
-    def __init__(self, window: ValueWindow, check: Callable[[Sequence[Operation]], Result]) -> None:
+    After a violation, ``result`` holds the verdict with its explanation.
+    """
+
+    def __init__(self, window: ValueWindow, check: Callable[[Sequence[Operation]], Result], is_projected: bool) -> None:
         self.result: Result | None = None
+        self.is_projected = is_projected
         self.add = window.add
         self._window, self._check = window, check
 
@@ -254,66 +254,15 @@ class ValueRecheck:
         return self.result is not None
 
 
-class SuffixRecheck:
-    """Rechecks the projected operations after a cut in the last valid order, starting from the state at the cut.
+class _OnePartition(ModelWrapper):
+    """Checks operations that are already projected on the partition ``label``."""
 
-    If that suffix is valid, so is the partition. The converse does not hold, because a different prefix may be needed,
-    so a failure triggers a check of the whole partition. The cut never passes a pending operation.
-    """
-
-    def __init__(self, model: Model[Any], label: Hashable, check: Callable[..., Result]) -> None:
-        self.result: Result | None = None
-        self._model, self._label, self._check = CopyingModel(model), label, check
-        self._operations: dict[int, Operation] = {}
-        self._suffix: dict[int, Operation] = {}
-        self._state: Hashable = self._model.init()  # at the cut
-
-    def add(self, operation: Operation) -> None:
-        """Record the call or the completion of an operation."""
-        for operations in (self._operations, self._suffix):
-            if operation.outcome is Outcome.FAIL:
-                operations.pop(operation.index, None)
-            else:
-                operations[operation.index] = operation
-
-    def is_violated(self) -> bool:
-        """Return True if the partition is invalid, and False if it is valid or undecided."""
-        if len(self._suffix) < len(self._operations) and self._check_suffix(explain=False).verdict is Verdict.VALID:
-            return False
-        self._state, self._suffix = self._model.init(), dict(self._operations)
-        result = self._check_suffix(explain=True)
-        self.result = result if result.verdict is Verdict.INVALID else None
-        return self.result is not None
-
-    def _check_suffix(self, *, explain: bool) -> Result:
-        """Check the operations after the cut, and advance the cut if they are valid."""
-        model = _FromState(self._model, self._label, self._state)
-        result = self._check(model, sorted(self._suffix.values(), key=by_call), explain=explain, witness=True)
-        order = result.partitions[0].witness if result.verdict is Verdict.VALID else None
-        for op in (order or ())[:-SUFFIX_OPERATIONS]:
-            states = list(self._model.step(self._state, op.input, op.output))
-            if op.outcome is Outcome.PENDING or len(states) != 1:
-                break
-            (self._state,) = states
-            del self._suffix[op.index]
-        return result
-
-
-class _FromState(ModelWrapper):
-    """One partition of a model, with ``state`` as the initial state."""
-
-    def __init__(self, model: Model[Any], label: Hashable, state: Hashable) -> None:
+    def __init__(self, model: Model[Any], label: Hashable) -> None:
         super().__init__(model)
-        self._label, self._state = label, state
-
-    def init(self) -> Any:
-        return self._state
+        self._label = label
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         return {self._label: operations}
 
     def fast_whole(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         return None
-
-    def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-        return fast_check_of(self.model)(operations, tick) if self._state == self.model.init() else None

@@ -13,7 +13,7 @@ from linearizability.models.register import Register
 from linearizability.monitors.tests.test_monitors import sequential
 from linearizability.online import watcher
 from linearizability.online.follow import StopReason, follow
-from linearizability.online.tests.test_follow import Recording
+from linearizability.online.tests.test_follow import Recording, drawn, lines_of
 
 HARD = Shape(700, clients=20, unknown=0.02)
 
@@ -167,8 +167,8 @@ def test_a_stale_read_of_a_log_ends_the_following_without_a_check(name, tmp_path
     assert (end, result.verdict, result.core[-1].index) == (StopReason.VIOLATION, Verdict.INVALID, 2 * len(valid))
 
 
-def test_every_key_has_the_initial_value_when_one_order_is_followed(tmp_path, monkeypatch):
-    """``SuffixRecheck`` takes over where too many orders are possible."""
+def test_every_key_has_the_initial_value_when_a_partition_is_rechecked(tmp_path, monkeypatch):
+    """``Recheck`` takes over where too many orders are possible."""
 
     def too_many_orders(self):
         raise OverflowError
@@ -176,3 +176,19 @@ def test_every_key_has_the_initial_value_when_one_order_is_followed(tmp_path, mo
     monkeypatch.setattr("linearizability.online.incremental_check.IncrementalCheck.is_violated", too_many_orders)
     calls = [("read", [key, None], [key, 7]) for key in ("a", "b", "a", "b")]
     assert followed(Keyed(find("register"), "0"), calls, tmp_path, initial=7).verdict is Verdict.VALID
+
+
+@pytest.mark.parametrize("name", ["cas-register", "kv", "bounded-queue", "mutex"])
+def test_a_recheck_stops_at_the_same_line_as_an_incremental_check(name, tmp_path, monkeypatch):
+    def too_many_orders(self):
+        raise OverflowError
+
+    def outcome(seed):
+        recording = Recording(tmp_path / "history.jsonl", lines_of(drawn(name, seed)))
+        return *recording.followed(find(name)), recording.written
+
+    monkeypatch.setattr("linearizability.online.partitions.monitor_of", lambda model: None)
+    expected = [outcome(seed) for seed in range(30)]
+    monkeypatch.setattr("linearizability.online.incremental_check.IncrementalCheck.is_violated", too_many_orders)
+    assert [outcome(seed) for seed in range(30)] == expected
+    assert {StopReason.VIOLATION, StopReason.MARK} == {reason for _, reason, _ in expected}
