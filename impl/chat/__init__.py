@@ -1,2 +1,1 @@
-"""The chat service: its commands and replies, the state machine that carries them out, ids, and the service
-protocol."""
+"""The chat service: its commands, its replicated state machine, and the node that serves it."""

@@ -21,6 +21,7 @@ next comparison or node start removes it.
 
 from __future__ import annotations
 
+import hashlib
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
@@ -32,7 +33,7 @@ from sqlite_utils import Database
 
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import (
-    COMPANIONS,
+    AUXILIARY_SUFFIXES,
     IN_MEMORY,
     Origin,
     StateDamaged,
@@ -41,21 +42,18 @@ from impl.chat.store.database import (
     lock_database,
     open_database,
     open_read_only,
-    refusal,
+    to_state_error,
 )
 from impl.chat.store.logical_state import (
     FORMAT_2_TABLES,
     LOGICAL_TABLES,
     RETENTION_MS,
-    Digest,
     LogicalTable,
-    ProgressRow,
     progress_of,
     rows_of,
 )
 from impl.chat.store.snapshots import (
     SCRATCH_SUFFIX,
-    PreparedState,
     place_database,
     prepare_state,
     remove_database,
@@ -99,7 +97,7 @@ def applied_in(path: str | Path, origin: Origin) -> int:
     except sqlite3.Error as error:
         if is_corruption(error):
             return 0
-        raise refusal(path, error) from error
+        raise to_state_error(path, error) from error
     return int(progress[0]) if stored_origin == origin and progress is not None else 0
 
 
@@ -154,17 +152,13 @@ def open_or_rebuild(
         if reason is None:
             return machine, None
         if str(path) == IN_MEMORY:
-            machine.install(_in_memory(newest(), origin))
+            machine.install(prepare_state(IN_MEMORY, newest(), origin))
             return machine, reason
         machine.close()
     except StateDamaged as error:
         reason = str(error)
     rebuild(path, origin, newest(), log, disk)
     return machine_class.open(path, origin, disk), reason
-
-
-def _in_memory(blocks: Iterable[bytes] | None, origin: Origin) -> PreparedState:
-    return prepare_state(IN_MEMORY, blocks, origin)
 
 
 def _mismatch(path: str | Path, log: LogExtent, applied_index: int, applied_term: int) -> str | None:
@@ -176,13 +170,13 @@ def _mismatch(path: str | Path, log: LogExtent, applied_index: int, applied_term
         )
     if applied_index > log.last_index:
         return (
-            f"{path} has entries applied up to {applied_index}, and the log ends at {log.last_index}: the state is "
-            "that of another log"
+            f"{path} has entries applied up to {applied_index}, and the log ends at {log.last_index}: the state "
+            "belongs to another log"
         )
     if applied_index and log.term_at(applied_index) != applied_term:
         return (
             f"{path} has applied entry {applied_index} of term {applied_term}, and in the log that entry has term "
-            f"{log.term_at(applied_index)}: the state is that of another log"
+            f"{log.term_at(applied_index)}: the state belongs to another log"
         )
     return None
 
@@ -191,42 +185,37 @@ def _set_aside(disk: Disk, file: Path) -> None:
     """Rename the database and its auxiliary files, replacing those set aside before."""
     aside = file.with_name(file.name + SET_ASIDE_SUFFIX)
     remove_database(disk, aside)
-    for suffix in ("", *COMPANIONS):
+    for suffix in ("", *AUXILIARY_SUFFIXES):
         with suppress(FileNotFoundError):
             disk.rename(file.with_name(file.name + suffix), aside.with_name(aside.name + suffix))
 
 
 # --- verifying the database -------------------------------------------------------------------------------------
 
-ENTRIES_AT_ONCE: Final = 512
+VERIFY_BATCH: Final = 512
 """The number of entries that ``verify`` applies in one transaction."""
-
-NO_PROGRESS: Final = ProgressRow(*[0] * len(ProgressRow._fields))
-
-NO_ROWS: Final = Digest(NO_PROGRESS).hexdigest()
-"""The digest of an empty table."""
 
 
 def verify(
-    ours: sqlite3.Connection,
+    actual: sqlite3.Connection,
     origin: Origin,
     blocks: Iterable[bytes] | None,
     entries: Iterable[Entry],
     path: Path | None = None,
     plugin: PluginProcess | None = None,
 ) -> list[str]:
-    """Rebuild the state from a snapshot and the log, compare it with the database ``ours``, and describe each
+    """Rebuild the state from a snapshot and the log, compare it with the database ``actual``, and describe each
     difference.
 
-    ``blocks`` is a snapshot at or before the applied index of ``ours``, or None for the initial state, and ``entries``
-    follow it. The copy is built next to ``path``, or in memory if that is None. ``plugin`` applies plug-in commands.
-    Nothing may write to ``ours`` meanwhile.
+    ``blocks`` is a snapshot at or before the applied index of ``actual``, or None for the initial state, and
+    ``entries`` follow it. The copy is built next to ``path``, or in memory if that is None. ``plugin`` applies plug-in
+    commands. Nothing may write to ``actual`` meanwhile.
 
     Raises ``SnapshotUnusable`` for a corrupt snapshot, ``ValueError`` if it is ahead of the state or ``entries`` do not
     reach the state, ``UnusableEntry`` for a plug-in command without ``plugin``, and ``sqlite3.Error`` or ``OSError`` if
     the copy cannot be written.
     """
-    wanted = progress_of(ours).applied_index
+    wanted = progress_of(actual).applied_index
     scratch = IN_MEMORY if path is None else path.with_name(path.name + SCRATCH_SUFFIX)
     prepared = prepare_state(scratch, blocks, origin)
     try:
@@ -247,7 +236,7 @@ def verify(
                 raise ValueError(
                     f"the entries end at {copy.applied_index}, and the state at {wanted}: pass all entries between"
                 )
-            return _compare(ours, copy)
+            return _compare(actual, copy)
         finally:
             copy.plugin = None  # it belongs to the caller
             copy.close()
@@ -257,33 +246,33 @@ def verify(
 
 def _batches(entries: Iterable[Entry], after: int, up_to: int) -> Iterator[list[Entry]]:
     wanted = (entry for entry in entries if after < entry.index <= up_to)
-    while batch := list(islice(wanted, ENTRIES_AT_ONCE)):
+    while batch := list(islice(wanted, VERIFY_BATCH)):
         yield batch
 
 
-def _compare(ours: sqlite3.Connection, copy: ChatStateMachine) -> list[str]:
-    theirs = copy.database.conn
+def _compare(actual: sqlite3.Connection, copy: ChatStateMachine) -> list[str]:
+    rebuilt = copy.database.conn
     problems = []
     horizon_ms = copy.statistics().time_ms - RETENTION_MS
     try:
-        if progress_of(ours) != progress_of(theirs):
-            problems.append(f"its progress is {progress_of(ours)}, but the log gives {progress_of(theirs)}")
-        known = {name for (name,) in ours.execute("SELECT name FROM sqlite_schema WHERE type = 'table'")}
+        if progress_of(actual) != progress_of(rebuilt):
+            problems.append(f"its progress is {progress_of(actual)}, but the log gives {progress_of(rebuilt)}")
+        known = {name for (name,) in actual.execute("SELECT name FROM sqlite_schema WHERE type = 'table'")}
         for table in (*LOGICAL_TABLES, *FORMAT_2_TABLES):
-            expected = _digest_of_table(theirs, table, horizon_ms)
+            expected = _digest_of_table(rebuilt, table, horizon_ms)
             # A file of an earlier release lacks the newer tables.
-            found = _digest_of_table(ours, table, horizon_ms) if table.name in known else NO_ROWS
+            found = _digest_of_table(actual, table, horizon_ms) if table.name in known else hashlib.blake2b().digest()
             if found != expected:
                 problems.append(f"the rows of its table {table.name} differ from the log")
-        broken = ours.execute("PRAGMA integrity_check(10)").fetchall()
+        broken = actual.execute("PRAGMA integrity_check(10)").fetchall()
         problems += [f"SQLite reports {line}" for (line,) in broken if line != "ok"]
     except sqlite3.DatabaseError as error:
-        problems.append(f"it cannot be read to its end: {error}")
+        problems.append(f"it cannot be read completely: {error}")
     return problems
 
 
-def _digest_of_table(connection: sqlite3.Connection, table: LogicalTable, horizon_ms: int) -> str:
-    digest = Digest(NO_PROGRESS)
+def _digest_of_table(connection: sqlite3.Connection, table: LogicalTable, horizon_ms: int) -> bytes:
+    digest = hashlib.blake2b()
     for rows in rows_of(connection, table, horizon_ms):
-        digest.add(rows.data)
-    return digest.hexdigest()
+        digest.update(rows.data)
+    return digest.digest()

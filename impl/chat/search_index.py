@@ -9,7 +9,7 @@ are quoted so that none acts as syntax. A rare combination of words could scan t
 *windows*, newest first; after ``FIND_S`` the result carries a cursor to continue from.
 
 Most deletions are messages and are indexed like any other. After a chat or all of a user's texts are deleted, the index
-is reconciled with the state (``_forget``). The file may be deleted while no node uses it, and is rebuilt if it is
+is reconciled with the state (``_purge_erased``). The file may be deleted while no node uses it, and is rebuilt if it is
 damaged or belongs to another state.
 """
 
@@ -27,7 +27,7 @@ from typing import Final, NamedTuple
 
 from impl.chat.commands import Found, FoundMessages, Message
 from impl.chat.store.cache import IS_EMPTY
-from impl.chat.store.database import COMPANIONS, IN_MEMORY, make_private
+from impl.chat.store.database import AUXILIARY_SUFFIXES, IN_MEMORY, make_private
 
 SUFFIX: Final = "-search"
 """The index is ``chat.db-search``, next to ``chat.db``."""
@@ -36,13 +36,13 @@ VERSION: Final = 2
 """``user_version`` of the file. A file with any other is rebuilt: raise it when the rules for words change."""
 
 PIECE_MESSAGES: Final = 1000
-"""Messages that one call indexes: some 50 ms, and 16 MB of the longest texts."""
+"""The number of messages indexed per call: about 50 ms, and at most 16 MB of text."""
 
 WINDOW_MESSAGES: Final = 20_000
 """Messages in one window: searching it takes a few milliseconds, however rare the words are together."""
 
 FIND_S: Final = 0.2
-"""After this time a page ends, whether it is full or not."""
+"""The time limit for one page of results, which may then be incomplete."""
 
 MAX_WORDS: Final = 32
 """Limit on words per query."""
@@ -101,7 +101,7 @@ class SearchIndex:
                 self._connection.close()
                 self._connection = None
 
-    def answer(self, state: sqlite3.Connection, question: SearchQuery) -> FoundMessages | None:
+    def answer(self, state: sqlite3.Connection, query: SearchQuery) -> FoundMessages | None:
         """Index the next batch of messages. Return the results if the index has caught up, or None to be called again.
 
         ``state`` must be a consistent view. Raises ``sqlite3.Error``; the next call rebuilds a damaged file.
@@ -109,7 +109,7 @@ class SearchIndex:
         with self._lock:
             try:
                 connection = self._connection = self._connection or self._open(state)
-                return self._find(connection, state, question) if self._catch_up(connection, state) else None
+                return self._find(connection, state, query) if self._catch_up(connection, state) else None
             except sqlite3.DatabaseError as error:
                 self.close()
                 if not isinstance(error, sqlite3.OperationalError):
@@ -124,9 +124,11 @@ class SearchIndex:
         connection = self._connect()
         try:
             if connection.execute("PRAGMA user_version").fetchone() == (VERSION,):
-                *of, last_id = connection.execute("SELECT cluster, group_number, last_id FROM taken").fetchone()
-                is_there = state.execute("SELECT 1 FROM messages WHERE message_id = ?", (last_id,)).fetchone()
-                if tuple(of) == origin and (is_there or not last_id):
+                *stored_origin, last_id = connection.execute(
+                    "SELECT cluster, group_number, last_id FROM taken"
+                ).fetchone()
+                exists = state.execute("SELECT 1 FROM messages WHERE message_id = ?", (last_id,)).fetchone()
+                if tuple(stored_origin) == origin and (exists or not last_id):
                     return connection
         except sqlite3.DatabaseError:
             pass
@@ -137,7 +139,7 @@ class SearchIndex:
             connection.execute("BEGIN")
             for statement in TABLES:
                 connection.execute(statement)
-            connection.execute("INSERT INTO taken VALUES (?, ?, 0, ?)", (*origin, _forgotten(state)))
+            connection.execute("INSERT INTO taken VALUES (?, ?, 0, ?)", (*origin, _last_erasure(state)))
             connection.execute(f"PRAGMA user_version = {VERSION}")
         return connection
 
@@ -154,7 +156,7 @@ class SearchIndex:
 
     def _remove(self) -> None:
         if self._path is not None:
-            for suffix in ("", *COMPANIONS):
+            for suffix in ("", *AUXILIARY_SUFFIXES):
                 self._path.with_name(self._path.name + suffix).unlink(missing_ok=True)
 
     # --- indexing ----------------------------------------------------------------------------------------------
@@ -162,8 +164,8 @@ class SearchIndex:
     def _catch_up(self, connection: sqlite3.Connection, state: sqlite3.Connection) -> bool:
         """Index the next ``PIECE_MESSAGES`` messages. Returns whether none are left."""
         last_id, forgotten = connection.execute("SELECT last_id, forgotten FROM taken").fetchone()
-        if forgotten != _forgotten(state):
-            self._forget(connection, state)
+        if forgotten != _last_erasure(state):
+            self._purge_erased(connection, state)
         rows = state.execute(
             """
             SELECT message_id, chat_id, kind, text FROM messages WHERE message_id > ? ORDER BY message_id LIMIT ?
@@ -173,12 +175,12 @@ class SearchIndex:
         if rows:
             with connection:
                 for message_id, chat_id, kind, text in rows:
-                    self._take(connection, state, message_id, chat_id, kind, text)
+                    self._index_message(connection, state, message_id, chat_id, kind, text)
                 self._extend_window(connection, rows[0][0], len(rows))
                 connection.execute("UPDATE taken SET last_id = ?", (rows[-1][0],))
         return len(rows) < PIECE_MESSAGES
 
-    def _take(
+    def _index_message(
         self,
         connection: sqlite3.Connection,
         state: sqlite3.Connection,
@@ -195,27 +197,27 @@ class SearchIndex:
             (about,) = state.execute(
                 "SELECT message_id FROM messages WHERE chat_id = ? AND seq = ?", (chat_id, int(number))
             ).fetchone()
-            is_there = connection.execute("DELETE FROM texts WHERE rowid = ?", (about,)).rowcount
-            if kind == "edit" and is_there:
+            exists = connection.execute("DELETE FROM texts WHERE rowid = ?", (about,)).rowcount
+            if kind == "edit" and exists:
                 words = " ".join(words_in(remark))
                 connection.execute("INSERT INTO texts (rowid, words) VALUES (?, ?)", (about, words))
                 connection.execute("INSERT OR REPLACE INTO edits VALUES (?, ?)", (about, message_id))
 
-    def _forget(self, connection: sqlite3.Connection, state: sqlite3.Connection) -> None:
-        """Drop the words of texts that are not in the state any more."""
-        there = state.execute(
+    def _purge_erased(self, connection: sqlite3.Connection, state: sqlite3.Connection) -> None:
+        """Remove erased texts from the index."""
+        texts = state.execute(
             f"""
             SELECT message_id, {IS_EMPTY} FROM messages WHERE kind IN ('text', 'reply') ORDER BY message_id
             """
         )
-        with closing(there):  # an unfinished query keeps the read transaction, even after ``state`` is closed
-            now, gone, emptied = there.fetchone(), [], []
+        with closing(texts):  # an unfinished query keeps the read transaction, even after ``state`` is closed
+            row, gone, emptied = texts.fetchone(), [], []
             for (message_id,) in connection.execute("SELECT rowid FROM texts ORDER BY rowid"):
-                while now is not None and now[0] < message_id:
-                    now = there.fetchone()
-                if now is None or now[0] != message_id:
+                while row is not None and row[0] < message_id:
+                    row = texts.fetchone()
+                if row is None or row[0] != message_id:
                     gone.append((message_id,))
-                elif now[1]:
+                elif row[1]:
                     emptied.append((message_id,))
         (last_id,) = connection.execute("SELECT last_id FROM taken").fetchone()
         (last_left,) = state.execute(
@@ -226,9 +228,9 @@ class SearchIndex:
             connection.executemany("DELETE FROM edits WHERE message_id = ?", gone)
             for (message_id,) in emptied:
                 edit = connection.execute("SELECT edit_id FROM edits WHERE message_id = ?", (message_id,)).fetchone()
-                words = " ".join(words_in("" if edit is None else _remark(state, edit[0])))
+                words = " ".join(words_in("" if edit is None else _edit_text(state, edit[0])))
                 connection.execute("INSERT INTO texts (rowid, words) VALUES (?, ?)", (message_id, words))
-            connection.execute("UPDATE taken SET forgotten = ?, last_id = ?", (_forgotten(state), last_left or 0))
+            connection.execute("UPDATE taken SET forgotten = ?, last_id = ?", (_last_erasure(state), last_left or 0))
 
     def _extend_window(self, connection: sqlite3.Connection, first_id: int, messages: int) -> None:
         newest = connection.execute("SELECT first_id, messages FROM windows ORDER BY first_id DESC LIMIT 1").fetchone()
@@ -238,28 +240,28 @@ class SearchIndex:
 
     # --- searching ---------------------------------------------------------------------------------------------
 
-    def _find(self, connection: sqlite3.Connection, state: sqlite3.Connection, question: SearchQuery) -> FoundMessages:
-        ends = time.monotonic() + FIND_S
+    def _find(self, connection: sqlite3.Connection, state: sqlite3.Connection, query: SearchQuery) -> FoundMessages:
+        deadline = time.monotonic() + FIND_S
         (users,) = state.execute("SELECT users FROM progress").fetchone()
-        of_user = state.execute("SELECT chat_id FROM members WHERE user_id = ?", (question.actor,))
-        readable = frozenset(chat_id for (chat_id,) in of_user)
+        memberships = state.execute("SELECT chat_id FROM members WHERE user_id = ?", (query.actor,))
+        readable = frozenset(chat_id for (chat_id,) in memberships)
         items: list[Found] = []
-        for first_id, hits in self._windows(connection, question):
+        for first_id, hits in self._windows(connection, query):
             for message_id, edit_id in hits:
                 found = _message(state, message_id, edit_id, readable)
                 items += [] if found is None else [found]
-                if len(items) == question.limit or time.monotonic() > ends:
+                if len(items) == query.limit or time.monotonic() > deadline:
                     return FoundMessages(tuple(items), message_id, users)
-            if time.monotonic() > ends:
+            if time.monotonic() > deadline:
                 return FoundMessages(tuple(items), first_id, users)
         return FoundMessages(tuple(items), 0, users)
 
     def _windows(
-        self, connection: sqlite3.Connection, question: SearchQuery
+        self, connection: sqlite3.Connection, query: SearchQuery
     ) -> Iterator[tuple[int, Iterator[tuple[int, int | None]]]]:
         """Yield each window's first id and its matching messages, newest first."""
-        match = " ".join(f'"{word}"' for word in sorted(question.words))
-        before = question.before
+        match = " ".join(f'"{word}"' for word in sorted(query.words))
+        before = query.before
         windows = connection.execute(
             "SELECT first_id FROM windows WHERE first_id < ? ORDER BY first_id DESC", (before,)
         )
@@ -277,13 +279,13 @@ class SearchIndex:
             before = first_id
 
 
-def _remark(state: sqlite3.Connection, message_id: int) -> str:
+def _edit_text(state: sqlite3.Connection, message_id: int) -> str:
     """Return the text of an edit, without the number of the message that it refers to."""
     (text,) = state.execute("SELECT text FROM messages WHERE message_id = ?", (message_id,)).fetchone()
     return str(text.partition(" ")[2])
 
 
-def _forgotten(state: sqlite3.Connection) -> int:
+def _last_erasure(state: sqlite3.Connection) -> int:
     """Return the index of the last entry that deleted texts without leaving a message, or 0."""
     return int(state.execute("SELECT coalesce(max(log_index), 0) FROM forgotten").fetchone()[0])
 
@@ -295,6 +297,6 @@ def _message(state: sqlite3.Connection, message_id: int, edit_id: int | None, re
     if chat_id not in readable:
         return None
     if edit_id is not None:
-        remark = _remark(state, edit_id)
+        remark = _edit_text(state, edit_id)
         text = remark if kind == "text" else f"{text.partition(' ')[0]} {remark}"
     return Found(chat_id, Message(seq, message_id, kind, author, txn_id, text))

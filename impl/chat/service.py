@@ -39,8 +39,8 @@ def leadership_of(service: ChatService) -> Callable[[], Leadership]:
         status = service.status()
         return Leadership(status.node_id, status.term, status.leader_id, status.leader_url)
 
-    own: Callable[[], Leadership] = getattr(service, "leadership", in_status)
-    return own
+    method: Callable[[], Leadership] = getattr(service, "leadership", in_status)
+    return method
 
 
 def refuses_users(service: ChatService, *, is_forwarded: bool) -> bool:
@@ -57,20 +57,20 @@ def users_refused_by(service: ChatService) -> Callable[..., bool]:
 def overload(service: ChatService, count: int) -> NotDone | None:
     """Return the error with which to reject ``count`` writes, or None. Call it before parsing a large request, to keep
     rejections cheap. Uses the optional method of the same name."""
-    own = getattr(service, "overload", None)
-    refusal: NotDone | None = None if own is None else own(count)
-    return refusal
+    method = getattr(service, "overload", None)
+    error: NotDone | None = None if method is None else method(count)
+    return error
 
 
-async def search(service: ChatService, question: SearchQuery, *, timeout_s: float) -> FoundMessages:
+async def search(service: ChatService, query: SearchQuery, *, timeout_s: float) -> FoundMessages:
     """Return one page of matching messages that the user may read, using the optional method of the same name.
 
     Authenticate the user with ``MaySearch`` first. Raises ``NotDone``.
     """
-    own = getattr(service, "search", None)
-    if own is None:
-        raise NotDone("no-search", "this node has no index of the texts")
-    found: FoundMessages = await own(question, timeout_s=timeout_s)
+    method = getattr(service, "search", None)
+    if method is None:
+        raise NotDone("no-search", "this node has no search index")
+    found: FoundMessages = await method(query, timeout_s=timeout_s)
     return found
 
 
@@ -83,9 +83,9 @@ async def execute_many(service: ChatService, sends: Sequence[Write], *, timeout_
 
     Sends to one chat take effect in order. A service may batch them with the optional method of the same name.
     """
-    own = getattr(service, "execute_many", None)
-    if own is not None:
-        found: Sequence[Outcome] = await own(sends, timeout_s=timeout_s)
+    method = getattr(service, "execute_many", None)
+    if method is not None:
+        found: Sequence[Outcome] = await method(sends, timeout_s=timeout_s)
         return found
     return await execute_each(service, sends, timeout_s=timeout_s)
 
@@ -95,18 +95,18 @@ async def execute_each(service: ChatService, sends: Sequence[Write], *, timeout_
     deadline = trio.current_time() + timeout_s
     outcomes: dict[int, Outcome] = {}
 
-    async def one_after_the_other(positions: Iterable[int]) -> None:
-        for at in positions:
-            left_s = max(deadline - trio.current_time(), 0)
+    async def execute_in_order(positions: Iterable[int]) -> None:
+        for position in positions:
+            remaining_s = max(deadline - trio.current_time(), 0)
             try:
-                outcomes[at] = await service.execute(sends[at], timeout_s=left_s)
+                outcomes[position] = await service.execute(sends[position], timeout_s=remaining_s)
             except (NotDone, OutcomeUnknown) as error:
-                outcomes[at] = error
+                outcomes[position] = error
 
     by_chat: dict[int, list[int]] = {}
-    for at, send in enumerate(sends):
-        by_chat.setdefault(getattr(in_session(send)[1], "chat_id", 0), []).append(at)
+    for position, send in enumerate(sends):
+        by_chat.setdefault(getattr(in_session(send)[1], "chat_id", 0), []).append(position)
     async with trio.open_nursery() as nursery:
         for positions in by_chat.values():
-            nursery.start_soon(one_after_the_other, positions)
-    return [outcomes[at] for at in range(len(sends))]
+            nursery.start_soon(execute_in_order, positions)
+    return [outcomes[position] for position in range(len(sends))]

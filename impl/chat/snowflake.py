@@ -60,7 +60,7 @@ def encode(time_ms: int, group: int, sequence: int) -> int:
     ):
         if not 0 <= value <= limit:
             hint = ": check the clock of this machine" if name == "time_ms" else ""
-            raise SnowflakeOutOfRange(f"{name} of a Snowflake id is {value}, it must lie in 0..{limit}{hint}")
+            raise SnowflakeOutOfRange(f"{name} of a Snowflake id is {value}; expected 0..{limit}{hint}")
     # A sum instead of a bitwise or, so that symbolic execution (``telegraft model contracts``) can follow it.
     return (time_ms << TIME_SHIFT) + (group << SEQUENCE_BITS) + sequence
 
@@ -68,7 +68,7 @@ def encode(time_ms: int, group: int, sequence: int) -> int:
 def decode(snowflake: int) -> Parts:
     """Split an id into its parts. Raises ``SnowflakeOutOfRange``."""
     if not 0 <= snowflake <= ID_MAX:
-        raise SnowflakeOutOfRange(f"{snowflake} is not a Snowflake id: ids lie in 0..{ID_MAX}")
+        raise SnowflakeOutOfRange(f"{snowflake} is not a Snowflake id: expected 0..{ID_MAX}")
     return Parts(snowflake >> TIME_SHIFT, snowflake >> SEQUENCE_BITS & GROUP_MAX, snowflake & SEQUENCE_MAX)
 
 
@@ -100,7 +100,7 @@ class Snowflakes:
         since_epoch_ms = max(self._clock_ms() - EPOCH_MS, 0)
         if since_epoch_ms > TIME_MAX_MS:
             raise SnowflakeOutOfRange(
-                f"the clock is past {LAST_DAY}, and ids have no room for such times: check the clock of this machine, "
+                f"the clock is past {LAST_DAY}, the last day that ids can represent: check the clock of this machine, "
                 "correct it and restart the node"
             )
         candidate = (since_epoch_ms << TIME_SHIFT) + self._first

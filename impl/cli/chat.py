@@ -11,7 +11,8 @@ from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.client.node_selection import NodeSelector
 from impl.runtime.output import ERROR, report_errors
-from impl.ui.terminal.tty import ChatStartError, chat
+from impl.ui.terminal.login import ChatStartError
+from impl.ui.terminal.tty import chat
 
 FIND_TIMEOUT_S = 5.0
 

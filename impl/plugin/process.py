@@ -50,7 +50,7 @@ class ProcessFailed(Exception):
     """The process did not finish its command. The message completes the sentence "The process ..."."""
 
 
-class ProcessSilent(ProcessFailed):
+class ProcessTimedOut(ProcessFailed):
     """The process timed out; it may be in an infinite loop."""
 
 
@@ -62,7 +62,7 @@ class Outcome(NamedTuple):
 
 
 class _Line(msgspec.Struct, forbid_unknown_fields=True):
-    """A line of the process: one request or result, with its arguments."""
+    """One line of the process's output: a request or result, with its arguments."""
 
     ready: int = 0
     get: str | None = None
@@ -75,27 +75,28 @@ class _Line(msgspec.Struct, forbid_unknown_fields=True):
     error: str | None = None
 
 
-_lines = msgspec.json.Decoder(_Line)
+_line_decoder = msgspec.json.Decoder(_Line)
 _quoted = msgspec.json.encode
 
 
 class PluginProcess:
-    """Manages the plug-in's process. Not thread-safe, except for ``give_up``."""
+    """Manages the plug-in's process. Not thread-safe, except for ``abort``."""
 
     def __init__(self, program: Path) -> None:
         """``program`` is run by this Python if its name ends in ``.py``, and by the system otherwise."""
         self.program: Final = program
         self._process: subprocess.Popen[bytes] | None = None
         self._socket: socket.socket
-        self._is_given_up = False
-        self._lock = threading.Lock()  # serializes ``start`` and ``give_up``
+        self._is_aborted = False
+        self._lock = threading.Lock()  # serializes ``start`` and ``abort``
 
     def start(self) -> None:
-        """Start the process, and wait until it is ready. It ends with the calling thread. Raises ``ProcessFailed``."""
+        """Start the process, and wait until it is ready. It is killed when the calling thread exits. Raises
+        ``ProcessFailed``."""
         command = [sys.executable] * (self.program.suffix == ".py") + [str(self.program)]
         ours, theirs = socket.socketpair()
         with theirs, self._lock:
-            if self._is_given_up:
+            if self._is_aborted:
                 ours.close()
                 raise ProcessFailed("was not started because the node is shutting down")
             # A new session, so that Ctrl-C reaches only the node, which then stops the process.
@@ -110,89 +111,90 @@ class PluginProcess:
         self._input = ours.makefile("rb")
         ours.settimeout(START_S)
         try:
-            line = self._next()
+            line = self._read_line()
             if line.error is not None:
                 raise ProcessFailed(f"cannot be run: {line.error}")
             if line.ready != 1:
                 raise ProcessFailed('did not begin with {"ready": 1}')
         except BaseException as error:
-            self._end()
+            self._kill()
             if isinstance(error, _LineTooLong):
                 raise ProcessFailed("began with a line that is too long") from None
             raise
         ours.settimeout(SILENCE_S)
 
-    def ask(self, question: bytes, rows: Rows) -> Outcome:
+    def ask(self, request_line: bytes, rows: Rows) -> Outcome:
         """Execute a command or query. Raises ``ProcessFailed``, or any error of ``rows``."""
         try:
             if self._process is None:
                 self.start()
-            self._say(question)
+            self._write_line(request_line)
             for _ in range(MAX_LINES):
-                line = self._next()
+                line = self._read_line()
                 if line.error is not None:
                     return Outcome("", line.error or "error")
                 if reply := _text(line.reply):
                     return Outcome("", rows.refusal) if rows.refusal else Outcome(reply)
-                self._serve(line, rows)
+                self._serve_row_request(line, rows)
+            # These two texts go into stored responses and must not change.
             problem = f"it takes more than {MAX_LINES:,} lines of the state machine's process"
         except _LineTooLong:
             problem = f"it takes a line of the state machine's process with more than {MAX_LINE_BYTES:,} bytes"
         except BaseException as error:
-            self._end()
+            self._kill()
             if isinstance(error, ProcessFailed):
-                log.warning("the state machine's process has failed", program=str(self.program), why=str(error))
+                log.warning("the state machine process failed", program=str(self.program), why=str(error))
             raise
-        self._end()  # it is in the middle of its output
+        self._kill()  # it is in the middle of its output
         return Outcome("", problem)
 
-    def _serve(self, line: _Line, rows: Rows) -> None:
+    def _serve_row_request(self, line: _Line, rows: Rows) -> None:
         if line.get is not None:
             value = rows.get(line.get)
-            self._say(b"{}" if value is None else b'{"value":%b}' % value.encode())
+            self._write_line(b"{}" if value is None else b'{"value":%b}' % value.encode())
         elif line.put is not None and (value := _text(line.value)):
             rows.put(line.put, value)
         elif line.delete is not None:
             rows.delete(line.delete)
         elif line.scan is not None:
             found = [b"[%b,%b]" % (_quoted(key), value.encode()) for key, value in rows.scan(line.scan, line.after)]
-            self._say(b'{"rows":[%b]}' % b",".join(found))
+            self._write_line(b'{"rows":[%b]}' % b",".join(found))
         else:
-            raise ProcessFailed("said a line that asks for nothing")
+            raise ProcessFailed("wrote a line that is neither a request nor a result")
 
-    def _say(self, line: bytes) -> None:
+    def _write_line(self, line: bytes) -> None:
         try:
             self._socket.sendall(line + b"\n")
         except TimeoutError:
-            raise ProcessSilent(f"has read nothing for {SILENCE_S:g} s") from None
+            raise ProcessTimedOut(f"read nothing for {SILENCE_S:g} s") from None
         except OSError:
-            raise ProcessFailed(self._how_it_ended()) from None
+            raise ProcessFailed(self._describe_exit()) from None
 
-    def _next(self) -> _Line:
+    def _read_line(self) -> _Line:
         try:
             line = self._input.readline(MAX_LINE_BYTES + 1)
         except TimeoutError:
-            raise ProcessSilent(f"has said nothing for {self._socket.gettimeout():g} s") from None
+            raise ProcessTimedOut(f"wrote nothing for {self._socket.gettimeout():g} s") from None
         except OSError:
             line = b""
         if len(line) > MAX_LINE_BYTES:
             raise _LineTooLong
         if not line.endswith(b"\n"):
-            raise ProcessFailed(self._how_it_ended())
+            raise ProcessFailed(self._describe_exit())
         try:
-            return _lines.decode(line)
+            return _line_decoder.decode(line)
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-            raise ProcessFailed(f"said {line[:100]!r}, which it should not: {error}") from error
+            raise ProcessFailed(f"wrote the invalid line {line[:100]!r}: {error}") from error
 
-    def _how_it_ended(self) -> str:
+    def _describe_exit(self) -> str:
         assert self._process is not None
         try:
             status = self._process.wait(1.0)
         except subprocess.TimeoutExpired:
-            return "has closed its standard output"
-        return f"was killed by signal {-status}" if status < 0 else f"ended with status {status}"
+            return "closed its standard output"
+        return f"was killed by signal {-status}" if status < 0 else f"exited with status {status}"
 
-    def _end(self) -> None:
+    def _kill(self) -> None:
         with self._lock:
             process, self._process = self._process, None
         if process is not None:
@@ -201,21 +203,21 @@ class PluginProcess:
             self._input.close()
             self._socket.close()
 
-    def give_up(self) -> None:
+    def abort(self) -> None:
         """Kill the process, so that current and later calls fail. Thread-safe."""
         with self._lock:
-            self._is_given_up = True
+            self._is_aborted = True
             if self._process is not None:
                 self._process.kill()
 
     def close(self) -> None:
         """Stop the process. Idempotent."""
-        self.give_up()
-        self._end()
+        self.abort()
+        self._kill()
 
 
 class _LineTooLong(Exception):
-    """A line of the process is too long: the rest of its output cannot be parsed any more."""
+    """The process wrote an overlong line, so the rest of its output cannot be parsed."""
 
 
 def _text(raw: msgspec.Raw) -> str:
@@ -223,4 +225,4 @@ def _text(raw: msgspec.Raw) -> str:
     try:
         return bytes(raw).decode()
     except UnicodeDecodeError as error:
-        raise ProcessFailed(f"said something that is not UTF-8: {error}") from error
+        raise ProcessFailed(f"wrote invalid UTF-8: {error}") from error

@@ -33,7 +33,8 @@ class Rows:
         self._may_change = may_change
         self._effects = hashlib.blake2b(digest_size=DIGEST_BYTES)
         self.refusal = ""
-        """The reason to refuse the command, whatever the process replies; empty if there is none."""
+        """The reason to refuse the command, whatever the process replies; empty if there is none. It goes into a stored
+        response, so the texts must not change."""
 
     def get(self, key: str) -> str | None:
         """Return a row's value, or None if there is no such row."""
@@ -42,9 +43,9 @@ class Rows:
 
     def scan(self, prefix: str, after: str | None) -> list[tuple[str, str]]:
         """Return the next page of rows whose keys start with ``prefix`` and follow ``after``, in code point order."""
-        is_begin = after is None or after < prefix
-        select = f"SELECT key, value FROM custom_rows WHERE key {'>=' if is_begin else '>'} ? ORDER BY key"
-        rows = self._connection.execute(select, (prefix if is_begin else after,))
+        from_prefix = after is None or after < prefix
+        select = f"SELECT key, value FROM custom_rows WHERE key {'>=' if from_prefix else '>'} ? ORDER BY key"
+        rows = self._connection.execute(select, (prefix if from_prefix else after,))
         return list(islice(takewhile(lambda row: row[0].startswith(prefix), rows), ROWS_AT_ONCE))
 
     def put(self, key: str, value: str) -> None:
@@ -53,31 +54,31 @@ class Rows:
             self._refuse(f"a key may have {MAX_KEY_BYTES:,} bytes")
         elif len(value.encode()) > MAX_VALUE_BYTES:
             self._refuse(f"the value of {key[:64]!r} may have {MAX_VALUE_BYTES:,} bytes")
-        elif self._changes("put", key, value):
+        elif self._record_change("put", key, value):
             self._connection.execute("INSERT OR REPLACE INTO custom_rows (key, value) VALUES (?, ?)", (key, value))
 
     def delete(self, key: str) -> None:
         """Delete a row, if it is there."""
-        if self._changes("delete", key, ""):
+        if self._record_change("delete", key, ""):
             self._connection.execute("DELETE FROM custom_rows WHERE key = ?", (key,))
 
     def digest(self, outcome: str) -> str:
         """Return the hex digest of the command's changes, in order, and its outcome."""
-        self._note(outcome)
+        self._add_to_digest(outcome)
         return self._effects.hexdigest()
 
-    def _changes(self, *change: str) -> bool:
+    def _record_change(self, *change: str) -> bool:
         """Add a change to the digest. Return False, and reject the request, if it is a query."""
         if not self._may_change:
             self._refuse("a query changes nothing: send a command")
             return False
         for part in change:
-            self._note(part)
+            self._add_to_digest(part)
         return True
 
-    def _note(self, text: str) -> None:
+    def _add_to_digest(self, text: str) -> None:
         data = text.encode()
         self._effects.update(b"%d:%b" % (len(data), data))
 
-    def _refuse(self, why: str) -> None:
-        self.refusal = self.refusal or why
+    def _refuse(self, reason: str) -> None:
+        self.refusal = self.refusal or reason

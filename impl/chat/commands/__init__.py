@@ -115,7 +115,7 @@ def decode_command(payload: bytes) -> Command:
     if not payload or not 1 <= payload[0] <= SCHEMA_VERSION:
         found = payload[0] if payload else "none"
         raise UnknownSchema(
-            f"log entry has schema version {found}, this release knows versions up to {SCHEMA_VERSION}: "
+            f"log entry has schema version {found}, but this release supports versions up to {SCHEMA_VERSION}: "
             "run the release that wrote it, or a newer one"
         )
     return _command_decoder.decode(payload[1:])

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from impl.chat.out_of_process.proxy import AnyMachine
 
 CLAIM_FILE: Final = "first-administrator"
-DRAFT_SUFFIX: Final = ".new"
+TEMP_SUFFIX: Final = ".new"
 
 BOOTSTRAP_TIMEOUT_S: Final = 5.0
 POLL_S: Final = 0.1
@@ -51,10 +51,13 @@ POLL_S: Final = 0.1
 MAX_TRUST_S: Final = 60.0
 """How long a partitioned node keeps trusting user ids in stale reads: longer than elections and restarts take."""
 
-EXPOSED_PROBLEM: Final = "others can reach this node, and nobody has to log in to its group: it serves no users"
+EXPOSED_PROBLEM: Final = (
+    "this node is reachable from other hosts, but its cluster does not require login: it serves no users"
+)
 EXPOSED_REMEDY: Final = (
     "run `telegraft auth register NAME` and `telegraft auth require NAME` on the machine of a node that has http on "
-    "127.0.0.1 and no proxies; if there is none, start this one so for a while. All nodes serve as soon as that is done"
+    "127.0.0.1 and no proxies; if there is none, restart this one that way temporarily. All nodes then resume "
+    "serving users"
 )
 """Instructions for the operator."""
 
@@ -100,8 +103,7 @@ class AuthBootstrap:
                 self._recent = await self._node.reads.read_index(deadline), now
             except NotDone as refusal:
                 problem = (
-                    f"nobody has to log in here, as far as this node knows, and it could not ask the others: "
-                    f"{refusal.detail}"
+                    f"this node cannot confirm with the cluster that login is still not required: {refusal.detail}"
                 )
                 raise NotDone(refusal.reason, problem) from None
         return self._recent[0]
@@ -127,24 +129,22 @@ class AuthBootstrap:
         """Background task: while the cluster is new, require logins if this node leads. Then log the auth mode."""
         while self._is_new:
             if self._node.driver.core.role == "leader":
-                await self._ask_for_sessions()
+                await self._require_login()
             await trio.sleep(POLL_S)
         machine = self._machine
         if machine.claim and digest_of(await self._node.run_blocking(self._read_secret)) == machine.claim:
             log.warning(
-                "everybody has to log in, and the first administrator is to be made",
+                "login is required; create the first administrator",
                 do=f"telegraft auth register NAME; export TELEGRAFT_TOKEN=$(telegraft auth log-in NAME); "
                 f"telegraft auth claim {self._file}",
             )
         if self.refuses_users():
             log.error(EXPOSED_PROBLEM, do=EXPOSED_REMEDY)
         elif not machine.needs_sessions:
-            log.info(
-                "nobody has to log in: clients are believed to be who they say", do="telegraft auth require USERNAME"
-            )
+            log.info("login is not required: user ids in requests are trusted", do="telegraft auth require USERNAME")
 
-    async def _ask_for_sessions(self) -> None:
-        secret = await self._node.run_blocking(self._secret_in_file)
+    async def _require_login(self) -> None:
+        secret = await self._node.run_blocking(self._ensure_secret)
         try:
             await self._node.execute(AskForSessions(digest_of(secret)), trio.current_time() + BOOTSTRAP_TIMEOUT_S)
         except NotDone as refused:
@@ -152,13 +152,13 @@ class AuthBootstrap:
         except OutcomeUnknown:
             pass  # the next attempt has the same secret, so it changes nothing if this one succeeds
 
-    def _secret_in_file(self) -> str:
+    def _ensure_secret(self) -> str:
         """Return the stored secret, whose earlier attempt may still commit, or store a new one. Raises
         ``StorageError``."""
         secret = self._read_secret()
         if not secret:
             secret = new_secret()
-            replace_file(self._disk, self._file, self._file.with_suffix(DRAFT_SUFFIX), secret.encode() + b"\n")
+            replace_file(self._disk, self._file, self._file.with_suffix(TEMP_SUFFIX), secret.encode() + b"\n")
         return secret
 
     def _read_secret(self) -> str:

@@ -62,9 +62,9 @@ def open_chat_directory(disk: Disk, config: NodeConfig, database: Path | str) ->
             return base.term if index == base.index else entries[index - base.index - 1].term
 
         extent = LogExtent(base.index, last_index(base, entries), term_at)
-        machine, why = open_or_rebuild(ChatStateMachine, database, origin_of(identity), extent, read_snapshot)
-        if why is not None:
-            log.warning("the state was made anew from snapshot and log", why=why)
+        machine, reason = open_or_rebuild(ChatStateMachine, database, origin_of(identity), extent, read_snapshot)
+        if reason is not None:
+            log.warning("rebuilt the state from the snapshot and the log", reason=reason)
         if config.state_machine is not None:
             _start_plugin(machine, config.state_machine)
         return machine
@@ -84,7 +84,7 @@ def open_configured(disk: Disk, config: NodeConfig, database: Path | str) -> Ope
     path = Path(database)
     machine = StateMachineProxy(path, Process(path, is_child=config.chat_process == "child"), config.state_machine)
     try:
-        machine.take()
+        machine.acquire()
         opened = open_chat_directory(disk, config, database)
         try:
             opened.machine.close()
@@ -107,8 +107,8 @@ def _start_plugin(machine: ChatStateMachine, program: Path) -> None:
         machine.plugin.start()
     except ProcessFailed as error:
         machine.close()
-        words = f"the state machine {program} does not start: its process {error}"
-        raise ConfigError(f"{words}. See the node's log for its output") from error
+        problem = f"the state machine {program} failed to start: its process {error}"
+        raise ConfigError(f"{problem}. See the node's log for its output") from error
 
 
 def is_disk_full(error: Exception, database: Path | None = None) -> bool:

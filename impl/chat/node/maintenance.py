@@ -32,7 +32,7 @@ MAX_IDLE_MS: Final = LOG_TIME_STEP_MS - 2 * int(LOG_TIME_CHECK_S * 1000)
 PROPOSAL_TIMEOUT_S: Final = 5.0
 
 
-async def make_checkpoints(node: Node[AnyMachine]) -> None:
+async def run_checkpoints(node: Node[AnyMachine]) -> None:
     """Background task: checkpoint the database on a worker thread when due, while entries are being applied."""
     while True:
         await node.applier.wait_for_commit()
@@ -57,7 +57,7 @@ async def advance_log_time(node: Node[AnyMachine], clock_ms: Callable[[], int]) 
                 await node.execute(UseSession(NEVER_AN_ID), trio.current_time() + PROPOSAL_TIMEOUT_S)
 
 
-class Erasure:
+class LogEraser:
     """Removes deleted data from the log and the snapshots within ``erase_hours``.
 
     A deleted text leaves the state at once, but stays in the log and the newest snapshot until enough has been written,
@@ -82,19 +82,19 @@ class Erasure:
         """Background task: periodically erase old entries. Raises ``StorageError``."""
         while self._hours:
             await trio.sleep(min(self._hours / 16, 1) * HOUR_MS / 1000)
-            await self.look()
+            await self.erase_once()
 
-    async def look(self) -> None:
+    async def erase_once(self) -> None:
         """Remove old entries from the log and its files."""
         self._persistence.begin_file()
         await self._snapshotting.remove_older()
-        index = self._last_old()
+        index = self._last_expired_index()
         if index > self._driver.core.log.base.index:
             snapshot = await self._snapshotting.cover(index)
             if snapshot is not None:
                 self._snapshotting.shorten_log(snapshot, index)
 
-    def _last_old(self) -> int:
+    def _last_expired_index(self) -> int:
         """Return the index of the last applied entry that is ``age_ms`` old, or the log's base index if none is."""
         core = self._driver.core
         applied = range(core.log.base.index + 1, core.released_index + 1)

@@ -49,7 +49,7 @@ from impl.chat.commands.batch_entry import (
 from impl.chat.commands.replies import masks_stored_response
 from impl.chat.node.auth_bootstrap import AuthBootstrap
 from impl.chat.node.data_directory import DATABASE, is_disk_full, open_configured
-from impl.chat.node.maintenance import Erasure, advance_log_time, make_checkpoints
+from impl.chat.node.maintenance import LogEraser, advance_log_time, run_checkpoints
 from impl.chat.node.version_gate import VersionGate
 from impl.chat.rules.user_views import COUNTED
 from impl.chat.search_index import SearchIndex, SearchQuery
@@ -83,7 +83,7 @@ CATCH_UP_TIMEOUT_S = 4.0
 MAX_ITEMS_IN_PLACE = 100
 """The most items in a query result that is computed on the event loop."""
 
-MAX_COUNTED_IN_PLACE = 1000
+MAX_SCANNED_IN_PLACE = 1000
 """The most messages that such a query may scan to count unread ones."""
 
 log = structlog.get_logger()
@@ -119,9 +119,9 @@ class ChatNode:
         """
         opened = open_configured(disk, config, database or config.data_dir / DATABASE)
         machine = opened.machine
-        machine.checkpoints_itself = False  # see ``make_checkpoints``
+        machine.auto_checkpoint = False  # see ``run_checkpoints``
         self.config = config
-        self.subscriptions = Dispatcher(machine, self._query_for_feed)
+        self.subscriptions = Dispatcher(machine, self._query_for_subscriber)
         self.certificate_days: Callable[[], int | None] = lambda: None
         """Returns the days until this node's first certificate expires; None without TLS."""
         has_program = config.state_machine is not None
@@ -141,7 +141,7 @@ class ChatNode:
                 hello, schema=SCHEMA_VERSION, has_program=has_program, has_accounts=self._auth.has_accounts
             ),
             record_peer=lambda hello: self._auth.record_peer(hello),
-            on_peer=lambda hello: self._versions.met(hello),
+            on_peer=lambda hello: self._versions.on_peer(hello),
             on_applied=self.subscriptions.applied,
             on_restored=self.subscriptions.resync,
         )
@@ -158,7 +158,7 @@ class ChatNode:
         self._snowflakes = Snowflakes(clock_ms, group=raft.identity.group)
         self._versions: VersionGate = VersionGate(raft.driver, config.node_id, has_program=has_program)
         self._auth: AuthBootstrap = AuthBootstrap(raft, disk, opened.snapshots)
-        self._erasure = Erasure(raft, clock_ms)
+        self._erasure = LogEraser(raft, clock_ms)
         self._search = SearchWorker(raft.applier, run_blocking or ThreadPool(1))
         self._batches = RequestKind(
             BATCH_KIND,
@@ -190,15 +190,15 @@ class ChatNode:
             self._auth.run,
             self._erasure.run,
             partial(advance_log_time, raft, self._clock_ms),
-            partial(make_checkpoints, raft),
+            partial(run_checkpoints, raft),
             self._stop_process_on_exit,
         )
         try:
             await raft.run(network, tasks, task_status=task_status)
         except* sqlite3.DatabaseError as errors:
             if errors.subgroup(is_corruption) is not None:
-                log.error("the state cannot be read: the next start makes it anew from snapshot and log")
-                raft.machine.condemn()
+                log.error("the state is corrupt; the next start rebuilds it from the snapshot and the log")
+                raft.machine.mark_corrupt()
             raise
         finally:
             self._search.close()
@@ -210,7 +210,7 @@ class ChatNode:
             try:
                 await trio.sleep_forever()
             finally:
-                process.give_up()
+                process.abort()
 
     async def hand_over(self, timeout_s: float) -> None:
         """Prepare for shutdown: send subscribers to other nodes, and transfer leadership."""
@@ -245,9 +245,9 @@ class ChatNode:
         """On the leader, make one attempt to commit a batch entry."""
         return self.raft.writes.write(batch, deadline, len(batch.commands))
 
-    async def search(self, question: SearchQuery, *, timeout_s: float) -> FoundMessages:
+    async def search(self, query: SearchQuery, *, timeout_s: float) -> FoundMessages:
         """Search a user's chats; see ``impl.chat.service.search``."""
-        return await self._search.search(question, trio.current_time() + timeout_s)
+        return await self._search.search(query, trio.current_time() + timeout_s)
 
     def status(self) -> NodeStatus:
         """Return the node's current status, without disk or network access."""
@@ -284,13 +284,15 @@ class ChatNode:
         try:
             command = decode_command(payload)
         except UnknownSchema:
-            problem = f"node {self.config.node_id} leads, and runs an earlier release, which does not know this"
+            problem = f"node {self.config.node_id} is the leader and runs an earlier release without this command"
             raise NotDone(EARLIER_RELEASE, f"{problem}: upgrade it") from None
         if not isinstance(command, Write):
-            raise ValueError("queries are answered by the node that is asked")
+            raise ValueError("queries are never forwarded")
         return command
 
-    async def _query_for_feed(self, query: CatchUp | ListMembers, session_id: int, is_linearizable: bool) -> Reply:
+    async def _query_for_subscriber(
+        self, query: CatchUp | ListMembers, session_id: int, is_linearizable: bool
+    ) -> Reply:
         return await self.execute(
             QueryInSession(session_id, query) if session_id else query,
             timeout_s=CATCH_UP_TIMEOUT_S,
@@ -300,14 +302,14 @@ class ChatNode:
 
 def is_short(query: Query) -> bool:
     """Return whether a query is cheap enough to run on the event loop."""
-    _, asked = in_session(query)
-    match asked:
+    _, request = in_session(query)
+    match request:
         case ReadMessages(limit=limit) | ReadAround(limit=limit):
             return limit <= MAX_ITEMS_IN_PLACE
         case ListMembers(page=page) | ListChats(page=page):
             return page is not None and page.limit <= MAX_ITEMS_IN_PLACE
         case ListOwnChats(page=page):
-            return page.limit * COUNTED <= MAX_COUNTED_IN_PLACE
+            return page.limit * COUNTED <= MAX_SCANNED_IN_PLACE
         case LookUpUsers(user_ids=user_ids):
             return len(user_ids) <= MAX_ITEMS_IN_PLACE
         case _:
@@ -326,18 +328,18 @@ class SearchWorker:
         self._applier = applier
         self._run_blocking = run_blocking
         self._index = SearchIndex(applier.machine.path)
-        self._turn = trio.Lock()
+        self._lock = trio.Lock()
 
-    async def search(self, question: SearchQuery, deadline: float) -> FoundMessages:
+    async def search(self, query: SearchQuery, deadline: float) -> FoundMessages:
         """Return one page of results from the current state or a later one. Raises ``NotDone``."""
         with trio.move_on_at(deadline):
-            async with self._turn:
+            async with self._lock:
                 while True:
                     state = await self._applier.between_batches(_open_reader, _release)
                     if isinstance(state, sqlite3.Error):
                         raise NotDone("search-failed", f"cannot open the state for searching: {state}")
                     try:
-                        found = await self._run_blocking(self._answer, state, question)
+                        found = await self._run_blocking(self._answer, state, query)
                     except sqlite3.Error as error:
                         raise NotDone("search-failed", f"the search index cannot be used now: {error}") from error
                     finally:
@@ -346,10 +348,10 @@ class SearchWorker:
                         return found
         raise NotDone("indexing", "the search timed out behind indexing or other searches; retry to continue")
 
-    def _answer(self, state: sqlite3.Connection | ReaderProxy, question: SearchQuery) -> FoundMessages | None:
+    def _answer(self, state: sqlite3.Connection | ReaderProxy, query: SearchQuery) -> FoundMessages | None:
         if isinstance(state, sqlite3.Connection):
-            return self._index.answer(state, question)
-        return state.answer(question)  # the process that has the state has the index, too
+            return self._index.answer(state, query)
+        return state.answer(query)  # the process that has the state has the index, too
 
     def close(self) -> None:
         self._index.close()

@@ -20,46 +20,47 @@ class VersionGate:
 
     def __init__(self, driver: Driver, node_id: NodeId, *, has_program: bool) -> None:
         self._driver = driver
-        self._without_program = set() if has_program else {node_id}
-        self._earlier: dict[NodeId, int] = {}
+        self._without_plugin = set() if has_program else {node_id}
+        self._older_peers: dict[NodeId, int] = {}
         """The schema version of each node that is older than this one."""
 
-    def met(self, hello: Hello) -> None:
-        (self._without_program.discard if hello.has_program else self._without_program.add)(hello.source)
+    def on_peer(self, hello: Hello) -> None:
+        (self._without_plugin.discard if hello.has_program else self._without_plugin.add)(hello.source)
         if hello.schema < SCHEMA_VERSION:
-            self._earlier[hello.source] = hello.schema
+            self._older_peers[hello.source] = hello.schema
         else:
-            self._earlier.pop(hello.source, None)
+            self._older_peers.pop(hello.source, None)
 
     def check(self, command: Write | BatchEntry) -> None:
         """Raise ``NotDone`` if some member cannot apply the command."""
         if type(command) is Send:
             return  # every release knows it
         if isinstance(command, BatchEntry):
-            if self._earlier:
+            if self._older_peers:
                 self.check_schema(max([BATCH_SCHEMA, *map(schema_of, command.commands)]))
             return
         schema = schema_of(command)
-        if self._earlier or schema > SCHEMA_VERSION:
+        if self._older_peers or schema > SCHEMA_VERSION:
             self.check_schema(schema)
-        if self._without_program and isinstance(in_session(command)[1], CustomCommand):
-            self._check_program()
+        if self._without_plugin and isinstance(in_session(command)[1], CustomCommand):
+            self._check_plugin()
 
-    def _check_program(self) -> None:
+    def _check_plugin(self) -> None:
         for member in self._driver.core.configuration.members:
-            if member.node_id in self._without_program:
+            if member.node_id in self._without_plugin:
                 raise NotDone(
                     "no-state-machine",
-                    f"node {member.node_id} has no state machine for it: name the program in its option state_machine",
+                    f"node {member.node_id} has no state machine plug-in: set its option state_machine",
                 )
 
     def check_schema(self, schema: int) -> None:
         """Raise ``NotDone`` if some member, or this release, does not support the schema version."""
         if schema > SCHEMA_VERSION:
-            raise NotDone(EARLIER_RELEASE, "no release knows this command yet: it has no version in impl.chat.commands")
+            raise NotDone(EARLIER_RELEASE, "this command has no schema version in impl.chat.commands")
         for member in self._driver.core.configuration.members:
-            if self._earlier.get(member.node_id, SCHEMA_VERSION) < schema:
+            if self._older_peers.get(member.node_id, SCHEMA_VERSION) < schema:
                 raise NotDone(
                     EARLIER_RELEASE,
-                    f"node {member.node_id} runs an earlier release, which does not know this: upgrade all nodes first",
+                    f"node {member.node_id} runs an earlier release, which does not support this command: upgrade all "
+                    "nodes first",
                 )

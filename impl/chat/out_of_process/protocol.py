@@ -4,7 +4,7 @@ A frame is a 4-byte length and a MessagePack array whose first item is the type.
 responses in order. Only ``Apply`` is pipelined, up to a *credit* of unacknowledged entry bytes. The credit fits the
 socket buffers, so the two sides cannot deadlock on writes.
 
-A connection starts with ``Release`` (the main connection) or ``Look`` (a reader).
+A connection starts with ``Release`` (the main connection) or ``Read`` (a reader).
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ LENGTH_BYTES: Final = 4
 RECEIVE_BYTES: Final = 64 * 1024
 
 
-class Ended(Exception):
+class Disconnected(Exception):
     """The peer closed the connection or exited."""
 
 
@@ -43,11 +43,11 @@ class Ended(Exception):
 
 
 class Release(msgspec.Struct, array_like=True, tag=0):
-    """Close the database. Answered with ``Done`` once no connection has it open: the node may then replace the file."""
+    """Close the database, so that the node may replace the file. The response is ``Done``, once it is closed."""
 
 
 class Open(msgspec.Struct, array_like=True, tag=1):
-    """Open the database. Answered with ``Opened``."""
+    """Open the database. The response is ``Opened``."""
 
     version: int
     origin: Origin
@@ -55,47 +55,48 @@ class Open(msgspec.Struct, array_like=True, tag=1):
 
 
 class Apply(msgspec.Struct, array_like=True, tag=2):
-    """Apply these entries, without a commit. Answered with ``Applied``."""
+    """Apply these entries, without a commit. The response is ``Applied``."""
 
     entries: list[Entry]
-    wants_news: bool
+    wants_changes: bool
 
 
-class Ask(msgspec.Struct, array_like=True, tag=3):
-    """Run a query after all entries sent so far. Answered with ``Answered``."""
+class RunQuery(msgspec.Struct, array_like=True, tag=3):
+    """Run a query after all entries sent so far. The response is ``QueryResult``."""
 
     query: Query
 
 
 class Commit(msgspec.Struct, array_like=True, tag=4):
-    """Commit the open transaction. Answered with ``Standing``."""
+    """Commit the open transaction. The response is ``Status``."""
 
 
-class Condemn(msgspec.Struct, array_like=True, tag=5):
-    """Mark the database as corrupt. Answered with ``Done``."""
+class MarkCorrupt(msgspec.Struct, array_like=True, tag=5):
+    """Mark the database as corrupt. The response is ``Done``."""
 
 
-class Fix(msgspec.Struct, array_like=True, tag=6):
-    """Commit, and pin the current state for a later ``Look``. Answered with ``Fixed``."""
+class Pin(msgspec.Struct, array_like=True, tag=6):
+    """Commit, and pin the current state for a later ``Read``. The response is ``Pinned``."""
 
     is_snapshot: bool  # True: for export; False: for search
 
 
-class Look(msgspec.Struct, array_like=True, tag=7):
-    """Read a pinned state. Answered with a snapshot's ``Part`` frames, or with ``Found`` for each later ``Search``."""
+class Read(msgspec.Struct, array_like=True, tag=7):
+    """Read a pinned state. The response is a series of ``SnapshotBlock`` frames, or a ``SearchResult`` for each later
+    ``Search``."""
 
     number: int
 
 
 class Search(msgspec.Struct, array_like=True, tag=8):
-    question: SearchQuery
+    query: SearchQuery
 
 
 class HasSessions(msgspec.Struct, array_like=True, tag=9):
-    """Answered with ``Told``."""
+    """Ask whether any session exists. The response is ``SessionsExist``."""
 
 
-Request: TypeAlias = Release | Open | Apply | Ask | Commit | Condemn | Fix | Look | Search | HasSessions
+Request: TypeAlias = Release | Open | Apply | RunQuery | Commit | MarkCorrupt | Pin | Read | Search | HasSessions
 
 # --- responses -------------------------------------------------------------------------------------------------------
 
@@ -104,7 +105,7 @@ class Done(msgspec.Struct, array_like=True, tag=0):
     pass
 
 
-class Standing(msgspec.Struct, array_like=True, tag=1):
+class Status(msgspec.Struct, array_like=True, tag=1):
     """The state machine's status, which the node caches."""
 
     statistics: StateMachineStatistics
@@ -114,30 +115,30 @@ class Standing(msgspec.Struct, array_like=True, tag=1):
 
 
 class Opened(msgspec.Struct, array_like=True, tag=2):
-    standing: Standing
+    status: Status
     credit_bytes: int
 
 
 class Applied(msgspec.Struct, array_like=True, tag=3):
-    standing: Standing
+    status: Status
     replies: list[list[Reply]]  # per entry, one for each write
-    news: list[Change]
+    changes: list[Change]
 
 
-class Answered(msgspec.Struct, array_like=True, tag=4):
+class QueryResult(msgspec.Struct, array_like=True, tag=4):
     reply: Reply
 
 
-class Fixed(msgspec.Struct, array_like=True, tag=5):
+class Pinned(msgspec.Struct, array_like=True, tag=5):
     number: int
     applied_index: int
 
 
-class Part(msgspec.Struct, array_like=True, tag=6):
+class SnapshotBlock(msgspec.Struct, array_like=True, tag=6):
     data: bytes  # empty at the end of the snapshot
 
 
-class Found(msgspec.Struct, array_like=True, tag=7):
+class SearchResult(msgspec.Struct, array_like=True, tag=7):
     found: FoundMessages | None  # None: indexing is incomplete, retry
 
 
@@ -145,15 +146,17 @@ class Failed(msgspec.Struct, array_like=True, tag=8):
     """The exception that the state machine raised."""
 
     kind: str
-    words: str
+    message: str
     code: int | None = None  # SQLite error code or errno
 
 
-class Told(msgspec.Struct, array_like=True, tag=9):
-    is_so: bool
+class SessionsExist(msgspec.Struct, array_like=True, tag=9):
+    exist: bool
 
 
-Answer: TypeAlias = Done | Standing | Opened | Applied | Answered | Fixed | Part | Found | Failed | Told
+Response: TypeAlias = (
+    Done | Status | Opened | Applied | QueryResult | Pinned | SnapshotBlock | SearchResult | Failed | SessionsExist
+)
 
 SQLITE_ERRORS: Final = (
     sqlite3.OperationalError,
@@ -163,25 +166,25 @@ SQLITE_ERRORS: Final = (
     sqlite3.ProgrammingError,
     sqlite3.DataError,
 )
-RAISED: Final[dict[str, type[Exception]]] = {
+KNOWN_ERRORS: Final[dict[str, type[Exception]]] = {
     kind.__name__: kind
     for kind in (OutOfOrder, UnusableEntry, StateUnusable, StateDamaged, SnapshotAbandoned, *SQLITE_ERRORS)
 }
 
 
-def failure(error: Exception) -> Failed:
+def encode_error(error: Exception) -> Failed:
     if isinstance(error, OSError):
         return Failed("OSError", error.strerror or str(error), error.errno)
     return Failed(type(error).__name__, str(error), getattr(error, "sqlite_errorcode", None))
 
 
-def raised(failed: Failed) -> Exception:
+def decode_error(failed: Failed) -> Exception:
     """Reconstruct the exception that a ``Failed`` frame describes."""
     if failed.kind == "OSError":
-        return OSError(failed.code, failed.words)
-    if failed.kind not in RAISED:
-        return RuntimeError(f"the state machine's process has failed: {failed.kind}: {failed.words}")
-    error = RAISED[failed.kind](failed.words)
+        return OSError(failed.code, failed.message)
+    if failed.kind not in KNOWN_ERRORS:
+        return RuntimeError(f"the state machine process failed: {failed.kind}: {failed.message}")
+    error = KNOWN_ERRORS[failed.kind](failed.message)
     if failed.code is not None:
         error.sqlite_errorcode = failed.code  # type: ignore[attr-defined]
     return error
@@ -192,8 +195,8 @@ def raised(failed: Failed) -> Exception:
 T = TypeVar("T")
 
 _encode = msgspec.msgpack.Encoder().encode
-requests: Final[msgspec.msgpack.Decoder[Request]] = msgspec.msgpack.Decoder(Request)
-answers: Final[msgspec.msgpack.Decoder[Answer]] = msgspec.msgpack.Decoder(Answer)
+request_decoder: Final[msgspec.msgpack.Decoder[Request]] = msgspec.msgpack.Decoder(Request)
+response_decoder: Final[msgspec.msgpack.Decoder[Response]] = msgspec.msgpack.Decoder(Response)
 
 
 class Channel(Generic[T]):
@@ -204,16 +207,16 @@ class Channel(Generic[T]):
         self._decoder = decoder
         self._received = bytearray()
 
-    def send(self, frame: Request | Answer) -> None:
-        """Send a frame. Raises ``Ended``."""
+    def send(self, frame: Request | Response) -> None:
+        """Send a frame. Raises ``Disconnected``."""
         data = _encode(frame)
         try:
             self._connection.sendall(len(data).to_bytes(LENGTH_BYTES) + data)
         except OSError as error:
-            raise Ended from error
+            raise Disconnected from error
 
     def receive(self) -> T:
-        """Return the next frame. Raises ``Ended``."""
+        """Return the next frame. Raises ``Disconnected``."""
         length = int.from_bytes(self._next(LENGTH_BYTES))
         return self._decoder.decode(self._next(length))
 
@@ -223,24 +226,26 @@ class Channel(Generic[T]):
             try:
                 data = self._connection.recv(RECEIVE_BYTES)
             except OSError as error:
-                raise Ended from error
+                raise Disconnected from error
             if not data:
-                raise Ended
+                raise Disconnected
             received += data
         data = bytes(received[:size])
         del received[:size]
         return data
 
-    def ask(self: Channel[Answer], frame: Request) -> Any:
-        """Send a request and return its response. Raises ``Ended``, or the state machine's exception."""
-        self.send(frame)
+    def call(self: Channel[Response], frame: Request | None = None) -> Any:
+        """Send a request, if given, and return the next response. Raises ``Disconnected``, or the state machine's
+        exception."""
+        if frame is not None:
+            self.send(frame)
         answer = self.receive()
         if isinstance(answer, Failed):
-            raise raised(answer)
+            raise decode_error(answer)
         return answer
 
     def abort(self) -> None:
-        """Make current and later calls raise ``Ended``. Thread-safe."""
+        """Make current and later calls raise ``Disconnected``. Thread-safe."""
         with suppress(OSError):  # already disconnected
             self._connection.shutdown(socket.SHUT_RDWR)
 

@@ -18,7 +18,7 @@ import sys
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
@@ -28,45 +28,25 @@ import structlog
 
 from impl.chat.commands import FoundMessages, Query, Reply
 from impl.chat.commands.batch_entry import is_batch_entry
-from impl.chat.out_of_process.protocol import (
-    VERSION,
-    Answer,
-    Applied,
-    Apply,
-    Ask,
-    Channel,
-    Commit,
-    Condemn,
-    Ended,
-    Failed,
-    Fix,
-    HasSessions,
-    Look,
-    Open,
-    Opened,
-    Release,
-    Search,
-    Standing,
-    answers,
-    raised,
-)
+from impl.chat.out_of_process import protocol
+from impl.chat.out_of_process.protocol import Channel, Disconnected, Request, Response
 from impl.chat.out_of_process.server import address_of
 from impl.chat.search_index import SearchQuery
-from impl.chat.state_machine import ChatStateMachine, EntryReply, OutOfOrder, StateMachineStatistics
-from impl.chat.store.change_log import News
+from impl.chat.state_machine import BaseStateMachine, ChatStateMachine, EntryReply, OutOfOrder, StateMachineStatistics
+from impl.chat.store.change_log import ChangeLog
 from impl.chat.store.database import Origin, StateUnusable
-from impl.chat.store.snapshots import PreparedState, decode_footer, place_database, prepare_state, read_blocks
+from impl.chat.store.snapshots import PreparedState, decode_footer, place_database, read_blocks
 from impl.node.state_machine import SnapshotAbandoned
 from impl.raft.messages import Entry
 from impl.storage.disk import RealDisk
 
-PIECE_BYTES: Final = 16 * 1024
+FRAME_BYTES: Final = 16 * 1024
 """Payload per ``Apply`` frame, which holds at least one entry. The next frame is sent while one is being applied."""
 
 POLL_S: Final = 0.05
 """Interval between attempts to connect to a starting process."""
 
-END_S: Final = 5.0
+SHUTDOWN_TIMEOUT_S: Final = 5.0
 """How long shutdown waits for the process; the same as for a log write."""
 
 COMMAND: Final = [sys.executable, "-P", "-m", "impl", "statemachine", "--data-dir"]
@@ -84,9 +64,9 @@ class Process:
         self._database = database
         self._is_child = is_child
         self._child: subprocess.Popen[bytes] | None = None
-        self._is_missed = False  # its absence has been logged
+        self._has_warned = False  # its absence has been logged
 
-    def dial(self) -> socket.socket:
+    def connect(self) -> socket.socket:
         """Connect to the process. Raises ``OSError`` if it is not listening, ``StateUnusable`` if the child failed."""
         connection = socket.socket(socket.AF_UNIX)
         try:
@@ -95,16 +75,16 @@ class Process:
             connection.close()
             if self._is_child:
                 self._start()
-            elif not self._is_missed:
-                self._is_missed = True
+            elif not self._has_warned:
+                self._has_warned = True
                 do = f"telegraft statemachine --data-dir {self._database.parent}"
-                log.warning("waiting for the process of the state machine", do=do)
+                log.warning("waiting for the state machine process", do=do)
             raise
-        self._is_missed = False
+        self._has_warned = False
         return connection
 
     def _start(self) -> None:
-        """Start the child, unless it runs. It ends with the calling thread."""
+        """Start the child unless it is running. It is killed when the calling thread exits."""
         status = None if self._child is None else self._child.poll()
         if status is not None and status > 0:
             raise StateUnusable(f"the state machine process exited with status {status}; see the log")
@@ -118,121 +98,131 @@ class Process:
             )
 
     def end(self) -> None:
-        """End the child, if there is one."""
+        """Kill the child, if there is one."""
         if self._child is not None:
             self._child.kill()
             self._child.wait()
             Path(address_of(self._database)).unlink(missing_ok=True)
 
 
-class StateMachineProxy:
-    """Stands in for a ``ChatStateMachine`` in another process. Call ``take`` and then ``open`` before use."""
+class StateMachineProxy(BaseStateMachine):
+    """A proxy for a ``ChatStateMachine`` in another process. Call ``acquire`` and then ``open`` before use."""
+
+    path: Path
+    progress: StateMachineStatistics
 
     def __init__(self, path: Path, process: Process, program: Path | None = None) -> None:
-        self.path: Final = path
+        self.path = path
         self.origin = Origin()
-        self.news = News()
+        self.changes = ChangeLog()
         self.plugin: Final = self
         """Not None, so that the node treats calls as blocking (``Application.may_block``)."""
-        self.checkpoints_itself = True
+        self.auto_checkpoint = True
         self.needs_checkpoint: Final = False
         """The process makes the checkpoints."""
         self._process = process
         self._program = program
-        self._channel: Channel[Answer] | None = None
+        self._channel: Channel[Response] | None = None
         self._is_open = False  # the process has the database open
         self._credit_bytes = 0
-        self._standing = Standing(StateMachineStatistics(0, 0, 0, 0, 0, 0), 0, needs_sessions=False, claim="")
+        self.progress = StateMachineStatistics(0, 0, 0, 0, 0, 0)  # this and the next three: see ``_cache_status``
+        self.uncommitted = 0
+        self.needs_sessions = False
+        self.claim = ""
         self._committed_index: int | None = None  # None until the database is first opened
         self._entries: list[Entry] = []  # entries since the last commit
         self._applied = 0  # how many of them the current process has applied
         self._replied = 0  # how many of them have had a response
         self._replies: list[EntryReply] = []  # for the current ``apply`` call
-        self._end: threading.Timer | None = None  # set during shutdown
+        self._shutdown_timer: threading.Timer | None = None  # set during shutdown
 
     # --- the connection ------------------------------------------------------------------------------------------
 
-    def take(self) -> None:
+    def acquire(self) -> None:
         """Connect to the process and make it release the database until ``open``. Raises ``StateUnusable``."""
         while self._channel is None:
-            if self._end is not None:
-                raise Ended
+            if self._shutdown_timer is not None:
+                raise Disconnected
             try:
-                self._channel = Channel(self._process.dial(), answers)
-                self._channel.ask(Release())
-            except (OSError, Ended):
-                self._lose()
+                self._channel = Channel(self._process.connect(), protocol.response_decoder)
+                self._channel.call(protocol.Release())
+            except (OSError, Disconnected):
+                self._disconnect()
                 time.sleep(POLL_S)
 
     def open(self, origin: Origin) -> None:
         """Make the process open the database, which must be fully committed. Raises as ``ChatStateMachine.open``."""
         self.origin = origin
-        self._until_done(lambda channel: None)
+        self._with_retries(lambda channel: None)
 
-    def _lose(self) -> None:
+    def _disconnect(self) -> None:
         channel, self._channel, self._is_open = self._channel, None, False
         if channel is not None:
             channel.close()
 
-    def _until_done(self, work: Callable[[Channel[Answer]], T]) -> T:
+    def _with_retries(self, work: Callable[[Channel[Response]], T]) -> T:
         """Bring the process up to date and run ``work``, retrying if the process exits."""
         while True:
-            self.take()
+            self.acquire()
             channel = self._channel
             assert channel is not None
             try:
                 if not self._is_open:
-                    self._begin(channel.ask(Open(VERSION, self.origin, str(self._program or ""))))
+                    self._resume(channel.call(protocol.Open(protocol.VERSION, self.origin, str(self._program or ""))))
                 self._send(channel, self._replied)
                 return work(channel)
-            except Ended:
-                self._lose()
-                if self._end is not None:
+            except Disconnected:
+                self._disconnect()
+                if self._shutdown_timer is not None:
                     raise
                 log.warning("the state machine process exited; reconnecting")
 
-    def _begin(self, opened: Opened) -> None:
+    def _call(self, request: Request) -> Any:
+        return self._with_retries(lambda channel: channel.call(request))
+
+    def _resume(self, opened: protocol.Opened) -> None:
         """Resume from the applied index that the process reports."""
-        reached = opened.standing.statistics.applied_index
+        reached = opened.status.statistics.applied_index
         begin = reached if self._committed_index is None else self._committed_index
         if not begin <= reached <= begin + self._replied:
             raise StateUnusable(
                 f"{self.path} has entries applied up to {reached}, and the node was at {begin + self._replied}: it was "
-                "replaced meanwhile. Start the node again, which continues from its log or makes the file anew"
+                "replaced meanwhile. Restart the node to replay its log or rebuild the file"
             )
         self._credit_bytes = opened.credit_bytes
         self._committed_index, self._applied = begin, reached - begin
         self._is_open = True
-        self._note(opened.standing)
+        self._cache_status(opened.status)
 
-    def _note(self, standing: Standing) -> None:
+    def _cache_status(self, status: protocol.Status) -> None:
         """Cache a status, unless it is from a restarted process that has not caught up yet."""
-        if standing.statistics.applied_index >= self.applied_index:
-            self._standing = standing
+        if status.statistics.applied_index >= self.applied_index:
+            self.progress, self.uncommitted = status.statistics, status.uncommitted
+            self.needs_sessions, self.claim = status.needs_sessions, status.claim
 
-    def give_up(self) -> None:
-        """Begin shutdown: wait at most ``END_S`` for the process, and do not reconnect. Thread-safe."""
-        if self._end is None:
-            self._end = threading.Timer(END_S, self._abort)
-            self._end.daemon = True
-            self._end.start()
+    def abort(self) -> None:
+        """Begin shutdown: wait at most ``SHUTDOWN_TIMEOUT_S`` for the process, and do not reconnect. Thread-safe."""
+        if self._shutdown_timer is None:
+            self._shutdown_timer = threading.Timer(SHUTDOWN_TIMEOUT_S, self._abort_channel)
+            self._shutdown_timer.daemon = True
+            self._shutdown_timer.start()
 
-    def _abort(self) -> None:
+    def _abort_channel(self) -> None:
         if self._channel is not None:
             self._channel.abort()
 
     def close(self) -> None:
         """Commit, and stop the process if it is a child. Idempotent."""
-        self.give_up()
-        with suppress(Ended, OSError, sqlite3.Error, StateUnusable):
+        self.abort()
+        with suppress(Disconnected, OSError, sqlite3.Error, StateUnusable):
             if self._channel is not None:
                 if self._is_open:
-                    self._channel.ask(Commit())
-                self._channel.ask(Release())
-        self._lose()
+                    self._channel.call(protocol.Commit())
+                self._channel.call(protocol.Release())
+        self._disconnect()
         self._process.end()
-        assert self._end is not None
-        self._end.cancel()
+        assert self._shutdown_timer is not None
+        self._shutdown_timer.cancel()
 
     # --- entries and queries -------------------------------------------------------------------------------------
 
@@ -241,7 +231,7 @@ class StateMachineProxy:
         may have been applied."""
         self._entries += entries[len(self._replies) :]
         try:
-            self._until_done(lambda channel: self._send(channel, len(self._entries)))
+            self._with_retries(lambda channel: self._send(channel, len(self._entries)))
         except BaseException:
             del self._entries[self._replied :]
             raise
@@ -250,41 +240,41 @@ class StateMachineProxy:
             self.commit()
         return replies
 
-    def _send(self, channel: Channel[Answer], end: int) -> None:
+    def _send(self, channel: Channel[Response], end: int) -> None:
         """Send those of the first ``end`` entries that the process has not applied yet."""
         sent, credit_bytes, failed = self._applied, self._credit_bytes, None
-        on_their_way: deque[int] = deque()  # sizes of unacknowledged frames
-        while on_their_way or (sent < end and failed is None):
+        in_flight: deque[int] = deque()  # sizes of unacknowledged frames
+        while in_flight or (sent < end and failed is None):
             if sent < end and failed is None:
-                piece, piece_bytes = self._piece(sent, end)
-                if piece_bytes <= credit_bytes or not on_their_way:
-                    channel.send(Apply(piece, self.news.is_wanted))
-                    on_their_way.append(piece_bytes)
-                    credit_bytes -= piece_bytes
-                    sent += len(piece)
+                frame, frame_bytes = self._next_frame(sent, end)
+                if frame_bytes <= credit_bytes or not in_flight:
+                    channel.send(protocol.Apply(frame, self.changes.is_enabled))
+                    in_flight.append(frame_bytes)
+                    credit_bytes -= frame_bytes
+                    sent += len(frame)
                     continue
             answer = channel.receive()
-            credit_bytes += on_their_way.popleft()
-            if isinstance(answer, Applied):
-                self._take(answer)
+            credit_bytes += in_flight.popleft()
+            if isinstance(answer, protocol.Applied):
+                self._on_applied(answer)
             elif failed is None:
-                assert isinstance(answer, Failed)
+                assert isinstance(answer, protocol.Failed)
                 failed = answer
         if failed is not None:
-            raise raised(failed)
+            raise protocol.decode_error(failed)
 
-    def _piece(self, begin: int, end: int) -> tuple[list[Entry], int]:
+    def _next_frame(self, begin: int, end: int) -> tuple[list[Entry], int]:
         """Return the entries for the next frame and their payload size."""
-        piece: list[Entry] = []
-        piece_bytes = 0
+        frame: list[Entry] = []
+        frame_bytes = 0
         for entry in islice(self._entries, begin, end):
-            if piece and piece_bytes + len(entry.payload) > PIECE_BYTES:
+            if frame and frame_bytes + len(entry.payload) > FRAME_BYTES:
                 break
-            piece.append(entry)
-            piece_bytes += len(entry.payload)
-        return piece, piece_bytes
+            frame.append(entry)
+            frame_bytes += len(entry.payload)
+        return frame, frame_bytes
 
-    def _take(self, applied: Applied) -> None:
+    def _on_applied(self, applied: protocol.Applied) -> None:
         for replies in applied.replies:
             if self._applied == self._replied:  # otherwise the reply was given before
                 payload = self._entries[self._applied].payload
@@ -292,24 +282,24 @@ class StateMachineProxy:
                 self._replies.append(tuple(replies) if payload and is_batch_entry(payload) else one)
                 self._replied += 1
             self._applied += 1
-        self.news.add(applied.news)
-        self._note(applied.standing)
+        self.changes.add(applied.changes)
+        self._cache_status(applied.status)
 
     def query(self, query: Query) -> Reply:
         """As ``ChatStateMachine.query``."""
-        reply: Reply = self._until_done(lambda channel: channel.ask(Ask(query))).reply
+        reply: Reply = self._call(protocol.RunQuery(query)).reply
         return reply
 
     def has_sessions(self) -> bool:
         """As ``ChatStateMachine.has_sessions``."""
-        told: bool = self._until_done(lambda channel: channel.ask(HasSessions())).is_so
-        return told
+        exist: bool = self._call(protocol.HasSessions()).exist
+        return exist
 
     def commit(self) -> None:
         """As ``ChatStateMachine.commit``."""
-        standing: Standing = self._until_done(lambda channel: channel.ask(Commit()))
-        self._note(standing)
-        self._committed_index = standing.statistics.applied_index
+        status: protocol.Status = self._call(protocol.Commit())
+        self._cache_status(status)
+        self._committed_index = status.statistics.applied_index
         del self._entries[: self._applied]
         self._replied -= self._applied
         self._applied = 0
@@ -319,15 +309,6 @@ class StateMachineProxy:
 
     # --- snapshots and readers -----------------------------------------------------------------------------------
 
-    def restore(self, blocks: Iterable[bytes]) -> None:
-        """Replace the state with a snapshot's. Raises the errors of ``prepare_state`` and ``install``."""
-        prepared = prepare_state(self.path, blocks, self.origin)
-        try:
-            self.install(prepared)
-        except BaseException:
-            prepared.discard()
-            raise
-
     def install(self, prepared: PreparedState) -> None:
         """As ``ChatStateMachine.install``. Raises ``OutOfOrder`` and ``OSError``."""
         if prepared.applied_index <= self.applied_index:
@@ -335,42 +316,43 @@ class StateMachineProxy:
         assert prepared.path is not None
         if self._channel is not None:
             try:
-                self._channel.ask(Release())
+                self._channel.call(protocol.Release())
                 self._is_open = False
-            except Ended:
-                self._lose()
-        self.take()
+            except Disconnected:
+                self._disconnect()
+        self.acquire()
         place_database(RealDisk(), prepared.path, self.path)
         self._entries, self._replies = [], []
         self._applied = self._replied = 0
         self._committed_index = prepared.applied_index
         self.open(self.origin)
 
-    def open_snapshot(self) -> SnapshotProxy:
+    def open_snapshot(self) -> ReaderProxy:
         """As ``ChatStateMachine.open_snapshot``."""
-        fixed = self._until_done(lambda channel: channel.ask(Fix(is_snapshot=True)))
-        return SnapshotProxy(self._look(fixed.number), fixed.applied_index)
+        return self._pin(is_snapshot=True)
 
     def open_reader(self) -> ReaderProxy:
         """Pin the current state for searching. Close the result promptly."""
-        fixed = self._until_done(lambda channel: channel.ask(Fix(is_snapshot=False)))
-        return ReaderProxy(self._look(fixed.number))
+        return self._pin(is_snapshot=False)
 
-    def _look(self, number: int) -> Channel[Answer] | None:
-        """Open a connection to a pinned state, or return None if the process is unreachable."""
-        with suppress(OSError):
-            channel = Channel(self._process.dial(), answers)
-            with suppress(Ended):  # the next call reports it
-                channel.send(Look(number))
-            return channel
-        self._lose()  # a process that still runs keeps the state's read transaction until the node disconnects
-        return None
+    def _pin(self, *, is_snapshot: bool) -> ReaderProxy:
+        """Pin the current state, and open a separate connection to read it."""
+        pinned = self._call(protocol.Pin(is_snapshot))
+        channel = None
+        try:
+            channel = Channel(self._process.connect(), protocol.response_decoder)
+        except OSError:
+            self._disconnect()  # a process that still runs keeps the state's read transaction until then
+        else:
+            with suppress(Disconnected):  # the next call reports it
+                channel.send(protocol.Read(pinned.number))
+        return ReaderProxy(channel, pinned.applied_index)
 
-    def condemn(self) -> None:
-        """As ``ChatStateMachine.condemn``."""
-        with suppress(Ended, OSError, sqlite3.Error, StateUnusable):
+    def mark_corrupt(self) -> None:
+        """As ``ChatStateMachine.mark_corrupt``."""
+        with suppress(Disconnected, OSError, sqlite3.Error, StateUnusable):
             if self._channel is not None and self._is_open:
-                self._channel.ask(Condemn())
+                self._channel.call(protocol.MarkCorrupt())
 
     def digest(self) -> str:
         """As ``ChatStateMachine.digest``."""
@@ -379,45 +361,16 @@ class StateMachineProxy:
         *_, footer = read_blocks(blocks)
         return decode_footer(footer).digest
 
-    # --- cached status -------------------------------------------------------------------------------------------
-
-    @property
-    def applied_index(self) -> int:
-        return self._standing.statistics.applied_index
-
-    @property
-    def applied_term(self) -> int:
-        return self._standing.statistics.applied_term
-
-    @property
-    def last_id(self) -> int:
-        return self._standing.statistics.last_id
-
-    @property
-    def stamp_ms(self) -> int:
-        return self._standing.statistics.stamp_ms
-
-    @property
-    def uncommitted(self) -> int:
-        return self._standing.uncommitted
-
-    @property
-    def needs_sessions(self) -> bool:
-        return self._standing.needs_sessions
-
-    @property
-    def claim(self) -> str:
-        return self._standing.claim
-
     def statistics(self) -> StateMachineStatistics:
         """As ``ChatStateMachine.statistics``; the counters are those since the process opened the database."""
-        return self._standing.statistics
+        return self.progress
 
 
-class SnapshotProxy:
-    """A proxy for ``StateSnapshot``. Read it once, from one thread, and close it."""
+class ReaderProxy:
+    """A state that the process has pinned, for one export or for searches. Use it from one thread, and close it."""
 
-    def __init__(self, channel: Channel[Answer] | None, applied_index: int) -> None:
+    def __init__(self, channel: Channel[Response] | None, applied_index: int) -> None:
+        """``channel`` is None if the process was unreachable."""
         self._channel = channel
         self.applied_index: Final = applied_index
 
@@ -425,51 +378,33 @@ class SnapshotProxy:
         """As ``StateSnapshot.write_to``."""
         total = 0
         try:
-            while data := _next(self._channel).data:
+            while data := self._call().data:
                 write(data)
                 total += len(data)
-        except Ended as error:
+        except Disconnected as error:
             raise SnapshotAbandoned(
-                f"the snapshot of entry {self.applied_index} cannot be read any further: the process has ended"
+                f"the snapshot at entry {self.applied_index} was abandoned: the state machine process exited"
             ) from error
         finally:
             self.close()
         return total
 
-    def close(self) -> None:
-        if self._channel is not None:
-            self._channel.close()
-
-
-class ReaderProxy:
-    """A proxy for searching a pinned state."""
-
-    def __init__(self, channel: Channel[Answer] | None) -> None:
-        self._channel = channel
-
-    def answer(self, question: SearchQuery) -> FoundMessages | None:
+    def answer(self, query: SearchQuery) -> FoundMessages | None:
         """As ``SearchIndex.answer``."""
         try:
-            found: FoundMessages | None = _next(self._channel, Search(question)).found
-        except Ended as error:
-            raise sqlite3.OperationalError("the process of the state machine has ended") from error
+            found: FoundMessages | None = self._call(protocol.Search(query)).found
+        except Disconnected as error:
+            raise sqlite3.OperationalError("the state machine process exited") from error
         return found
+
+    def _call(self, request: protocol.Search | None = None) -> Any:
+        if self._channel is None:
+            raise Disconnected
+        return self._channel.call(request)
 
     def close(self) -> None:
         if self._channel is not None:
             self._channel.close()
-
-
-def _next(channel: Channel[Answer] | None, request: Search | None = None) -> Any:
-    """Send ``request``, if any, and return the next response. Raises ``Ended``, or the state machine's exception."""
-    if channel is None:
-        raise Ended
-    if request is not None:
-        channel.send(request)
-    answer = channel.receive()
-    if isinstance(answer, Failed):
-        raise raised(answer)
-    return answer
 
 
 AnyMachine: TypeAlias = ChatStateMachine | StateMachineProxy

@@ -23,35 +23,8 @@ from typing import Final
 
 import structlog
 
-from impl.chat.out_of_process.protocol import (
-    CREDIT_BYTES,
-    VERSION,
-    Answer,
-    Answered,
-    Applied,
-    Apply,
-    Ask,
-    Channel,
-    Commit,
-    Condemn,
-    Done,
-    Ended,
-    Fix,
-    Fixed,
-    Found,
-    HasSessions,
-    Look,
-    Open,
-    Opened,
-    Part,
-    Release,
-    Request,
-    Search,
-    Standing,
-    Told,
-    failure,
-    requests,
-)
+from impl.chat.out_of_process import protocol
+from impl.chat.out_of_process.protocol import Channel, Disconnected, Request, Response
 from impl.chat.search_index import SearchIndex
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import StateUnusable
@@ -81,92 +54,92 @@ class StateMachineServer:
     def __init__(self, database: Path, machine_class: type[ChatStateMachine] = ChatStateMachine) -> None:
         self._database = database
         self._machine_class = machine_class
-        self._turn = threading.Lock()  # held by the main connection
+        self._main_lock = threading.Lock()  # held by the main connection
         self.machine: ChatStateMachine | None = None
         self._index = SearchIndex(database)
-        self._fixed: dict[int, StateSnapshot | sqlite3.Connection] = {}  # pinned states awaiting ``Look``
+        self._pinned: dict[int, StateSnapshot | sqlite3.Connection] = {}  # pinned states awaiting ``Read``
         self._checkpointer = ThreadPoolExecutor(1)
         self._checkpoint: Future[None] | None = None
 
     def serve(self, connection: socket.socket) -> None:
         """Serve one connection until it closes."""
-        channel = Channel(connection, requests)
-        with closing(channel), suppress(Ended):
+        channel = Channel(connection, protocol.request_decoder)
+        with closing(channel), suppress(Disconnected):
             request = channel.receive()
-            if isinstance(request, Look):
-                self._show(channel, request.number)
+            if isinstance(request, protocol.Read):
+                self._serve_reader(channel, request.number)
                 return
-            with self._turn:
+            with self._main_lock:
                 try:
                     while True:
-                        channel.send(self._answer(request))
+                        channel.send(self._respond(request))
                         request = channel.receive()
                 finally:
                     self._close()
 
-    def _answer(self, request: Request) -> Answer:
+    def _respond(self, request: Request) -> Response:
         try:
             return self._execute(request)
         except Exception as error:  # re-raised in the node
-            return failure(error)
+            return protocol.encode_error(error)
 
-    def _execute(self, request: Request) -> Answer:
-        if isinstance(request, Release):
+    def _execute(self, request: Request) -> Response:
+        if isinstance(request, protocol.Release):
             self._close()
-            return Done()
-        if isinstance(request, Open):
+            return protocol.Done()
+        if isinstance(request, protocol.Open):
             return self._open(request)
         machine = self.machine
         if machine is None:
             raise StateUnusable(f"{self._database} is not open")
         match request:
-            case Apply(entries, wants_news):
-                if machine.news.is_wanted != wants_news:
-                    machine.news.drop()
-                    machine.news.is_wanted = wants_news
+            case protocol.Apply(entries, wants_changes):
+                if machine.changes.is_enabled != wants_changes:
+                    machine.changes.drop()
+                    machine.changes.is_enabled = wants_changes
                 replies = [
                     [] if reply is None else [*reply] if isinstance(reply, tuple) else [reply]
                     for reply in machine.apply(entries, commit=False)
                 ]
-                return Applied(self._standing(machine), replies, machine.news.take())
-            case Ask(query):
-                return Answered(machine.query(query))
-            case Commit():
+                return protocol.Applied(self._status(machine), replies, machine.changes.take())
+            case protocol.RunQuery(query):
+                return protocol.QueryResult(machine.query(query))
+            case protocol.Commit():
                 machine.commit()
-                self._make_checkpoint(machine)
-                return self._standing(machine)
-            case HasSessions():
-                return Told(machine.has_sessions())
-            case Condemn():
-                machine.condemn()
-                return Done()
-            case Fix(is_snapshot):
+                self._start_checkpoint(machine)
+                return self._status(machine)
+            case protocol.HasSessions():
+                return protocol.SessionsExist(machine.has_sessions())
+            case protocol.MarkCorrupt():
+                machine.mark_corrupt()
+                return protocol.Done()
+            case protocol.Pin(is_snapshot):
                 number = secrets.randbits(NUMBER_BITS)  # must not collide with a previous process's numbers
-                self._fixed[number] = machine.open_snapshot() if is_snapshot else machine.open_reader()
-                return Fixed(number, machine.applied_index)
+                self._pinned[number] = machine.open_snapshot() if is_snapshot else machine.open_reader()
+                return protocol.Pinned(number, machine.applied_index)
         raise ValueError(f"{type(request).__name__} is not valid on this connection")
 
-    def _open(self, request: Open) -> Opened:
-        if request.version != VERSION:
+    def _open(self, request: protocol.Open) -> protocol.Opened:
+        if request.version != protocol.VERSION:
             raise StateUnusable(
-                f"the node and the process of its state machine are of different releases (their frames have versions "
-                f"{request.version} and {VERSION}): end the process, and start that of the node's release"
+                "the node and its state machine process are from different releases (protocol versions "
+                f"{request.version} and {protocol.VERSION}): restart the process with the node's release"
             )
         self.machine = self._machine_class.open(self._database, request.origin)
-        self.machine.checkpoints_itself = False
+        self.machine.auto_checkpoint = False
         if request.program:
             from impl.plugin.process import PluginProcess, ProcessFailed  # few nodes have one
 
             self.machine.plugin = PluginProcess(Path(request.program))
             with suppress(ProcessFailed):  # the first command retries and reports the error
                 self.machine.plugin.start()
-        log.info("state opened for the node", applied=self.machine.applied_index)
-        return Opened(self._standing(self.machine), CREDIT_BYTES)
+        log.info("opened the database for the node", applied=self.machine.applied_index)
+        return protocol.Opened(self._status(self.machine), protocol.CREDIT_BYTES)
 
-    def _standing(self, machine: ChatStateMachine) -> Standing:
-        return Standing(machine.statistics(), machine.uncommitted, machine.needs_sessions, machine.claim)
+    def _status(self, machine: ChatStateMachine) -> protocol.Status:
+        return protocol.Status(machine.statistics(), machine.uncommitted, machine.needs_sessions, machine.claim)
 
-    def _make_checkpoint(self, machine: ChatStateMachine) -> None:
+    def _start_checkpoint(self, machine: ChatStateMachine) -> None:
         """Start a checkpoint if one is due and none is running. Re-raises the previous checkpoint's error."""
         if self._checkpoint is None or self._checkpoint.done():
             if self._checkpoint is not None:
@@ -179,27 +152,27 @@ class StateMachineServer:
             with suppress(sqlite3.Error):
                 machine.database.conn.rollback()  # otherwise ``close`` would commit
             machine.close()
-        fixed, self._fixed = self._fixed, {}
-        for state in fixed.values():
+        pinned, self._pinned = self._pinned, {}
+        for state in pinned.values():
             state.close()
         self._index.close()
 
-    def _show(self, channel: Channel[Request], number: int) -> None:
-        state = self._fixed.pop(number, None)
+    def _serve_reader(self, channel: Channel[Request], number: int) -> None:
+        state = self._pinned.pop(number, None)
         if state is None:
             return  # it was pinned by a previous process
         with closing(state):
             try:
                 if isinstance(state, StateSnapshot):
-                    state.write_to(lambda block: channel.send(Part(block)))
-                    channel.send(Part(b""))
+                    state.write_to(lambda block: channel.send(protocol.SnapshotBlock(block)))
+                    channel.send(protocol.SnapshotBlock(b""))
                 else:
-                    while isinstance(request := channel.receive(), Search):
-                        channel.send(Found(self._index.answer(state, request.question)))
-            except Ended:
+                    while isinstance(request := channel.receive(), protocol.Search):
+                        channel.send(protocol.SearchResult(self._index.answer(state, request.query)))
+            except Disconnected:
                 raise
             except Exception as error:  # re-raised in the node
-                channel.send(failure(error))
+                channel.send(protocol.encode_error(error))
 
 
 def listen(database: Path) -> None:
@@ -210,13 +183,13 @@ def listen(database: Path) -> None:
         if other.connect_ex(address) == 0:
             raise StateUnusable(f"{address} is served by another process: stop that one first")
     Path(address).unlink(missing_ok=True)
-    serving = StateMachineServer(database)
+    server = StateMachineServer(database)
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(address)
         listener.listen()
         while True:
             connection, _ = listener.accept()
-            threading.Thread(target=serving.serve, args=[connection], daemon=True).start()
+            threading.Thread(target=server.serve, args=[connection], daemon=True).start()
 
 
 def main(data_dir: Path) -> int:

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from typing import Final, get_args
 
 from impl.chat import commands
-from impl.chat.commands import Done, Rejected, Session, SessionOpened, Transaction
+from impl.chat.commands import Done, Rejected, Reply, Session, SessionOpened, Transaction
 from impl.chat.rules.context import Handlers, State, user_exists
 from impl.chat.store.database import mark_format_2
 from impl.chat.store.logical_state import Progress, storable
@@ -94,14 +94,10 @@ def permits(session: Session, request: commands.PlainWrite | commands.PlainQuery
         return False
     if type(request) in NEED_WRITE_SCOPE and session.scope != "write":
         return False
-    if isinstance(
-        request, commands.LookUpUsers | commands.FindUser
-    ):  # needed to display the authors of a chat's messages
-        return True
-    return session.only_chat in (
-        0,
-        request.only_chat if isinstance(request, commands.CatchUp) else getattr(request, "chat_id", 0),
-    )
+    if isinstance(request, commands.LookUpUsers | commands.FindUser):
+        return True  # needed to display the authors of a chat's messages
+    chat_id = request.only_chat if isinstance(request, commands.CatchUp) else getattr(request, "chat_id", 0)
+    return session.only_chat in (0, chat_id)
 
 
 def record_use(state: State, now_ms: int, session_id: int) -> None:
@@ -139,9 +135,8 @@ def load_auth_mode(state: State) -> None:
 
 def password_hash(state: State, user_id: int) -> str:
     """Return the user's password hash; empty if the user has no password."""
-    row = state.database.conn.execute(
-        "SELECT password FROM passwords WHERE user_id = ?", (storable(user_id),)
-    ).fetchone()
+    select = "SELECT password FROM passwords WHERE user_id = ?"
+    row = state.database.conn.execute(select, (storable(user_id),)).fetchone()
     return "" if row is None else row[0]
 
 
@@ -155,28 +150,22 @@ def save_password(state: State, user_id: int, password: str) -> None:
 # --- writes -----------------------------------------------------------------------------------------------------
 
 
-def log_in(state: State, progress: Progress, command: commands.LogIn, _session_id: int) -> Rejected | SessionOpened:
+def log_in(state: State, progress: Progress, command: commands.LogIn, _session_id: int) -> Reply:
     if not command.password or password_hash(state, command.user_id) != command.password:
         return Rejected("password-changed", 0)
     existing = _existing_session(state, command.secret)
     if existing is not None:
         return existing
     unexpired = _drop_expired(state, progress.time_ms, command.user_id)
-    mine = sorted(
-        (session for session in unexpired if not session.scope), key=lambda one: (one.used_ms, one.session_id)
-    )
-    for session in mine[: -(MAX_SESSIONS - 1)]:
-        delete_sessions(state, "session_id = :session_id", {"session_id": session.session_id})
+    logins = sorted((session.used_ms, session.session_id) for session in unexpired if not session.scope)
+    for _, session_id in logins[: -(MAX_SESSIONS - 1)]:
+        delete_sessions(state, "session_id = ?", session_id)
     now_ms = progress.time_ms
     new = Session(0, command.user_id, command.secret, command.label, now_ms, now_ms)
     return _open_session(state, progress, new, command.proposed_id)
 
 
-def make_token(
-    state: State, progress: Progress, command: commands.MakeToken, _session_id: int
-) -> Rejected | SessionOpened:
-    if not user_exists(state, command.actor):
-        return Rejected("unknown-user", 0)
+def make_token(state: State, progress: Progress, command: commands.MakeToken, _session_id: int) -> Reply:
     existing = _existing_session(state, command.secret)
     if existing is not None:
         return existing
@@ -206,11 +195,11 @@ def _existing_session(state: State, secret: str) -> SessionOpened | None:
 
 def _drop_expired(state: State, now_ms: int, user_id: int) -> tuple[Session, ...]:
     """Delete the user's expired sessions and return the remaining ones."""
-    mine = _sessions_of(state, user_id)
-    for session in mine:
+    sessions = _sessions_of(state, user_id)
+    for session in sessions:
         if not is_unexpired(session, now_ms):
-            delete_sessions(state, "session_id = :session_id", {"session_id": session.session_id})
-    return tuple(session for session in mine if is_unexpired(session, now_ms))
+            delete_sessions(state, "session_id = ?", session.session_id)
+    return tuple(session for session in sessions if is_unexpired(session, now_ms))
 
 
 def _open_session(state: State, progress: Progress, session: Session, proposed_id: int) -> SessionOpened:
@@ -238,22 +227,18 @@ def use_session(state: State, progress: Progress, command: commands.UseSession, 
     return Done()
 
 
-def set_password(state: State, _progress: Progress, command: commands.SetPassword, session_id: int) -> Rejected | Done:
-    if not user_exists(state, command.actor):
-        return Rejected("unknown-user", 0)
-    now = password_hash(state, command.actor)
-    if now == command.password:
+def set_password(state: State, _progress: Progress, command: commands.SetPassword, session_id: int) -> Reply:
+    current = password_hash(state, command.actor)
+    if current == command.password:
         return Done()
-    if now != command.before:
+    if current != command.before:
         return Rejected("password-changed", 0)
     save_password(state, command.actor, command.password)
     end_sessions_except(state, command.actor, session_id)
     return Done()
 
 
-def reset_password(
-    state: State, _progress: Progress, command: commands.ResetPassword, _session_id: int
-) -> Rejected | Done:
+def reset_password(state: State, _progress: Progress, command: commands.ResetPassword, _session_id: int) -> Reply:
     if state.needs_sessions and command.actor not in load_administrators(state):
         return Rejected("not-an-administrator", 0)
     if not user_exists(state, command.user_id):
@@ -263,43 +248,30 @@ def reset_password(
     return Done()
 
 
-def end_session(state: State, _progress: Progress, command: commands.EndSession, _session_id: int) -> Rejected | Done:
-    if not user_exists(state, command.actor):
-        return Rejected("unknown-user", 0)
-    delete_sessions(
-        state,
-        "user_id = :user_id AND session_id = :session_id",
-        {"user_id": command.actor, "session_id": storable(command.session_id)},
-    )
+def end_session(state: State, _progress: Progress, command: commands.EndSession, _session_id: int) -> Done:
+    delete_sessions(state, "user_id = ? AND session_id = ?", command.actor, storable(command.session_id))
     return Done()
 
 
-def end_other_sessions(
-    state: State, _progress: Progress, command: commands.EndOtherSessions, session_id: int
-) -> Rejected | Done:
-    if not user_exists(state, command.actor):
-        return Rejected("unknown-user", 0)
+def end_other_sessions(state: State, _progress: Progress, command: commands.EndOtherSessions, session_id: int) -> Done:
     end_sessions_except(state, command.actor, session_id)
     return Done()
 
 
 def end_sessions_except(state: State, user_id: int, session_id: int) -> None:
-    delete_sessions(
-        state, "user_id = :user_id AND session_id != :session_id", {"user_id": user_id, "session_id": session_id}
-    )
+    delete_sessions(state, "user_id = ? AND session_id != ?", user_id, session_id)
 
 
-def delete_sessions(state: State, which: str, values: dict[str, int]) -> None:
-    users = state.database.conn.execute(f"DELETE FROM sessions WHERE {which} RETURNING user_id", values).fetchall()
+def delete_sessions(state: State, condition: str, *values: int) -> None:
+    """Delete the sessions that match an SQL condition, and record the logouts for subscribers."""
+    users = state.database.conn.execute(f"DELETE FROM sessions WHERE {condition} RETURNING user_id", values).fetchall()
     state.cache.sessions.clear()
-    if state.news.is_wanted:
+    if state.changes.is_enabled:
         for (user_id,) in users:
-            state.news.logged_out(user_id)
+            state.changes.logged_out(user_id)
 
 
-def set_administrator(
-    state: State, _progress: Progress, command: commands.SetAdministrator, _session_id: int
-) -> Rejected | Done:
+def set_administrator(state: State, _progress: Progress, command: commands.SetAdministrator, _session_id: int) -> Reply:
     administrators = load_administrators(state)
     if state.needs_sessions and command.actor not in administrators:
         return Rejected("not-an-administrator", 0)
@@ -317,9 +289,7 @@ def set_administrator(
     return Done()
 
 
-def set_registration(
-    state: State, _progress: Progress, command: commands.SetRegistration, _session_id: int
-) -> Rejected | Done:
+def set_registration(state: State, _progress: Progress, command: commands.SetRegistration, _session_id: int) -> Reply:
     if command.actor not in load_administrators(state):
         return Rejected("not-an-administrator", 0)
     connection = state.database.conn
@@ -338,9 +308,7 @@ def is_registration_closed(state: State, session_id: int) -> bool:
     return row is not None and (session is None or session.user_id not in load_administrators(state))
 
 
-def ask_for_sessions(
-    state: State, progress: Progress, command: commands.AskForSessions, _session_id: int
-) -> Rejected | Done:
+def ask_for_sessions(state: State, progress: Progress, command: commands.AskForSessions, _session_id: int) -> Reply:
     connection = state.database.conn
     if not progress.last_id and not state.needs_sessions:
         connection.execute("INSERT INTO claims (claim) VALUES (?)", (command.claim,))
@@ -352,9 +320,7 @@ def ask_for_sessions(
 
 def claim_administration(
     state: State, _progress: Progress, command: commands.ClaimAdministration, _session_id: int
-) -> Rejected | Done:
-    if not user_exists(state, command.actor):
-        return Rejected("unknown-user", 0)
+) -> Reply:
     if not command.claim or command.claim != state.claim:
         return Rejected("wrong-claim", 0)
     connection = state.database.conn
@@ -396,7 +362,7 @@ def _sessions_of(state: State, user_id: int) -> tuple[Session, ...]:
     return tuple(Session(*row) for row in rows)
 
 
-def may_operate(state: State, query: commands.MayOperate) -> Rejected | Done:
+def may_operate(state: State, query: commands.MayOperate) -> Reply:
     administrators = load_administrators(state)
     allowed = not state.needs_sessions or query.actor in administrators
     return Done() if allowed else Rejected("not-an-administrator", 0)

@@ -14,7 +14,7 @@ from impl.chat.commands import Message, Posted, Rejected, Reply, Unchanged
 from impl.chat.rules.context import Handlers, Membership, State, user_exists
 from impl.chat.secrets import digest_of
 from impl.chat.store.cache import IS_EMPTY
-from impl.chat.store.change_log import missed
+from impl.chat.store.change_log import read_missed
 from impl.chat.store.database import mark_format_2
 from impl.chat.store.logical_state import Progress, bounds_of, storable
 
@@ -50,33 +50,29 @@ def open_direct(state: State, progress: Progress, command: commands.OpenDirect, 
         return Rejected("unknown-user", progress.users)
     if not user_exists(state, command.user_id):
         return Rejected("no-such-user", progress.users)
-    connection, people = state.database.conn, sorted((command.actor, command.user_id))
-    found = connection.execute("SELECT chat_id FROM direct_chats WHERE one = ? AND other = ?", people).fetchone()
+    connection, pair = state.database.conn, sorted((command.actor, command.user_id))
+    found = connection.execute("SELECT chat_id FROM direct_chats WHERE one = ? AND other = ?", pair).fetchone()
     if found is not None:
         return commands.ChatFound(found[0], progress.users)
     connection.execute("INSERT INTO chats (chat_id, name) VALUES (?, '')", (new_id,))
     connection.execute("INSERT INTO private_chats (chat_id) VALUES (?)", (new_id,))
-    connection.execute("INSERT INTO direct_chats (chat_id, one, other) VALUES (?, ?, ?)", (new_id, *people))
+    connection.execute("INSERT INTO direct_chats (chat_id, one, other) VALUES (?, ?, ?)", (new_id, *pair))
     mark_format_2(connection)
     text = str(command.user_id)
     state.cache.add_message((new_id, new_id, 1, "direct", command.actor, command.txn_id, text))
     progress.last_id = new_id
-    for user_id in dict.fromkeys(people):
+    for user_id in dict.fromkeys(pair):
         _add_member(state, new_id, user_id)
     return commands.ChatCreated(new_id, 1)
 
 
 def send(state: State, progress: Progress, command: commands.Send, new_id: int, membership: Membership) -> Reply:
-    if not membership.is_member:
-        return Rejected("not-a-member", membership.as_of)
     return _post(state, progress, command, membership, new_id, "text", command.text)
 
 
 def send_about(
     state: State, progress: Progress, command: commands.SendAbout, new_id: int, membership: Membership
 ) -> Reply:
-    if not membership.is_member:
-        return Rejected("not-a-member", membership.as_of)
     state.cache.flush()
     about = state.database.conn.execute(
         f"""
@@ -102,8 +98,6 @@ def send_about(
 def describe(
     state: State, progress: Progress, command: commands.Describe, new_id: int, membership: Membership
 ) -> Reply:
-    if not membership.is_member:
-        return Rejected("not-a-member", membership.as_of)
     if not _rank_of(state, command.chat_id, command.actor):
         return Rejected("not-allowed", membership.as_of)
     connection, row = state.database.conn, {"chat": command.chat_id, "text": command.text}
@@ -149,14 +143,14 @@ def join(state: State, progress: Progress, command: commands.Join, new_id: int, 
 
 def may_join(state: State, chat_id: int, user_id: int) -> bool:
     """Return whether the chat is public or the user is invited to it."""
-    (may,) = state.database.conn.execute(
+    (is_allowed,) = state.database.conn.execute(
         """
         SELECT NOT EXISTS (SELECT 1 FROM private_chats WHERE chat_id = :chat)
             OR EXISTS (SELECT 1 FROM guests WHERE chat_id = :chat AND user_id = :user)
         """,
         {"chat": chat_id, "user": user_id},
     ).fetchone()
-    return bool(may)
+    return bool(is_allowed)
 
 
 def leave(state: State, progress: Progress, command: commands.Leave, new_id: int, membership: Membership) -> Reply:
@@ -171,8 +165,6 @@ def leave(state: State, progress: Progress, command: commands.Leave, new_id: int
 def make_private(
     state: State, progress: Progress, command: commands.MakePrivate, new_id: int, membership: Membership
 ) -> Reply:
-    if not membership.is_member:
-        return Rejected("not-a-member", membership.as_of)
     connection, chat_id = state.database.conn, command.chat_id
     if not _rank_of(state, chat_id, command.actor):
         return Rejected("not-allowed", membership.as_of)
@@ -190,8 +182,6 @@ def make_private(
 
 
 def invite(state: State, progress: Progress, command: commands.Invite, new_id: int, membership: Membership) -> Reply:
-    if not membership.is_member:
-        return Rejected("not-a-member", membership.as_of)
     if not owner_of(state, command.chat_id):
         return Rejected("not-allowed", membership.as_of)
     if storable(command.user_id) == command.user_id:  # any other id cannot belong to a user
@@ -206,8 +196,6 @@ def invite(state: State, progress: Progress, command: commands.Invite, new_id: i
 
 
 def manage(state: State, progress: Progress, command: commands.Manage, new_id: int, membership: Membership) -> Reply:
-    if not membership.is_member:
-        return Rejected("not-a-member", membership.as_of)
     kind, row = command.kind, (command.chat_id, storable(command.user_id))
     rank, other = _rank_of(state, command.chat_id, command.actor), _rank_of(state, *row)
     if rank <= other or (kind in commands.ROLES and rank < 2):
@@ -236,8 +224,8 @@ def manage(state: State, progress: Progress, command: commands.Manage, new_id: i
 
 def _add_member(state: State, chat_id: int, user_id: int) -> None:
     state.database.conn.execute("INSERT INTO members (chat_id, user_id) VALUES (?, ?)", (chat_id, user_id))
-    if state.news.is_wanted:
-        state.news.joined(chat_id, user_id)
+    if state.changes.is_enabled:
+        state.changes.joined(chat_id, user_id)
 
 
 def _end_membership(state: State, chat_id: int, user_id: int) -> None:
@@ -290,8 +278,6 @@ def find_user(state: State, query: commands.FindUser) -> Reply:
 
 
 def look_up_users(state: State, query: commands.LookUpUsers) -> Reply:
-    if not user_exists(state, query.actor):
-        return Rejected("unknown-user", state.progress.users)
     return _select_users(state, "user_id", sorted({storable(user_id) for user_id in query.user_ids}))
 
 
@@ -306,8 +292,6 @@ def _select_users(state: State, column: str, values: Iterable[int | str]) -> com
 
 
 def list_chats(state: State, query: commands.ListChats) -> Reply:
-    if not user_exists(state, query.actor):
-        return Rejected("unknown-user", state.progress.users)
     after, limit = bounds_of(query.page)
     rows = state.database.conn.execute(
         """
@@ -345,25 +329,23 @@ def read_messages(state: State, query: commands.ReadMessages, membership: Member
     # No sequence number exceeds as_of, so clamping both numbers changes nothing and keeps them within 64 bits.
     after = min(max(query.after, 0), membership.as_of)
     limit = min(max(query.limit, 0), membership.as_of - after)
-    place = query.chat_id, after, limit
-    items = state.cache.pages.get(place)
+    page_key = query.chat_id, after, limit
+    items = state.cache.pages.get(page_key)
     if items is None:
         rows = state.database.conn.execute(
             """
             SELECT seq, message_id, kind, author, txn_id, text FROM messages
             WHERE chat_id = ? AND seq > ? ORDER BY seq LIMIT ?
             """,
-            place,
+            page_key,
         )
         items = tuple([Message(*row) for row in rows])
-        state.cache.remember_page(place, items)
+        state.cache.remember_page(page_key, items)
     return commands.Messages(items, membership.as_of)
 
 
 def catch_up(state: State, query: commands.CatchUp) -> Rejected | commands.Missed:
-    if not user_exists(state, query.actor):
-        return Rejected("unknown-user", state.progress.users)
-    found = missed(state.database.conn, state.progress, query)
+    found = read_missed(state.database.conn, state.progress, query)
     if query.only_chat and not found.chats and not found.events:
         return Rejected("not-a-member", 0)
     return found

@@ -10,7 +10,7 @@ from sqlite_utils import Database
 
 from impl.chat.commands import Command, Reply, Transaction, Write
 from impl.chat.store.cache import TableCache
-from impl.chat.store.change_log import News
+from impl.chat.store.change_log import ChangeLog
 from impl.chat.store.logical_state import Progress, storable
 
 if TYPE_CHECKING:
@@ -22,7 +22,7 @@ class State(Protocol):
 
     database: Database
     cache: TableCache
-    news: News
+    changes: ChangeLog
     progress: Progress
     """The progress before the current batch. Writes receive the current progress as an argument."""
     needs_sessions: bool

@@ -1,15 +1,15 @@
 """Authorizes each command and runs its handler.
 
 The executable specification defines every command, down to the order of its checks, and the handlers are compared with
-it in lockstep. Each rules module lists its handlers in a table ``HANDLERS``. A handler's arguments depend on the union
-in which its command is declared::
+it in lockstep. Each rules module lists its handlers in a table ``HANDLERS``. A handler's arguments depend on its
+command::
 
     Transaction             (state, progress, command, new_id)      runs once for each transaction id
-    AccountWrite            (state, progress, command, session_id)
-    PersonalWrite, queries  (state, command)
+    MoveMarker, queries     (state, command)
+    other writes            (state, progress, command, session_id)
 
-Except for an ``AccountWrite``, the handler of a command with a ``chat_id`` also receives the actor's ``Membership``. It
-runs only if the user and the chat exist and, in the last row, only for members.
+In the first two rows, the handler of a command with a ``chat_id`` also receives the actor's ``Membership``. It
+runs only if the user and the chat exist and, except for ``Join`` and ``Leave``, only for members.
 
 *Determinism.* All replicas must reach the same state and give the same replies, so no handler reads a clock, draws a
 random number or depends on the order of a set. Time and ids come from the leader's stamp, ``proposed_id``.
@@ -29,7 +29,7 @@ paths.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
+from typing import Any, Final, get_args
 
 import msgspec
 
@@ -47,13 +47,24 @@ from impl.chat.commands import (
     in_session,
 )
 from impl.chat.rules import accounts, chats, erasure, idempotency, plugin, user_views
-from impl.chat.rules.context import Handlers, Membership, State, is_on_chat, is_transaction, membership_of
+from impl.chat.rules.context import Handlers, Membership, State, is_on_chat, is_transaction, membership_of, user_exists
 from impl.chat.rules.idempotency import body_of, body_of_send, scope_of
 from impl.chat.snowflake import ID_MAX, TIME_SHIFT
 from impl.chat.store.logical_state import LOG_TIME_STEP_MS, Progress, storable
 
 REGISTRATIONS: Final = (commands.CreateUser, commands.Register)
 """Commands that create a user."""
+
+NEED_ACTOR: Final = frozenset(
+    get_args(commands.MakeToken | commands.SetPassword | commands.EndSession | commands.EndOtherSessions)
+    + get_args(commands.ClaimAdministration | commands.CloseAccount | commands.DeleteChat | commands.ForgetTexts)
+    + get_args(commands.LookUpUsers | commands.ListChats | commands.CatchUp)
+    + get_args(commands.MaySearch | commands.ListOwnChats | commands.ListMentions)
+)
+"""Account writes and queries whose handler runs only if the actor exists."""
+
+OPEN_TO_ALL: Final = (commands.Join, commands.Leave)
+"""Commands on a chat that do not require membership."""
 
 REVEAL_LENGTH: Final = (Rejected, Unchanged)
 """Replies that could reveal the length of a chat to a caller who is not a member."""
@@ -81,14 +92,19 @@ def execute(state: State, progress: Progress, command: Write, scope: bytes, prop
             return Rejected("registration-closed", 0)
         if is_transaction(request):
             return _execute_once(state, progress, request, scope, proposed_id)
-        if isinstance(request, commands.PersonalWrite):
+        if isinstance(request, commands.MoveMarker):
             reply = _run_unstored(state, request)
+        elif _lacks_actor(state, request):
+            reply = Rejected("unknown-user", 0)
         else:
-            handler = HANDLERS[type(request)]
-            reply = handler(state, progress, request, session_id)
+            reply = HANDLERS[type(request)](state, progress, request, session_id)
     if isinstance(reply, Rejected):
         progress.rejections += 1
     return reply
+
+
+def _lacks_actor(state: State, request: Any) -> bool:
+    return type(request) in NEED_ACTOR and not user_exists(state, request.actor)
 
 
 def _rejects_registration(
@@ -108,7 +124,10 @@ def _execute_once(state: State, progress: Progress, command: Transaction, scope:
     if stored is not None:
         if stored.body != body:
             progress.rejections += 1
-            return Rejected("transaction-reused", _subject_length(state, progress, command))
+            length = progress.users
+            if is_on_chat(command):
+                length = membership_of(state, command.actor, command.chat_id).as_of
+            return Rejected("transaction-reused", length)
         progress.repeated_answers += 1
         return decode_reply(stored.reply)
 
@@ -120,19 +139,15 @@ def _execute_once(state: State, progress: Progress, command: Transaction, scope:
     return reply
 
 
-def _subject_length(state: State, progress: Progress, command: Transaction) -> int:
-    """Return the length of the command's chat, or of the directory if it has no chat."""
-    return membership_of(state, command.actor, command.chat_id).as_of if is_on_chat(command) else progress.users
-
-
 def run_transaction(state: State, progress: Progress, command: Transaction, new_id: int) -> Reply:
     """Run the handler of a transaction that has no stored response."""
     handler = HANDLERS[type(command)]
     if not is_on_chat(command):
         return handler(state, progress, command, new_id)
     membership = membership_of(state, command.actor, command.chat_id)
-    rejection = None if membership.is_member else _check_exists(membership)
-    return rejection or handler(state, progress, command, new_id, membership)
+    if membership.is_member or (membership.user_exists and membership.as_of and isinstance(command, OPEN_TO_ALL)):
+        return handler(state, progress, command, new_id, membership)
+    return _reject_outsider(membership)
 
 
 def register(state: State, progress: Progress, command: commands.Register, _session_id: int) -> Reply:
@@ -163,24 +178,20 @@ def query(state: State, query: commands.Query) -> Reply:
     return rejection or redact(state, request, _run_unstored(state, request))
 
 
-def _run_unstored(state: State, query: commands.PlainQuery | commands.PersonalWrite) -> Reply:
+def _run_unstored(state: State, query: commands.PlainQuery | commands.MoveMarker) -> Reply:
+    """Run the handler of a query or of ``MoveMarker``, whose replies are not stored."""
     handler = HANDLERS[type(query)]
     if not is_on_chat(query):
-        return handler(state, query)
+        return Rejected("unknown-user", state.progress.users) if _lacks_actor(state, query) else handler(state, query)
     membership = membership_of(state, query.actor, query.chat_id)
-    rejection = _check_exists(membership)
-    if rejection is None and not membership.is_member:
-        rejection = Rejected("not-a-member", membership.as_of)
-    return rejection or handler(state, query, membership)
+    return handler(state, query, membership) if membership.is_member else _reject_outsider(membership)
 
 
-def _check_exists(membership: Membership) -> Rejected | None:
-    """Return the rejection for an unknown user or an unknown chat, or None if both exist."""
+def _reject_outsider(membership: Membership) -> Rejected:
+    """Return the rejection for an actor who is not a member: the user is unknown, the chat is, or neither."""
     if not membership.user_exists:
         return Rejected("unknown-user", membership.as_of)
-    if membership.as_of == 0:
-        return Rejected("unknown-chat", 0)
-    return None
+    return Rejected("not-a-member" if membership.as_of else "unknown-chat", membership.as_of)
 
 
 def redact(state: State, command: Command, reply: Reply) -> Reply:

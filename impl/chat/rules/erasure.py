@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import Final
 
 from impl.chat import commands
-from impl.chat.commands import Done, Rejected
+from impl.chat.commands import Done, Rejected, Reply
 from impl.chat.rules import accounts, chats
 from impl.chat.rules.context import Handlers, State, membership_of, user_exists
 from impl.chat.rules.idempotency import scope_of
@@ -39,12 +39,8 @@ CHAT_TABLES: Final = ("chats", "private_chats", "roles", "topics", "mentions")
 """Tables whose rows for a chat are deleted together with its last messages."""
 
 
-def close_account(
-    state: State, progress: Progress, command: commands.CloseAccount, _session_id: int
-) -> Rejected | Done:
+def close_account(state: State, progress: Progress, command: commands.CloseAccount, _session_id: int) -> Reply:
     user_id, administrators = command.user_id, accounts.load_administrators(state)
-    if not user_exists(state, command.actor):
-        return Rejected("unknown-user", 0)
     if command.actor != user_id and state.needs_sessions and command.actor not in administrators:
         return Rejected("not-an-administrator", 0)
     if command.actor == user_id and accounts.password_hash(state, user_id) != command.password:
@@ -93,17 +89,13 @@ def delete_user(state: State, user_id: int) -> None:
     state.cache.administrators = None
 
     state.cache.flush()
-    beginning = scope_of(commands.CreateUser("", name))[:-1]  # the scope up to the transaction id
-    connection.execute("DELETE FROM answers WHERE scope BETWEEN ? AND ?", (beginning, beginning + b"\xff"))
+    prefix = scope_of(commands.CreateUser("", name))[:-1]  # the scope up to the transaction id
+    connection.execute("DELETE FROM answers WHERE scope BETWEEN ? AND ?", (prefix, prefix + b"\xff"))
     state.cache.forget_responses()
 
 
-def delete_chat(
-    state: State, progress: Progress, command: commands.DeleteChat, _session_id: int
-) -> Rejected | Done | commands.DoneInPart:
+def delete_chat(state: State, progress: Progress, command: commands.DeleteChat, _session_id: int) -> Reply:
     connection, chat_id = state.database.conn, storable(command.chat_id)
-    if not user_exists(state, command.actor):
-        return Rejected("unknown-user", 0)
     state.cache.flush()
     (length,) = connection.execute("SELECT max(seq) FROM messages WHERE chat_id = ?", (chat_id,)).fetchone()
     if length is None:
@@ -118,22 +110,18 @@ def delete_chat(
         connection.execute(f"DELETE FROM {table} WHERE chat_id = ?", (chat_id,))
     connection.execute("DELETE FROM roles WHERE chat_id = ? AND role = 'moderator'", (chat_id,))
     connection.execute("INSERT OR IGNORE INTO private_chats (chat_id) VALUES (?)", (chat_id,))
-    left = max(length - DELETED_AT_ONCE, 0)
-    connection.execute("DELETE FROM messages WHERE chat_id = ? AND seq > ?", (chat_id, left))
+    remaining = max(length - DELETED_AT_ONCE, 0)
+    connection.execute("DELETE FROM messages WHERE chat_id = ? AND seq > ?", (chat_id, remaining))
     _record_erasure(state, progress)
-    if left:
+    if remaining:
         return commands.DoneInPart(0)
     for table in CHAT_TABLES:
         connection.execute(f"DELETE FROM {table} WHERE chat_id = ?", (chat_id,))
     return Done()
 
 
-def forget_texts(
-    state: State, progress: Progress, command: commands.ForgetTexts, _session_id: int
-) -> Rejected | Done | commands.DoneInPart:
+def forget_texts(state: State, progress: Progress, command: commands.ForgetTexts, _session_id: int) -> Reply:
     connection = state.database.conn
-    if not user_exists(state, command.actor):
-        return Rejected("unknown-user", 0)
     if command.actor != command.user_id and command.actor not in accounts.load_administrators(state):
         return Rejected("not-an-administrator", 0)
     state.cache.flush()

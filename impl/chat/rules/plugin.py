@@ -51,15 +51,15 @@ def custom_command(
     index = progress.applied_index
     if state.plugin is None:
         raise UnusableEntry(
-            f"log entry {index} is a command for a state machine that this node does not have: name it in the "
-            "node's configuration (state_machine), as on all nodes of the cluster"
+            f"log entry {index} is a command for a state machine that this node does not have: set state_machine in "
+            "the node's configuration, as on all nodes of the cluster"
         )
     if command.actor and not user_exists(state, command.actor):
         return Rejected("unknown-user", progress.users)
-    question = _request_line("apply", command.command, progress, command.actor)
+    request_line = _request_line("apply", command.command, progress, command.actor)
     connection = state.database.conn
     connection.execute("SAVEPOINT custom")
-    rows, outcome, reason = call_plugin(state, state.plugin, question, may_change=True)
+    rows, outcome, reason = call_plugin(state, state.plugin, request_line, may_change=True)
     if outcome is None:
         raise UnusableEntry(
             f"the state machine {state.plugin.program} has failed {ATTEMPTS} times at log entry {index}, the "
@@ -86,30 +86,30 @@ def custom_query(state: State, query: commands.CustomQuery) -> Rejected | comman
         return Rejected("no-state-machine", 0)
     if query.actor and not user_exists(state, query.actor):
         return Rejected("unknown-user", state.progress.users)
-    question = _request_line("query", query.query, state.progress, query.actor)
-    _, outcome, reason = call_plugin(state, state.plugin, question, may_change=False)
+    request_line = _request_line("query", query.query, state.progress, query.actor)
+    _, outcome, reason = call_plugin(state, state.plugin, request_line, may_change=False)
     if outcome is None:
-        return commands.CustomError(f"the state machine has failed at this query: its process {reason}")
+        return commands.CustomError(f"the state machine failed on this query: its process {reason}")
     return commands.CustomError(outcome.error) if outcome.error else commands.CustomReply(outcome.reply)
 
 
 def call_plugin(
-    state: State, plugin: PluginProcess, question: bytes, *, may_change: bool
+    state: State, plugin: PluginProcess, request_line: bytes, *, may_change: bool
 ) -> tuple[Rows, Outcome | None, str]:
     """Send a request to the plug-in, with retries. Return its rows, its outcome (None if every attempt failed) and the
     reason for the failure."""
-    from impl.plugin.process import ProcessFailed, ProcessSilent
+    from impl.plugin.process import ProcessFailed, ProcessTimedOut
 
     connection, reason = state.database.conn, ""
     for _ in range(ATTEMPTS if may_change else QUERY_ATTEMPTS):
         rows = Rows(connection, may_change=may_change)
         try:
-            return rows, plugin.ask(question, rows), ""
+            return rows, plugin.ask(request_line, rows), ""
         except ProcessFailed as error:
             reason = str(error)
             if may_change:
                 connection.execute("ROLLBACK TO custom")
-            elif isinstance(error, ProcessSilent):
+            elif isinstance(error, ProcessTimedOut):
                 break
     return rows, None, reason
 
@@ -120,7 +120,6 @@ def list_custom_digests(state: State, _query: commands.ListCustomDigests) -> com
 
 
 def _abbreviate(command: str) -> str:
-    """Return the command, shortened for display."""
     return command if len(command) <= ABBREVIATED_CHARACTERS else command[:ABBREVIATED_CHARACTERS] + "..."
 
 

@@ -12,12 +12,12 @@ from typing import Final
 import msgspec
 
 from impl.chat import commands
-from impl.chat.commands import Message, Rejected
+from impl.chat.commands import Message, Rejected, Reply
 from impl.chat.rules.context import Handlers, Membership, State, user_exists
 from impl.chat.snowflake import ID_MAX
 from impl.chat.store.cache import IS_EMPTY
 from impl.chat.store.database import mark_format_2
-from impl.chat.store.logical_state import bounds_of
+from impl.chat.store.logical_state import Progress, bounds_of
 
 COUNTED: Final = 100
 """The number of a chat's newest messages among which unread ones are counted."""
@@ -48,20 +48,18 @@ def move_marker(state: State, command: commands.MoveMarker, membership: Membersh
     return commands.MarkerMoved(command.seq, membership.as_of)
 
 
-def set_profile(state: State, command: commands.SetProfile) -> Rejected | commands.Granted:
+def set_profile(state: State, progress: Progress, command: commands.SetProfile, _session_id: int) -> Reply:
     if not user_exists(state, command.actor):
-        return Rejected("unknown-user", state.progress.users)
+        return Rejected("unknown-user", progress.users)
     state.database.conn.execute(
         "INSERT OR REPLACE INTO profiles (user_id, name, about) VALUES (?, ?, ?)",
         (command.actor, command.name, command.about),
     )
     mark_format_2(state.database.conn)
-    return commands.Granted(state.progress.users)
+    return commands.Granted(progress.users)
 
 
-def may_search(state: State, query: commands.MaySearch) -> Rejected | commands.Granted:
-    if not user_exists(state, query.actor):
-        return Rejected("unknown-user", state.progress.users)
+def may_search(state: State, _query: commands.MaySearch) -> commands.Granted:
     return commands.Granted(state.progress.users)
 
 
@@ -94,9 +92,7 @@ def _with_last_edit(message: Message, edit: str | None) -> Message:
     return msgspec.structs.replace(message, text=f"{message.about} {remark}" if message.about else remark)
 
 
-def list_own_chats(state: State, query: commands.ListOwnChats) -> Rejected | commands.OwnChats:
-    if not user_exists(state, query.actor):
-        return Rejected("unknown-user", state.progress.users)
+def list_own_chats(state: State, query: commands.ListOwnChats) -> commands.OwnChats:
     after, limit = bounds_of(query.page)
     rows = state.database.conn.execute(
         f"""
@@ -124,10 +120,8 @@ def list_own_chats(state: State, query: commands.ListOwnChats) -> Rejected | com
     return commands.OwnChats(tuple(commands.OwnChat(*row) for row in rows), state.progress.users)
 
 
-def list_mentions(state: State, query: commands.ListMentions) -> Rejected | commands.FoundMessages:
-    if not user_exists(state, query.actor):
-        return Rejected("unknown-user", state.progress.users)
-    looked_at = state.database.conn.execute(
+def list_mentions(state: State, query: commands.ListMentions) -> commands.FoundMessages:
+    scanned = state.database.conn.execute(
         f"""
         SELECT EXISTS (SELECT 1 FROM members WHERE members.chat_id = messages.chat_id AND user_id = :user),
                messages.chat_id, messages.seq, message_id, kind, author, txn_id, text
@@ -136,11 +130,11 @@ def list_mentions(state: State, query: commands.ListMentions) -> Rejected | comm
         {"user": query.actor, "before": min(query.before, ID_MAX)},
     ).fetchall()
     limit = max(query.limit, 0)
-    readable = (row for row in looked_at if row[0])
+    readable = (row for row in scanned if row[0])
     items = tuple(commands.Found(chat_id, Message(*message)) for _, chat_id, *message in islice(readable, limit))
     if len(items) == limit:
         return commands.FoundMessages(items, items[-1].message.message_id if items else 0, state.progress.users)
-    return commands.FoundMessages(items, looked_at[-1][3] if len(looked_at) == LOOKED_AT else 0, state.progress.users)
+    return commands.FoundMessages(items, scanned[-1][3] if len(scanned) == LOOKED_AT else 0, state.progress.users)
 
 
 HANDLERS: Final[Handlers] = {

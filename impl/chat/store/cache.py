@@ -2,7 +2,7 @@
 
 One SQL statement costs more than all the Python code for a message, so entries share statements. A single lookup
 fetches the stored responses of a whole batch. New messages and responses are inserted together, even across batches:
-when ``MAX_UNWRITTEN`` have accumulated, and before a query, a commit, or any statement that reads those tables.
+when ``MAX_BUFFERED`` have accumulated, and before a query, a commit, or any statement that reads those tables.
 
 Memberships, chat lengths, message pages, active sessions and the administrators are cached across batches. The state
 machine discards the cache on a rollback and when it installs a snapshot.
@@ -21,7 +21,7 @@ from typing import Final
 import msgspec
 
 from impl.chat.commands import Message, Session
-from impl.chat.store.change_log import MessageRow, News
+from impl.chat.store.change_log import ChangeLog, MessageRow
 from impl.chat.store.mentions import INSERT_MENTION, WITH_MENTIONS, names_in
 
 MAX_CACHED: Final = 100_000
@@ -36,12 +36,12 @@ MESSAGE_CHARACTERS: Final = 500
 MAX_CACHED_SESSIONS: Final = 20_000
 """The limit on cached sessions: about 10 MB."""
 
-SCOPES_AT_ONCE: Final = 32
+SCOPES_PER_SELECT: Final = 32
 """The most scopes that one statement looks up. SQLite prepares a statement for each count."""
 
 SELECT_RESPONSES: Final = tuple(
     f"SELECT scope, body, reply, time_ms FROM answers WHERE scope IN ({', '.join('?' * number)})"
-    for number in range(SCOPES_AT_ONCE + 1)
+    for number in range(SCOPES_PER_SELECT + 1)
 )
 """The lookup statement for each number of scopes."""
 
@@ -49,10 +49,10 @@ ROWS_AT_ONCE: Final = 25
 """The most rows that one statement inserts, which saves a third of the time per row. SQLite prepares a statement for
 each count."""
 
-MAX_UNWRITTEN: Final = 100
+MAX_BUFFERED: Final = 100
 """The limit on buffered responses, with their messages. Writing them takes a millisecond."""
 
-MAX_UNWRITTEN_BYTES: Final = 32 * 1024
+MAX_BUFFERED_BYTES: Final = 32 * 1024
 """The limit on the payload of the buffered entries, which matters for long messages."""
 
 
@@ -66,12 +66,14 @@ class Insert:
 
     def __init__(self, table: str, columns: int) -> None:
         row = f"({', '.join('?' * columns)})"
-        self._for = [f"INSERT OR FAIL INTO {table} VALUES {', '.join([row] * n)}" for n in range(ROWS_AT_ONCE + 1)]
+        self._statements = [
+            f"INSERT OR FAIL INTO {table} VALUES {', '.join([row] * n)}" for n in range(ROWS_AT_ONCE + 1)
+        ]
 
     def __call__(self, connection: sqlite3.Connection, rows: Sequence[tuple[object, ...]]) -> None:
         for first in range(0, len(rows), ROWS_AT_ONCE):
-            some = rows[first : first + ROWS_AT_ONCE]
-            connection.execute(self._for[len(some)], [*chain.from_iterable(some)])
+            chunk = rows[first : first + ROWS_AT_ONCE]
+            connection.execute(self._statements[len(chunk)], [*chain.from_iterable(chunk)])
 
 
 insert_messages: Final = Insert("messages (message_id, chat_id, seq, kind, author, txn_id, text)", 7)
@@ -83,8 +85,8 @@ WITHOUT_TEXT: Final = "CASE kind WHEN 'text' THEN '' ELSE substr(text, 1, instr(
 IS_EMPTY: Final = f"text = {WITHOUT_TEXT}"
 """An SQL condition: the text or reply was deleted."""
 
-EMPTY_MESSAGE: Final = f"UPDATE messages SET text = {WITHOUT_TEXT} WHERE chat_id = ? AND seq = ?"
-EMPTY_EDITS: Final = """
+ERASE_MESSAGE: Final = f"UPDATE messages SET text = {WITHOUT_TEXT} WHERE chat_id = ? AND seq = ?"
+ERASE_EDITS: Final = """
     UPDATE messages INDEXED BY edits SET text = substr(text, 1, instr(text, ' '))
     WHERE chat_id = ? AND CAST(text AS INTEGER) = ? AND kind = 'edit'
 """
@@ -112,9 +114,9 @@ UNKNOWN: Final = StoredResponse(b"", b"", 0)
 class TableCache:
     """The row cache and write buffer of one connection."""
 
-    def __init__(self, connection: sqlite3.Connection, news: News | None = None) -> None:
+    def __init__(self, connection: sqlite3.Connection, changes: ChangeLog | None = None) -> None:
         self._connection = connection
-        self._news = news or News()
+        self._changes = changes or ChangeLog()
         self._members: set[tuple[int, int]] = set()  # (chat, user)
         self._lengths: dict[int, int] = {}  # by chat; at least for the chats in ``_members``
         self.sessions: dict[int, Session] = {}
@@ -125,7 +127,7 @@ class TableCache:
         self._next_response = 0  # the ``log_index`` of the next response
         self._new_messages: list[MessageRow] = []
         self._new_mentions: list[tuple[str, int, int, int]] = []
-        self._unwritten_bytes = 0
+        self._buffered_bytes = 0
         self._new_scopes: set[bytes] = set()  # those of ``_new_responses``
         self._new_responses: list[tuple[int, bytearray, bytearray, bytearray, int]] = []
 
@@ -144,17 +146,17 @@ class TableCache:
 
     def forget_member(self, chat_id: int, user_id: int) -> None:
         self._members.discard((chat_id, user_id))
-        if self._news.is_wanted:
-            self._news.left(chat_id, user_id)
+        if self._changes.is_enabled:
+            self._changes.left(chat_id, user_id)
 
-    def remember_page(self, place: tuple[int, int, int], messages: tuple[Message, ...]) -> None:
+    def remember_page(self, page_key: tuple[int, int, int], messages: tuple[Message, ...]) -> None:
         """Cache a page of messages. It stays valid until a text is deleted, because nothing else changes messages."""
         size = MESSAGE_CHARACTERS + sum([MESSAGE_CHARACTERS + len(message.text) for message in messages])
         self._pages_characters += size
         if self._pages_characters > MAX_CACHED_PAGES:
             self.pages.clear()
             self._pages_characters = size
-        self.pages[place] = messages
+        self.pages[page_key] = messages
 
     def remember_session(self, session: Session) -> None:
         if len(self.sessions) >= MAX_CACHED_SESSIONS:
@@ -166,11 +168,13 @@ class TableCache:
     def load_responses(self, scopes: Iterable[bytes]) -> None:
         """Load the stored responses of these scopes, including expired ones, for the rest of the batch."""
         remaining = iter(scopes)
-        while some := tuple(islice(remaining, SCOPES_AT_ONCE)):
-            if not self._new_scopes.isdisjoint(some):
+        while chunk := tuple(islice(remaining, SCOPES_PER_SELECT)):
+            if not self._new_scopes.isdisjoint(chunk):
                 self.flush()
-            self._responses.update(dict.fromkeys(some))
-            for scope, *response in self._connection.execute(SELECT_RESPONSES[len(some)], tuple(map(bytearray, some))):
+            self._responses.update(dict.fromkeys(chunk))
+            for scope, *response in self._connection.execute(
+                SELECT_RESPONSES[len(chunk)], tuple(map(bytearray, chunk))
+            ):
                 self._responses[scope] = StoredResponse(*response)
 
     def response(self, scope: bytes) -> StoredResponse | None:
@@ -239,14 +243,14 @@ class TableCache:
         if chat_id in self._lengths:
             self._lengths[chat_id] = seq
         self._new_messages.append(row)
-        if self._news.is_wanted:
-            self._news.message(row)
+        if self._changes.is_enabled:
+            self._changes.message(row)
         if "@" in text and kind in WITH_MENTIONS:
             self._new_mentions += ((name, message_id, chat_id, seq) for name in names_in(text))
 
     def add_messages(self, rows: Sequence[MessageRow]) -> None:
         """Buffer one or more rows of a single chat whose length is cached, as ``add_message`` does."""
-        if self._news.is_wanted or any("@" in row[-1] for row in rows):
+        if self._changes.is_enabled or any("@" in row[-1] for row in rows):
             for row in rows:
                 self.add_message(row)
             return
@@ -257,8 +261,8 @@ class TableCache:
     def erase_text(self, chat_id: int, seq: int) -> None:
         """Erase the text of a message and of its edits, keeping the sequence number that each refers to."""
         self.flush()
-        self._connection.execute(EMPTY_MESSAGE, (chat_id, seq))
-        self._connection.execute(EMPTY_EDITS, (chat_id, seq))
+        self._connection.execute(ERASE_MESSAGE, (chat_id, seq))
+        self._connection.execute(ERASE_EDITS, (chat_id, seq))
         self.forget_pages()
 
     def forget_pages(self) -> None:
@@ -278,7 +282,7 @@ class TableCache:
             insert_responses(self._connection, self._new_responses)
             self._new_responses = []
             self._new_scopes.clear()
-        self._unwritten_bytes = 0
+        self._buffered_bytes = 0
 
     @property
     def has_new_rows(self) -> bool:
@@ -288,7 +292,7 @@ class TableCache:
     def end_batch(self, size_bytes: int) -> None:
         """Discard the loaded responses, and write the buffer if it is full. ``size_bytes`` is the batch's payload size.
         Raises ``sqlite3.Error``."""
-        self._unwritten_bytes += size_bytes
-        if len(self._new_responses) >= MAX_UNWRITTEN or self._unwritten_bytes >= MAX_UNWRITTEN_BYTES:
+        self._buffered_bytes += size_bytes
+        if len(self._new_responses) >= MAX_BUFFERED or self._buffered_bytes >= MAX_BUFFERED_BYTES:
             self.flush()
         self._responses = {}

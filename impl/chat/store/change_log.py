@@ -1,12 +1,8 @@
-"""Changes by entries, for the listeners of the chats, and the messages that a late listener has missed.
+"""Provides subscribers with the messages of their chats, either as they are applied or afterwards.
 
-Theory of operation
--------------------
-The executable specification of the feed defines the meaning. There are two ways to the same messages:
-
-- ``News`` collects the changes while entries are being applied. Nothing is collected as long as nobody listens.
-- ``missed`` reads the messages after a position from the tables. Ids grow in the order of the log, within each chat,
-  too: a binary search finds the first new message of a chat, and the chats are merged by id.
+``ChangeLog`` records changes while entries are applied, but only if there are subscribers. ``read_missed`` reads the
+messages after a position from the tables: ids increase in log order, so a binary search finds each chat's first new
+message, and the chats are merged by id. The executable specification defines the result of both.
 """
 
 from __future__ import annotations
@@ -30,7 +26,7 @@ _COLUMNS: Final = "chat_id, seq, message_id, kind, author, txn_id, text"
 
 
 class Change(msgspec.Struct, gc=False):
-    """The changes by one entry."""
+    """The effects of one log entry that concern subscribers."""
 
     index: int
     events: list[Event]
@@ -39,52 +35,52 @@ class Change(msgspec.Struct, gc=False):
     logged_out: list[int]  # users who have lost a session
 
 
-class News:
-    """The changes by entries that were applied since the last ``take``, in their order. After a rollback, entries may
-    come a second time."""
+class ChangeLog:
+    """The changes of the entries applied since the last ``take``, in order. After a rollback, an entry may be recorded
+    twice."""
 
     def __init__(self) -> None:
-        self.is_wanted = False
+        self.is_enabled = False
         self._changes: list[Change] = []
-        self._now = Change(0, [], [], [], [])
+        self._current = Change(0, [], [], [], [])
 
     def message(self, row: MessageRow) -> None:
         message_id, chat_id, seq, kind, author, txn_id, text = row
-        self._now.events.append(Event(chat_id, Message(seq, message_id, kind, author, txn_id, text)))
+        self._current.events.append(Event(chat_id, Message(seq, message_id, kind, author, txn_id, text)))
 
     def joined(self, chat_id: int, user_id: int) -> None:
-        self._now.joined.append((chat_id, user_id))
+        self._current.joined.append((chat_id, user_id))
 
     def left(self, chat_id: int, user_id: int) -> None:
-        self._now.left.append((chat_id, user_id))
+        self._current.left.append((chat_id, user_id))
 
     def logged_out(self, user_id: int) -> None:
-        self._now.logged_out.append(user_id)
+        self._current.logged_out.append(user_id)
 
     def end_entry(self, index: int) -> None:
-        now = self._now
-        if now.events or now.joined or now.left or now.logged_out:
-            now.index = index
-            self._changes.append(now)
-            self._now = Change(0, [], [], [], [])
+        current = self._current
+        if current.events or current.joined or current.left or current.logged_out:
+            current.index = index
+            self._changes.append(current)
+            self._current = Change(0, [], [], [], [])
 
     def take(self) -> list[Change]:
-        """The collected changes; each is returned once."""
+        """Return the recorded changes and clear them."""
         changes, self._changes = self._changes, []
         return changes
 
     def add(self, changes: list[Change]) -> None:
-        """Take over what another process has collected."""
+        """Append changes that were recorded elsewhere, such as in another process."""
         self._changes += changes
 
     def drop(self) -> None:
-        """Drop the changes: the transaction is rolled back, and its entries are applied again."""
+        """Discard all changes, including those of an unfinished entry."""
         self._changes = []
-        self._now = Change(0, [], [], [], [])
+        self._current = Change(0, [], [], [], [])
 
 
-def missed(connection: sqlite3.Connection, progress: Progress, query: CatchUp) -> Missed:
-    """The messages that the user has not seen yet, up to the limit."""
+def read_missed(connection: sqlite3.Connection, progress: Progress, query: CatchUp) -> Missed:
+    """Return up to ``query.limit`` messages after ``query.position`` that the user may see, in log order."""
     position = min(query.position, progress.last_id)
     newest = dict(
         connection.execute(
@@ -96,7 +92,7 @@ def missed(connection: sqlite3.Connection, progress: Progress, query: CatchUp) -
         )
     )
     found = [
-        _rows(connection, chat_id, _first(connection, chat_id, query.actor, position), query.limit + 1)
+        _messages_from(connection, chat_id, _first_unseen(connection, chat_id, query.actor, position), query.limit + 1)
         for chat_id, message_id in newest.items()
         if message_id > position
     ]
@@ -116,14 +112,14 @@ def missed(connection: sqlite3.Connection, progress: Progress, query: CatchUp) -
     )
 
 
-def _rows(connection: sqlite3.Connection, chat_id: int, first: int, limit: int) -> sqlite3.Cursor:
+def _messages_from(connection: sqlite3.Connection, chat_id: int, first: int, limit: int) -> sqlite3.Cursor:
     return connection.execute(
         f"SELECT {_COLUMNS} FROM messages WHERE chat_id = ? AND seq >= ? ORDER BY seq LIMIT ?", (chat_id, first, limit)
     )
 
 
-def _first(connection: sqlite3.Connection, chat_id: int, user_id: int, position: int) -> int:
-    """The first message of a chat that a member has not seen."""
+def _first_unseen(connection: sqlite3.Connection, chat_id: int, user_id: int, position: int) -> int:
+    """Return the sequence number of a chat's first message after ``position`` and since the member joined."""
     # A member without a join message has been there from the beginning.
     first, last = connection.execute(
         """
@@ -145,7 +141,7 @@ def _first(connection: sqlite3.Connection, chat_id: int, user_id: int, position:
 def _departures(
     connection: sqlite3.Connection, member_of: Container[int], position: int, query: CatchUp
 ) -> Iterator[tuple[Any, ...]]:
-    """The messages that ended the user's memberships, each the last of its chat, the oldest first."""
+    """Return the messages after ``position`` that ended the user's memberships: the last of each chat, oldest first."""
     last: dict[int, tuple[Any, ...]] = {}
     with closing(
         connection.execute(

@@ -1,4 +1,4 @@
-"""Defines the chat's SQLite schema, and opens and validates the database file.
+"""Defines the chat's SQLite schema, and opens, validates and checkpoints the database file.
 
 The file holds only applied state, all of which can be derived from the Raft log. The settings follow from that:
 
@@ -29,6 +29,7 @@ lookup. The connection uses the legacy transaction mode, which sqlite-utils requ
 from __future__ import annotations
 
 import sqlite3
+import threading
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
@@ -62,7 +63,7 @@ LOCK_TIMEOUT_S: Final = 10.0
 LOCK_SUFFIX: Final = "-lock"
 """The suffix of the lock file that a state machine holds while the database is open."""
 
-COMPANIONS: Final = ("-wal", "-journal", "-shm")
+AUXILIARY_SUFFIXES: Final = ("-wal", "-journal", "-shm")
 """The suffixes of SQLite's auxiliary files. Left next to a different database, they corrupt it. Only earlier releases
 and other programs create a -shm file."""
 
@@ -76,7 +77,7 @@ CACHED_STATEMENTS: Final = 256
 CHECKED_BYTES: Final = 32 * 1024 * 1024
 """The largest file whose structure is checked when it is opened, which takes about 0.3 s."""
 
-CONDEMNED: Final = -1
+CORRUPT_VERSION: Final = -1
 """The ``user_version`` of a file in which a row was unreadable, so that the next start rebuilds it. Its structure may
 be intact: invalid UTF-8 is detected only when the text is read."""
 
@@ -88,7 +89,7 @@ MOVES_INDEX: Final = """
 """
 """An index that finds a user's last join or leave in a chat of any length. Files of release 0.1.0 lack it."""
 
-FORMAT_2_TABLES: Final = (
+FORMAT_2_SCHEMA: Final = (
     """
     CREATE TABLE IF NOT EXISTS passwords (
         user_id  INTEGER PRIMARY KEY,
@@ -314,7 +315,7 @@ def check_sqlite_version() -> None:
     if sqlite3.sqlite_version_info < SQLITE_VERSION_MIN:
         wanted = ".".join(map(str, SQLITE_VERSION_MIN))
         raise StateUnusable(
-            f"this Python has SQLite {sqlite3.sqlite_version}, Telegraft needs {wanted}: use a newer Python"
+            f"this Python has SQLite {sqlite3.sqlite_version}, but Telegraft needs {wanted}: use a newer Python"
         )
 
 
@@ -339,16 +340,14 @@ def open_database(path: str | Path, origin: Origin = Origin(), *, check: bool = 
         # Plugins of sqlite-utils could change what SQL means here, and differ between nodes.
         database = Database(connection, execute_plugins=False)
         with _reporting_corrupt_schema():
-            _prepare(database, path, origin)
+            _validate_and_configure(database, path, origin)
         if check and size_bytes(connection) <= CHECKED_BYTES:
             check_structure(connection)
-    except sqlite3.Error as error:
+    except BaseException as error:
         if connection is not None:
             connection.close()
-        raise refusal(path, error) from error
-    except BaseException:
-        if connection is not None:
-            connection.close()
+        if isinstance(error, sqlite3.Error):
+            raise to_state_error(path, error) from error
         raise
     return database
 
@@ -411,7 +410,7 @@ def open_read_only(path: Path, *, journal: bool = True) -> Iterator[sqlite3.Conn
 
 def create_tables(connection: sqlite3.Connection, origin: Origin) -> None:
     """Create the schema, the header fields and the origin of an empty database, in the caller's transaction."""
-    for statement in (*TABLES, *FORMAT_2_TABLES, *mentions.TABLES):
+    for statement in (*TABLES, *FORMAT_2_SCHEMA, *mentions.TABLES):
         connection.execute(statement)
     connection.execute("INSERT INTO origin VALUES (1, ?, ?, ?, 0)", origin)
     connection.execute(f"PRAGMA application_id = {APPLICATION_ID}")
@@ -435,7 +434,7 @@ def check_structure(connection: sqlite3.Connection) -> None:
         raise sqlite3.DatabaseError(f"its structure is damaged: {found}")
 
 
-def _prepare(database: Database, path: str | Path, origin: Origin) -> None:
+def _validate_and_configure(database: Database, path: str | Path, origin: Origin) -> None:
     """Validate the file's program, version and origin, apply the settings, and create any missing tables."""
     connection = database.conn
     application_id = _header_field(connection, "application_id")
@@ -447,11 +446,11 @@ def _prepare(database: Database, path: str | Path, origin: Origin) -> None:
         )
     if version > LATEST_VERSION:
         raise StateUnusable(
-            f"{path} has database version {version}, this release knows versions up to {LATEST_VERSION}: "
+            f"{path} has database version {version}, but this release supports versions up to {LATEST_VERSION}: "
             "run the release that wrote it, or a newer one"
         )
-    if version == CONDEMNED:
-        raise StateDamaged(f"{path} holds data that could not be read: the node rebuilds it from its log")
+    if version == CORRUPT_VERSION:
+        raise StateDamaged(f"{path} contains unreadable data: the node rebuilds it from its log")
     if not is_empty and version < DATABASE_VERSION:
         raise StateDamaged(
             f"{path} has database version {version}, of an earlier release: the node rebuilds it from its log"
@@ -469,9 +468,9 @@ def _prepare(database: Database, path: str | Path, origin: Origin) -> None:
         if is_empty:
             create_tables(connection, origin)
         else:
-            for statement in (MOVES_INDEX, *FORMAT_2_TABLES, *mentions.TABLES):
+            for statement in (MOVES_INDEX, *FORMAT_2_SCHEMA, *mentions.TABLES):
                 connection.execute(statement)
-        mentions.catch_up(connection)
+        mentions.rebuild_if_stale(connection)
 
 
 def _check_rows(connection: sqlite3.Connection, path: str | Path, origin: Origin) -> None:
@@ -503,7 +502,7 @@ def is_corruption(error: BaseException) -> bool:
     return getattr(error, "sqlite_errorcode", sqlite3.SQLITE_CORRUPT) & 0xFF in _NOT_A_DATABASE
 
 
-def refusal(path: str | Path, error: sqlite3.Error) -> StateUnusable:
+def to_state_error(path: str | Path, error: sqlite3.Error) -> StateUnusable:
     """Convert an error from opening the file into a ``StateUnusable`` that names the remedy."""
     if "locked" in str(error):
         return StateUnusable(
@@ -520,3 +519,62 @@ def refusal(path: str | Path, error: sqlite3.Error) -> StateUnusable:
         f"{path} cannot be read as a database ({error}): move it and its -wal file away and start again; "
         "the node rebuilds it from its newest snapshot and its log"
     )
+
+
+# --- checkpoints ------------------------------------------------------------------------------------------------
+
+CHECKPOINT_BYTES: Final = 4 * 1024 * 1024
+"""The -wal size that triggers a checkpoint: SQLite's default of 1000 pages."""
+
+MAX_WAL_BYTES: Final = 128 * 1024 * 1024
+"""The -wal size at which the state machine blocks until a checkpoint has copied everything."""
+
+
+class Checkpoints:
+    """Runs checkpoints, which copy committed pages from the -wal file into the database, while commits continue.
+
+    A checkpoint blocks its connection for 50 to 150 ms, or several hundred on a busy disk, so it uses a separate
+    connection and thread. SQLite restarts the -wal file at the first commit after a checkpoint that copied everything.
+    Under load, checkpoints therefore repeat until one finishes before the next commit.
+
+    *The WAL-reset bug.* SQLite 3.7.0 to 3.51.2 can corrupt the database if a checkpoint begins with nothing to copy
+    while another connection's commit restarts the -wal file. No commit restarts the file while something is left to
+    copy, so a checkpoint runs only after a commit that began after the previous checkpoint ended.
+
+    ``path`` is None in memory, where none are needed. Call ``commit_begins`` and ``committed`` from the state machine's
+    thread.
+    """
+
+    def __init__(self, path: Path | None) -> None:
+        self._path = path
+        self._lock = threading.Lock()
+        self._is_closed = False
+        self._begun = self._committed = 0  # numbers of commits
+        self._begun_before = 0  # the commits that had begun by the end of the last checkpoint
+
+    def commit_begins(self) -> None:
+        self._begun += 1
+
+    def committed(self) -> None:
+        self._committed = self._begun
+
+    def is_due(self, wal_bytes: int) -> bool:
+        return wal_bytes >= CHECKPOINT_BYTES and self._committed > self._begun_before
+
+    def run(self) -> None:
+        """Run a checkpoint if there is something to copy. Thread-safe. Raises ``sqlite3.Error``."""
+        with self._lock:
+            if self._path is None or self._is_closed or self._committed <= self._begun_before:
+                return
+            connection = open_reader(self._path)
+            try:
+                connection.execute("COMMIT")
+                connection.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
+            finally:
+                connection.close()
+                self._begun_before = self._begun
+
+    def close(self) -> None:
+        """Wait for a running checkpoint and prevent further ones."""
+        with self._lock:
+            self._is_closed = True

@@ -113,13 +113,9 @@ that adding a table does not change existing digests."""
 
 def tables_of(connection: sqlite3.Connection) -> tuple[LogicalTable, ...]:
     """Return the tables that make up this database's logical state."""
-    filled = [number for number, table in enumerate(FORMAT_2_TABLES, start=1) if _has_rows(connection, table)]
+    first_rows = (connection.execute(f"SELECT 1 FROM {table.name} LIMIT 1").fetchall() for table in FORMAT_2_TABLES)
+    filled = [number for number, rows in enumerate(first_rows, start=1) if rows]
     return (*LOGICAL_TABLES, *FORMAT_2_TABLES[: max(*filled, ALWAYS_IN_FORMAT_2)]) if filled else LOGICAL_TABLES
-
-
-def _has_rows(connection: sqlite3.Connection, table: LogicalTable) -> bool:
-    (found,) = connection.execute(f"SELECT EXISTS (SELECT 1 FROM {table.name})").fetchone()
-    return bool(found)
 
 
 class Rows(NamedTuple):

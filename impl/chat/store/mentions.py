@@ -7,7 +7,7 @@ Rows are written together with their messages, because every chat list counts me
 every message 4 to 8 us, whereas Python rules out a text without ``@`` in under 0.1 us.
 
 The table ``follows`` holds the applied index up to which the mentions are current. An earlier release does not update
-it, so ``catch_up`` rebuilds the mentions after a downgrade and upgrade, as it does after a snapshot import.
+it, so ``rebuild_if_stale`` rebuilds the mentions after a downgrade and upgrade, as it does after a snapshot import.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ TABLES: Final = (
 
 INSERT_MENTION: Final = "INSERT INTO mentions (username, message_id, chat_id, seq) VALUES (?, ?, ?, ?)"
 
-FOLLOW: Final = "UPDATE follows SET applied_index = ?"
+MARK_MENTIONS_CURRENT: Final = "UPDATE follows SET applied_index = ?"
 """Marks the mentions as current; part of every transaction that applies entries."""
 
 _MENTION = re.compile(r"(?<![a-z0-9._-])@([a-z0-9][a-z0-9._-]*)", re.ASCII | re.IGNORECASE)
@@ -51,7 +51,7 @@ def names_in(text: str) -> Iterable[str]:
     return islice(dict.fromkeys(match[1].rstrip("._-").lower() for match in _MENTION.finditer(text)), MAX_MENTIONS)
 
 
-def catch_up(connection: sqlite3.Connection) -> None:
+def rebuild_if_stale(connection: sqlite3.Connection) -> None:
     """Rebuild the mentions from all messages if they are out of date, in the caller's transaction."""
     (index,) = connection.execute("SELECT applied_index FROM progress").fetchone()
     if connection.execute("SELECT applied_index FROM follows").fetchall() == [(index,)]:

@@ -32,16 +32,15 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 import msgspec
-from sqlite_utils import Database
 
+from impl.chat.store import mentions
 from impl.chat.store.database import (
-    COMPANIONS,
+    AUXILIARY_SUFFIXES,
     IN_MEMORY,
     Origin,
     create_tables,
     make_private,
     mark_format_2,
-    open_reader,
 )
 from impl.chat.store.logical_state import (
     FORMAT_2_TABLES,
@@ -58,7 +57,6 @@ from impl.chat.store.logical_state import (
     progress_of,
     tables_of,
 )
-from impl.chat.store.mentions import catch_up
 from impl.node.state_machine import SnapshotAbandoned
 from impl.runtime.checksum import crc32c, extend_crc32c
 from impl.storage.disk import Disk, RealDisk
@@ -118,9 +116,9 @@ class Footer(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Block(NamedTuple):
-    """A block read from a snapshot. ``place`` identifies it in error messages."""
+    """A block read from a snapshot. ``location`` identifies it in error messages."""
 
-    place: str
+    location: str
     kind: int
     content: memoryview
 
@@ -135,22 +133,9 @@ def encode_block(kind: int, *content: bytes | memoryview) -> bytes:
     """Encode a block with its length and checksum."""
     body = b"".join((bytes((kind,)), *content))
     if len(body) > MAX_BODY_BYTES:
-        raise ValueError(f"a block of {len(body)} bytes cannot be read again: blocks have up to {MAX_BODY_BYTES}")
+        raise ValueError(f"a block of {len(body)} bytes exceeds the limit of {MAX_BODY_BYTES}")
     checksum = extend_crc32c(crc32c(_LENGTH.pack(len(body))), body)
     return b"".join((_PREFIX.pack(len(body), checksum), body))
-
-
-def encode_header(header: Header) -> bytes:
-    return encode_block(HEADER, _encoder.encode(header))
-
-
-def encode_rows_block(table: int, count: int, data: bytes | memoryview) -> bytes:
-    """Encode a block of ``count`` rows of the table with this number, given their concatenated encodings."""
-    return encode_block(ROWS, bytes((table,)), _ARRAY.pack(_ARRAY_32, count), data)
-
-
-def encode_footer(footer: Footer) -> bytes:
-    return encode_block(FOOTER, _encoder.encode(footer))
 
 
 def decode_header(block: Block) -> Header:
@@ -160,16 +145,16 @@ def decode_header(block: Block) -> Header:
     except (msgspec.MsgspecError, UnicodeDecodeError):
         fields = []
     if fields[:1] != [MAGIC]:
-        raise SnapshotUnusable(f"{block.place} is not the beginning of a snapshot of the chat state")
+        raise SnapshotUnusable(f"{block.location} is not a chat snapshot header")
     if fields[1:2] not in ([SNAPSHOT_FORMAT], [LATEST_FORMAT]):
         raise SnapshotUnusable(
-            f"the snapshot has format {fields[1] if len(fields) > 1 else 'none'}, this release reads the formats "
+            f"the snapshot has format {fields[1] if len(fields) > 1 else 'none'}, but this release supports formats "
             f"{SNAPSHOT_FORMAT} and {LATEST_FORMAT}: run the release that wrote it, or a newer one"
         )
     try:
         return _header_decoder.decode(block.content)
     except msgspec.MsgspecError as error:
-        raise SnapshotUnusable(f"the header in {block.place} cannot be read: {error}") from error
+        raise SnapshotUnusable(f"the header in {block.location} cannot be read: {error}") from error
 
 
 def decode_footer(block: Block) -> Footer:
@@ -177,15 +162,15 @@ def decode_footer(block: Block) -> Footer:
     try:
         return _footer_decoder.decode(block.content)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise SnapshotUnusable(f"the footer in {block.place} cannot be read: {error}") from error
+        raise SnapshotUnusable(f"the footer in {block.location} cannot be read: {error}") from error
 
 
-def read_blocks(pieces: Iterable[bytes]) -> Iterator[Block]:
-    """Yield the blocks of a stream that arrives in pieces of any size. Raises ``SnapshotUnusable``."""
+def read_blocks(chunks: Iterable[bytes]) -> Iterator[Block]:
+    """Yield the blocks of a stream that arrives in chunks of any size. Raises ``SnapshotUnusable``."""
     buffer = bytearray()
     number = 1
-    for piece in pieces:
-        buffer += piece
+    for chunk in chunks:
+        buffer += chunk
         while len(buffer) >= _PREFIX.size:
             length, _ = _PREFIX.unpack_from(buffer)
             if not 1 <= length <= MAX_BODY_BYTES:
@@ -218,34 +203,21 @@ class StateSnapshot:
         self._origin = origin
         self._horizon_ms = horizon_ms
         self._lock = threading.Lock()
-        self._ended = ""
+        self._end_reason = ""
         self._started = False
-        self.is_read = False
+        self.is_complete = False
         """Whether the snapshot was read to the end."""
         with ExitStack() as on_failure:
             on_failure.callback(self.close)
             self.progress: Final[ProgressRow] = progress_of(connection)
             self._tables = tables_of(connection)
             on_failure.pop_all()
-
-    @classmethod
-    def of(cls, database: Database, path: Path | None, origin: Origin, horizon_ms: int) -> StateSnapshot:
-        """Pin the current state of a database; ``path`` is None in memory."""
-        return cls(snapshot_connection(database, path), origin, horizon_ms)
-
-    @property
-    def applied_index(self) -> int:
-        """The index of the last entry in this state."""
-        return self.progress.applied_index
-
-    @property
-    def applied_term(self) -> int:
-        """The term of the last entry in this state."""
-        return self.progress.applied_term
+        self.applied_index: Final = self.progress.applied_index
+        self.applied_term: Final = self.progress.applied_term
 
     @property
     def is_open(self) -> bool:
-        return not self._ended
+        return not self._end_reason
 
     def __enter__(self) -> StateSnapshot:
         return self
@@ -261,8 +233,8 @@ class StateSnapshot:
         """Close the snapshot after the current fetch, so that further reads raise ``SnapshotAbandoned`` with this
         reason."""
         with self._lock:
-            if not self._ended:
-                self._ended = reason
+            if not self._end_reason:
+                self._end_reason = reason
                 # SQLite defers closing a connection, and keeps its read transaction, while a query is unfinished.
                 self._cursor.close()
                 self._connection.close()
@@ -277,9 +249,9 @@ class StateSnapshot:
             raise ValueError("a snapshot can be read only once: open another one")
         self._started = True
         try:
-            yield encode_header(
-                Header(MAGIC, format_of(self._tables), self._origin.cluster, self._origin.group, *self.progress)
-            )
+            version = SNAPSHOT_FORMAT if self._tables == LOGICAL_TABLES else LATEST_FORMAT  # the earliest that fits
+            header = Header(MAGIC, version, self._origin.cluster, self._origin.group, *self.progress)
+            yield encode_block(HEADER, _encoder.encode(header))
             digest = Digest(self.progress)
             counts = []
             for number, table in enumerate(self._tables):
@@ -287,11 +259,11 @@ class StateSnapshot:
                 for rows in self._row_blocks(table):
                     digest.add(rows.data)
                     count += rows.number
-                    yield encode_rows_block(number, rows.number, rows.data)
+                    yield encode_block(ROWS, bytes((number,)), _ARRAY.pack(_ARRAY_32, rows.number), rows.data)
                 digest.end_table()
                 counts.append(count)
-            self.is_read = True
-            yield encode_footer(Footer(tuple(counts), digest.hexdigest()))
+            self.is_complete = True
+            yield encode_block(FOOTER, _encoder.encode(Footer(tuple(counts), digest.hexdigest())))
         finally:
             self.close()
 
@@ -321,9 +293,9 @@ class StateSnapshot:
         is_started = False
         while True:
             with self._lock:
-                if self._ended:
+                if self._end_reason:
                     raise SnapshotAbandoned(
-                        f"the snapshot of entry {self.applied_index} cannot be read any further: {self._ended}"
+                        f"the snapshot of entry {self.applied_index} was abandoned: {self._end_reason}"
                     )
                 if not is_started:
                     self._cursor.execute(table.select, {"horizon_ms": self._horizon_ms})
@@ -332,21 +304,6 @@ class StateSnapshot:
             if not fetched:
                 return
             yield encode_rows(fetched)
-
-
-def snapshot_connection(database: Database, path: Path | None) -> sqlite3.Connection:
-    """Return a connection for another thread that sees the committed state; a copy if ``path`` is None. Close it
-    soon, because it pins disk space."""
-    if path is not None:
-        return open_reader(path)
-    copy = sqlite3.connect(IN_MEMORY, isolation_level=None, check_same_thread=False)
-    database.conn.backup(copy)
-    return copy
-
-
-def format_of(tables: tuple[LogicalTable, ...]) -> int:
-    """Return the earliest snapshot format that has these tables."""
-    return SNAPSHOT_FORMAT if tables == LOGICAL_TABLES else LATEST_FORMAT
 
 
 # --- import -----------------------------------------------------------------------------------------------------
@@ -372,7 +329,6 @@ class PreparedState(msgspec.Struct, frozen=True):
 
     @property
     def applied_index(self) -> int:
-        """The index of the last entry in this state."""
         return self.progress.applied_index
 
     def discard(self, disk: Disk | None = None) -> None:
@@ -388,7 +344,7 @@ def prepare_state(
 ) -> PreparedState:
     """Build a database from a snapshot to replace the one at ``path``, which is not accessed and may be in use.
 
-    ``blocks`` is the stream in pieces of any size, or None for the initial state. Only one call may run for a ``path``
+    ``blocks`` is the stream in chunks of any size, or None for the initial state. Only one call may run for a ``path``
     at a time. It needs disk space for the new database and a few dozen megabytes of memory.
 
     Raises ``SnapshotUnusable``, ``sqlite3.Error``, ``OSError`` or whatever ``blocks`` raises, and then leaves no file
@@ -440,7 +396,7 @@ def place_database(disk: Disk, new: Path, path: Path) -> None:
     After a crash at any point, either the old or the new database is intact. The old auxiliary files are durably
     removed before the rename, because SQLite would replay them into the new database.
     """
-    _remove_all(disk, path, COMPANIONS)
+    _remove_all(disk, path, AUXILIARY_SUFFIXES)
     disk.sync_directory(path.parent)
     disk.rename(new, path)
     disk.sync_directory(path.parent)
@@ -448,7 +404,7 @@ def place_database(disk: Disk, new: Path, path: Path) -> None:
 
 def remove_database(disk: Disk, path: Path) -> None:
     """Remove a database and its auxiliary files, if they exist. Raises ``OSError``."""
-    _remove_all(disk, path, (*COMPANIONS, ""))
+    _remove_all(disk, path, (*AUXILIARY_SUFFIXES, ""))
 
 
 def _remove_all(disk: Disk, path: Path, suffixes: Iterable[str]) -> None:
@@ -467,48 +423,46 @@ def _fill(connection: sqlite3.Connection, blocks: Iterable[bytes] | None, origin
     connection.execute("BEGIN")
     create_tables(connection, origin)
     footer = None if blocks is None else _load(connection, blocks, origin)
-    catch_up(connection)
+    mentions.rebuild_if_stale(connection)
     connection.execute("COMMIT")
     progress = progress_of(connection)
     digest = digest_of(connection, progress.time_ms - RETENTION_MS)
     if footer is not None and footer.digest != digest:
         raise SnapshotUnusable(
-            f"the snapshot of entry {progress.applied_index} does not hold the state that was exported (digest "
+            f"the snapshot of entry {progress.applied_index} does not match the exported state (digest "
             f"{digest} instead of {footer.digest}): take a new one on another node"
         )
     return progress, digest
 
 
-def _load(connection: sqlite3.Connection, pieces: Iterable[bytes], origin: Origin) -> Footer:
+def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origin) -> Footer:
     """Insert all rows of the stream, checking that it is complete and in order, and return its footer."""
-    stream = read_blocks(pieces)
+    stream = read_blocks(chunks)
     first = next(stream, None)
     if first is None:
         raise SnapshotUnusable("the snapshot is empty: fetch it again")
     header = decode_header(first)
     if (header.cluster, header.group) != (origin.cluster, origin.group):
         raise SnapshotUnusable(
-            f"the snapshot is that of group {header.group} of cluster {header.cluster!r}, and this node belongs to "
-            f"{origin}: take one of its own cluster"
+            f"the snapshot belongs to group {header.group} of cluster {header.cluster!r}, and this node belongs to "
+            f"{origin}: use a snapshot of its own cluster"
         )
-    progress = ProgressRow(
-        header.applied_index, header.applied_term, header.last_id, header.time_ms, header.users, header.stamp_ms
-    )
+    progress = ProgressRow(*[getattr(header, name) for name in ProgressRow._fields])
     _insert(connection, first, SAVE_PROGRESS, [progress])
     tables = (*LOGICAL_TABLES, *FORMAT_2_TABLES) if header.format == LATEST_FORMAT else LOGICAL_TABLES
     counts = [0] * len(tables)
-    reached = 0
+    table_number = 0
     footer: Footer | None = None
     for block in stream:
         if footer is not None:
-            raise SnapshotUnusable(f"{block.place} follows the end of the snapshot: fetch it again")
+            raise SnapshotUnusable(f"{block.location} follows the end of the snapshot: fetch it again")
         if block.kind == FOOTER:
             footer = decode_footer(block)
             continue
-        if block.kind != ROWS or not block.content or not reached <= block.content[0] < len(tables):
-            raise SnapshotUnusable(f"{block.place} is out of order: fetch the snapshot again")
-        reached = block.content[0]
-        counts[reached] += _insert_rows(connection, block, tables[reached])
+        if block.kind != ROWS or not block.content or not table_number <= block.content[0] < len(tables):
+            raise SnapshotUnusable(f"{block.location} is out of order: fetch the snapshot again")
+        table_number = block.content[0]
+        counts[table_number] += _insert_rows(connection, block, tables[table_number])
     if footer is None:
         raise SnapshotUnusable("the snapshot has no footer: fetch it again")
     if tables_of(connection) != LOGICAL_TABLES:
@@ -524,7 +478,7 @@ def _insert_rows(connection: sqlite3.Connection, block: Block, table: LogicalTab
     try:
         rows = table.rows.decode(block.content[1:])  # skip the table number
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise SnapshotUnusable(f"{block.place} does not hold rows of the table {table.name}: {error}") from error
+        raise SnapshotUnusable(f"{block.location} does not hold rows of the table {table.name}: {error}") from error
     _insert(connection, block, table.insert, rows)
     return len(rows)
 
@@ -533,4 +487,4 @@ def _insert(connection: sqlite3.Connection, block: Block, statement: str, rows: 
     try:
         connection.executemany(statement, rows)
     except (sqlite3.IntegrityError, OverflowError) as error:
-        raise SnapshotUnusable(f"{block.place} holds invalid data ({error}): take a new snapshot") from error
+        raise SnapshotUnusable(f"{block.location} holds invalid data ({error}): take a new snapshot") from error

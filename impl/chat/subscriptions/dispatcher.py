@@ -1,6 +1,6 @@
 """Dispatches newly applied messages to the subscribers of their chats.
 
-A subscriber (``Subscriber``) has a *position*, the id of the last message that it read. Ids follow log order, so a
+A subscriber has a *position*, the id of the last message that it read. Ids follow log order, so a
 position is valid on every node. A *live* subscriber gets new messages in its queue. A new one, or one whose queue
 overflows, is *behind*: it reads from the state machine (``impl.chat.store.change_log``) at its own pace until it has
 caught up. Slow readers thus block nobody and lose nothing. The first read is linearizable, so a client that switches
@@ -29,7 +29,7 @@ import trio
 from impl.chat.commands import Event, Missed
 from impl.chat.store.change_log import Change
 from impl.chat.subscriptions.presence import Presence
-from impl.chat.subscriptions.subscriber import KEEP_ALIVE_S, Ask, SharedMessage, Subscriber
+from impl.chat.subscriptions.subscriber import KEEP_ALIVE_S, RunQuery, SharedMessage, Subscriber
 
 if TYPE_CHECKING:
     from impl.chat.out_of_process.proxy import AnyMachine
@@ -49,7 +49,7 @@ DISPATCH_BATCH: Final = 32
 WAKE_BATCH: Final = 64
 """Subscribers woken per step. Writing to one takes about 20 us."""
 
-WATCH_S: Final = 1.0
+IDLE_CHECK_S: Final = 1.0
 """Interval between checks for idle subscribers."""
 
 LEADERLESS_S: Final = 3.0
@@ -70,22 +70,22 @@ class SubscriptionStatistics(msgspec.Struct, frozen=True):
 class Dispatcher:
     """Manages all subscribers of one node."""
 
-    def __init__(self, machine: AnyMachine, ask: Ask) -> None:
-        self.ask = ask
+    def __init__(self, machine: AnyMachine, query: RunQuery) -> None:
+        self.query = query
         self.close_reason = ""
         self.presence = Presence(self)
         self._machine = machine
         self._needs_sessions = machine.needs_sessions
-        self._listeners: dict[Subscriber, None] = {}
-        self._first_came = trio.Event()  # wakes ``keep_alive`` when a subscriber arrives
-        self._in_chat: dict[int, dict[Subscriber, None]] = {}  # live subscribers by chat
-        self._of_user: dict[int, dict[Subscriber, None]] = {}  # live subscribers by user
+        self._subscribers: dict[Subscriber, None] = {}
+        self._has_subscribers = trio.Event()  # wakes ``keep_alive`` when a subscriber arrives
+        self._by_chat: dict[int, dict[Subscriber, None]] = {}  # live subscribers by chat
+        self._by_user: dict[int, dict[Subscriber, None]] = {}  # live subscribers by user
         self._recent: deque[tuple[SharedMessage, int]] = deque()  # with their sizes in bytes
         self._recent_bytes = 0
         self._pending: deque[Change] = deque()
         self._dispatched_index = 0  # index of the last dispatched entry
         self._to_wake: dict[Subscriber, None] = {}
-        self._arrived = trio.Event()
+        self._has_work = trio.Event()
         self._delivered = self._fallen_behind = 0
 
     @property
@@ -94,7 +94,7 @@ class Dispatcher:
         return self._machine.last_id
 
     def has_subscribers(self) -> bool:
-        return bool(self._listeners)
+        return bool(self._subscribers)
 
     def subscribe(
         self,
@@ -111,16 +111,16 @@ class Dispatcher:
         A position beyond the last id means "from now". With ``skips``, a subscriber that is far behind gets a ``Gap``.
         With ``wants_presence``, it gets presence updates.
         """
-        listener = Subscriber(self, user_id, session_id, position, only_chat, skips=skips)
-        listener.end_reason = self.close_reason
-        self._listeners[listener] = None
+        subscriber = Subscriber(self, user_id, session_id, position, only_chat, skips=skips)
+        subscriber.end_reason = self.close_reason
+        self._subscribers[subscriber] = None
         if wants_presence:
-            self.presence.add(listener)
-        self._first_came.set()
-        if not self._machine.news.is_wanted:
-            self._machine.news.drop()  # a partial entry may be left from earlier subscribers
-            self._machine.news.is_wanted = True
-        return listener
+            self.presence.add(subscriber)
+        self._has_subscribers.set()
+        if not self._machine.changes.is_enabled:
+            self._machine.changes.drop()  # a partial entry may be left from earlier subscribers
+            self._machine.changes.is_enabled = True
+        return subscriber
 
     def close(self, reason: str) -> None:
         """End all current and future subscriptions."""
@@ -129,65 +129,65 @@ class Dispatcher:
 
     def end_all(self, reason: str) -> None:
         """End the current subscriptions, so that their clients reconnect to another node."""
-        for listener in self._listeners:
-            listener.end_reason = reason
-        self.wake(self._listeners)
+        for subscriber in self._subscribers:
+            subscriber.end_reason = reason
+        self.wake(self._subscribers)
 
     def wake(self, subscribers: Iterable[Subscriber]) -> None:
         """Schedule subscribers to be woken in batches."""
         self._to_wake.update(dict.fromkeys(subscribers))
-        self._arrived.set()
+        self._has_work.set()
 
     async def keep_alive(self, has_leader: Callable[[], bool]) -> None:
         """Background task: wake idle subscribers for keep-alives. End all subscriptions after ``LEADERLESS_S`` without
         a leader, because the node may be partitioned."""
-        led_at = trio.current_time()
+        leader_seen_at = trio.current_time()
         while True:
-            if not self._listeners:  # an idle node sleeps
-                self._first_came = trio.Event()
-                await self._first_came.wait()
-                led_at = trio.current_time()
-            await trio.sleep(WATCH_S)
+            if not self._subscribers:  # an idle node sleeps
+                self._has_subscribers = trio.Event()
+                await self._has_subscribers.wait()
+                leader_seen_at = trio.current_time()
+            await trio.sleep(IDLE_CHECK_S)
             now = trio.current_time()
-            led_at = now if has_leader() else led_at
-            if now - led_at >= LEADERLESS_S:
+            leader_seen_at = now if has_leader() else leader_seen_at
+            if now - leader_seen_at >= LEADERLESS_S:
                 self.end_all("no-leader")
-            quiet = [listener for listener in self._listeners if now - listener.last_write_at >= KEEP_ALIVE_S]
-            for listener in quiet:
-                if now - listener.authorized_at >= SESSION_RECHECK_S:
-                    self._reauthorize(listener)
-            self.wake(quiet)
+            idle = [subscriber for subscriber in self._subscribers if now - subscriber.last_write_at >= KEEP_ALIVE_S]
+            for subscriber in idle:
+                if now - subscriber.authorized_at >= SESSION_RECHECK_S:
+                    self._reauthorize(subscriber)
+            self.wake(idle)
 
     # --- changes of the state machine --------------------------------------------------------------------------------
 
     def applied(self) -> None:
         """Collect the changes of applied entries. Nearly free without subscribers."""
-        if not self._machine.news.is_wanted:
+        if not self._machine.changes.is_enabled:
             return
         if self._machine.needs_sessions != self._needs_sessions:
             self.resync()
-        elif changes := self._machine.news.take():
+        elif changes := self._machine.changes.take():
             self._pending.extend(changes)
-            self._arrived.set()
+            self._has_work.set()
 
     def resync(self) -> None:
         """Make all subscribers reread the state, after a snapshot restore or when logins become required."""
         self._needs_sessions = self._machine.needs_sessions
-        self._machine.news.take()
+        self._machine.changes.take()
         self._pending.clear()
         self._dispatched_index = self._machine.applied_index
-        for listener in self._listeners:
-            self._reauthorize(listener)
-        self.wake(self._listeners)
+        for subscriber in self._subscribers:
+            self._reauthorize(subscriber)
+        self.wake(self._subscribers)
 
     async def run(self) -> None:
         """Background task: dispatch changes and wake subscribers."""
         while True:
-            await self._arrived.wait()
-            self._arrived = trio.Event()
+            await self._has_work.wait()
+            self._has_work = trio.Event()
             to_wake, self._to_wake = {**self._to_wake, **dict.fromkeys(self.dispatch())}, {}
-            for number, listener in enumerate(to_wake, 1):
-                listener.wake()
+            for number, subscriber in enumerate(to_wake, 1):
+                subscriber.wake()
                 if not number % WAKE_BATCH:
                     await trio.lowlevel.checkpoint()
 
@@ -200,125 +200,124 @@ class Dispatcher:
                 self._dispatched_index = change.index
                 self._dispatch_change(change, to_wake)
         if self._pending:
-            self._arrived.set()
+            self._has_work.set()
         return to_wake
 
     def _dispatch_change(self, change: Change, to_wake: dict[Subscriber, None]) -> None:
         if change.logged_out:
-            for listener in [one for one in self._listeners if one.user_id in change.logged_out]:
-                self._reauthorize(listener)
-                to_wake[listener] = None
-        self.presence.changed(change)
+            for subscriber in [one for one in self._subscribers if one.user_id in change.logged_out]:
+                self._reauthorize(subscriber)
+                to_wake[subscriber] = None
+        self.presence.on_change(change)
         for chat_id, user_id in change.joined:
-            for listener in self._affected(change, [user_id]):
-                if listener.only_chat in (0, chat_id):
-                    listener.drop(chat_id)
-                    self._enter(listener, chat_id)
+            for subscriber in self._affected(change, user_id):
+                if subscriber.only_chat in (0, chat_id):
+                    subscriber.drop(chat_id)
+                    self._enter(subscriber, chat_id)
         left = [
-            (listener, chat_id) for chat_id, user_id in change.left for listener in self._affected(change, [user_id])
+            (subscriber, chat_id) for chat_id, user_id in change.left for subscriber in self._affected(change, user_id)
         ]
-        for listener, chat_id in left:
-            listener.drop(chat_id)
+        for subscriber, chat_id in left:
+            subscriber.drop(chat_id)
         for chat_id, events in groupby(change.events, key=attrgetter("chat_id")):
             self._deliver(chat_id, events, to_wake)
-        for listener, chat_id in left:
-            if chat_id in listener.chats:
-                self._leave(listener, chat_id)
-                if self.presence.leaves(listener, chat_id):
-                    to_wake[listener] = None
+        for subscriber, chat_id in left:
+            if chat_id in subscriber.chats:
+                self._leave(subscriber, chat_id)
+                if self.presence.on_leave(subscriber, chat_id):
+                    to_wake[subscriber] = None
 
     def _deliver(self, chat_id: int, events: Iterable[Event], to_wake: dict[Subscriber, None]) -> None:
         """Deliver consecutive messages of one chat to its live subscribers."""
-        audience = self._in_chat.get(chat_id)
+        audience = self._by_chat.get(chat_id)
         if audience:
             live = [SharedMessage(chat_id, event.message) for event in events]
             for event in live:
-                self._keep(event)
+                self._retain(event)
             self._delivered += len(live) * len(audience)
             to_wake.update(audience)
-            for listener in [listener for listener in audience if not listener.put(live)]:
-                self.fall_behind(listener)
+            for subscriber in [subscriber for subscriber in audience if not subscriber.put(live)]:
+                self.fall_behind(subscriber)
 
-    def _affected(self, change: Change, user_ids: list[int]) -> list[Subscriber]:
-        """Return the live subscribers of these users that have not seen the change."""
-        found = [listener for user_id in user_ids for listener in self._of_user.get(user_id, ())]
-        return [listener for listener in found if listener.index < change.index]
+    def _affected(self, change: Change, user_id: int) -> list[Subscriber]:
+        """Return the live subscribers of a user that have not seen the change."""
+        return [subscriber for subscriber in self._by_user.get(user_id, ()) if subscriber.index < change.index]
 
-    def _keep(self, event: SharedMessage) -> None:
+    def _retain(self, event: SharedMessage) -> None:
         assert event.message is not None
         size_bytes = EVENT_BYTES + TEXT_COPIES * len(event.message.text)
         self._recent.append((event, size_bytes))
         self._recent_bytes += size_bytes
         while self._recent_bytes > RECENT_BYTES:
             oldest, size_bytes = self._recent.popleft()
-            oldest.forget()
+            oldest.evict()
             self._recent_bytes -= size_bytes
 
     # --- called by subscribers ---------------------------------------------------------------------------------------
 
-    def follow(self, listener: Subscriber, missed: Missed) -> bool:
+    def follow(self, subscriber: Subscriber, missed: Missed) -> bool:
         """Make a caught-up subscriber live. Return False if it must read again, e.g. after newer changes."""
-        if missed.index < self._dispatched_index or (listener.only_chat and not missed.chats):
+        if missed.index < self._dispatched_index or (subscriber.only_chat and not missed.chats):
             return False
-        listener.is_live, listener.index = True, missed.index
-        self._of_user.setdefault(listener.user_id, {})[listener] = None
+        subscriber.is_live, subscriber.index = True, missed.index
+        self._by_user.setdefault(subscriber.user_id, {})[subscriber] = None
         for chat_id in missed.chats:
-            self._enter(listener, chat_id)
+            self._enter(subscriber, chat_id)
         return True
 
-    def _reauthorize(self, listener: Subscriber) -> None:
+    def _reauthorize(self, subscriber: Subscriber) -> None:
         """Make the state machine recheck a subscriber's authorization."""
-        listener.needs_auth_check = True
-        self.fall_behind(listener)
+        subscriber.needs_auth_check = True
+        self.fall_behind(subscriber)
 
-    def fall_behind(self, listener: Subscriber) -> None:
+    def fall_behind(self, subscriber: Subscriber) -> None:
         """Make a subscriber read its next messages from the state machine."""
-        if listener.is_live:
+        if subscriber.is_live:
             self._fallen_behind += 1
-            self._forget(listener)
-            listener.drop()
+            self._forget(subscriber)
+            subscriber.drop()
 
-    def remove(self, listener: Subscriber) -> None:
+    def remove(self, subscriber: Subscriber) -> None:
         """Unregister a closed subscriber. Idempotent."""
-        self._listeners.pop(listener, None)
-        self.presence.remove(listener)
-        if listener.is_live:
-            self._forget(listener)
-        if not self._listeners:
-            self._machine.news.is_wanted = False
-            self._machine.news.take()
+        self._subscribers.pop(subscriber, None)
+        self.presence.remove(subscriber)
+        if subscriber.is_live:
+            self._forget(subscriber)
+        if not self._subscribers:
+            self._machine.changes.is_enabled = False
+            self._machine.changes.take()
 
-    def _forget(self, listener: Subscriber) -> None:
-        listener.is_live = False
-        _take_out(self._of_user, listener.user_id, listener)
-        for chat_id in listener.chats:
-            _take_out(self._in_chat, chat_id, listener)
-        listener.chats = set()
+    def _forget(self, subscriber: Subscriber) -> None:
+        subscriber.is_live = False
+        _discard(self._by_user, subscriber.user_id, subscriber)
+        for chat_id in subscriber.chats:
+            _discard(self._by_chat, chat_id, subscriber)
+        subscriber.chats = set()
 
-    def _enter(self, listener: Subscriber, chat_id: int) -> None:
-        listener.chats.add(chat_id)
-        self._in_chat.setdefault(chat_id, {})[listener] = None
-        self.presence.follows(listener, chat_id)
+    def _enter(self, subscriber: Subscriber, chat_id: int) -> None:
+        subscriber.chats.add(chat_id)
+        self._by_chat.setdefault(chat_id, {})[subscriber] = None
+        self.presence.on_follow(subscriber, chat_id)
 
-    def _leave(self, listener: Subscriber, chat_id: int) -> None:
-        listener.chats.remove(chat_id)
-        _take_out(self._in_chat, chat_id, listener)
+    def _leave(self, subscriber: Subscriber, chat_id: int) -> None:
+        subscriber.chats.remove(chat_id)
+        _discard(self._by_chat, chat_id, subscriber)
 
     def users(self) -> set[int]:
         """Return the ids of the subscribed users."""
-        return {listener.user_id for listener in self._listeners}
+        return {subscriber.user_id for subscriber in self._subscribers}
 
     def live_in(self, chat_id: int) -> Iterable[Subscriber]:
         """Return the live subscribers of a chat."""
-        return self._in_chat.get(chat_id, ())
+        return self._by_chat.get(chat_id, ())
 
     def statistics(self) -> SubscriptionStatistics:
         return SubscriptionStatistics(
-            subscribers=len(self._listeners), delivered=self._delivered, fallen_behind=self._fallen_behind
+            subscribers=len(self._subscribers), delivered=self._delivered, fallen_behind=self._fallen_behind
         )
 
 
-def _take_out(of: dict[int, dict[Subscriber, None]], key: int, listener: Subscriber) -> None:
-    del of[key][listener]
-    if not of[key]:
-        del of[key]
+def _discard(index: dict[int, dict[Subscriber, None]], key: int, subscriber: Subscriber) -> None:
+    del index[key][subscriber]
+    if not index[key]:
+        del index[key]

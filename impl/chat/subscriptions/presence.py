@@ -1,10 +1,10 @@
 """Tracks which users are online or typing, and notifies subscribers. Nothing is persisted.
 
 A user is *online* while it has a stream open on any node, and *typing* for a few seconds after its client reports it.
-While anyone subscribes to presence, each node broadcasts its local view (``Present``): once a second if changed, or
-else every ``REPEAT_S`` to tolerate loss. A silent node's report expires.
+While anyone subscribes to presence, each node broadcasts its local view (``PresenceReport``): once a second if changed,
+or else every ``REPEAT_S`` to tolerate loss. A silent node's report expires.
 
-A subscriber gets an ``ChatPresence`` per chat, listing the members who are online or typing. A new one replaces the
+A subscriber gets a ``ChatPresence`` per chat, listing the members who are online or typing. A new one replaces the
 previous, so a slow reader has at most one per chat. Members are looked up only for chats that may have changed, a
 bounded number per round. With 5,000 subscribers on a node, a round without changes takes about 5 ms.
 """
@@ -20,8 +20,7 @@ import trio
 
 from impl.chat.commands import ListMembers, Members, Page
 from impl.chat.store.change_log import Change
-from impl.chat.subscriptions.subscriber import ChatPresence as ChatPresence
-from impl.chat.subscriptions.subscriber import Subscriber, Subscriptions
+from impl.chat.subscriptions.subscriber import ChatPresence, Subscriber, Subscriptions
 from impl.node.service import NotDone
 
 ROUND_S: Final = 1.0
@@ -49,151 +48,147 @@ CHATS_PER_ROUND: Final = 100
 """Member lookups per round: about 20 ms. Other chats wait for later rounds."""
 
 
-class Present(msgspec.Struct, frozen=True, array_like=True):
+class PresenceReport(msgspec.Struct, frozen=True, array_like=True):
     """The report of one node to the others."""
 
-    is_wanted: bool  # the node has presence subscribers
+    has_audience: bool  # the node has presence subscribers
     here: tuple[int, ...]  # online users; bounded by the node's stream limit
     typing: tuple[tuple[int, int], ...]  # (chat, user)
 
 
-class _Heard(NamedTuple):
+class _TimedReport(NamedTuple):
     at: float
-    present: Present
+    report: PresenceReport
 
 
 class Presence:
     """The presence of users, as one node knows it."""
 
-    def __init__(self, feed: Subscriptions) -> None:
-        self.broadcast: Callable[[bytes], None] = _to_nobody
-        """Broadcasts an encoded ``Present`` to the other nodes, best effort."""
-        self._feed = feed
+    def __init__(self, dispatcher: Subscriptions) -> None:
+        self.broadcast: Callable[[bytes], None] = lambda payload: None
+        """Broadcasts an encoded ``PresenceReport`` to the other nodes, best effort."""
+        self._dispatcher = dispatcher
         self._audience: dict[Subscriber, None] = {}
-        self._is_wanted = trio.Event()
-        self._of_others: dict[int, _Heard] = {}
+        self._is_needed = trio.Event()
+        self._peer_reports: dict[int, _TimedReport] = {}
         self._seen: dict[int, float] = {}  # local user -> expiry time
         self._typing: dict[tuple[int, int], float] = {}  # local (chat, user) -> expiry time
-        self._told = _Heard(0.0, Present(False, (), ()))
-        self._here: frozenset[int] = frozenset()  # online users on all nodes, as last published
+        self._last_sent = _TimedReport(0.0, PresenceReport(False, (), ()))
+        self._online: frozenset[int] = frozenset()  # online users on all nodes, as last published
         self._typing_now: frozenset[tuple[int, int]] = frozenset()
         self._last: dict[int, ChatPresence] = {}  # the last update of each chat
-        self._to_look_at: dict[int, bool] = {}  # chats that may have changed; True forces an update
+        self._dirty_chats: dict[int, bool] = {}  # chats that may have changed; True forces an update
 
     # --- inputs ------------------------------------------------------------------------------------------------------
 
-    def add(self, listener: Subscriber) -> None:
+    def add(self, subscriber: Subscriber) -> None:
         """Subscribe to presence updates."""
-        self._audience[listener] = None
-        self._is_wanted.set()
+        self._audience[subscriber] = None
+        self._is_needed.set()
 
-    def remove(self, listener: Subscriber) -> None:
-        if listener in self._audience:
-            del self._audience[listener]
-            self._may_differ(listener.chats)
+    def remove(self, subscriber: Subscriber) -> None:
+        if subscriber in self._audience:
+            del self._audience[subscriber]
+            self._mark_dirty(subscriber.chats)
 
-    def follows(self, listener: Subscriber, chat_id: int) -> None:
+    def on_follow(self, subscriber: Subscriber, chat_id: int) -> None:
         """Start sending a chat's presence updates to a subscriber."""
-        if listener in self._audience:
-            self._to_look_at[chat_id] = True
+        if subscriber in self._audience:
+            self._dirty_chats[chat_id] = True
 
-    def leaves(self, listener: Subscriber, chat_id: int) -> bool:
+    def on_leave(self, subscriber: Subscriber, chat_id: int) -> bool:
         """Send an empty ``ChatPresence`` for a chat that a subscriber has lost, since no message announces a deleted
         chat. Return False if it does not subscribe to presence."""
-        if listener in self._audience:
-            listener.presence_updates[chat_id] = ChatPresence(chat_id, (), ())
-        return listener in self._audience
+        if subscriber in self._audience:
+            subscriber.presence_updates[chat_id] = ChatPresence(chat_id, (), ())
+        return subscriber in self._audience
 
-    def changed(self, change: Change) -> None:
+    def on_change(self, change: Change) -> None:
         """Handle an applied change: a message ends its author's typing, and membership changes trigger an update."""
         if self._typing:
             for event in change.events:
                 self._typing.pop((event.chat_id, event.message.author), None)
         if self._audience:
-            self._may_differ(chat_id for chat_id, _ in (*change.joined, *change.left))
+            self._mark_dirty(chat_id for chat_id, _ in (*change.joined, *change.left))
 
-    def _may_differ(self, chat_ids: Iterable[int]) -> None:
+    def _mark_dirty(self, chat_ids: Iterable[int]) -> None:
         for chat_id in chat_ids:
-            self._to_look_at.setdefault(chat_id, False)
+            self._dirty_chats.setdefault(chat_id, False)
 
     def set_typing(self, chat_id: int, user_id: int) -> None:
         """Record that a member is typing in a chat."""
         if len(self._typing) < MAX_TYPING or (chat_id, user_id) in self._typing:
             self._typing[chat_id, user_id] = trio.current_time() + TYPING_S
 
-    def receive_report(self, node_id: int, said: bytes) -> None:
+    def receive_report(self, node_id: int, payload: bytes) -> None:
         """Record another node's report. Invalid reports are ignored."""
         try:
-            present = msgspec.msgpack.decode(said, type=Present)
+            report = msgspec.msgpack.decode(payload, type=PresenceReport)
         except (msgspec.MsgspecError, RecursionError):
             return
-        self._of_others[node_id] = _Heard(trio.current_time(), present)
-        if present.is_wanted:
-            self._is_wanted.set()
+        self._peer_reports[node_id] = _TimedReport(trio.current_time(), report)
+        if report.has_audience:
+            self._is_needed.set()
 
     # --- rounds ------------------------------------------------------------------------------------------------------
 
     async def run(self) -> None:
         """Background task: broadcast and publish presence while any node has subscribers to it."""
         while True:
-            await self._is_wanted.wait()
+            await self._is_needed.wait()
             now = trio.current_time()
-            self._of_others = {
-                node: heard for node, heard in self._of_others.items() if now - heard.at < REPORT_EXPIRY_S
+            self._peer_reports = {
+                node: timed for node, timed in self._peer_reports.items() if now - timed.at < REPORT_EXPIRY_S
             }
-            if self._audience or any(heard.present.is_wanted for heard in self._of_others.values()):
+            if self._audience or any(timed.report.has_audience for timed in self._peer_reports.values()):
                 self._broadcast(now)
                 if self._audience:
                     await self._publish()
                 else:
-                    self._last, self._to_look_at = {}, {}
+                    self._last, self._dirty_chats = {}, {}
                 await trio.sleep(ROUND_S)
             else:
-                self._is_wanted = trio.Event()
+                self._is_needed = trio.Event()
 
     def _broadcast(self, now: float) -> None:
         self._seen = {user: until for user, until in self._seen.items() if until > now}
-        self._seen.update(dict.fromkeys(self._feed.users(), now + GRACE_S))
+        self._seen.update(dict.fromkeys(self._dispatcher.users(), now + GRACE_S))
         self._typing = {pair: until for pair, until in self._typing.items() if until > now}
-        present = Present(bool(self._audience), tuple(sorted(self._seen)), tuple(sorted(self._typing)))
-        if present != self._told.present or now - self._told.at >= REPEAT_S:
-            self._told = _Heard(now, present)
-            self.broadcast(msgspec.msgpack.encode(present))
+        report = PresenceReport(bool(self._audience), tuple(sorted(self._seen)), tuple(sorted(self._typing)))
+        if report != self._last_sent.report or now - self._last_sent.at >= REPEAT_S:
+            self._last_sent = _TimedReport(now, report)
+            self.broadcast(msgspec.msgpack.encode(report))
 
     async def _publish(self) -> None:
-        known = [self._told.present, *[heard.present for heard in self._of_others.values()]]
+        known = [self._last_sent.report, *[timed.report for timed in self._peer_reports.values()]]
         here = frozenset([user_id for one in known for user_id in one.here])
         typing = frozenset([pair for one in known for pair in one.typing])
-        if here != self._here:
-            self._may_differ(chat_id for listener in self._audience for chat_id in listener.chats)
-        self._may_differ(chat_id for chat_id, _ in typing ^ self._typing_now)
-        self._here, self._typing_now = here, typing
-        for chat_id in [*islice(self._to_look_at, CHATS_PER_ROUND)]:
-            await self._publish_chat(chat_id, is_new=self._to_look_at.pop(chat_id))
+        if here != self._online:
+            self._mark_dirty(chat_id for subscriber in self._audience for chat_id in subscriber.chats)
+        self._mark_dirty(chat_id for chat_id, _ in typing ^ self._typing_now)
+        self._online, self._typing_now = here, typing
+        for chat_id in [*islice(self._dirty_chats, CHATS_PER_ROUND)]:
+            await self._publish_chat(chat_id, is_new=self._dirty_chats.pop(chat_id))
 
     async def _publish_chat(self, chat_id: int, *, is_new: bool) -> None:
         last = self._last.pop(chat_id, None)
-        audience = [listener for listener in self._feed.live_in(chat_id) if listener in self._audience]
+        audience = [subscriber for subscriber in self._dispatcher.live_in(chat_id) if subscriber in self._audience]
         if not audience:
             return
-        asks = audience[0]
+        reader = audience[0]
         try:
-            query = ListMembers(asks.user_id, chat_id, Page(0, LARGE_CHAT + 1))
-            members = await self._feed.ask(query, asks.session_id, False)
+            query = ListMembers(reader.user_id, chat_id, Page(0, LARGE_CHAT + 1))
+            members = await self._dispatcher.query(query, reader.session_id, False)
         except NotDone:
             members = None
         if not isinstance(members, Members):  # this subscriber may have lost access
-            self._to_look_at[chat_id] = True
+            self._dirty_chats[chat_id] = True
         elif len(members.user_ids) <= LARGE_CHAT:
-            here = tuple([user_id for user_id in members.user_ids if user_id in self._here])
+            here = tuple([user_id for user_id in members.user_ids if user_id in self._online])
             typing = tuple([user_id for user_id in members.user_ids if (chat_id, user_id) in self._typing_now])
             now = self._last[chat_id] = ChatPresence(chat_id, here, typing)
             if is_new or now != last:
-                told = [one for one in audience if one.user_id in members.user_ids and chat_id in one.chats]
-                for listener in told:
-                    listener.presence_updates[chat_id] = now
-                self._feed.wake(told)
-
-
-def _to_nobody(_: bytes) -> None:
-    """Discard a broadcast; the default when there are no peers."""
+                recipients = [one for one in audience if one.user_id in members.user_ids and chat_id in one.chats]
+                for subscriber in recipients:
+                    subscriber.presence_updates[chat_id] = now
+                self._dispatcher.wake(recipients)

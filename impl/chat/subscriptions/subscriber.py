@@ -23,33 +23,33 @@ KEEP_ALIVE_S: Final = 10.0
 SKIP_EVENTS: Final = 1000
 """Messages that a subscriber with ``skips`` catches up on before it gets a gap: about what a person would scroll."""
 
-Ask = Callable[[CatchUp | ListMembers, int, bool], Awaitable[Reply]]
+RunQuery = Callable[[CatchUp | ListMembers, int, bool], Awaitable[Reply]]
 """Runs a query, given a session id (0 for none) and whether the read must be linearizable."""
 
 
 class SharedMessage:
     """A message shared by the queues of its chat's subscribers."""
 
-    __slots__ = ("chat_id", "message_id", "message", "_texts")
+    __slots__ = ("chat_id", "message_id", "message", "_encodings")
 
     def __init__(self, chat_id: int, message: Message) -> None:
         self.chat_id = chat_id
         self.message_id = message.message_id
         self.message: Message | None = message  # None once evicted
-        self._texts: dict[Callable[[int, Message], bytes], bytes] = {}
+        self._encodings: dict[Callable[[int, Message], bytes], bytes] = {}
 
     def encoded(self, encode: Callable[[int, Message], bytes]) -> bytes:
         """Return the message as encoded by ``encode``, caching the result."""
-        text = self._texts.get(encode)
+        text = self._encodings.get(encode)
         if text is None:
             assert self.message is not None
-            text = self._texts[encode] = encode(self.chat_id, self.message)
+            text = self._encodings[encode] = encode(self.chat_id, self.message)
         return text
 
-    def forget(self) -> None:
+    def evict(self) -> None:
         """Evict the message's contents. Only subscribers that are far behind still reference it."""
         self.message = None
-        self._texts = {}
+        self._encodings = {}
 
 
 class ChatPresence(msgspec.Struct, frozen=True):
@@ -79,13 +79,13 @@ class Ended(Exception):
 class Subscriptions(Protocol):
     """The part of ``dispatcher.Dispatcher`` that subscribers and presence use."""
 
-    ask: Ask
+    query: RunQuery
 
     @property
     def last_id(self) -> int: ...
-    def follow(self, listener: Subscriber, missed: Missed) -> bool: ...
-    def fall_behind(self, listener: Subscriber) -> None: ...
-    def remove(self, listener: Subscriber) -> None: ...
+    def follow(self, subscriber: Subscriber, missed: Missed) -> bool: ...
+    def fall_behind(self, subscriber: Subscriber) -> None: ...
+    def remove(self, subscriber: Subscriber) -> None: ...
     def wake(self, subscribers: Iterable[Subscriber]) -> None: ...
     def users(self) -> set[int]: ...
     def live_in(self, chat_id: int) -> Iterable[Subscriber]: ...
@@ -95,7 +95,7 @@ class Subscriber:
     """A subscriber, created by ``Dispatcher.subscribe``. Close it after use."""
 
     def __init__(
-        self, feed: Subscriptions, user_id: int, session_id: int, position: int, only_chat: int, *, skips: bool
+        self, dispatcher: Subscriptions, user_id: int, session_id: int, position: int, only_chat: int, *, skips: bool
     ) -> None:
         self.user_id = user_id
         self.session_id = session_id
@@ -110,7 +110,7 @@ class Subscriber:
         self.is_live = False
         self.chats: set[int] = set()  # the chats that it follows while it is live
         self.index = 0  # log index up to which it caught up from the state
-        self.wake: Callable[[], object] = _nobody
+        self.wake: Callable[[], object] = lambda: None
         """Called when there may be something to read."""
         self.authorized_at = trio.current_time()
         """The time at which the state machine last checked its session."""
@@ -118,7 +118,7 @@ class Subscriber:
         """The time at which something was last written to the client, if its connection is kept alive."""
         self.presence_updates: dict[int, ChatPresence] = {}
         """Pending presence updates by chat. The reader removes them."""
-        self._feed = feed
+        self._dispatcher = dispatcher
         self._has_begun = False
         self._skips = skips
         self._behind = 0  # messages read from the state since it was last live
@@ -135,19 +135,19 @@ class Subscriber:
             if events[0].message is not None:  # the oldest are evicted first
                 self.position = events[-1].message_id
                 return events
-            self._feed.fall_behind(self)
+            self._dispatcher.fall_behind(self)
         return await self._catch_up(min(limit, READ_EVENTS))
 
     async def _catch_up(self, limit: int) -> Sequence[SharedMessage] | Gap:
         if self._skips and self._behind >= SKIP_EVENTS:
-            gap = Gap(self.position, self._feed.last_id)
+            gap = Gap(self.position, self._dispatcher.last_id)
             self.position, self._behind = gap.position, 0
             return gap
-        reply = await self._ask(limit)
+        reply = await self._read_state(limit)
         self._has_begun = True
         self.position = reply.position
         self.has_left_chat = bool(self.only_chat) and reply.is_all and not reply.chats
-        if reply.is_all and self._feed.follow(self, reply):
+        if reply.is_all and self._dispatcher.follow(self, reply):
             self._behind = 0
         else:
             self._behind += len(reply.events)
@@ -155,12 +155,12 @@ class Subscriber:
 
     async def check(self) -> None:
         """Check authorization without consuming messages. Raises ``Ended`` or ``NotDone``."""
-        await self._ask(1)
+        await self._read_state(1)
 
-    async def _ask(self, limit: int) -> Missed:
+    async def _read_state(self, limit: int) -> Missed:
         self.needs_auth_check = False
         query = CatchUp(self.user_id, self.position, limit, self.only_chat)
-        reply = await self._feed.ask(query, self.session_id, not self._has_begun)
+        reply = await self._dispatcher.query(query, self.session_id, not self._has_begun)
         if isinstance(reply, Rejected):
             raise Ended(reply.reason)
         assert isinstance(reply, Missed)
@@ -198,12 +198,8 @@ class Subscriber:
         """Discard unread messages and presence updates, for one chat or for all."""
         self._queue = deque(event for event in self._queue if chat_id not in (None, event.chat_id))
         self.presence_updates = (
-            {} if chat_id is None else {one: told for one, told in self.presence_updates.items() if one != chat_id}
+            {} if chat_id is None else {one: update for one, update in self.presence_updates.items() if one != chat_id}
         )
 
     def close(self) -> None:
-        self._feed.remove(self)
-
-
-def _nobody() -> None:
-    """Do nothing; the default ``wake`` callback."""
+        self._dispatcher.remove(self)

@@ -1,4 +1,4 @@
-"""Programs that stand for somebody's state machine, and the entries with commands for them."""
+"""Programs that stand for a state machine plug-in, and the entries with commands for them."""
 
 import json
 from itertools import count

@@ -1,4 +1,4 @@
-"""Commands for somebody's own state machine: what a process may do, and what becomes of it when the process fails."""
+"""Commands for a state machine plug-in: what a process may do, and what becomes of it when the process fails."""
 
 import json
 import os
@@ -92,7 +92,7 @@ def test_the_example_puts_gets_compares_and_lists(machine):
     assert ask(machine, {"get": "b"}) is None
 
 
-def test_a_repeated_transaction_gets_its_first_answer(machine):
+def test_a_repeated_transaction_gets_its_stored_response(machine):
     asked = {"compare": "a", "with": None, "set": 1}
     assert [do(machine, asked, txn_id="t"), do(machine, asked, txn_id="t")] == [TRUE, TRUE]
     assert do(machine, {"put": "a", "value": 5}, txn_id="t") == Rejected("transaction-reused", 0)
@@ -148,7 +148,7 @@ def test_a_query_changes_nothing(own):
     assert ask(machine, None) == [None, None]
 
 
-def test_who_asks_has_to_exist(machine):
+def test_the_actor_must_exist(machine):
     assert do(machine, {"put": "a", "value": 1}, actor=7) == Rejected("unknown-user", 0)
     assert machine.query(CustomQuery(7, '{"get": "a"}')) == Rejected("unknown-user", 0)
 
@@ -178,13 +178,13 @@ run(apply, query)
 """
 
 
-def test_a_command_whose_process_is_killed_is_carried_out_again_from_the_same_rows(own, tmp_path):
+def test_a_command_whose_process_is_killed_is_retried_from_the_same_rows(own, tmp_path):
     machine = own(DIES.format(tries=tmp_path / "tries"))
     assert do(machine, 3) == CustomReply("3")
     assert ask(machine, None) == 1
 
 
-def test_a_process_that_dies_again_and_again_ends_the_node(own, tmp_path):
+def test_a_process_that_dies_again_and_again_stops_the_node(own, tmp_path):
     machine = own(DIES.format(tries=tmp_path / "tries"))
     with pytest.raises(UnusableEntry, match=r"failed 3 times at log entry 1, the command 9: .* signal 9"):
         do(machine, 9)
@@ -195,7 +195,7 @@ def test_a_process_that_dies_again_and_again_ends_the_node(own, tmp_path):
 def test_a_query_that_kills_the_process_is_an_error_and_the_next_one_is_answered(own, tmp_path):
     machine = own(DIES.format(tries=tmp_path / "tries"))
     do(machine, 1)
-    assert "ended with status 3" in ask(machine, "die").error
+    assert "exited with status 3" in ask(machine, "die").error
     assert ask(machine, None) == 1
 
 
@@ -209,16 +209,16 @@ def test_a_process_that_was_killed_while_it_had_nothing_to_do_is_started_again(o
 @pytest.mark.parametrize(
     ("text", "words"),
     [
-        ("while True: pass", "has said nothing for 0.2 s"),
-        ("print('{\"ready\": 1}', flush=True)\nwhile True: pass", "has said nothing for 0.1 s"),
-        ("print('hello')", "said b'hello"),
+        ("while True: pass", "wrote nothing for 0.2 s"),
+        ("print('{\"ready\": 1}', flush=True)\nwhile True: pass", "wrote nothing for 0.1 s"),
+        ("print('hello')", "wrote the invalid line b'hello"),
         ("print('{\"ready\": 2}')", "did not begin with"),
-        ("print('{\"ready\": 1}\\n{}', flush=True); input()", "asks for nothing"),
+        ("print('{\"ready\": 1}\\n{}', flush=True); input()", "neither a request nor a result"),
         ("print('x' * 2_000_000)", "too long"),
-        ("import nothing", "ended with status 1"),
+        ("import nothing", "exited with status 1"),
     ],
 )
-def test_a_process_that_does_not_do_its_part_ends_the_node(own, monkeypatch, text, words):
+def test_a_process_that_does_not_do_its_part_stops_the_node(own, monkeypatch, text, words):
     monkeypatch.setattr(process, "SILENCE_S", 0.1)
     monkeypatch.setattr(process, "START_S", 0.2 if "while" in text and "ready" not in text else 20)
     with pytest.raises(UnusableEntry) as raised:
@@ -258,7 +258,7 @@ done
     assert ask(machine, 1) == {"value": "hello"}
 
 
-def test_a_snapshot_has_the_rows_and_the_first_answers(machine, open_machine, kv):
+def test_a_snapshot_has_the_rows_and_the_stored_responses(machine, open_machine, kv):
     do(machine, {"put": "a", "value": "\u2028"}, txn_id="t")
     blocks = []
     machine.export_snapshot(lambda block: blocks.append(bytes(block)))

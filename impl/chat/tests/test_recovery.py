@@ -1,4 +1,4 @@
-"""A database that the node cannot go on with is made anew; one that is not what the log says is found on request."""
+"""A database that the node cannot go on with is rebuilt; one that is not what the log says is found on request."""
 
 import sqlite3
 from pathlib import Path
@@ -8,8 +8,8 @@ import pytest
 from impl.chat.recovery import LogExtent, open_or_rebuild, rebuild, verify
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import Origin, StateUnusable
+from impl.chat.tests.crash_points import crash_points
 from impl.chat.tests.logs import LENGTH, MIDDLE, applied, digest_after, exported, snapshot_of, the_log
-from impl.chat.tests.power import crash_points
 from impl.storage.disk import RealDisk
 
 OURS = Origin("ours", 0, 7)
@@ -59,7 +59,7 @@ def of_an_older_layout(path: Path) -> None:
         (lambda path: None, FITS, "up to 0, and the log begins"),
     ],
 )
-def test_a_state_that_does_not_go_with_the_log_is_made_anew(tmp_path: Path, make, log: LogExtent, expected):
+def test_a_state_that_does_not_go_with_the_log_is_rebuilt(tmp_path: Path, make, log: LogExtent, expected):
     path = tmp_path / "chat.db"
     make(path)
     source = ChatStateMachine.open(":memory:", OURS)
@@ -114,7 +114,7 @@ def test_after_a_crash_a_rebuild_is_begun_again_or_done(tmp_path: Path):
     assert reasons[-1] is None
 
 
-def test_a_snapshot_behind_the_log_is_no_way_out(tmp_path: Path):
+def test_a_snapshot_behind_the_log_cannot_rebuild_the_state(tmp_path: Path):
     path = tmp_path / "chat.db"
     applied(path, the_log()[:5]).close()
     for newest in (snapshot_of(the_log()[: MIDDLE - 1]), None):

@@ -13,5 +13,5 @@ from impl.chat.tests.logs import applied, the_log
 def test_an_index_that_fails_while_it_is_compared_with_the_state_releases_the_wal(tmp_path):
     with closing(applied(tmp_path / "chat.db", the_log())) as machine, closing(sqlite3.connect(":memory:")) as broken:
         with closing(machine.open_reader()) as state, pytest.raises(sqlite3.OperationalError) as failure:
-            SearchIndex(None)._forget(broken, state)
+            SearchIndex(None)._purge_erased(broken, state)
         assert pinned_pages(machine) == 0, failure  # its traceback is still alive

@@ -118,7 +118,7 @@ def test_a_clock_beyond_the_last_millisecond_is_refused_with_advice() -> None:
         Snowflakes(Clock(EPOCH_MS + TIME_MAX_MS + 1), group=0).next()
 
 
-def test_a_group_without_a_place_is_refused_at_once() -> None:
+def test_a_raft_group_out_of_range_is_refused_at_once() -> None:
     with pytest.raises(SnowflakeOutOfRange, match="group"):
         Snowflakes(Clock(EPOCH_MS), group=GROUP_MAX + 1)
 

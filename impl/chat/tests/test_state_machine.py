@@ -17,6 +17,7 @@ from impl.chat.commands import (
     ChatSummary,
     CreateChat,
     CreateUser,
+    Granted,
     Join,
     Leave,
     ListChats,
@@ -29,6 +30,7 @@ from impl.chat.commands import (
     Rejected,
     Reply,
     Send,
+    SetProfile,
     Unchanged,
     UserCreated,
     Write,
@@ -108,7 +110,7 @@ def test_an_afternoon_in_a_chat(machine: AnyMachine) -> None:
     assert machine.query(ListChats(BOB)) == Chats((), 2)
 
 
-def test_a_caller_that_may_not_read_a_chat_is_not_told_its_length(machine: AnyMachine) -> None:
+def test_a_caller_that_may_not_read_a_chat_does_not_learn_its_length(machine: AnyMachine) -> None:
     cid, leave = stamp(6), Leave(stamp(6), CHAT, "l", stamp(7))
     told(machine, Join(BOB, CHAT, "j", stamp(4)), Leave(BOB, CHAT, "l", stamp(5)), CreateUser("t", "cid", cid))
     assert told(machine, leave, Send(BOB, CHAT, "s", "", stamp(8)), Send(ANN, CHAT, "s", "", stamp(9))) == [
@@ -131,7 +133,7 @@ def test_replies_to_creations() -> None:
     machine.close()
 
 
-def test_d6_3_a_retry_gets_the_first_answer_and_has_no_effect(machine: AnyMachine) -> None:
+def test_d6_3_a_retry_gets_the_stored_response_and_has_no_effect(machine: AnyMachine) -> None:
     """Dissertation 6.3 (sessions): a command that the client repeats is recognised, and answered from what was kept."""
     (first,) = told(machine, Send(ANN, CHAT, "s", "once", stamp(4)))
     before = machine.query(ReadMessages(ANN, CHAT, 0, 10))
@@ -140,7 +142,7 @@ def test_d6_3_a_retry_gets_the_first_answer_and_has_no_effect(machine: AnyMachin
     assert machine.query(ReadMessages(ANN, CHAT, 0, 10)) == before
 
 
-def test_d6_3_a_rejection_is_a_first_answer_too(machine: AnyMachine) -> None:
+def test_d6_3_a_rejection_is_a_stored_response_too(machine: AnyMachine) -> None:
     """Dissertation 6.3: the answer that was given is kept, not the one that would be given now."""
     send = Send(BOB, CHAT, "s", "let me in", stamp(4))
     assert told(machine, send, Join(BOB, CHAT, "j", stamp(5)), send) == [
@@ -156,7 +158,7 @@ def test_a_transaction_id_cannot_be_used_for_something_else(machine: AnyMachine)
 
 
 def test_scopes_and_bodies_of_earlier_releases_are_recognised():
-    """They are stored with the first answers, and replicas of two releases compare them."""
+    """They are stored with the stored responses, and replicas of two releases compare them."""
     commands = (
         CreateUser("t", "ann"),
         CreateChat(1, "t", "tea"),
@@ -185,7 +187,7 @@ def test_a_leave_is_not_a_retry_of_a_join(machine: AnyMachine) -> None:
     ]
 
 
-def test_d6_3_answers_expire_by_log_time_and_not_before(machine: AnyMachine) -> None:
+def test_d6_3_responses_expire_by_log_time_and_not_before(machine: AnyMachine) -> None:
     """Dissertation 6.3: replicas agree on when a session is forgotten, because the log says what time it is."""
     send = Send(ANN, CHAT, "s", "tick", stamp(10))
     at_the_edge = Send(ANN, CHAT, "s", "tick", stamp(10 + RETENTION_MS))
@@ -205,7 +207,7 @@ def test_a_leader_whose_clock_is_a_day_ahead_makes_nobody_forget_an_answer(machi
     assert (statistics.time_ms, statistics.stamp_ms) == (10 + LOG_TIME_STEP_MS + 50, ahead_ms + 50)
 
 
-def test_expired_answers_are_deleted_a_few_at_a_time(machine: AnyMachine) -> None:
+def test_expired_responses_are_deleted_a_few_at_a_time(machine: AnyMachine) -> None:
     count = 20
     told(machine, *(Send(ANN, CHAT, f"s{n}", "night", stamp(10)) for n in range(count)))
 
@@ -244,7 +246,7 @@ def test_an_id_that_nobody_was_given_is_unknown_however_large(machine: AnyMachin
     assert machine.query(ReadMessages(ANN, CHAT, unknown, unknown)).as_of == 1
 
 
-def test_text_is_kept_to_the_letter(machine: AnyMachine) -> None:
+def test_text_is_stored_verbatim(machine: AnyMachine) -> None:
     text = "a\x00b \N{GRINNING FACE} 'quoted' -- \N{COMBINING ACUTE ACCENT}"
     told(machine, Send(ANN, CHAT, "s", text, stamp(4)))
     reply = machine.query(ReadMessages(ANN, CHAT, 1, 1))
@@ -273,8 +275,8 @@ def test_an_empty_batch_is_nothing(machine: AnyMachine) -> None:
         ([Entry(4, 1, b""), Entry(6, 1, b"")], "pass entry 5 first"),
         ([Entry(3, 1, b"")], "pass each entry once"),
         ([Entry(4, 1, b""), Entry(4, 1, b"")], "pass each entry once"),
-        ([Entry(4, 0, b"")], "terms never go back"),
-        ([Entry(4, 2, b""), Entry(5, 1, b"")], "terms never go back"),
+        ([Entry(4, 0, b"")], "terms never decrease"),
+        ([Entry(4, 2, b""), Entry(5, 1, b"")], "terms never decrease"),
     ],
 )
 def test_entries_out_of_order_are_refused(machine: AnyMachine, entries: list[Entry], advice: str) -> None:
@@ -366,3 +368,9 @@ def test_calls_may_come_from_any_one_thread(machine: AnyMachine) -> None:
     thread.start()
     thread.join()
     assert replies == [Posted(2, stamp(4), 2)]
+
+
+@pytest.mark.parametrize(("actor", "reply"), [(ANN, Granted(3)), (0, Rejected("unknown-user", 3))])
+def test_the_reply_to_a_profile_counts_users_created_earlier_in_its_batch(in_memory, actor, reply):
+    batch = entries_of([CreateUser("t", "cid", stamp(4)), SetProfile(actor, "Ann", "", stamp(5))], after=3)
+    assert in_memory.apply(batch)[1] == reply

@@ -13,7 +13,7 @@ from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestRejected
 from impl.client.message_view import TEXTS, ChatLog, DisplayedMessage
 from impl.client.subscriptions import Link
-from impl.ui.terminal.scroll_position import ScrollPosition
+from impl.ui.terminal.screen import ScrollPosition
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -24,25 +24,25 @@ PAGE = 100
 CONTEXT_MESSAGES = 2
 """Messages of context shown on each side of a search result."""
 
-AROUND = 30
+FETCHED_AROUND = 30
 """Messages fetched around a search result; more than are shown, because edits and reactions get no row."""
 
-NEWEST = 2**62
+MAX_SEQ = 2**62
 """Greater than any sequence number."""
 
-PAUSE_S = 0.5
+RETRY_DELAY_S = 0.5
 """The delay before retrying a call; short, because most failed calls have already waited."""
 
-CLOSED = "(closed account)"
+CLOSED_ACCOUNT = "(closed account)"
 """Shown in place of the name of a user who no longer exists."""
 
-NAMES_A_USER = ("direct", "invite", "uninvite", "remove", "owner", "moderator", "member")
+USER_KINDS = ("direct", "invite", "uninvite", "remove", "owner", "moderator", "member")
 """Kinds of messages about a user, whose id is the text of the message."""
 
 
-def named_in(message: Message) -> int:
+def subject_of(message: Message) -> int:
     """Return the id of the user that a message is about, or 0."""
-    return int(message.text) if message.kind in NAMES_A_USER else 0
+    return int(message.text) if message.kind in USER_KINDS else 0
 
 
 class Chat:
@@ -54,30 +54,32 @@ class Chat:
         self.unread = chat.unread
         self.as_of = chat.as_of  # the highest known sequence number
         self.log = ChatLog()
-        self.place = ScrollPosition()
+        self.scroll = ScrollPosition()
 
 
-class Chats:
+class ChatList:
     """All chats of a user. While no node responds, calls are retried indefinitely.
 
-    ``changed`` is called when the screen needs a redraw, and ``say`` with notices for the user.
+    ``changed`` is called when the screen needs a redraw, and ``notify`` with notices for the user.
     """
 
-    def __init__(self, client: Client, username: str, changed: Callable[[], None], say: Callable[[str], None]) -> None:
+    def __init__(
+        self, client: Client, username: str, changed: Callable[[], None], notify: Callable[[str], None]
+    ) -> None:
         assert client.user_id is not None
         self.open: Chat | None = None
         self.me = client.user_id
         self.names = {self.me: username}
-        self.are_known = trio.Event()
+        self.loaded = trio.Event()
         self.link: Link | None = None  # the subscription's state; None until first connected
-        self.people: dict[int, ChatPresence] = {}  # present and typing users, by chat
+        self.presence: dict[int, ChatPresence] = {}  # present and typing users, by chat
         self._client = client
         self._changed = changed
-        self._say = say
+        self._notify = notify
         self._all: dict[int, Chat] = {}
-        self._to_read = trio.Event()  # set when the open chat needs a refresh
-        self._wants_earlier = False
-        self._has_lost = False  # the user may have lost a chat, so reload the list
+        self._refresh_needed = trio.Event()  # set when the open chat needs a refresh
+        self._wants_older = False
+        self._list_is_stale = False  # the user may have lost a chat, so reload the list
 
     def __iter__(self) -> Iterator[Chat]:
         return iter(self._all.values())
@@ -91,8 +93,8 @@ class Chats:
         """Open a chat, scrolled to its end."""
         chat = self._all.get(chat_id)
         if chat is not None:
-            self.open, chat.unread, chat.place = chat, 0, ScrollPosition()
-            self._to_read.set()
+            self.open, chat.unread, chat.scroll = chat, 0, ScrollPosition()
+            self._refresh_needed.set()
             self._changed()
 
     def show_number(self, number: int) -> None:
@@ -105,22 +107,22 @@ class Chats:
         if self.open is not None and ids:
             self.show(ids[(ids.index(self.open.id) + step) % len(ids)])
 
-    def read_back(self) -> None:
+    def load_older(self) -> None:
         """Ask for earlier messages of the open chat."""
-        self._wants_earlier = True
-        self._to_read.set()
+        self._wants_older = True
+        self._refresh_needed.set()
 
     def get(self, chat_id: int) -> Chat | None:
         return self._all.get(chat_id)
 
     async def read_around(self, chat_id: int, seq: int) -> list[DisplayedMessage]:
         """Fetch a message of any age, and return it with its neighbors."""
-        page = await self.answer(self._client.read, chat_id, around=seq, limit=AROUND)
-        await self._learn_names(page.items)
+        page = await self.retry(self._client.read, chat_id, around=seq, limit=FETCHED_AROUND)
+        await self._load_names_in(page.items)
         log = ChatLog()
         log.add(page.items)
         shown = log.shown()
-        at = next((place for place, one in enumerate(shown) if one.message.seq == seq), 0)
+        at = next((number for number, one in enumerate(shown) if one.message.seq == seq), 0)
         return shown[max(at - CONTEXT_MESSAGES, 0) : at + CONTEXT_MESSAGES + 1]
 
     # --- Updates ---
@@ -128,19 +130,19 @@ class Chats:
     async def run(self, chat_id: int | None) -> None:
         """Join ``chat_id`` if given, and follow all chats until canceled."""
         if chat_id is not None:
-            await self.answer(self._client.join, chat_id)
+            await self.retry(self._client.join, chat_id)
         async with (
             self._client.events(people=self._on_presence, link=self._set_link) as events,
             trio.open_nursery() as nursery,
         ):
-            await self.answer(events.begin)
+            await self.retry(events.begin)
             await self.update()
-            self.are_known.set()
+            self.loaded.set()
             if chat_id is not None:
                 self.show(chat_id)
             nursery.start_soon(self._follow_open)
             while True:
-                event = await self.answer(events.__anext__)
+                event = await self.retry(events.__anext__)
                 await self._receive(event.chat_id, event.message)
                 self._changed()
 
@@ -148,21 +150,21 @@ class Chats:
         self.link = link
         self._changed()
 
-    async def answer(self, call: Callable[P, Awaitable[T]], *args: P.args, **named: P.kwargs) -> T:
+    async def retry(self, call: Callable[P, Awaitable[T]], *args: P.args, **named: P.kwargs) -> T:
         """Retry a call until a node responds, and return the result. The call may execute more than once."""
         while True:
             try:
                 return await call(*args, **named)
             except (NotDone, OutcomeUnknown):
-                await trio.sleep(PAUSE_S)
+                await trio.sleep(RETRY_DELAY_S)
 
     async def update(self) -> None:
         """Reload the list of chats."""
         found: dict[int, Chat] = {}
         after = 0
         while True:
-            page = (await self.answer(self._client.own_chats, after=after, limit=PAGE)).items
-            await self._learn({item.user_id for item in page})
+            page = (await self.retry(self._client.own_chats, after=after, limit=PAGE)).items
+            await self._load_usernames({item.user_id for item in page})
             for item in page:
                 chat = self._all.get(item.chat_id) or Chat(item)
                 chat.name = item.name or self.names.get(item.user_id, "")  # a direct chat has no name
@@ -172,80 +174,82 @@ class Chats:
             after = page[-1].chat_id
         lost, self._all = [chat for chat in self._all.values() if chat.id not in found], found
         for chat in lost:
-            self._say(await self._why_lost(chat))
+            self._notify(await self._describe_loss(chat))
         if self.open is None or self.open.id not in found:
             self.open = None
             self.show(next(iter(found), 0))
 
-    async def _why_lost(self, chat: Chat) -> str:
+    async def _describe_loss(self, chat: Chat) -> str:
         try:
-            await self.answer(self._client.roles, chat.id)
-        except RequestRejected as refusal:
-            if refusal.reply.reason == "unknown-chat":
+            await self.retry(self._client.roles, chat.id)
+        except RequestRejected as error:
+            if error.reply.reason == "unknown-chat":
                 return f"{chat.name} was deleted."
-        return f"You are not in {chat.name} any more."
+        return f"You are no longer a member of {chat.name}."
 
     async def _receive(self, chat_id: int, message: Message) -> None:
-        who_left = {"leave": message.author, "remove": named_in(message)}.get(message.kind)
+        who_left = {"leave": message.author, "remove": subject_of(message)}.get(message.kind)
         if chat_id not in self._all or who_left == self.me:
             await self.update()
         chat = self._all.get(chat_id)
         if chat is None or message.seq <= chat.as_of:  # already counted in the list
             return
         chat.as_of = message.seq
-        await self._learn_names([message])
+        await self._load_names_in([message])
         if chat.log.last:
             chat.log.add([message])
         if chat is self.open:
-            self._to_read.set()
+            self._refresh_needed.set()
         elif message.kind in TEXTS and message.author != self.me:
             chat.unread += 1
 
-    def _on_presence(self, told: ChatPresence) -> None:
+    def _on_presence(self, presence: ChatPresence) -> None:
         """Handle a presence or typing update."""
-        self.people[told.chat_id] = told
-        self._has_lost = self._has_lost or not told.here
-        if self._has_lost or (self.open is not None and self.open.id == told.chat_id):
-            self._to_read.set()  # names may be missing
+        self.presence[presence.chat_id] = presence
+        self._list_is_stale = self._list_is_stale or not presence.here
+        if self._list_is_stale or (self.open is not None and self.open.id == presence.chat_id):
+            self._refresh_needed.set()  # names may be missing
 
     async def _follow_open(self) -> None:
         """Background task: load the open chat's missing messages and move the read marker."""
         while True:
-            await self._to_read.wait()
-            self._to_read = trio.Event()
-            if self._has_lost:
-                self._has_lost = False
+            await self._refresh_needed.wait()
+            self._refresh_needed = trio.Event()
+            if self._list_is_stale:
+                self._list_is_stale = False
                 await self.update()
             chat = self.open
             if chat is None:
                 continue
             try:
                 if not chat.log.last:
-                    await self._read(chat, before=NEWEST)
+                    await self._read(chat, before=MAX_SEQ)
                 while chat.log.last < chat.as_of:
                     await self._read(chat, after=chat.log.last)
-                if self._wants_earlier and chat.log.first > 1:
+                if self._wants_older and chat.log.first > 1:
                     await self._read(chat, before=chat.log.first)
-                self._wants_earlier = False
-                if chat.id in self.people:
-                    await self._learn({*self.people[chat.id].here})
+                self._wants_older = False
+                if chat.id in self.presence:
+                    await self._load_usernames({*self.presence[chat.id].here})
                 self._changed()
-                await self.answer(self._client.mark_read, chat.id, chat.log.last)
+                await self.retry(self._client.mark_read, chat.id, chat.log.last)
             except RequestRejected:  # the user is no longer a member
                 await self.update()
 
     async def _read(self, chat: Chat, *, after: int = 0, before: int | None = None) -> None:
-        page = await self.answer(self._client.read, chat.id, after=after, before=before, limit=PAGE)
-        await self._learn_names(page.items)
+        page = await self.retry(self._client.read, chat.id, after=after, before=before, limit=PAGE)
+        await self._load_names_in(page.items)
         chat.log.add(page.items)
         chat.as_of = max(chat.as_of, page.as_of)
 
-    async def _learn_names(self, messages: Iterable[Message]) -> None:
-        await self._learn({user_id for message in messages for user_id in (message.author, named_in(message))})
+    async def _load_names_in(self, messages: Iterable[Message]) -> None:
+        await self._load_usernames(
+            {user_id for message in messages for user_id in (message.author, subject_of(message))}
+        )
 
-    async def _learn(self, user_ids: set[int]) -> None:
+    async def _load_usernames(self, user_ids: set[int]) -> None:
         unknown = sorted(user_ids - self.names.keys() - {0})
         for begin in range(0, len(unknown), PAGE):
             some = unknown[begin : begin + PAGE]
-            users = (await self.answer(self._client.users, some)).items
-            self.names |= dict.fromkeys(some, CLOSED) | {user.user_id: user.username for user in users}
+            users = (await self.retry(self._client.users, some)).items
+            self.names |= dict.fromkeys(some, CLOSED_ACCOUNT) | {user.user_id: user.username for user in users}

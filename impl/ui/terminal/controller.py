@@ -12,27 +12,28 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import datetime
+from functools import partial
 from typing import NamedTuple
 
 import trio
 
+from impl.chat.commands import DESCRIBE
 from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.client.message_view import TEXTS, DisplayedMessage
 from impl.http.wire import ID_MAX
-from impl.ui.terminal.chat_state import CLOSED, PAGE, Chat, Chats, named_in
-from impl.ui.terminal.line_editor import Line
-from impl.ui.terminal.screen import Row, Tab, View
-from impl.ui.terminal.scroll_position import ScrollPosition
+from impl.ui.terminal.chat_state import CLOSED_ACCOUNT, PAGE, Chat, ChatList, subject_of
+from impl.ui.terminal.line_editor import LineEditor
+from impl.ui.terminal.screen import Row, ScrollPosition, Tab, View
 
-STATUS_EVERY_S = 2.0
+STATUS_INTERVAL_S = 2.0
 STATUS_TIMEOUT_S = 3.0
 """Shorter than other timeouts, but long enough to try a second node after an unresponsive one."""
 
-NO_ANSWER = "no node answers, trying again"
+NO_RESPONSE = "no node responds, retrying"
 
-TYPING_EVERY_S = 3.0
-LEAVING_S = 2.0
+TYPING_INTERVAL_S = 3.0
+EXIT_TIMEOUT_S = 2.0
 """How long to wait for unsent messages on exit."""
 
 NAMES_SHOWN = 3
@@ -42,116 +43,119 @@ NOTICES_KEPT = 30
 NO_CHAT = "Open a chat first: /new NAME, or /join ID."
 
 HELP = """\
-/new NAME      begin a chat           /join LINK     join one
-/invite NAME   let somebody come      /people        who is here
-/reply TEXT    answer the last one    /edit TEXT     change your last
-/delete        take your last back    /leave         leave this chat
-/find WORDS    look for a message     /find          an older one
-Tab, /1, /2    another chat           Page Up, Down  read back
-/quit, Ctrl-D  leave Telegraft"""
+/new NAME      create a chat          /join LINK     join a chat
+/invite NAME   invite a user          /people        list the members
+/reply TEXT    reply to last message  /edit TEXT     edit your last message
+/delete        delete your last one   /leave         leave this chat
+/find WORDS    search messages        /find          next older result
+Tab, /1, /2    switch chats           Page Up, Down  scroll
+/quit, Ctrl-D  quit"""
 
 EVENTS = {
-    "create": "began this chat",
-    "direct": "began to talk with {}",
+    "create": "created this chat",
+    "direct": "started a direct chat with {}",
     "join": "joined",
     "leave": "left",
     "private": "made this chat private",
     "invite": "invited {}",
-    "uninvite": "took back the invitation of {}",
+    "uninvite": "revoked the invitation of {}",
     "remove": "removed {}",
-    "owner": "handed this chat over to {}",
+    "owner": "transferred this chat to {}",
     "moderator": "made {} a moderator",
-    "member": "made {} an ordinary member",
-    "name": "named this chat {}",
-    "topic": "said that this is about {}",
+    "member": "made {} a regular member",
+    "name": "renamed this chat to {}",
+    "topic": "set the topic to {}",
 }
 """Templates by message kind; the placeholder is the message's text or the user it names."""
-
-OF_TEXT = ("name", "topic")
-"""Kinds whose text is shown unchanged."""
 
 
 def now() -> datetime:
     return datetime.now().astimezone()
 
 
-class Waiting(NamedTuple):
+class PendingMessage(NamedTuple):
     """A message, or another entry, that is not acknowledged yet."""
 
     chat_id: int
     text: str
-    send: Callable[[str], Awaitable[object]]
-    """Sends the entry under the given transaction id. Safe to retry."""
+    send: Callable[..., Awaitable[object]]
+    """Sends the entry under the keyword argument ``txn_id``. Safe to retry."""
 
 
-class Talk:
+class Controller:
     """The controller of the terminal UI. ``changed`` is called when the screen needs a redraw."""
 
     def __init__(self, client: Client, username: str, changed: Callable[[], None]) -> None:
-        self.line = Line()
+        self.line = LineEditor()
         self.has_ended = trio.Event()
-        self.chats = Chats(client, username, changed, self.say)
+        self.chats = ChatList(client, username, changed, self.notify)
         self._client = client
         self._username = username
         self._changed = changed
         self._state = "connecting"
-        self._place = ScrollPosition()  # scroll position while no chat is open
+        self._scroll = ScrollPosition()  # scroll position while no chat is open
         self._notices: deque[Row] = deque(maxlen=NOTICES_KEPT)
         self._entered: deque[str] = deque()  # lines not yet processed
         self._has_entered = trio.Event()
         self._has_typed = trio.Event()
-        self._waiting: deque[Waiting] = deque()
-        self._sought = "", ID_MAX  # the last search terms and the id of the last result
-        self._has_waiting = trio.Event()
+        self._pending: deque[PendingMessage] = deque()
+        self._last_search = "", ID_MAX  # the last search terms and the id of the last result
+        self._has_pending = trio.Event()
 
     async def run(self, chat_id: int | None) -> None:
         """Run until the user quits, then wait briefly for unsent messages."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.chats.run, chat_id)
-            for task in (self._greet, self._watch, self._take_lines, self._send_waiting, self._say_typing):
+            for task in (
+                self._show_first_steps,
+                self._poll_status,
+                self._process_lines,
+                self._send_pending,
+                self._report_typing,
+            ):
                 nursery.start_soon(task)
             await self.has_ended.wait()
-            with trio.move_on_after(LEAVING_S):
+            with trio.move_on_after(EXIT_TIMEOUT_S):
                 while self.unsent():  # noqa: ASYNC110 - a brief, bounded wait
                     await trio.sleep(0.02)
             nursery.cancel_scope.cancel()
 
     def unsent(self) -> list[str]:
         """Return the entered lines that no node has acknowledged."""
-        return [*(one.text for one in self._waiting), *self._entered]
+        return [*(one.text for one in self._pending), *self._entered]
 
-    async def _greet(self) -> None:
-        await self.chats.are_known.wait()
+    async def _show_first_steps(self) -> None:
+        await self.chats.loaded.wait()
         if not len(self.chats):
-            self.say("You are in no chat yet: /new NAME begins one, /join ID joins one, /help lists all commands.")
+            self.notify("You are in no chat yet: /new NAME creates one, /join ID joins one, /help lists all commands.")
 
-    async def _watch(self) -> None:
+    async def _poll_status(self) -> None:
         """Background task: poll the cluster status for the title bar."""
         while True:
-            state = NO_ANSWER
+            state = NO_RESPONSE
             with trio.move_on_after(STATUS_TIMEOUT_S), suppress(NotDone, OutcomeUnknown, RequestInvalid):
                 status = await self._client.status()
-                state = f"node {status.leader_id} leads" if status.leader_id else "the nodes elect a leader"
+                state = f"node {status.leader_id} leads" if status.leader_id else "electing a leader"
             if state != self._state:
                 self._state = state
                 self._changed()
-            await trio.sleep(STATUS_EVERY_S)
+            await trio.sleep(STATUS_INTERVAL_S)
 
     # --- Input ---
 
     def enter(self, text: str) -> None:
         """Queue an entered message or command."""
-        self.place.scrolled = 0
+        self.scroll.scrolled = 0
         if text and not self.has_ended.is_set():
             self._entered.append(text)
             self._has_entered.set()
             self._changed()
 
-    def types(self) -> None:
+    def on_typing(self) -> None:
         """Note a change of the input line; unless it is a command, others see a typing indicator."""
         self._has_typed.set()
 
-    async def _say_typing(self) -> None:
+    async def _report_typing(self) -> None:
         while True:
             await self._has_typed.wait()
             self._has_typed = trio.Event()
@@ -160,46 +164,46 @@ class Talk:
             if self.chats.open is not None:
                 with suppress(NotDone, OutcomeUnknown, RequestRejected, RequestInvalid):
                     await self._client.say_typing(self.chats.open.id)
-            await trio.sleep(TYPING_EVERY_S)
+            await trio.sleep(TYPING_INTERVAL_S)
 
-    async def _take_lines(self) -> None:
+    async def _process_lines(self) -> None:
         while True:
             await self._has_entered.wait()
             while self._entered:
-                await self._take(self._entered[0])
+                await self._process_line(self._entered[0])
                 self._entered.popleft()
                 self._changed()
             self._has_entered = trio.Event()
 
-    async def _take(self, text: str) -> None:
+    async def _process_line(self, text: str) -> None:
         if text.startswith("/") and not text.startswith("//"):
             name, _, rest = text[1:].partition(" ")
             await self._command(name, rest.strip())
             return
-        await self.chats.are_known.wait()  # the user may type before the chats are loaded
+        await self.chats.loaded.wait()  # the user may type before the chats are loaded
         if self.chats.open is None:
-            self.say(NO_CHAT)
+            self.notify(NO_CHAT)
         else:
             chat_id, text = self.chats.open.id, text.removeprefix("/")
-            self._put(chat_id, text, lambda txn_id: self._client.send(chat_id, text, txn_id=txn_id))
+            self._enqueue(chat_id, text, partial(self._client.send, chat_id, text))
 
-    def _put(self, chat_id: int, text: str, send: Callable[[str], Awaitable[object]]) -> None:
-        self._waiting.append(Waiting(chat_id, text, send))
-        self._has_waiting.set()
+    def _enqueue(self, chat_id: int, text: str, send: Callable[..., Awaitable[object]]) -> None:
+        self._pending.append(PendingMessage(chat_id, text, send))
+        self._has_pending.set()
 
-    async def _send_waiting(self) -> None:
+    async def _send_pending(self) -> None:
         while True:
-            await self._has_waiting.wait()
-            while self._waiting:
-                one, txn_id = self._waiting[0], secrets.token_hex(16)
+            await self._has_pending.wait()
+            while self._pending:
+                one, txn_id = self._pending[0], secrets.token_hex(16)
                 try:
-                    await self.chats.answer(one.send, txn_id)
-                except (RequestRejected, RequestInvalid) as refusal:
-                    self.say(f"{one.text[:60]!r} was refused: {refusal}")
+                    await self.chats.retry(one.send, txn_id=txn_id)
+                except (RequestRejected, RequestInvalid) as error:
+                    self.notify(f"{one.text[:60]!r} was rejected: {error}")
                     await self.chats.update()  # the chat may be deleted, or the user removed
-                self._waiting.popleft()
+                self._pending.popleft()
                 self._changed()
-            self._has_waiting = trio.Event()
+            self._has_pending = trio.Event()
 
     async def _command(self, name: str, rest: str) -> None:
         if name.isdecimal():
@@ -219,20 +223,20 @@ class Talk:
             "find": self._find,
         }
         if name not in commands:
-            self.say(f"Unknown command /{name}; see /help.")
+            self.notify(f"Unknown command /{name}; see /help.")
             return
         try:
             await commands[name](rest)
         except NotDone as error:
-            self.say(f"/{name} was not done: {error}")
+            self.notify(f"/{name} failed: {error}")
         except OutcomeUnknown as error:
-            self.say(f"/{name} may have been executed: {error}")
-        except (RequestRejected, RequestInvalid) as refusal:
-            self.say(f"/{name} was refused: {refusal}")
+            self.notify(f"/{name} may have been executed: {error}")
+        except (RequestRejected, RequestInvalid) as error:
+            self.notify(f"/{name} was rejected: {error}")
 
     async def _help(self, _rest: str) -> None:
         for line in HELP.splitlines():
-            self.say(line)
+            self.notify(line)
 
     async def _quit(self, _rest: str) -> None:
         while len(self._entered) > 1:  # discard later lines
@@ -247,7 +251,7 @@ class Talk:
     async def _join(self, text: str) -> None:
         text = text.rpartition("#")[2]
         if not text.isdecimal():
-            self.say("/join takes the link of a chat, or the long number in it. Somebody who is there has it.")
+            self.notify("Usage: /join LINK or /join ID. Ask a member for the chat's link.")
             return
         await self._client.join(int(text))
         await self.chats.update()
@@ -260,14 +264,14 @@ class Talk:
 
     async def _invite(self, name: str) -> None:
         if self.chats.open is None:
-            self.say(NO_CHAT)
+            self.notify(NO_CHAT)
             return
         user = await self._client.find_user(name)
         if user is None:
-            self.say(f"No user is named {name!r}.")
+            self.notify(f"No user is named {name!r}.")
             return
         await self._client.invite(self.chats.open.id, user.user_id)
-        self.say(f"{name} may come by /join {self.chats.open.id}")
+        self.notify(f"{name} can now use /join {self.chats.open.id}")
 
     async def _people(self, _rest: str) -> None:
         if self.chats.open is not None:
@@ -275,104 +279,98 @@ class Talk:
             users = (await self._client.users(members)).items
             roles = await self._client.roles(self.chats.open.id)
             notes = dict.fromkeys(roles.moderators, " (moderator)") | {roles.owner: " (owner)"}
-            self.say("Here are " + ", ".join(sorted(user.username + notes.get(user.user_id, "") for user in users)))
+            self.notify("Members: " + ", ".join(sorted(user.username + notes.get(user.user_id, "") for user in users)))
 
     async def _reply(self, text: str) -> None:
-        chat, last = self._last(mine=False)
-        if chat is not None and last is not None:
-            chat_id, seq = chat.id, last.message.seq
-            self._put(chat_id, text, lambda txn_id: self._client.reply(chat_id, seq, text, txn_id=txn_id))
+        if last := self._last_message(mine=False):
+            self._enqueue(last[0], text, partial(self._client.reply, *last, text))
 
     async def _edit(self, text: str) -> None:
-        chat, last = self._last(mine=True)
-        if chat is not None and last is not None:
-            chat_id, seq = chat.id, last.message.seq
-            self._put(chat_id, f"/edit {text}", lambda txn_id: self._client.edit(chat_id, seq, text, txn_id=txn_id))
+        if last := self._last_message(mine=True):
+            self._enqueue(last[0], f"/edit {text}", partial(self._client.edit, *last, text))
 
     async def _delete(self, _rest: str) -> None:
-        chat, last = self._last(mine=True)
-        if chat is not None and last is not None:
-            chat_id, seq = chat.id, last.message.seq
-            self._put(chat_id, "/delete", lambda txn_id: self._client.delete(chat_id, seq, txn_id=txn_id))
+        if last := self._last_message(mine=True):
+            self._enqueue(last[0], "/delete", partial(self._client.delete, *last))
 
     async def _find(self, words: str) -> None:
         """Show the newest message that has all these words; without words, the next older one."""
         others = "" if words else "else "
-        words, before = (words, ID_MAX) if words else self._sought
+        words, before = (words, ID_MAX) if words else self._last_search
         if not words:
-            self.say("/find takes the words of a message: /find tea biscuits")
+            self.notify("Usage: /find WORDS")
             return
         while True:
-            page = await self.chats.answer(self._client.search, words, before=before, limit=1)
+            page = await self.chats.retry(self._client.search, words, before=before, limit=1)
             if page.items or not page.next:
                 break
             before = page.next
         if not page.items:
-            self.say(f"Nothing {others}was found.")
+            self.notify(f"Nothing {others}was found.")
             return
         (found,) = page.items
-        self._sought = words, found.message.message_id
+        self._last_search = words, found.message.message_id
         chat = self.chats.get(found.chat_id)
         if chat is None:  # the chat list is stale
             return
-        self.say(f"In {chat.name}, {found.message.sent_at.astimezone():%d %B %Y}:")
+        self.notify(f"In {chat.name}, {found.message.sent_at.astimezone():%d %B %Y}:")
         for one in await self.chats.read_around(found.chat_id, found.message.seq):
             row = self._row(chat, one)
             mark = ">" if one.message.seq == found.message.seq else " "
-            self.say(f"{mark} {row.at:%H:%M} {row.name and row.name + ': '}{row.text}")
+            self.notify(f"{mark} {row.at:%H:%M} {row.name and row.name + ': '}{row.text}")
 
-    def _last(self, *, mine: bool) -> tuple[Chat | None, DisplayedMessage | None]:
-        """Return the open chat and its last message by this user (``mine``) or by others."""
-        shown = () if self.chats.open is None else reversed(self.chats.open.log.shown())
-        texts = (one for one in shown if one.message.kind in TEXTS and not one.is_deleted)
-        last = next((one for one in texts if (one.message.author == self.chats.me) is mine), None)
-        if last is None:
-            self.say("There is no such message here.")
-        return self.chats.open, last
+    def _last_message(self, *, mine: bool) -> tuple[int, int] | None:
+        """Return the chat id and sequence number of the open chat's last message by this user (``mine``) or by others.
+        Notify the user if there is none."""
+        if chat := self.chats.open:
+            for one in reversed(chat.log.shown()):
+                if one.message.kind in TEXTS and not one.is_deleted and (one.message.author == self.chats.me) is mine:
+                    return chat.id, one.message.seq
+        self.notify("There is no such message in this chat.")
+        return None
 
     # --- Display ---
 
-    def say(self, text: str) -> None:
+    def notify(self, text: str) -> None:
         """Show a local notice to the user."""
         self._notices.append(Row(now(), "", text))
         self._changed()
 
     @property
-    def place(self) -> ScrollPosition:
+    def scroll(self) -> ScrollPosition:
         """The current scroll position."""
-        return self._place if self.chats.open is None else self.chats.open.place
+        return self._scroll if self.chats.open is None else self.chats.open.scroll
 
     def view(self) -> View:
         chat = self.chats.open
         rows = [] if chat is None else [self._row(chat, one) for one in chat.log.shown()]
         rows = sorted([*rows, *self._notices], key=lambda row: row.at)
-        waiting = [one.text for one in self._waiting if chat is not None and one.chat_id == chat.id]
+        waiting = [one.text for one in self._pending if chat is not None and one.chat_id == chat.id]
         rows += [Row(now(), self._username, text, True) for text in (*waiting, *self._entered)]
         return View(
-            f"{chat.name} · {self._username}{self._others(chat)}" if chat else self._username,
-            self._state_and_link(),
+            f"{chat.name} · {self._username}{self._presence_summary(chat)}" if chat else self._username,
+            self._connection_status(),
             rows,
             [Tab(one.name, one.unread, one is chat) for one in self.chats],
             self.line.text,
             self.line.at,
-            self.place.scrolled,
         )
 
-    def _state_and_link(self) -> str:
+    def _connection_status(self) -> str:
         link = self.chats.link
         if link is None or link.url:
             return self._state
         since = f"since {link.since.astimezone():%H:%M}"
-        return f"{NO_ANSWER} {since}" if self._state == NO_ANSWER else f"{self._state}, reconnecting {since}"
+        return f"{NO_RESPONSE} {since}" if self._state == NO_RESPONSE else f"{self._state}, reconnecting {since}"
 
-    def _others(self, chat: Chat) -> str:
+    def _presence_summary(self, chat: Chat) -> str:
         """Summarize which other users are present or typing."""
-        told = self.chats.people.get(chat.id)
-        if told is None:
+        presence = self.chats.presence.get(chat.id)
+        if presence is None:
             return ""
         typing, here = (
-            [self.chats.names.get(user_id, "somebody") for user_id in users if user_id != self.chats.me]
-            for users in (told.typing, told.here)
+            [self.chats.names.get(user_id, "someone") for user_id in users if user_id != self.chats.me]
+            for users in (presence.typing, presence.here)
         )
         if typing:
             return f" · {typing[0] if len(typing) == 1 else len(typing)} {'is' if len(typing) == 1 else 'are'} typing"
@@ -383,15 +381,17 @@ class Talk:
     def _row(self, chat: Chat, one: DisplayedMessage) -> Row:
         message = one.message
         at = message.sent_at.astimezone()
-        author = self.chats.names.get(message.author, CLOSED)
+        author = self.chats.names.get(message.author, CLOSED_ACCOUNT)
         if message.kind not in TEXTS:
-            what = message.text if message.kind in OF_TEXT else self.chats.names.get(named_in(message), CLOSED)
+            what = (
+                message.text if message.kind in DESCRIBE else self.chats.names.get(subject_of(message), CLOSED_ACCOUNT)
+            )
             return Row(at, "", f"{author} {EVENTS.get(message.kind, message.kind).format(what)}")
         text = "(deleted)" if one.is_deleted else one.text + " (edited)" * one.is_edited
         about = chat.log.get(message.about) if message.kind == "reply" else None
         if about is not None:
-            answered = "(deleted)" if about.is_deleted else about.text.split("\n")[0][:40]
-            text = f"[{self.chats.names.get(about.message.author, CLOSED)}: {answered}] {text}"
+            quoted = "(deleted)" if about.is_deleted else about.text.split("\n")[0][:40]
+            text = f"[{self.chats.names.get(about.message.author, CLOSED_ACCOUNT)}: {quoted}] {text}"
         if one.reactions:
             text += "  " + " ".join(f"{reaction} {count}" for reaction, count in one.reactions)
         return Row(at, author, text)

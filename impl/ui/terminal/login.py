@@ -18,48 +18,50 @@ class ChatStartError(Exception):
 
 
 async def log_in(
-    client: Client, username: str, ask: Callable[[str], str] = getpass, say: Callable[[str], object] = print
+    client: Client, username: str, ask: Callable[[str], str] = getpass, notify: Callable[[str], object] = print
 ) -> Client:
     """Log in or register, and return a client in the new session. ``ask`` reads a password without echo. Raises
     ``ChatStartError`` and client errors."""
-    if await _is_new(client, username):
-        return await _register(client, username, ask, say)
+    if await _is_name_free(client, username):
+        return await _register(client, username, ask, notify)
     password = ask(f"Password of {username}: ")
     try:
         return await client.log_in(username, password, label=LABEL)
-    except RequestInvalid as refusal:
-        if refusal.status != 401:
+    except RequestInvalid as error:
+        if error.status != 401:
             raise
-    again = ask(f"Wrong, or new here? To create an account for {username}, type the password again: ")
+    again = ask(f"Wrong password or unknown user. To create an account for {username}, type the password again: ")
     if again != password:
-        raise ChatStartError("the name or the password is wrong")
+        raise ChatStartError("wrong username or password")
     await client.create_user(username, password=password)
     return await client.log_in(username, password, label=LABEL)
 
 
-async def _is_new(client: Client, username: str) -> bool:
+async def _is_name_free(client: Client, username: str) -> bool:
     """Return whether the name is known to be free. Always False if lookups require a login."""
     try:
         return await client.find_user(username) is None
-    except RequestRejected as refusal:
-        if refusal.reply.reason != "session-needed":
+    except RequestRejected as error:
+        if error.reply.reason != "session-needed":
             raise
         return False
 
 
-async def _register(client: Client, username: str, ask: Callable[[str], str], say: Callable[[str], object]) -> Client:
+async def _register(
+    client: Client, username: str, ask: Callable[[str], str], notify: Callable[[str], object]
+) -> Client:
     """Create the account, prompting until the password is accepted, and log in."""
-    say(f"{username} is new here, and gets an account.")
+    notify(f"{username} has no account yet; creating one.")
     while True:
         password = ask(f"Choose a password of {PASSWORD_MIN_CHARACTERS} characters or more: ")
         if ask("Type it again: ") != password:
-            say("The passwords do not match.")
+            notify("The passwords do not match.")
             continue
         try:
             await client.create_user(username, password=password)
-        except RequestInvalid as refusal:
-            if "password" not in [error.get("field") for error in refusal.problem.get("errors", ())]:
+        except RequestInvalid as error:
+            if "password" not in [error.get("field") for error in error.problem.get("errors", ())]:
                 raise
-            say(str(refusal))
+            notify(str(error))
             continue
         return await client.log_in(username, password, label=LABEL)

@@ -201,7 +201,7 @@ def _doubles_after_a_snapshot(patch):
     begin = Dispatcher.resync
 
     def again(self):
-        for listener in self._listeners:
+        for listener in self._subscribers:
             listener.position -= 1 if listener.position < ID_MAX else 0
         begin(self)
 

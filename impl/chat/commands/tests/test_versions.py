@@ -122,7 +122,7 @@ def test_the_version_of_a_command_in_a_session():
     assert [schema_of(WriteInSession(7, command)) for command in inner] == [2, 2, 4]
 
 
-def test_commands_that_some_readers_of_shared_entries_do_not_know_have_their_own():
+def test_commands_that_some_readers_of_batch_entries_do_not_know_have_their_own():
     plain = WriteInSession(7, Send(1, 2, "t", "x"))
     assert can_batch([plain, plain])
     assert not can_batch([plain, WriteInSession(7, SetRegistration(1, True))])

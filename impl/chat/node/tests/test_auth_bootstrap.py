@@ -1,4 +1,4 @@
-"""What a new group believes, and which commands a group of two releases carries out."""
+"""What a new cluster trusts, and which commands a cluster of two releases applies."""
 
 import pytest
 import trio
@@ -32,7 +32,7 @@ class Reachable(MemoryCluster):
         return super().config(node_id).model_copy(update=more)
 
 
-async def test_a_new_group_that_others_can_reach_asks_everybody_to_log_in(tmp_path, autojump_clock):
+async def test_a_new_cluster_that_others_can_reach_requires_login(tmp_path, autojump_clock):
     async with Reachable(tmp_path, 3, seed=1).running() as cluster:
         leader = await cluster.leader()
         assert await ask(leader, CreateUser("t", "eve")) == Rejected("session-needed", 0)
@@ -48,7 +48,7 @@ async def test_a_new_group_that_others_can_reach_asks_everybody_to_log_in(tmp_pa
         assert (await cluster.start(3)).status().needs_sessions  # it has not met the others yet
 
 
-async def test_the_secret_in_the_file_counts_however_often_it_takes_to_found_the_group(
+async def test_the_secret_in_the_file_counts_however_often_it_takes_to_bootstrap_the_cluster(
     tmp_path, autojump_clock, monkeypatch
 ):
     monkeypatch.setattr(auth_bootstrap, "BOOTSTRAP_TIMEOUT_S", 0.05)
@@ -66,7 +66,7 @@ async def test_the_secret_in_the_file_counts_however_often_it_takes_to_found_the
         assert await ask(leader, WriteInSession(session, ClaimAdministration(ann, digest_of(claim)))) == Done()
 
 
-async def test_the_founder_names_the_secret_at_each_start_until_it_has_served(tmp_path, autojump_clock):
+async def test_the_first_leader_logs_the_secrets_path_at_each_start_until_it_is_claimed(tmp_path, autojump_clock):
     async with Reachable(tmp_path, 1, seed=1).running() as cluster:
         await cluster.leader()
 
@@ -89,14 +89,14 @@ async def test_the_founder_names_the_secret_at_each_start_until_it_has_served(tm
         assert named == []
 
 
-async def test_a_group_of_trial_believes_everybody(tmp_path, autojump_clock):
+async def test_a_development_cluster_trusts_user_ids(tmp_path, autojump_clock):
     async with MemoryCluster(tmp_path, 1, seed=1).running() as cluster:
         leader = await cluster.leader()
         assert isinstance(await ask(leader, CreateUser("t", "ann")), UserCreated)
         assert not leader.status().needs_sessions
 
 
-async def test_accounts_and_shared_entries_wait_until_all_members_know_them(tmp_path, autojump_clock, monkeypatch):
+async def test_accounts_and_batch_entries_wait_until_all_members_know_them(tmp_path, autojump_clock, monkeypatch):
     introduce = Node.introduce
 
     def as_before(node, peer):

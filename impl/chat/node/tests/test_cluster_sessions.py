@@ -40,7 +40,7 @@ async def test_a_node_that_is_behind_takes_a_new_token_and_refuses_one_that_has_
         assert await status_of(app, "GET", "/v1/users/me?consistency=stale", new) == 200
 
 
-async def test_nobody_changes_the_group_through_a_node_that_has_not_heard_of_its_administrator(
+async def test_nobody_changes_the_cluster_through_a_node_that_has_not_heard_of_its_administrator(
     tmp_path, autojump_clock
 ):
     async with MemoryCluster(tmp_path, 3, seed=1).running() as cluster:

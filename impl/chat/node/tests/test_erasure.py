@@ -29,7 +29,7 @@ async def pass_time(cluster, hours):
     for _ in range(hours):
         for node_id, node in cluster.nodes.items():
             cluster.clocks_ahead_ms[node_id] = cluster.clocks_ahead_ms.get(node_id, 0) + HOUR_MS
-            await node._erasure.look()
+            await node._erasure.erase_once()
         await trio.sleep(0.1)
 
 
@@ -42,7 +42,7 @@ async def deleted(chat, text):
 
 
 @pytest.mark.usefixtures("everywhere")
-async def test_in_a_quiet_group_a_deleted_text_is_gone_in_time(tmp_path, autojump_clock):
+async def test_in_a_quiet_cluster_a_deleted_text_is_gone_in_time(tmp_path, autojump_clock):
     async with chatting(tmp_path, erase_hours=LIMIT_H) as chat:
         await deleted(chat, "a secret")
         await pass_time(chat.cluster, LIMIT_H // 4)
@@ -55,7 +55,7 @@ async def test_in_a_quiet_group_a_deleted_text_is_gone_in_time(tmp_path, autojum
         assert await chat.texts(chat.leader) == ["", "2 ", "nothing"]
 
 
-async def test_so_it_is_where_somebody_writes_now_and_then_and_nodes_start_again(tmp_path, autojump_clock):
+async def test_a_deleted_text_is_gone_in_time_with_occasional_writes_and_restarts(tmp_path, autojump_clock):
     async with chatting(tmp_path, erase_hours=LIMIT_H) as chat:
         await deleted(chat, "a secret")
         for hour in range(LIMIT_H):

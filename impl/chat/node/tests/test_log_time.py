@@ -1,4 +1,4 @@
-"""Log time in a group in which nobody writes."""
+"""Log time in a cluster in which nobody writes."""
 
 import pytest
 import trio

@@ -1,4 +1,4 @@
-"""A group that was tried out on the loopback, and that others can reach one day."""
+"""A cluster that was tried out on the loopback, and that others can reach one day."""
 
 import pytest
 import trio
@@ -57,7 +57,7 @@ async def quick_answer(node, user, *headers):
 
 
 @pytest.mark.parametrize("place", [OPEN_ADDRESS, BEHIND_A_PROXY])
-async def test_nobody_is_served_without_a_log_in_where_others_can_reach_the_group(tmp_path, autojump_clock, place):
+async def test_nobody_is_served_without_a_login_where_others_can_reach_the_cluster(tmp_path, autojump_clock, place):
     async with Moving(tmp_path, 1, seed=1).running() as cluster:
         node = await cluster.leader()
         ann = (await ask(node, Register("t", "ann", "hash"))).user_id
@@ -86,7 +86,7 @@ async def test_nobody_is_served_without_a_log_in_where_others_can_reach_the_grou
         assert await status_of(node, Authorization=token) == await status_of(node, "/readyz") == 200
 
 
-async def test_what_a_proxy_has_forwarded_is_not_believed(tmp_path, autojump_clock):
+async def test_what_a_proxy_has_forwarded_is_not_trusted(tmp_path, autojump_clock):
     async with Moving(tmp_path, 1, seed=1).running() as cluster:
         node = await cluster.leader()
         ann = (await ask(node, CreateUser("t", "ann"))).user_id
@@ -96,7 +96,7 @@ async def test_what_a_proxy_has_forwarded_is_not_believed(tmp_path, autojump_clo
         assert await status_of(node, user=ann) == 200
 
 
-async def test_an_older_group_goes_on_wherever_it_is(tmp_path, autojump_clock):
+async def test_an_older_cluster_goes_on_wherever_it_is(tmp_path, autojump_clock):
     cluster = Moving(tmp_path, 1, seed=1)
     cluster.has_accounts = False
     async with cluster.running():
@@ -105,7 +105,7 @@ async def test_an_older_group_goes_on_wherever_it_is(tmp_path, autojump_clock):
         assert (await status_of(node, user=ann), await quick_answer(node, ann, (b"via", b"1.1 a"))) == (200, 404)
 
 
-async def test_a_node_that_joins_learns_that_its_group_has_accounts(tmp_path, autojump_clock):
+async def test_a_node_that_joins_learns_that_its_cluster_has_accounts(tmp_path, autojump_clock):
     async with Moving(tmp_path, 1, seed=1).running() as cluster:
         await ask(await cluster.leader(), CreateUser("t", "ann"))
         cluster.place = OPEN_ADDRESS
@@ -119,7 +119,7 @@ async def test_a_node_that_joins_learns_that_its_group_has_accounts(tmp_path, au
 
 
 @pytest.mark.long
-async def test_a_node_that_is_cut_off_believes_callers_for_a_minute_at_most(tmp_path, autojump_clock):
+async def test_a_node_that_is_cut_off_trusts_callers_for_a_minute_at_most(tmp_path, autojump_clock):
     cluster = Moving(tmp_path, 3, seed=1)
     cluster.has_accounts = False
     async with cluster.running():

@@ -1,4 +1,4 @@
-"""Groups of nodes with a custom state machine: what a client is told when processes, nodes or programs fail."""
+"""Clusters of nodes with a plug-in: what a client is told when processes, nodes or programs fail."""
 
 import json
 import os
@@ -36,7 +36,7 @@ async def got(node, key):
 
 @pytest.mark.long
 @pytest.mark.usefixtures("everywhere")
-def test_a_group_goes_on_when_processes_and_nodes_are_killed(tmp_path):
+def test_a_cluster_goes_on_when_processes_and_nodes_are_killed(tmp_path):
     async def scene(clock):
         async with MemoryCluster(tmp_path, 3, seed=1, state_machine=KV).running() as cluster:
             leader = await cluster.leader()
@@ -171,7 +171,7 @@ def test_a_program_that_does_not_start_is_a_mistake_of_the_configuration(tmp_pat
     assert "cannot be run: No such file or directory" in str(error)
 
 
-async def test_an_orderly_end_does_not_wait_for_a_process_that_hangs(tmp_path, monkeypatch):
+async def test_a_graceful_shutdown_does_not_wait_for_a_process_that_hangs(tmp_path, monkeypatch):
     """On the real clock, with the thread that a real node has."""
     (tmp_path / "hangs.py").write_text(
         f"""

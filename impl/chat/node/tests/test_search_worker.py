@@ -1,4 +1,4 @@
-"""Search at whole nodes in virtual time: what was acknowledged before is found at each of them."""
+"""Search at complete nodes in virtual time: what was acknowledged before is found at each of them."""
 
 import sqlite3
 

@@ -1,4 +1,4 @@
-"""Subscribers of a whole node."""
+"""Subscribers of a complete node."""
 
 import pytest
 import trio

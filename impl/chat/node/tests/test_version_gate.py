@@ -1,4 +1,4 @@
-"""Nodes of two releases in one group: each command waits until all members know it, with all that it holds."""
+"""Nodes of two releases in one cluster: each command waits until all members know it, with all that it holds."""
 
 from __future__ import annotations
 

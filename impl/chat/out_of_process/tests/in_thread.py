@@ -13,21 +13,21 @@ class InThread:
     """Stands for ``impl.chat.out_of_process.proxy.Process``."""
 
     def __init__(self, database, *, is_child=True, machine_class=ChatStateMachine):
-        self.serving = StateMachineServer(database, machine_class)
+        self.server = StateMachineServer(database, machine_class)
         self._connections = []
         self._threads = []
 
-    def dial(self):
+    def connect(self):
         ours, theirs = socket.socketpair()
         self._connections.append(theirs)
-        self._threads.append(threading.Thread(target=self.serving.serve, args=[theirs], daemon=True))
+        self._threads.append(threading.Thread(target=self.server.serve, args=[theirs], daemon=True))
         self._threads[-1].start()
         return ours
 
     def end(self):
-        """As SIGKILL does it: what is not committed is lost, and a custom state machine ends, too."""
-        if self.serving.machine is not None and self.serving.machine.plugin is not None:
-            self.serving.machine.plugin.give_up()
+        """As SIGKILL does it: what is not committed is lost, and a plug-in ends, too."""
+        if self.server.machine is not None and self.server.machine.plugin is not None:
+            self.server.machine.plugin.abort()
         for connection in self._connections:
             with suppress(OSError):  # its thread may be closing it
                 connection.shutdown(socket.SHUT_RDWR)
@@ -37,13 +37,13 @@ class InThread:
 
 
 def served(machine):
-    """The state machine that carries out what this one is asked, wherever it is."""
-    return machine if isinstance(machine, ChatStateMachine) else machine._process.serving.machine
+    """The state machine that applies what this one is asked, wherever it is."""
+    return machine if isinstance(machine, ChatStateMachine) else machine._process.server.machine
 
 
 def opened(process, path, origin=None):
     """The node's side, ready for entries."""
     machine = StateMachineProxy(path, process)
-    machine.take()
+    machine.acquire()
     machine.open(origin or machine.origin)
     return machine

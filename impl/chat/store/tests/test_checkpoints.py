@@ -8,17 +8,17 @@ import pytest
 
 from impl.chat import state_machine
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store import checkpoints
-from impl.chat.store.checkpoints import Checkpoints
+from impl.chat.store import database
+from impl.chat.store.database import Checkpoints
 from impl.chat.tests.logs import LENGTH, digest_after, the_log
 
 
 @pytest.fixture
 def machine(tmp_path, monkeypatch):
     """Any commit is worth a checkpoint, and it makes none itself."""
-    monkeypatch.setattr(checkpoints, "CHECKPOINT_BYTES", 1)
+    monkeypatch.setattr(database, "CHECKPOINT_BYTES", 1)
     machine = ChatStateMachine.open(tmp_path / "chat.db")
-    machine.checkpoints_itself = False
+    machine.auto_checkpoint = False
     yield machine
     machine.close()
 
@@ -61,27 +61,27 @@ def test_a_checkpoint_begins_only_after_a_commit_that_began_after_the_last_one(t
         def close(self):
             pass
 
-    monkeypatch.setattr(checkpoints, "open_reader", lambda path: Copying())
-    state.make()
+    monkeypatch.setattr(database, "open_reader", lambda path: Copying())
+    state.run()
     assert copied == []
     state.commit_begins()
-    assert not state.is_due(checkpoints.CHECKPOINT_BYTES)
+    assert not state.is_due(database.CHECKPOINT_BYTES)
     state.committed()
-    assert state.is_due(checkpoints.CHECKPOINT_BYTES)
-    assert not state.is_due(checkpoints.CHECKPOINT_BYTES - 1)
-    state.make()
+    assert state.is_due(database.CHECKPOINT_BYTES)
+    assert not state.is_due(database.CHECKPOINT_BYTES - 1)
+    state.run()
     assert len(copied) == 2
     state.committed()
-    state.make()
+    state.run()
     assert len(copied) == 2
     state.commit_begins()
     state.committed()
     state.close()
-    state.make()
+    state.run()
     assert len(copied) == 2
 
 
-def test_the_journal_does_not_grow_for_ever_if_nobody_makes_checkpoints(machine, tmp_path, monkeypatch):
+def test_the_wal_does_not_grow_for_ever_if_nobody_makes_checkpoints(machine, tmp_path, monkeypatch):
     monkeypatch.setattr(state_machine, "MAX_WAL_BYTES", 200_000)
     longest = 0
     for entry in the_log():
@@ -91,7 +91,7 @@ def test_the_journal_does_not_grow_for_ever_if_nobody_makes_checkpoints(machine,
     assert machine.digest() == digest_after(the_log(), LENGTH)
 
 
-def test_the_journal_begins_anew_after_a_checkpoint(machine):
+def test_the_wal_is_restarted_after_a_checkpoint(machine):
     tables_bytes = machine.statistics().wal_bytes  # the first checkpoint copies these, too
     for entry in the_log():
         machine.apply([entry])

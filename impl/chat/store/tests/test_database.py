@@ -132,7 +132,7 @@ def test_the_settings_are_those_that_were_reasoned_about(tmp_path: Path) -> None
     machine.close()
 
 
-def test_what_was_said_is_for_the_account_of_the_node_alone(tmp_path: Path, log: list[Entry]) -> None:
+def test_the_files_are_readable_only_by_their_owner(tmp_path: Path, log: list[Entry]) -> None:
     """Also where the directory is open to others, as the root of a disk often is."""
     machine = ChatStateMachine.open(tmp_path / "chat.db")
     machine.apply(log)
@@ -168,7 +168,7 @@ def test_a_newer_database_is_refused(tmp_path: Path) -> None:
     connection.execute(f"PRAGMA user_version = {LATEST_VERSION + 1}")
     connection.close()
     before = path.read_bytes()
-    with pytest.raises(StateUnusable, match="database version 5, this release knows versions up to 4: run"):
+    with pytest.raises(StateUnusable, match="database version 5, but this release supports versions up to 4: run"):
         ChatStateMachine.open(path)
     assert path.read_bytes() == before
 

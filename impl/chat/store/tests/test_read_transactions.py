@@ -32,7 +32,7 @@ def test_an_abandoned_snapshot_releases_the_wal_at_once(machine):
     blocks = snapshot.blocks()
     next(blocks), next(blocks)
     assert pinned_pages(machine) > 0
-    snapshot.end("too much was written meanwhile")
+    snapshot.end("the -wal file grew too large")
     assert pinned_pages(machine) == 0
     with pytest.raises(SnapshotAbandoned, match=f"entry {LENGTH}"):
         next(blocks)

@@ -13,9 +13,10 @@ import pytest
 from impl.chat import state_machine
 from impl.chat.commands import CreateChat, CreateUser, Send
 from impl.chat.state_machine import ChatStateMachine, OutOfOrder, writes_of
-from impl.chat.store import checkpoints
+from impl.chat.store import database
 from impl.chat.store.database import Origin, StateUnusable
 from impl.chat.store.snapshots import SnapshotUnusable, place_database, prepare_state
+from impl.chat.tests.crash_points import crash_points
 from impl.chat.tests.logs import (
     LENGTH,
     MIDDLE,
@@ -28,7 +29,6 @@ from impl.chat.tests.logs import (
     stamp,
     the_log,
 )
-from impl.chat.tests.power import crash_points
 from impl.node.state_machine import SnapshotAbandoned
 from impl.raft.messages import Base, Configuration, Entry, Member
 from impl.storage.disk import RealDisk, RealFile
@@ -103,7 +103,7 @@ def test_the_file_of_a_snapshot_is_that_of_release_0_1_0(tmp_path: Path):
 
 def test_checkpoints_wait_for_the_snapshot(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """While it is read nothing touches the database file; afterwards the next commit is copied there."""
-    monkeypatch.setattr(checkpoints, "CHECKPOINT_BYTES", 1)
+    monkeypatch.setattr(database, "CHECKPOINT_BYTES", 1)
     path = tmp_path / "chat.db"
     machine = applied(path, the_log()[:40])
     snapshot = machine.open_snapshot()
@@ -155,7 +155,7 @@ def test_a_snapshot_ends_before_it_fills_the_disk(tmp_path: Path, monkeypatch: p
         disk.free = machine.statistics().wal_bytes - 1
         machine.apply(the_log()[41:42])
         assert not snapshot.is_open
-        with pytest.raises(SnapshotAbandoned, match="too much was written"):
+        with pytest.raises(SnapshotAbandoned, match="the -wal file grew too large"):
             list(snapshot.blocks())
     machine.close()
 
@@ -165,7 +165,7 @@ def test_closing_the_machine_ends_its_snapshots(tmp_path: Path):
     blocks = machine.open_snapshot().blocks()
     next(blocks)
     machine.close()
-    with pytest.raises(SnapshotAbandoned, match=f"entry {LENGTH} cannot be read any further: the state machine was"):
+    with pytest.raises(SnapshotAbandoned, match=f"entry {LENGTH} was abandoned: the state machine was"):
         list(blocks)
     assert not (tmp_path / "chat.db-wal").exists()
 
@@ -201,7 +201,7 @@ def test_an_import_has_everything(tmp_path: Path, in_memory):
 
 
 @pytest.mark.parametrize("log_of", [the_log, night_log])
-def test_a_retry_after_the_import_gets_its_first_answer(tmp_path: Path, log_of):
+def test_a_retry_after_the_import_gets_its_stored_response(tmp_path: Path, log_of):
     """Every write of the log, sent again to the machine that applied it and to one that got its snapshot."""
     log = log_of()
     machine, other = applied(tmp_path / "chat.db", log), ChatStateMachine.open(tmp_path / "other.db")
@@ -252,7 +252,7 @@ def test_a_state_that_is_not_the_exported_one_is_refused(tmp_path: Path, number,
     changed = blocks[number].replace(old, old.swapcase(), 1)
     assert changed != blocks[number]
     blocks[number] = changed
-    with pytest.raises(SnapshotUnusable, match="does not hold the state that was exported"):
+    with pytest.raises(SnapshotUnusable, match="does not match the exported state"):
         prepare_state(tmp_path / "chat.db", blocks, Origin())
     assert not (tmp_path / "chat.db.new").exists()
     assert machine.digest() == digest_after(the_log(), 3)
@@ -323,7 +323,7 @@ def test_after_a_crash_there_is_the_old_state_or_the_new(tmp_path: Path):
     assert set(outcomes) == {MIDDLE, LENGTH}
 
 
-def test_the_companions_of_the_old_database_are_gone_for_good_before_the_new_one_takes_its_name(tmp_path: Path):
+def test_the_auxiliary_files_of_the_old_database_are_gone_for_good_before_the_new_one_takes_its_name(tmp_path: Path):
     """Else SQLite would replay them into the new one."""
     path = tmp_path / "chat.db"
     prepared = prepare_state(path, None, Origin())

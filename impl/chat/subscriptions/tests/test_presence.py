@@ -1,4 +1,4 @@
-"""Who is there and who is typing, as whole nodes tell it to each other and to their listeners."""
+"""Who is there and who is typing, as complete nodes tell it to each other and to their subscribers."""
 
 import msgspec
 import pytest
@@ -7,7 +7,7 @@ import trio
 from harness.simulation.memory_cluster import ask
 from impl.chat.commands import CreateUser, Join, Leave, Send
 from impl.chat.subscriptions import presence
-from impl.chat.subscriptions.presence import Present
+from impl.chat.subscriptions.presence import PresenceReport
 from impl.chat.subscriptions.subscriber import ChatPresence
 from impl.http.wire import ID_MAX
 from impl.node.tests.chatting import chatting
@@ -20,23 +20,23 @@ class Listening:
         self.subscriptions = cluster.nodes[node_id].subscriptions
         self.told = []
         self.scope = trio.CancelScope()
-        self._listener = self.subscriptions.subscribe(user, position=ID_MAX, wants_presence=wants_presence)
+        self._subscriber = self.subscriptions.subscribe(user, position=ID_MAX, wants_presence=wants_presence)
 
     async def run(self):
-        listener = self._listener
+        subscriber = self._subscriber
         with self.scope:
             while True:
-                while listener.is_readable:
-                    await listener.read()
-                self.told.extend(listener.presence_updates.values())
-                listener.presence_updates = {}
+                while subscriber.is_readable:
+                    await subscriber.read()
+                self.told.extend(subscriber.presence_updates.values())
+                subscriber.presence_updates = {}
                 woken = trio.Event()
-                listener.wake = woken.set
+                subscriber.wake = woken.set
                 await woken.wait()
-        listener.close()
+        subscriber.close()
 
 
-async def test_members_are_told_by_all_nodes(tmp_path, autojump_clock, monkeypatch):
+async def test_presence_is_gathered_from_all_nodes(tmp_path, autojump_clock, monkeypatch):
     for name, seconds in (("REPORT_EXPIRY_S", 6.0), ("REPEAT_S", 3.0), ("GRACE_S", 2.0), ("TYPING_S", 4.0)):
         monkeypatch.setattr(presence, name, seconds)
     async with chatting(tmp_path) as chat, trio.open_nursery() as nursery:
@@ -99,23 +99,23 @@ async def test_members_are_told_by_all_nodes(tmp_path, autojump_clock, monkeypat
 
 
 @pytest.mark.long
-async def test_nothing_is_said_while_nobody_wants_to_know(tmp_path, autojump_clock):
+async def test_nothing_is_broadcast_without_presence_subscribers(tmp_path, autojump_clock):
     async with chatting(tmp_path) as chat, trio.open_nursery() as nursery:
-        said = []
+        payload = []
         for node in chat.cluster.nodes.values():
-            node.subscriptions.presence.broadcast = said.append
+            node.subscriptions.presence.broadcast = payload.append
         nursery.start_soon(Listening(chat.cluster, 1, chat.user).run)
         await trio.sleep(presence.REPEAT_S + 2)
-        assert not said
+        assert not payload
         curious = Listening(chat.cluster, 2, chat.user, wants_presence=True)
         nursery.start_soon(curious.run)
         await trio.sleep(presence.REPEAT_S + 2)
-        assert len(said) == 2, "once, and again after a while"
+        assert len(payload) == 2, "once, and again after a while"
         curious.scope.cancel()
         await trio.sleep(1)
-        said.clear()
+        payload.clear()
         await trio.sleep(presence.REPEAT_S + 2)
-        assert not said
+        assert not payload
         nursery.cancel_scope.cancel()
 
 
@@ -134,23 +134,23 @@ async def test_a_large_chat_is_left_out(tmp_path, autojump_clock, monkeypatch):
         nursery.cancel_scope.cancel()
 
 
-@pytest.mark.parametrize("said", [b"", b"\xc1", msgspec.msgpack.encode([1, 2]), b"\x91" * 5000])
-async def test_nonsense_of_another_node_is_ignored(said, tmp_path, autojump_clock):
+@pytest.mark.parametrize("payload", [b"", b"\xc1", msgspec.msgpack.encode([1, 2]), b"\x91" * 5000])
+async def test_an_invalid_report_is_ignored(payload, tmp_path, autojump_clock):
     async with chatting(tmp_path, count=1) as chat:
         known = chat.leader.subscriptions.presence
-        known.receive_report(2, said)
-        known.receive_report(2, msgspec.msgpack.encode(Present(False, (1,), ())))
+        known.receive_report(2, payload)
+        known.receive_report(2, msgspec.msgpack.encode(PresenceReport(False, (1,), ())))
         await trio.sleep(3)
 
 
-async def test_only_so_many_are_typing(tmp_path, autojump_clock, monkeypatch):
+async def test_the_number_of_typing_users_is_limited(tmp_path, autojump_clock, monkeypatch):
     monkeypatch.setattr(presence, "MAX_TYPING", 2)
-    said = []
+    payload = []
     async with chatting(tmp_path, count=1) as chat:
         known = chat.leader.subscriptions.presence
-        known.broadcast = lambda text: said.append(msgspec.msgpack.decode(text, type=Present))
+        known.broadcast = lambda text: payload.append(msgspec.msgpack.decode(text, type=PresenceReport))
         for user in (5, 6, 7, 5):
             known.set_typing(1, user)
-        known.receive_report(2, msgspec.msgpack.encode(Present(True, (), ())))
+        known.receive_report(2, msgspec.msgpack.encode(PresenceReport(True, (), ())))
         await trio.sleep(1)
-    assert said[0].typing == ((1, 5), (1, 6))
+    assert payload[0].typing == ((1, 5), (1, 6))

@@ -9,9 +9,9 @@ from impl.chat import commands
 from impl.client.client import CALL_TIMEOUT_S, Client
 from impl.client.tests.addresses import refusing_address
 from impl.client.tests.nodes import serving
-from impl.ui.terminal.controller import Talk
+from impl.ui.terminal.controller import Controller
 from impl.ui.terminal.screen import Screen
-from impl.ui.terminal.tty import press
+from impl.ui.terminal.tty import handle_key
 
 TIME = re.compile(r"\d\d:\d\d")
 
@@ -19,15 +19,15 @@ TIME = re.compile(r"\d\d:\d\d")
 class Person:
     def __init__(self, client, name):
         self.changed = trio.Event()
-        self.talk = Talk(client, name, lambda: self.changed.set())
+        self.controller = Controller(client, name, lambda: self.changed.set())
 
     def types(self, text):
         for one in text:
-            press(self.talk, f" {one}")
-        press(self.talk, "enter")
+            handle_key(self.controller, f" {one}")
+        handle_key(self.controller, "enter")
 
     def screen(self):
-        return "\n".join(Screen(80, 24, colours=False).draw(self.talk.view(), self.talk.place)[0])
+        return "\n".join(Screen(80, 24, colors=False).draw(self.controller.view(), self.controller.scroll)[0])
 
     async def sees(self, text):
         with trio.fail_after(20):
@@ -42,12 +42,12 @@ async def test_two_people_talk():
         async with Client(nodes.urls) as client, trio.open_nursery() as people:
             ann, bob = Person(client.as_user(service.ann), "ann"), Person(client.as_user(service.bob), "bob")
             for person in (ann, bob):
-                people.start_soon(person.talk.run, None)
+                people.start_soon(person.controller.run, None)
             await ann.sees("bob joined")
             await bob.sees("bob joined")
 
             await bob.sees("tea · bob with ann")
-            press(ann.talk, " h")
+            handle_key(ann.controller, " h")
             await bob.sees("ann is typing")
             ann.types("ello, bob")
             await bob.sees("hello, bob")
@@ -61,66 +61,66 @@ async def test_two_people_talk():
 
             cid = (await service.do(commands.CreateUser("t", "cid"))).user_id
             ann.types("/new plans")
-            await ann.sees("ann began this chat")
+            await ann.sees("ann created this chat")
             ann.types("/invite cid")
-            await ann.sees("cid may come by /join")
+            await ann.sees("cid can now use /join")
             third = Person(client.as_user(cid), "cid")
-            people.start_soon(third.talk.run, None)
+            people.start_soon(third.controller.run, None)
             await third.sees("You are in no chat yet")
-            third.types(f"/join http://127.0.0.1:8101/#{max(chat.id for chat in ann.talk.chats)}")
+            third.types(f"/join http://127.0.0.1:8101/#{max(chat.id for chat in ann.controller.chats)}")
             await ann.sees("cid joined")
 
-            await ann.talk._client.open_direct(service.bob)
+            await ann.controller._client.open_direct(service.bob)
             await ann.sees("bob")
-            press(ann.talk, "tab")
+            handle_key(ann.controller, "tab")
             third.types("is anybody here?")
             await ann.sees("plans (1)")
             third.types("/nothing")
             await third.sees("Unknown command /nothing")
             for person in (ann, bob, third):
-                press(person.talk, "ctrl-d")
+                handle_key(person.controller, "ctrl-d")
 
 
 async def test_a_message_that_is_typed_before_the_chats_are_read_waits_for_them():
     async with serving(1) as nodes, Client(nodes.urls) as client, trio.open_nursery() as people:
         service = nodes.service
         ann = Person(client.as_user(service.ann), "ann")
-        people.start_soon(ann.talk.run, service.chat)
+        people.start_soon(ann.controller.run, service.chat)
         ann.types("here I am")
-        assert not len(ann.talk.chats)
+        assert not len(ann.controller.chats)
         while "here I am" not in [message.text for message in await service.log()]:
             await ann.changed.wait()
             ann.changed = trio.Event()
-        press(ann.talk, "ctrl-d")
+        handle_key(ann.controller, "ctrl-d")
 
 
 @pytest.mark.parametrize("end", ["/quit", "ctrl-d"])
-async def test_the_last_words_are_sent_before_the_end(end):
+async def test_pending_messages_are_sent_before_exit(end):
     async with serving(1) as nodes, Client(nodes.urls) as client:
         service = nodes.service
         ann = Person(client.as_user(service.ann), "ann")
         async with trio.open_nursery() as people:
-            people.start_soon(ann.talk.run, service.chat)
-            await ann.sees("ann began this chat")
+            people.start_soon(ann.controller.run, service.chat)
+            await ann.sees("ann created this chat")
             ann.types("see you")
             ann.types("tomorrow")
             if end == "/quit":
                 ann.types(end)
             else:
-                press(ann.talk, end)
+                handle_key(ann.controller, end)
             ann.types("too late")
         assert [message.text for message in await service.log()][-2:] == ["see you", "tomorrow"]
-        assert ann.talk.unsent() == []
+        assert ann.controller.unsent() == []
 
 
-async def test_words_that_nobody_takes_do_not_keep_the_user_and_are_named(autojump_clock):
+async def test_unacknowledged_messages_are_reported_and_do_not_block_exit(autojump_clock):
     with refusing_address() as address:
         async with Client([f"http://{address}"]) as client:
             ann = Person(client.as_user(1), "ann")
             ann.types("is anybody there?")
-            press(ann.talk, "ctrl-d")
-            await ann.talk.run(None)
-            assert ann.talk.unsent() == ["is anybody there?"]
+            handle_key(ann.controller, "ctrl-d")
+            await ann.controller.run(None)
+            assert ann.controller.unsent() == ["is anybody there?"]
 
 
 async def test_page_down_leaves_the_top_at_once_however_often_page_up_was_pressed():
@@ -128,31 +128,31 @@ async def test_page_down_leaves_the_top_at_once_however_often_page_up_was_presse
         async with Client([f"http://{address}"]) as client:
             ann = Person(client.as_user(1), "ann")
             for number in range(10, 40):
-                ann.talk.say(f"line {number}")
+                ann.controller.notify(f"line {number}")
             for _ in range(9):
-                press(ann.talk, "page-up")
+                handle_key(ann.controller, "page-up")
                 ann.screen()
             assert "line 10" in ann.screen()
-            press(ann.talk, "page-down")
+            handle_key(ann.controller, "page-down")
             assert "line 10" not in ann.screen()
             assert "line 39" in ann.screen()
 
 
-async def test_the_first_line_says_that_no_node_answers_before_a_call_has_failed(autojump_clock):
+async def test_the_title_bar_reports_an_outage_before_a_call_fails(autojump_clock):
     with refusing_address() as address:
         async with Client([f"http://{address}"]) as client, trio.open_nursery() as people:
             ann = Person(client.as_user(1), "ann")
-            people.start_soon(ann.talk.run, None)
+            people.start_soon(ann.controller.run, None)
             await trio.sleep(CALL_TIMEOUT_S / 2)
-            assert "no node answers" in ann.screen()
+            assert "no node responds" in ann.screen()
             people.cancel_scope.cancel()
 
 
-async def test_the_first_line_says_that_new_messages_are_missing_until_they_arrive_again():
+async def test_the_title_bar_reports_a_lost_subscription_until_it_resumes():
     async with serving(1) as nodes, Client(nodes.urls, timeout_s=0.3) as client, trio.open_nursery() as people:
         service = nodes.service
         ann = Person(client.as_user(service.ann), "ann")
-        people.start_soon(ann.talk.run, None)
+        people.start_soon(ann.controller.run, None)
         await ann.sees("bob joined")
         service.subscriptions.close("stopping")
         await ann.sees(", reconnecting")
@@ -161,14 +161,14 @@ async def test_the_first_line_says_that_new_messages_are_missing_until_they_arri
         service.subscriptions.close_reason = ""
         await ann.sees("are you there?")
         assert "reconnecting" not in ann.screen()
-        press(ann.talk, "ctrl-d")
+        handle_key(ann.controller, "ctrl-d")
 
 
-async def test_the_first_line_says_at_once_that_the_node_has_gone_away():
+async def test_the_title_bar_reports_a_disconnect_at_once():
     a_day = 86400.0  # no call ends before
     async with serving(1) as nodes, Client(nodes.urls, timeout_s=a_day) as client, trio.open_nursery() as people:
         ann = Person(client.as_user(nodes.service.ann), "ann")
-        people.start_soon(ann.talk.run, None)
+        people.start_soon(ann.controller.run, None)
         await ann.sees("bob joined")
         nodes.stop(0)
         await ann.sees(", reconnecting since ")
@@ -180,14 +180,14 @@ async def test_the_first_line_says_at_once_that_the_node_has_gone_away():
 
 
 @pytest.mark.long
-async def test_nobody_is_thrown_out_while_no_node_answers():
+async def test_the_client_keeps_running_during_an_outage():
     async with serving(2) as nodes:
         service = nodes.service
         ann = await service.do(commands.CreateChat(service.ann, "t", "older"))
         async with Client(nodes.urls, timeout_s=0.3) as client, trio.open_nursery() as people:
             ann, bob = Person(client.as_user(service.ann), "ann"), Person(client.as_user(service.bob), "bob")
             for person in (ann, bob):
-                people.start_soon(person.talk.run, None)
+                people.start_soon(person.controller.run, None)
             await ann.sees("bob joined")
             await bob.sees("bob joined")
             ann.types("one")
@@ -195,13 +195,13 @@ async def test_nobody_is_thrown_out_while_no_node_answers():
 
             nodes.stop(0)
             nodes.stop(1)
-            await ann.sees("no node answers")
+            await ann.sees("no node responds")
             ann.types("/edit two")
             ann.types("three")
             for key in ("tab", "page-up", "tab"):
-                press(ann.talk, key)
+                handle_key(ann.controller, key)
             bob.types("/people")
-            await bob.sees("/people was not done")
+            await bob.sees("/people failed")
             assert "one" in ann.screen()
 
             await nodes.restart(1)
@@ -211,7 +211,7 @@ async def test_nobody_is_thrown_out_while_no_node_answers():
             await ann.sees("four")
             assert ann.screen().count("three") == bob.screen().count("three") == 1
             for person in (ann, bob):
-                press(person.talk, "ctrl-c")
+                handle_key(person.controller, "ctrl-c")
 
 
 async def test_a_chat_that_was_deleted_is_gone_from_the_list():
@@ -219,35 +219,35 @@ async def test_a_chat_that_was_deleted_is_gone_from_the_list():
         service = nodes.service
         async with Client(nodes.urls) as client, trio.open_nursery() as people:
             ann, bob = Person(client.as_user(service.ann), "ann"), Person(client.as_user(service.bob), "bob")
-            people.start_soon(ann.talk.run, None)
+            people.start_soon(ann.controller.run, None)
             await ann.sees("bob joined")
             ann.types("/people")
-            await ann.sees("Here are ann (owner), bob")
+            await ann.sees("Members: ann (owner), bob")
             ann.types("/new plans")
             await ann.sees("plans · ann")
-            people.start_soon(bob.talk.run, ann.talk.chats.open.id)
+            people.start_soon(bob.controller.run, ann.controller.chats.open.id)
             await bob.sees("plans · bob")
-            await ann.talk._client.delete_chat(ann.talk.chats.open.id)
+            await ann.controller._client.delete_chat(ann.controller.chats.open.id)
             await bob.sees("plans was deleted.")
-            assert len(bob.talk.chats) == 1
-            await bob.sees("ann began this chat")
+            assert len(bob.controller.chats) == 1
+            await bob.sees("ann created this chat")
             bob.types("/leave")
-            await bob.sees("You are not in")
+            await bob.sees("You are no longer a member of")
             for person in (ann, bob):
-                press(person.talk, "ctrl-d")
+                handle_key(person.controller, "ctrl-d")
 
 
-async def test_old_messages_are_found_with_what_was_said_around_them():
+async def test_search_results_are_shown_with_context():
     async with serving() as nodes, Client(nodes.urls) as client, trio.open_nursery() as people:
         service = nodes.service
         await service.say("which tea?", "green tea", "or black?")
         await service.say(*(f"line {number}" for number in range(300)))
         await service.do(commands.SendAbout(service.ann, service.chat, "e", "edit", 4, "green tea with mint"))
         ann = Person(client.as_user(service.ann), "ann")
-        people.start_soon(ann.talk.run, None)
+        people.start_soon(ann.controller.run, None)
         await ann.sees("line 299")
         ann.types("/find")
-        await ann.sees("/find takes the words")
+        await ann.sees("Usage: /find")
         ann.types("/find Green TEA")
         await ann.sees("ann: or black?")
         lines = [TIME.sub("", line).strip(" *") for line in ann.screen().splitlines()[-8:-3]]
@@ -261,4 +261,4 @@ async def test_old_messages_are_found_with_what_was_said_around_them():
         while ">  ann: which tea?" not in TIME.sub("", ann.screen()):
             await ann.changed.wait()
             ann.changed = trio.Event()
-        press(ann.talk, "ctrl-d")
+        handle_key(ann.controller, "ctrl-d")

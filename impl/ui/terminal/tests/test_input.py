@@ -4,13 +4,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.ui.terminal.keys import Keys
-from impl.ui.terminal.line_editor import Line
+from impl.ui.terminal.line_editor import KeyDecoder, LineEditor
 
 
 def typed(data, line=None):
-    line, sent = line or Line(), []
-    for key in Keys().feed(data):
+    line, sent = line or LineEditor(), []
+    for key in KeyDecoder().feed(data):
         text = line.key(key)
         if text is not None:
             sent.append(text)
@@ -38,7 +37,7 @@ def test_keys_edit_the_line(data, text):
     assert typed(data.encode())[1].text == text
 
 
-def test_lines_are_sent_and_called_back():
+def test_entered_lines_can_be_recalled():
     sent, line = typed(b"one\r two \r\r\x1b[A\x1b[A")
     assert (sent, line.text) == (["one", "two", ""], "one")
     assert typed(b"\x1b[B!", line)[1].text == "two!"
@@ -47,9 +46,9 @@ def test_lines_are_sent_and_called_back():
 @given(st.lists(st.sampled_from(["ab", "ü", "👋", "\x1b[D", "\x1b[200~x\ry\x1b[201~", "\x7f", "\x1b[5~"])), st.data())
 def test_keys_may_come_in_pieces(parts, data):
     whole = "".join(parts).encode()
-    keys, found, begin = Keys(), [], 0
+    keys, found, begin = KeyDecoder(), [], 0
     while begin < len(whole):
         end = data.draw(st.integers(begin + 1, len(whole)))
         found += keys.feed(whole[begin:end])
         begin = end
-    assert found == Keys().feed(whole)
+    assert found == KeyDecoder().feed(whole)

@@ -30,20 +30,20 @@ async def typed(service, *passwords, username="ann"):
     return shown
 
 
-async def test_a_new_name_gets_an_account_once_the_password_will_do():
+async def test_a_new_name_is_registered_once_the_password_is_valid():
     service = InMemoryService()
     shown = await typed(service, GOOD, OTHER, "short", "short", GOOD, GOOD)
-    assert shown[0] == "ann is new here, and gets an account."
+    assert shown[0] == "ann has no account yet; creating one."
     assert [line for line in shown if not line.endswith(": ")][1:] == [
         "The passwords do not match.",
         "password: at least 10 characters are needed, this has 5",
     ]
     assert await typed(service, GOOD) == ["Password of ann: "]
-    with pytest.raises(ChatStartError, match="the name or the password is wrong"):
+    with pytest.raises(ChatStartError, match="wrong username or password"):
         await typed(service, OTHER, GOOD)
 
 
-async def test_where_strangers_learn_no_names_a_new_password_is_typed_again():
+async def test_registration_repeats_the_password_if_lookups_require_login():
     service = InMemoryService()
     await typed(service, GOOD, GOOD)
     (ann,) = (await service.execute(commands.FindUser("ann"), timeout_s=1)).items
@@ -51,4 +51,4 @@ async def test_where_strangers_learn_no_names_a_new_password_is_typed_again():
     assert service.status().needs_sessions
     assert await typed(service, GOOD) == ["Password of ann: "]
     first, second = await typed(service, GOOD, GOOD, username="bob")
-    assert (first, second[:18]) == ("Password of bob: ", "Wrong, or new here")
+    assert (first, second[:30]) == ("Password of bob: ", "Wrong password or unknown user")

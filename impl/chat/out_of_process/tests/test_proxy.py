@@ -14,7 +14,7 @@ from contextlib import closing
 
 import pytest
 
-from impl.chat.out_of_process.protocol import Applied, Ended, Standing
+from impl.chat.out_of_process.protocol import Applied, Disconnected, Status
 from impl.chat.out_of_process.proxy import Process, StateMachineProxy
 from impl.chat.out_of_process.server import StateMachineServer, address_of, listen
 from impl.chat.out_of_process.tests.in_thread import InThread, opened
@@ -41,20 +41,20 @@ class Dies(StateMachineServer):
     answers_left = -1
     is_done_first = False
 
-    def _answer(self, request):
+    def _respond(self, request):
         self.answers_left -= 1
         if self.answers_left:
-            return super()._answer(request)
+            return super()._respond(request)
         if self.is_done_first:
-            super()._answer(request)
-        raise Ended
+            super()._respond(request)
+        raise Disconnected
 
 
 class DiesInThread(InThread):
     def __init__(self, database, answers_left, is_done_first):
         super().__init__(database)
-        self.serving = Dies(database)
-        self.serving.answers_left, self.serving.is_done_first = answers_left, is_done_first
+        self.server = Dies(database)
+        self.server.answers_left, self.server.is_done_first = answers_left, is_done_first
 
 
 def fed(machine, log, replies):
@@ -81,7 +81,7 @@ def test_a_process_that_dies_at_any_moment_loses_and_repeats_nothing(is_done_fir
         assert replies == wanted
         assert machine.digest() == digest_after(log, LENGTH)
         machine.close()
-        if process.serving.answers_left > 0:
+        if process.server.answers_left > 0:
             break
         deaths += 1
     assert deaths > LENGTH / BATCH
@@ -97,7 +97,7 @@ def test_a_node_that_dies_at_any_moment_continues_from_where_the_process_is(tmp_
         machine.apply(log[:BATCH])
         for begin in range(BATCH, batches * BATCH, BATCH):
             machine.apply(log[begin : begin + BATCH], commit=False)
-        machine._lose()
+        machine._disconnect()
         after = opened(process, path)
         assert after.applied_index == BATCH
         replies = []
@@ -107,7 +107,7 @@ def test_a_node_that_dies_at_any_moment_continues_from_where_the_process_is(tmp_
         after.close()
 
 
-def test_a_node_that_ends_in_order_commits(tmp_path):
+def test_a_graceful_shutdown_commits(tmp_path):
     machine = opened(InThread(tmp_path / "chat.db"), tmp_path / "chat.db")
     machine.apply(the_log()[:BATCH], commit=False)
     machine.close()
@@ -116,7 +116,7 @@ def test_a_node_that_ends_in_order_commits(tmp_path):
     after.close()
 
 
-def test_a_file_that_was_replaced_while_the_process_was_away_ends_the_node(tmp_path):
+def test_a_file_that_was_replaced_while_the_process_was_away_stops_the_node(tmp_path):
     path = tmp_path / "chat.db"
     process = InThread(path)
     machine = opened(process, path)
@@ -145,7 +145,7 @@ class Slow:
     def receive(self):
         entries = self.unanswered.pop(0)
         statistics = StateMachineStatistics(entries[-1].index, 1, 0, 0, 0, 0)
-        return Applied(Standing(statistics, 0, needs_sessions=False, claim=""), [[] for _ in entries], [])
+        return Applied(Status(statistics, 0, needs_sessions=False, claim=""), [[] for _ in entries], [])
 
 
 @pytest.mark.parametrize(("credit_bytes", "most"), [(0, 1), (20_000, 1), (40_000, 2), (200_000, 13)])
@@ -188,7 +188,7 @@ def test_real_processes_are_killed_in_the_middle_of_a_stream(tmp_path):
     machine.close()
 
 
-def test_a_process_that_somebody_has_started_serves_this_account_alone(tmp_path):
+def test_a_process_started_separately_accepts_only_its_owner(tmp_path):
     path = tmp_path / "chat.db"
     umask = os.umask(0)
     try:
@@ -212,7 +212,7 @@ def test_a_snapshot_that_the_node_cannot_connect_to_is_closed(tmp_path, monkeypa
     with closing(opened(process, path)) as machine:
         machine.apply(the_log()[:BATCH])
         with monkeypatch.context() as failing:
-            failing.setattr(process, "dial", no_descriptors)
+            failing.setattr(process, "connect", no_descriptors)
             with pytest.raises(SnapshotAbandoned):
                 machine.open_snapshot().write_to(len)
         machine.apply(the_log()[BATCH:])

@@ -17,7 +17,7 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.chat.tests.custom import KV, entry, program
 from impl.client.client import Client
 from impl.plugin import process, rows
-from impl.plugin.process import ProcessSilent
+from impl.plugin.process import ProcessTimedOut
 from impl.raft.messages import Entry
 
 GUIDE = KV.parents[1] / "your_own_state_machine.md"
@@ -45,7 +45,7 @@ async def test_the_user_is_a_text_of_digits_or_null(tmp_path):
 
 
 @pytest.mark.parametrize(("kept_back", "limit"), [("ready", "START_S"), ("reply", "SILENCE_S")])
-def test_a_program_that_keeps_its_lines_back_is_killed(kept_back, limit, tmp_path, monkeypatch):
+def test_a_program_that_buffers_its_output_is_killed(kept_back, limit, tmp_path, monkeypatch):
     assert f"{getattr(process, limit):g} s" in GUIDE.read_text()
     monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)
     monkeypatch.setattr(process, limit, 1.0)
@@ -53,7 +53,7 @@ def test_a_program_that_keeps_its_lines_back_is_killed(kept_back, limit, tmp_pat
     text = "\n".join(line.replace(", flush=True", "") if kept_back in line else line for line in lines)
     plugin = program(tmp_path, text)
     try:
-        with pytest.raises(ProcessSilent, match="has said nothing for 1 s"):
+        with pytest.raises(ProcessTimedOut, match="wrote nothing for 1 s"):
             plugin.ask(b'{"query": 1, "user": null}', None)
         assert plugin._process is None
     finally:
