@@ -14,7 +14,7 @@ from typing import Any
 
 from harness.chat.oracle import chat_model
 from harness.chat.oracle.commands import BY_NAME
-from harness.report.data import TEXT_COLUMNS, RecordedRun, short_text
+from harness.report.recorded_run import TEXT_COLUMNS, RecordedRun, short_text
 from linearizability.history import CheckError, History, Operation, Outcome, by_call, validated
 from linearizability.report.formatting import plural, shortened, visible
 from linearizability.report.log_length_plot import LogPlot, select_plots

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from harness.report.data import ReportError, read_run
 from harness.report.page import contradiction_as_text, render
+from harness.report.recorded_run import ReportError, read_run
 from linearizability.report.html_document import write_atomically
 
 __all__ = ["ReportError", "contradiction_text", "write_report"]

@@ -11,7 +11,7 @@ import shlex
 from collections.abc import Iterable, Iterator
 from pathlib import Path, PurePosixPath
 
-from harness.report.data import RecordedRun
+from harness.report.recorded_run import RecordedRun
 from linearizability.history import Operation
 from linearizability.report.formatting import escaped
 from linearizability.report.html_document import section

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from harness.cluster import log_timestamps
 from harness.cluster.log_timestamps import Growth
-from harness.report.data import RecordedRun, ReportError, as_text
+from harness.report.recorded_run import RecordedRun, ReportError, as_text
 from linearizability.history import Operation
 from linearizability.report.formatting import NS_PER_S, count, escaped, plural, shortened
 from linearizability.report.html_document import note, section

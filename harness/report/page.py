@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from typing import Any
 
 from harness.report import violation
-from harness.report.data import RecordedRun, as_text
 from harness.report.next_steps import next_steps
 from harness.report.node_logs import node_logs
+from harness.report.recorded_run import RecordedRun, as_text
 from linearizability.history import Operation
 from linearizability.report import outcome_symbols, sections
 from linearizability.report.contradiction import Row, contradiction_lines

@@ -15,7 +15,7 @@ from linearizability.history import Operation
 from linearizability.log.claims import NO_POSITION, Append, Claims
 
 
-class ContentFault(NamedTuple):
+class ContentConflict(NamedTuple):
     """A conflict that ``op`` shows about ``message`` at ``position``.
 
     ``kind`` is "diverged" (``other`` is at the same position), "duplicate" (the message is also at ``elsewhere``) or
@@ -40,16 +40,16 @@ class Binding:
         self.append_at: list[Append | None] = [None] * (size + 1)  # the appends whose replies report a position
         self.appended = appended if isinstance(appended, dict | set) else set(appended)
 
-    def add(self, op: Operation, position: int, message: Hashable) -> ContentFault | None:
+    def add(self, op: Operation, position: int, message: Hashable) -> ContentConflict | None:
         """Bind a message that ``op`` shows to its position. Return the conflict, if there is one."""
         there = self.at[position]
         if there is not None:
-            return None if there == message else ContentFault("diverged", op, position, message, other=there)
+            return None if there == message else ContentConflict("diverged", op, position, message, other=there)
         elsewhere = self.position_of.get(message)
         if elsewhere is not None:
-            return ContentFault("duplicate", op, position, message, elsewhere=elsewhere)
+            return ContentConflict("duplicate", op, position, message, elsewhere=elsewhere)
         if message not in self.appended:
-            return ContentFault("phantom", op, position, message)
+            return ContentConflict("phantom", op, position, message)
         self.at[position] = message
         self.position_of[message] = position
         return None
@@ -75,7 +75,7 @@ def appends_by_message(appends: Sequence[Append]) -> dict[Hashable, Append] | No
     return found if len(found) == len(appends) else None
 
 
-def bind(claims: Claims, binding: Binding) -> ContentFault | None:
+def bind(claims: Claims, binding: Binding) -> ContentConflict | None:
     """Add all messages that the claims show to an empty binding. Return the first conflict, if any."""
     at, position_of, append_at = binding.at, binding.position_of, binding.append_at
     if isinstance(binding, SparseBinding):

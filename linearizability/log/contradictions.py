@@ -27,7 +27,7 @@ from typing import TypeAlias
 from linearizability.fast_check import Contradiction
 from linearizability.history import Operation, by_call
 from linearizability.log.claims import Append, Claims, Flaw, Predicate
-from linearizability.log.content import ContentFault, first_to_show, shown_messages
+from linearizability.log.content import ContentConflict, first_to_show, shown_messages
 from linearizability.log.diagnosis import (
     BoundSource,
     ClaimsOf,
@@ -77,13 +77,13 @@ _Explanation: TypeAlias = tuple[tuple[Operation, ...], str, str, bool]
 def _explain(operations: Sequence[Operation], prefix: Prefix, claims_of: ClaimsOf) -> _Explanation:
     violation, claims = prefix.violation, prefix.claims
     if isinstance(violation, Absent):
-        violation = ContentFault("phantom", violation.op, 0, violation.message)
+        violation = ContentConflict("phantom", violation.op, 0, violation.message)
     if isinstance(violation, Flaw):
         reason = f"{_name(violation.op)} got an impossible reply: {violation.words}"
         return (violation.op,), "impossible-reply", reason, True
     if isinstance(violation, Misplaced):
         return _explain_misplaced(operations, claims, violation)
-    if isinstance(violation, ContentFault):
+    if isinstance(violation, ContentConflict):
         return _explain_content(operations, claims, violation)
     if isinstance(violation, BoundsConflict):
         return explain_bounds_conflict(violation)
@@ -91,7 +91,7 @@ def _explain(operations: Sequence[Operation], prefix: Prefix, claims_of: ClaimsO
     return later or _explain_count(prefix, claims_of)
 
 
-def _explain_content(operations: Sequence[Operation], claims: Claims, fault: ContentFault) -> _Explanation:
+def _explain_content(operations: Sequence[Operation], claims: Claims, fault: ContentConflict) -> _Explanation:
     op, position = fault.op, fault.position
     where = f" at position {position}" if position else ""
     message = describe_message(operations, fault.message)

@@ -13,7 +13,7 @@ from typing import NamedTuple, TypeAlias
 
 from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.log.claims import NO_BOUND, NO_POSITION, Append, Claims, Flaw, Observation, Predicate
-from linearizability.log.content import ContentFault, by_return, first_to_show
+from linearizability.log.content import ContentConflict, by_return, first_to_show
 from linearizability.log.operations import is_read_only
 from linearizability.log.solver import Absent, BoundsConflict, Misplaced, Solution, TooLong, Violation, solve
 
@@ -153,7 +153,7 @@ def position_source(claims: Claims, source: BoundSource, other: BoundSource) -> 
 
 def _guess_offending(claims: Claims, violation: Violation) -> Operation:
     """Guess the operation whose return is the first that no order explains."""
-    if isinstance(violation, Flaw | ContentFault | TooLong | Absent | Predicate):
+    if isinstance(violation, Flaw | ContentConflict | TooLong | Absent | Predicate):
         return violation.op
     if isinstance(violation, Misplaced):
         return violation.append.op

@@ -32,7 +32,14 @@ from typing import NamedTuple, TypeAlias
 from linearizability.history import Operation, Outcome
 from linearizability.log.bounds import Bounds
 from linearizability.log.claims import NO_BOUND, NO_POSITION, Append, Claims, Flaw, Observation, Predicate, Range
-from linearizability.log.content import Binding, ContentFault, SparseBinding, appends_by_message, bind, length_claimed
+from linearizability.log.content import (
+    Binding,
+    ContentConflict,
+    SparseBinding,
+    appends_by_message,
+    bind,
+    length_claimed,
+)
 
 
 class Solution(NamedTuple):
@@ -92,7 +99,7 @@ class Unplaced(NamedTuple):
     position_of: Mapping[Hashable, int]
 
 
-Violation: TypeAlias = Flaw | ContentFault | TooLong | Misplaced | Absent | BoundsConflict | Unplaced | Predicate
+Violation: TypeAlias = Flaw | ContentConflict | TooLong | Misplaced | Absent | BoundsConflict | Unplaced | Predicate
 
 
 def solve(claims: Claims) -> Solution | Violation | None:

@@ -1,7 +1,5 @@
 """Reduces a log whose positions have gaps to a dense log.
 
-Theory of operation
--------------------
 Many systems number messages by their index in a log that also holds other entries, so a gap alone proves nothing. But a
 read of a *window* must show every message in it. Omitting a known message before a shown one is a ``Gap``.
 
@@ -24,7 +22,7 @@ from typing import NamedTuple
 
 from linearizability.history import Operation, Outcome
 from linearizability.log.claims import NO_BOUND, NO_POSITION, Append, Claims, Flaw, Observation
-from linearizability.log.content import ContentFault, SparseBinding, appends_by_message
+from linearizability.log.content import ContentConflict, SparseBinding, appends_by_message
 
 PLACEHOLDER = -NO_BOUND
 """The operation index of placeholder appends."""
@@ -48,7 +46,7 @@ class Gap(NamedTuple):
     message: Hashable
 
 
-def by_rank(appends: Sequence[Append], windows: Sequence[Window]) -> Claims | ContentFault | Gap | Flaw | None:
+def by_rank(appends: Sequence[Append], windows: Sequence[Window]) -> Claims | ContentConflict | Gap | Flaw | None:
     """Return the claims in terms of ranks, or a violation found on the way. Both arguments must be in call order.
 
     Return None if messages are not unique or an acknowledged append has no known position.

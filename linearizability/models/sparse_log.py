@@ -18,7 +18,7 @@ from typing import Any, TypeAlias
 from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome, by_call
 from linearizability.log.claims import NO_BOUND, NO_POSITION, Append, Claims, Flaw, key_of
-from linearizability.log.content import ContentFault, by_return
+from linearizability.log.content import ContentConflict, by_return
 from linearizability.log.contradictions import ANOMALIES, explain_bounds_conflict
 from linearizability.log.operations import is_window
 from linearizability.log.solver import BoundsConflict, Solution, order_of, solve
@@ -172,7 +172,7 @@ def _contradiction(found: Any, appends: Sequence[Append], windows: Sequence[Wind
     if isinstance(found, Flaw):
         text = f"operation {found.op.index} got an impossible reply: {found.words}"
         return Contradiction((found.op,), text, "impossible-reply")
-    if isinstance(found, ContentFault):
+    if isinstance(found, ContentConflict):
         text = f"operation {found.op.index} has {literal(found.message)} at position {found.position}"
         other = None
         if found.kind == "diverged":

@@ -16,7 +16,7 @@ from typing import Any
 
 from linearizability.history import History
 
-HIDDEN = frozenset({"Cc", "Cf", "Cs", "Co", "Cn", "Zl", "Zp"})
+HIDDEN_CATEGORIES = frozenset({"Cc", "Cf", "Cs", "Co", "Cn", "Zl", "Zp"})
 """Unicode categories that are shown as escapes: controls, direction marks, surrogates, unassigned, line ends."""
 
 JOINER = "\u200d"
@@ -28,7 +28,9 @@ def visible(text: str) -> str:
     if text.isprintable():  # then there is none: Python counts all hidden categories as not printable
         return text
     return "".join(
-        char if char == JOINER or unicodedata.category(char) not in HIDDEN else char.encode("unicode_escape").decode()
+        char
+        if char == JOINER or unicodedata.category(char) not in HIDDEN_CATEGORIES
+        else char.encode("unicode_escape").decode()
         for char in text
     )
 
@@ -104,12 +106,8 @@ def duration(ns: float) -> str:
     return f"{whole_s // 60} min {whole_s % 60:02d} s"
 
 
-def instant(ns: int) -> str:
-    """Format a time to the millisecond: ``12.203 s``."""
-    return f"{ns / 1e9:.3f} s"
-
-
 def count(number: int) -> str:
+    """Format a number with thousands separators."""
     return f"{number:,}"
 
 
@@ -120,8 +118,8 @@ def plural(number: int, one: str, many: str | None = None) -> str:
 
 NS_PER_S = 1_000_000_000
 
-FEWEST_DECIMALS = 3
-MOST_DECIMALS = 9
+MIN_DECIMALS = 3
+MAX_DECIMALS = 9
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,14 +133,14 @@ class Clock:
         """Format a duration: ``12.4 ms``, ``3 lines``."""
         return duration(ticks * self.tick_ns) if self.tick_ns else plural(ticks, self.unit)
 
-    def instant(self, at: int, decimals: int = FEWEST_DECIMALS) -> str:
+    def instant(self, at: int, decimals: int = MIN_DECIMALS) -> str:
         """Format a time: ``12.203 s``, ``line 17``."""
         return f"{at * self.tick_ns / NS_PER_S:.{decimals}f} s" if self.tick_ns else f"{self.unit} {at}"
 
     def decimals_for(self, span: int) -> int:
         """Return the decimals of a second that resolve a thousandth of ``span`` ticks, and at least 3."""
         span_s = max(span, 1) * (self.tick_ns or 1) / NS_PER_S
-        return min(MOST_DECIMALS, max(FEWEST_DECIMALS, 2 - floor(log10(span_s))))
+        return min(MAX_DECIMALS, max(MIN_DECIMALS, 2 - floor(log10(span_s))))
 
     @property
     def axis(self) -> str:

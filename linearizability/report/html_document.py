@@ -1,7 +1,7 @@
 """Building blocks for all HTML pages: the document frame, stylesheets, sections, tables and atomic writing.
 
 A saved page is one self-contained file. Its content security policy allows only its own script, by hash, and no network
-access, so text that escaped the escaping could do nothing. The bytes do not depend on the clock, paths or hash order.
+access, so even an escaping bug could do no harm. The bytes do not depend on the clock, paths or hash order.
 """
 
 from __future__ import annotations

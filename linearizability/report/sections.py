@@ -253,7 +253,7 @@ def faults_table(view: HistoryView) -> str:
     if not faults:
         return note("No fault was injected in this run.")
     columns = [Column("family", "nowrap"), Column("kind", "nowrap"), Column("nodes")]
-    columns += [Column("start", "n"), Column("end", "n"), Column("duration", "n"), Column("description", "words")]
+    columns += [Column("from", "n"), Column("until", "n"), Column("duration", "n"), Column("description", "words")]
     rows = [
         [
             Html(symbols.swatch(view.family_colors[fault.family]) + escaped(fault.family)),

@@ -30,7 +30,7 @@ from linearizability.report.headline import UNCLASSIFIED
 from linearizability.values import as_value
 from linearizability.verdict import Result
 
-Found: TypeAlias = Iterator[tuple[str, Operation]]
+Violations: TypeAlias = Iterator[tuple[str, Operation]]
 """Pairs of an anomaly class and the operation that it is counted for."""
 
 SAME_LOSS = "same-loss"
@@ -67,7 +67,7 @@ def count_by_class(
     return {first: 1} | ranked
 
 
-def violations(model: Model[Any], operations: Sequence[Operation]) -> Found:
+def violations(model: Model[Any], operations: Sequence[Operation]) -> Violations:
     """Yield the violations that the rules find in validated operations; none for a model without rules."""
     inner = model
     while isinstance(inner, Keyed | WithReplies):  # both accept no order that their model rejects
@@ -85,7 +85,7 @@ def _acknowledged_at(op: Operation) -> float:
     return op.ret if op.outcome is OK and op.ret is not None else inf
 
 
-def _register(initial: str | None, operations: Sequence[Operation]) -> Found:
+def _register(initial: str | None, operations: Sequence[Operation]) -> Violations:
     """Find reads and compare-and-sets of a value that was never written, or was overwritten before the call."""
     written_until: dict[Hashable, float] = {}  # by value: when its last write returned
     written_from: dict[Hashable, int] = {}  # by value: when its first write was called
@@ -126,7 +126,7 @@ def _register(initial: str | None, operations: Sequence[Operation]) -> Found:
     yield from stale
 
 
-def _set(operations: Sequence[Operation]) -> Found:
+def _set(operations: Sequence[Operation]) -> Violations:
     """Find acknowledged adds missing from the last read, and other reads that miss an earlier acknowledged add."""
     reads = [op for op in operations if op.input[0] == "read" and _is_answered(op)]
     if not reads or any(op.input[0] == "remove" for op in operations):
@@ -147,7 +147,7 @@ def _set(operations: Sequence[Operation]) -> Found:
             yield "stale-read", op
 
 
-def _queue(operations: Sequence[Operation]) -> Found:
+def _queue(operations: Sequence[Operation]) -> Violations:
     """Find values dequeued more often than enqueued, and acknowledged values missing when the queue was empty."""
     enqueued = Counter(as_value(op.input[1]) for op in operations if op.input[0] == "enqueue")
     dequeues = [op for op in operations if op.input[0] == "dequeue"]
@@ -165,7 +165,7 @@ def _queue(operations: Sequence[Operation]) -> Found:
                 yield "lost-write", op
 
 
-RULES: Mapping[type, Callable[[Sequence[Operation]], Found]] = {
+RULES: Mapping[type, Callable[[Sequence[Operation]], Violations]] = {
     **dict.fromkeys((Register, CasRegister), partial(_register, None)),
     KeyValue: partial(_register, ""),
     **dict.fromkeys((Queue, UnorderedQueue), _queue),

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from harness.report import contradiction_text, write_report
-from harness.report.data import WallClock
 from harness.report.next_steps import search_text
+from harness.report.recorded_run import WallClock
 from harness.report.tests.fixtures import ALICE, GENERAL, History
 from harness.run.params import RunParams
 from linearizability.report.tests.fixtures import data_of

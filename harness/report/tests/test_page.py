@@ -13,7 +13,7 @@ import pytest
 import quickjs
 
 from harness.report import ReportError, write_report
-from harness.report.data import read_run
+from harness.report.recorded_run import read_run
 from harness.report.tests.fixtures import ALICE, GENERAL, MS, History, everything
 from linearizability.report.html_document import asset
 from linearizability.report.sections import QUANTILE_LINES, quantile, script

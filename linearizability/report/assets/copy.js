@@ -13,11 +13,8 @@ for (const button of document.querySelectorAll("[data-copies]")) {
       button.textContent = "copied";
     } catch {
       // No clipboard for pages from disk in some browsers: leave the text selected for the keyboard.
-      const range = document.createRange();
-      range.selectNodeContents(source);
-      getSelection().removeAllRanges();
-      getSelection().addRange(range);
-      button.textContent = "selected: press Ctrl C";
+      getSelection().selectAllChildren(source);
+      button.textContent = "selected: press Ctrl+C";
     }
     setTimeout(() => { button.textContent = "copy"; }, 2500);
   });

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.report.data import RecordedRun, ReportError, read_run
+from harness.report.recorded_run import RecordedRun, ReportError, read_run
 from harness.report.tests.fixtures import MS, History
 from linearizability.report.outcome_symbols import DisplayOutcome
 
