@@ -324,7 +324,7 @@ def check_full_disk(script: Sequence[Write], *, stride: int, copies_on_write: bo
                 process.open()
             process.run()
         except DiskFull as full:
-            if str(full.file) not in str(full) or "space" not in str(full):
+            if str(full.file) not in str(full) or "free some space" not in str(full):
                 raise Violation(f"an unclear word about a full disk: {full}") from full
         except StorageFailed as failure:
             raise Violation(f"{story}: the log has failed: {failure}") from failure
