@@ -1,6 +1,6 @@
 """Explains why a partition is invalid, with a few operations and a sentence.
 
-There are two kinds of explanation. The first that needs at most ``DRAWN_MOST`` operations is used:
+There are two kinds of explanation. The first that needs at most ``MAX_CORE_SIZE`` operations is used:
 
 - A *core*: operations that contradict each other whatever else happened. The state was produced by the model's fast
   check or from ``search.minimal_core``.
@@ -30,7 +30,7 @@ from linearizability.search.steps import UnhashableState
 from linearizability.values import shorten
 from linearizability.verdict import PartitionResult, Result, Verdict
 
-DRAWN_MOST = 4
+MAX_CORE_SIZE = 4
 """The most operations in an explanation; more are hard to read."""
 
 MAX_OPERATIONS_FOR_STATES = 5_000
@@ -152,7 +152,7 @@ def _explain(model: Model[Any], violation: Violation, fallback: str, limits: Lim
     before: StateBefore | None = None
     found: Core | None = None
     is_sufficient = known is not None and (
-        len(known.operations) <= DRAWN_MOST or known.anomaly is not None or violation.is_indivisible
+        len(known.operations) <= MAX_CORE_SIZE or known.anomaly is not None or violation.is_indivisible
     )
     with suppress(Exhausted):
         if not violation.is_indivisible and not (
@@ -191,7 +191,7 @@ def _explain(model: Model[Any], violation: Violation, fallback: str, limits: Lim
     if before is None:
         last = violation.offending or _last_return(violation.operations)
         past = tuple(op for op in violation.operations if op.call <= (last.ret or 0))
-        return Finding(fallback, past if len(past) <= DRAWN_MOST else (last,) if last is violation.offending else ())
+        return Finding(fallback, past if len(past) <= MAX_CORE_SIZE else (last,) if last is violation.offending else ())
     return explain_by_state(model, before, violation)
 
 
@@ -210,12 +210,12 @@ def _find_core(model: Model[Any], violation: Violation, before: StateBefore | No
         return irreducible_core(model, operations, offending, limits)
     if before is None:
         found = quick_core(model, operations, offending, False, limits, 2 * CORE_TRIALS * len(operations))
-        return found if found is not None and len(found.operations) <= DRAWN_MOST else None
+        return found if found is not None and len(found.operations) <= MAX_CORE_SIZE else None
     is_read = model.only_reads(offending.input, offending.output)
     min_budget = MIN_READ_CORE_BUDGET if is_read and before.is_short else MIN_CORE_BUDGET
     if len(operations) * CORE_TRIALS <= min_budget:
         found = quick_core(model, operations, offending, True, limits, min_budget, before)
-        return found if found is not None and found.is_minimal and len(found.operations) <= DRAWN_MOST else None
+        return found if found is not None and found.is_minimal and len(found.operations) <= MAX_CORE_SIZE else None
     if before.since is None:
         return None
     # The reply was possible before ``since``, and all returns before it are explained: neither suffices alone.

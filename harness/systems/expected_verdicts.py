@@ -22,7 +22,7 @@ from harness.run.params import RUNS
 from harness.systems import registry
 from impl.runtime.output import crash_guard
 from impl.runtime.shutdown import parent_death_hook
-from linearizability.explanation import DRAWN_MOST
+from linearizability.explanation import MAX_CORE_SIZE
 
 ROUNDS = 5
 DURATION_S = 30.0
@@ -68,7 +68,7 @@ def status_of(record: dict[str, Any], expected: str) -> int:
     """Return the exit code for one run. An empty ``expected`` accepts both *valid* and *invalid*."""
     verdict = record["verdict"]
     if verdict == "invalid":
-        is_brief = record.get("lost") or 0 < len(record["core"]) <= DRAWN_MOST
+        is_brief = record.get("lost") or 0 < len(record["core"]) <= MAX_CORE_SIZE
         return EXIT_AS_EXPECTED if is_brief and expected != "valid" else EXIT_UNEXPECTED
     if verdict == "valid":
         return EXIT_INCONCLUSIVE if expected == "invalid" else EXIT_AS_EXPECTED

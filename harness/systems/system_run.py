@@ -37,7 +37,7 @@ from harness.systems.cluster import SystemCluster, prepare
 from harness.systems.shared_proxies import SharedProxies
 from harness.systems.system import Site, System
 from harness.systems.violation_text import contradiction_lines, lost_writes
-from linearizability.explanation import DRAWN_MOST
+from linearizability.explanation import MAX_CORE_SIZE
 
 HEALTH_CHECK_TIMEOUT_S = 5.0
 """Timeout for one health check, which may be slow while the system is unhealthy."""
@@ -222,7 +222,7 @@ class SystemRun(Run[SystemCluster]):
             if self._was_set_up_again:
                 note = "after the faults no operation succeeded, so `set_up` was run again before the final reads"
                 found.history_check = msgspec.structs.replace(history_check, reason=f"{history_check.reason} ({note})")
-            lines = contradiction_lines(self.folder.history, history_check.core[:DRAWN_MOST])
+            lines = contradiction_lines(self.folder.history, history_check.core[:MAX_CORE_SIZE])
             self._violation_details = {"lost": found.lost, "contradiction": lines}
         return found
 

@@ -26,7 +26,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from linearizability.checker import check
-from linearizability.explanation import DRAWN_MOST
+from linearizability.explanation import MAX_CORE_SIZE
 from linearizability.formats import jsonl
 from linearizability.history import UNKNOWN, CheckError, History, Operation, Outcome, Process, by_call
 from linearizability.model import INITIAL, Model
@@ -210,7 +210,7 @@ class _Trials:
             return False
         known = [op for index, op in named.items() if index in self.core or index in self.sources]
         return len(self.core) == 1 or (
-            len(known) > 1 and all(self._is_possible(op, operations) for op in known[-DRAWN_MOST:])
+            len(known) > 1 and all(self._is_possible(op, operations) for op in known[-MAX_CORE_SIZE:])
         )
 
     def _is_possible(self, held: Operation, operations: Sequence[Operation]) -> bool:

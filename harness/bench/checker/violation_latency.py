@@ -24,7 +24,7 @@ from harness.bench.framework import BenchmarkError, Figure, Log, launch, medians
 from harness.bench.histories.simulation import Shape, json_lines
 from harness.bench.histories.violations import LOG_MODELS, MODELS, QUICK_MODELS, with_violation
 from linearizability import Operation, Verdict, check
-from linearizability.explanation import DRAWN_MOST
+from linearizability.explanation import MAX_CORE_SIZE
 from linearizability.models import find
 
 EXPLANATION_SHAPES = (Shape(300, clients=3, unknown=0.0), Shape(3_000, clients=5, unknown=0.01))
@@ -54,7 +54,7 @@ def explanation_figures(*, quick: bool, rounds: int, log: Log) -> Iterator[Figur
         log(f"explaining a violation: {name}")
         valid, last = with_violation(model, shape)
         check_s, explained_s, core = _time_explanation(model, valid + last, rounds)
-        if len(core) > DRAWN_MOST or all(op.index < last[0].index for op in core):
+        if len(core) > MAX_CORE_SIZE or all(op.index < last[0].index for op in core):
             raise BenchmarkError(f"{model}: unexpected core {[op.index for op in core]}")
         yield _explanation_figure(name, check_s, explained_s, f"; core of {len(core)} operations")
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from linearizability import Model, Operation, Outcome, Verdict, check
-from linearizability.explanation import DRAWN_MOST
+from linearizability.explanation import MAX_CORE_SIZE
 from linearizability.history import UNKNOWN
 from linearizability.limits import Limits
 from linearizability.models import find
@@ -58,7 +58,7 @@ def test_core_is_a_contradiction_and_irreducible(name: str) -> None:
             found = irreducible_core(model, part, result.offending, Limits(time.monotonic))
             assert found.is_minimal
             core = found.operations
-            assert len(core) > DRAWN_MOST, "a short contradiction is reported as a core"
+            assert len(core) > MAX_CORE_SIZE, "a short contradiction is reported as a core"
         assert contradict_each_other(model, part, core), seed
         for op in core:
             others = [o for o in core if o.index != op.index]

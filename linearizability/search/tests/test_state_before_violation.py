@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check
-from linearizability.explanation import DRAWN_MOST
+from linearizability.explanation import MAX_CORE_SIZE
 from linearizability.models import find
 from linearizability.search.witness import replay_error
 from linearizability.tests.collection_histories import KINDS, played
@@ -75,7 +75,7 @@ def test_the_states_are_those_of_all_orders(name: str) -> None:
         past = [op for op in part if op in returns_of(part)[:end] or op in result.explained_order]
         past = [op for op in past if not (model.only_reads(op.input, op.output) and op.outcome is not Outcome.OK)]
         assert replay_error(model, past, result.explained_order, lambda: None) is None, seed
-        assert 0 < len(result.core) <= DRAWN_MOST
+        assert 0 < len(result.core) <= MAX_CORE_SIZE
     assert seen > HISTORIES_PER_MODEL // 8
 
 
