@@ -99,7 +99,7 @@ def test_a_short_run_with_real_nodes(tmp_path: Path):
 def findings(**found) -> Findings:
     operations = dict.fromkeys(PARAMS.kinds, Tally(ok=100))
     history_check = HistoryCheck("valid", "all is explained")
-    return Findings(history_check, operations, {}, 1, faults_struck=1, succeeded_under_faults=200, **found)
+    return Findings(history_check, operations, {}, 1, faults_under_load=1, succeeded_under_faults=200, **found)
 
 
 def test_a_run_needs_operations_of_its_own_kinds_and_nodes_that_do_the_same():
