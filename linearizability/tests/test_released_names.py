@@ -68,3 +68,9 @@ def test_a_monitor_may_have_its_contradiction_as_an_attribute_or_a_method():
             return found
 
     assert poll(WithAttribute(), lambda: None) is poll(WithMethod(), lambda: None) is found
+
+
+def test_the_log_package_exports_its_anomalies():
+    from linearizability.log import ANOMALIES
+
+    assert "stale-read" in ANOMALIES
