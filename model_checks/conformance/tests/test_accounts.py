@@ -545,9 +545,9 @@ def test_a_rolled_back_batch_gives_the_same_result_when_reapplied():
 # --- injected bugs ---------------------------------------------------------------------------------------------
 
 
-def keeps_ended_sessions_cached(right, state, which, values):
+def keeps_ended_sessions_cached(right, state, condition, *values):
     kept = dict(state.cache.sessions)
-    right(state, which, values)
+    right(state, condition, *values)
     state.cache.sessions.update(kept)
 
 
