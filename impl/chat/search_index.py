@@ -6,7 +6,7 @@ the messages that the user could read at that moment, as last edited and without
 
 Texts and queries are tokenized by the specification's rules (``words_in``). FTS5 only splits at spaces, and query words
 are quoted so that none acts as syntax. A rare combination of words could scan the whole index, so it is searched in
-*windows*, newest first; after ``FIND_S`` the result carries a cursor to continue from.
+*windows*, newest first; after ``PAGE_TIME_LIMIT_S`` the result carries a cursor to continue from.
 
 Most deletions are messages and are indexed like any other. After a chat or all of a user's texts are deleted, the index
 is reconciled with the state (``_purge_erased``). The file may be deleted while no node uses it, and is rebuilt if it is
@@ -35,13 +35,13 @@ SUFFIX: Final = "-search"
 VERSION: Final = 2
 """``user_version`` of the file. A file with any other is rebuilt: raise it when the rules for words change."""
 
-PIECE_MESSAGES: Final = 1000
+INDEX_BATCH: Final = 1000
 """The number of messages indexed per call: about 50 ms, and at most 16 MB of text."""
 
 WINDOW_MESSAGES: Final = 20_000
-"""Messages in one window: searching it takes a few milliseconds, however rare the words are together."""
+"""The number of messages in a search window, which takes a few milliseconds to search for any combination of words."""
 
-FIND_S: Final = 0.2
+PAGE_TIME_LIMIT_S: Final = 0.2
 """The time limit for one page of results, which may then be incomplete."""
 
 MAX_WORDS: Final = 32
@@ -89,7 +89,8 @@ class SearchIndex:
     """One node's search index. Calls from any thread are serialized."""
 
     def __init__(self, database: Path | None) -> None:
-        """``database`` is the state's file, or None for an in-memory index."""
+        """Keep the index next to the state's file ``database``, or in memory if that is None. It is opened on first
+        use."""
         self._path = None if database is None else database.with_name(database.name + SUFFIX)
         self._connection: sqlite3.Connection | None = None
         self._lock = threading.RLock()  # shutdown may close the index during a search
@@ -162,7 +163,7 @@ class SearchIndex:
     # --- indexing ----------------------------------------------------------------------------------------------
 
     def _catch_up(self, connection: sqlite3.Connection, state: sqlite3.Connection) -> bool:
-        """Index the next ``PIECE_MESSAGES`` messages. Returns whether none are left."""
+        """Index the next ``INDEX_BATCH`` messages. Returns whether none are left."""
         last_id, forgotten = connection.execute("SELECT last_id, forgotten FROM taken").fetchone()
         if forgotten != _last_erasure(state):
             self._purge_erased(connection, state)
@@ -170,7 +171,7 @@ class SearchIndex:
             """
             SELECT message_id, chat_id, kind, text FROM messages WHERE message_id > ? ORDER BY message_id LIMIT ?
             """,
-            (last_id, PIECE_MESSAGES),
+            (last_id, INDEX_BATCH),
         ).fetchall()
         if rows:
             with connection:
@@ -178,7 +179,7 @@ class SearchIndex:
                     self._index_message(connection, state, message_id, chat_id, kind, text)
                 self._extend_window(connection, rows[0][0], len(rows))
                 connection.execute("UPDATE taken SET last_id = ?", (rows[-1][0],))
-        return len(rows) < PIECE_MESSAGES
+        return len(rows) < INDEX_BATCH
 
     def _index_message(
         self,
@@ -241,7 +242,7 @@ class SearchIndex:
     # --- searching ---------------------------------------------------------------------------------------------
 
     def _find(self, connection: sqlite3.Connection, state: sqlite3.Connection, query: SearchQuery) -> FoundMessages:
-        deadline = time.monotonic() + FIND_S
+        deadline = time.monotonic() + PAGE_TIME_LIMIT_S
         (users,) = state.execute("SELECT users FROM progress").fetchone()
         memberships = state.execute("SELECT chat_id FROM members WHERE user_id = ?", (query.actor,))
         readable = frozenset(chat_id for (chat_id,) in memberships)

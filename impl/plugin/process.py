@@ -83,7 +83,7 @@ class PluginProcess:
     """Manages the plug-in's process. Not thread-safe, except for ``abort``."""
 
     def __init__(self, program: Path) -> None:
-        """``program`` is run by this Python if its name ends in ``.py``, and by the system otherwise."""
+        """Prepare to run ``program``: with this Python if its name ends in ``.py``, and otherwise as an executable."""
         self.program: Final = program
         self._process: subprocess.Popen[bytes] | None = None
         self._socket: socket.socket

@@ -18,7 +18,7 @@ MAX_KEY_BYTES: Final = 1024
 MAX_VALUE_BYTES: Final = 64 * 1024
 """Limit for a JSON value; equal to the limit for a request body."""
 
-ROWS_AT_ONCE: Final = 100
+ROWS_PER_SCAN: Final = 100
 """Rows per scan response: at most about 6.5 MB."""
 
 DIGEST_BYTES: Final = 8
@@ -46,7 +46,7 @@ class Rows:
         from_prefix = after is None or after < prefix
         select = f"SELECT key, value FROM custom_rows WHERE key {'>=' if from_prefix else '>'} ? ORDER BY key"
         rows = self._connection.execute(select, (prefix if from_prefix else after,))
-        return list(islice(takewhile(lambda row: row[0].startswith(prefix), rows), ROWS_AT_ONCE))
+        return list(islice(takewhile(lambda row: row[0].startswith(prefix), rows), ROWS_PER_SCAN))
 
     def put(self, key: str, value: str) -> None:
         """Insert or replace a row."""

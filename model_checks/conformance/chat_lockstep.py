@@ -84,9 +84,9 @@ def _assert_same_declarations() -> None:
     assert account_types.REASONS == impl.ACCOUNT_REASONS
     for limit in ("IDLE_MS", "LIFETIME_MS", "USE_STEP_MS", "MAX_SESSIONS", "MAX_TOKENS"):
         assert getattr(spec_sessions, limit) == getattr(impl_accounts, limit)
-    for limit in ("DELETED_AT_ONCE", "LOOKED_THROUGH"):
+    for limit in ("DELETE_LIMIT", "ERASE_SCAN_LIMIT"):
         assert getattr(erasure, limit) == getattr(impl_erasure, limit)
-    for limit in ("COUNTED", "LOOKED_AT"):
+    for limit in ("UNREAD_WINDOW", "MENTION_SCAN_LIMIT"):
         assert getattr(user_views, limit) == getattr(impl_user_views, limit)
     assert spec.RETENTION_MS == RETENTION_MS
     assert spec.LOG_TIME_STEP_MS == LOG_TIME_STEP_MS

@@ -7,10 +7,10 @@ from spec.chat import Rejected, user_views
 from spec.chat.account_types import CloseAccount, DeleteChat, Done, DoneInPart, ForgetTexts, Reply, State
 from spec.chat.sessions import password_of, remove_other_sessions
 
-DELETED_AT_ONCE = 1000
+DELETE_LIMIT = 1000
 """Maximum number of messages that one ``DeleteChat`` deletes."""
 
-LOOKED_THROUGH = 10_000
+ERASE_SCAN_LIMIT = 10_000
 """Maximum number of messages that one ``ForgetTexts`` scans."""
 
 
@@ -66,7 +66,7 @@ def delete_chat(state: State, command: DeleteChat) -> tuple[State, Reply]:
     if command.actor != subject.owner and command.actor not in state.administrators:
         return state, Rejected("not-allowed", 0)
     left = subject._replace(
-        messages=subject.messages[:-DELETED_AT_ONCE],
+        messages=subject.messages[:-DELETE_LIMIT],
         members=frozenset(),
         guests=frozenset(),
         moderators=frozenset(),
@@ -88,7 +88,7 @@ def forget_texts(state: State, command: ForgetTexts) -> tuple[State, Reply]:
         for message in each.messages
         if message.message_id > command.after
     )
-    scanned = frozenset(following[:LOOKED_THROUGH])
+    scanned = frozenset(following[:ERASE_SCAN_LIMIT])
 
     def without_own(message: chat.Message) -> chat.Message:
         is_own = message.author == command.user_id and message.kind in ("text", "reply", "edit")
@@ -98,4 +98,4 @@ def forget_texts(state: State, command: ForgetTexts) -> tuple[State, Reply]:
 
     chats = tuple(each._replace(messages=tuple(map(without_own, each.messages))) for each in state.chat.chats)
     state = state._replace(chat=state.chat._replace(chats=chats))
-    return state, Done() if len(following) <= LOOKED_THROUGH else DoneInPart(following[LOOKED_THROUGH - 1])
+    return state, Done() if len(following) <= ERASE_SCAN_LIMIT else DoneInPart(following[ERASE_SCAN_LIMIT - 1])

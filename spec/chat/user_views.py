@@ -3,7 +3,7 @@
 A *read marker* is the sequence number of the last message that a user has read in a chat. It is replicated, so all of
 the user's devices share it. Only members can move their marker, and it never moves back, so duplicate or late commands
 are harmless and need no transaction id. ``spec.chat.accounts`` defines who may send them. Unread counts cover at most
-the newest ``COUNTED`` messages after the marker, so their cost is independent of the chat's length.
+the newest ``UNREAD_WINDOW`` messages after the marker, so their cost is independent of the chat's length.
 
 A text or reply *mentions* a user with ``@`` and the username. Users are never mentioned by their own messages, or by
 messages older than their account, which meant another user of that name.
@@ -24,10 +24,10 @@ from typing import NamedTuple, TypeAlias
 from spec import chat
 from spec.chat import Message, Page, Rejected
 
-COUNTED = 100
+UNREAD_WINDOW = 100
 """Only this many of a chat's newest messages can count as unread. Also the cap on the count of unread mentions."""
 
-LOOKED_AT = 1000
+MENTION_SCAN_LIMIT = 1000
 """Maximum mentions scanned for one page, including those in chats that the user has left."""
 
 MAX_MENTIONS = 50
@@ -139,7 +139,7 @@ class OwnChat(NamedTuple):
     name: str
     as_of: int  # of that chat
     read: int  # the marker; 0: the user has read nothing
-    unread: int  # texts and replies of others after it that were not deleted, see ``COUNTED``
+    unread: int  # texts and replies of others after it that were not deleted, see ``UNREAD_WINDOW``
     mentions: int  # those after it that mention the user
     topic: str
     user_id: int  # of a direct chat: the other user; else 0
@@ -258,11 +258,11 @@ def with_profiles(state: State, found: chat.Users) -> Users:
 def own_chat(state: State, subject: chat.Chat, user_id: int, username: str) -> OwnChat:
     """Return a member's view of a chat."""
     read = marker_of(state, user_id, subject.chat_id)
-    new = subject.messages[max(read, subject.as_of - COUNTED) :]
+    new = subject.messages[max(read, subject.as_of - UNREAD_WINDOW) :]
     unread = sum(m.author != user_id and m.kind in ("text", "reply") and not chat.is_deleted(m) for m in new)
     mentions = sum(is_mentioned(user_id, username, m) for m in subject.messages[read:])
     other = chat.other_in(subject, user_id)
-    summary = (subject.chat_id, subject.name, subject.as_of, read, unread, min(mentions, COUNTED))
+    summary = (subject.chat_id, subject.name, subject.as_of, read, unread, min(mentions, UNREAD_WINDOW))
     return OwnChat(*summary, subject.topic, other)
 
 
@@ -295,12 +295,12 @@ def mentions_of(service: chat.State, command: ListMentions) -> FoundMessages:
         for m in c.messages
         if is_mentioned(command.actor, name, m) and m.message_id < command.before
     )
-    scanned = sorted(mentions, key=lambda found: -found.message.message_id)[:LOOKED_AT]
+    scanned = sorted(mentions, key=lambda found: -found.message.message_id)[:MENTION_SCAN_LIMIT]
     limit = max(command.limit, 0)
     items = tuple(f for f in scanned if command.actor in chat.chat_of(service, f.chat_id).members)[:limit]
     if len(items) == limit:
         return FoundMessages(items, items[-1].message.message_id if items else 0, len(service.users))
-    following = scanned[-1].message.message_id if len(scanned) == LOOKED_AT else 0
+    following = scanned[-1].message.message_id if len(scanned) == MENTION_SCAN_LIMIT else 0
     return FoundMessages(items, following, len(service.users))
 
 

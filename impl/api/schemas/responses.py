@@ -8,7 +8,7 @@ from pydantic import BaseModel, Field
 
 from impl.api.schemas.fields import AsOf, Body, Id, NextId, Seq
 from impl.chat.commands import MessageKind
-from impl.chat.rules.user_views import COUNTED
+from impl.chat.rules.user_views import UNREAD_WINDOW
 
 
 class SessionOpened(Body):
@@ -100,11 +100,11 @@ class OwnChat(ListedChat):
     read: int = Field(ge=0, description="The last message that the caller has read; 0: none.")
     unread: int = Field(
         ge=0,
-        le=COUNTED,
-        description=f"Unread texts and replies by others, among the chat's last {COUNTED} messages.",
+        le=UNREAD_WINDOW,
+        description=f"Unread texts and replies by others, among the chat's last {UNREAD_WINDOW} messages.",
     )
     mentions: int = Field(
-        ge=0, le=COUNTED, description=f"Unread mentions of the caller, of any age; capped at {COUNTED}."
+        ge=0, le=UNREAD_WINDOW, description=f"Unread mentions of the caller, of any age; capped at {UNREAD_WINDOW}."
     )
 
 

@@ -278,7 +278,7 @@ async def test_of_a_closed_account_only_its_messages_stay(app, service, ann):
 
 
 async def test_a_chat_is_deleted_with_all_that_was_said_there(app, service, ann, monkeypatch):
-    monkeypatch.setattr(erasure, "DELETED_AT_ONCE", 2)
+    monkeypatch.setattr(erasure, "DELETE_LIMIT", 2)
     await ask(app, "", "POST", "/v1/users", ANN.replace(b"ann", b"bob"))
     token, bobs = await log_in(app), await log_in(app, ANN.replace(b"ann", b"bob"))
     chat = (await ask(app, token, "POST", "/v1/chats", b'{"name":"our plans"}')).json["chat_id"]
@@ -298,7 +298,7 @@ async def test_a_chat_is_deleted_with_all_that_was_said_there(app, service, ann,
 
 
 async def test_all_that_a_user_has_written_is_deleted(app, service, ann, monkeypatch):
-    monkeypatch.setattr(erasure, "LOOKED_THROUGH", 3)
+    monkeypatch.setattr(erasure, "ERASE_SCAN_LIMIT", 3)
     bob = (await ask(app, "", "POST", "/v1/users", ANN.replace(b"ann", b"bob"))).json["user_id"]
     token, bobs = await log_in(app), await log_in(app, ANN.replace(b"ann", b"bob"))
     chat = (await ask(app, token, "POST", "/v1/chats", b'{"name":"a"}')).json["chat_id"]

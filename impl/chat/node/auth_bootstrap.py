@@ -59,7 +59,7 @@ EXPOSED_REMEDY: Final = (
     "127.0.0.1 and no proxies; if there is none, restart this one that way temporarily. All nodes then resume "
     "serving users"
 )
-"""Instructions for the operator."""
+"""What the operator must do to make an exposed development cluster serve users again."""
 
 log = structlog.get_logger()
 

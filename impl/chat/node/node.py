@@ -51,7 +51,7 @@ from impl.chat.node.auth_bootstrap import AuthBootstrap
 from impl.chat.node.data_directory import DATABASE, is_disk_full, open_configured
 from impl.chat.node.maintenance import LogEraser, advance_log_time, run_checkpoints
 from impl.chat.node.version_gate import VersionGate
-from impl.chat.rules.user_views import COUNTED
+from impl.chat.rules.user_views import UNREAD_WINDOW
 from impl.chat.search_index import SearchIndex, SearchQuery
 from impl.chat.service import Outcome, execute_each
 from impl.chat.snowflake import SnowflakeOutOfRange, Snowflakes
@@ -309,7 +309,7 @@ def is_short(query: Query) -> bool:
         case ListMembers(page=page) | ListChats(page=page):
             return page is not None and page.limit <= MAX_ITEMS_IN_PLACE
         case ListOwnChats(page=page):
-            return page.limit * COUNTED <= MAX_SCANNED_IN_PLACE
+            return page.limit * UNREAD_WINDOW <= MAX_SCANNED_IN_PLACE
         case LookUpUsers(user_ids=user_ids):
             return len(user_ids) <= MAX_ITEMS_IN_PLACE
         case _:
@@ -324,7 +324,7 @@ class SearchWorker:
     """
 
     def __init__(self, applier: Applier[AnyMachine], run_blocking: RunBlocking) -> None:
-        """``run_blocking`` must not share a thread with the state machine."""
+        """Create the worker. ``run_blocking`` must not share a thread with the state machine."""
         self._applier = applier
         self._run_blocking = run_blocking
         self._index = SearchIndex(applier.machine.path)

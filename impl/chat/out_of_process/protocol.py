@@ -29,7 +29,7 @@ VERSION: Final = 1
 """Version of the frames and of the state machine's semantics. Both sides must match."""
 
 CREDIT_BYTES: Final = 64 * 1024
-"""Smaller than the kernel's socket buffer."""
+"""The limit on unacknowledged entry bytes; smaller than the kernel's socket buffer."""
 
 LENGTH_BYTES: Final = 4
 RECEIVE_BYTES: Final = 64 * 1024

@@ -227,8 +227,8 @@ class StateMachineProxy(BaseStateMachine):
     # --- entries and queries -------------------------------------------------------------------------------------
 
     def apply(self, entries: Sequence[Entry], *, commit: bool = True) -> list[EntryReply]:
-        """As ``ChatStateMachine.apply``. After an error, the next call has to begin with the same entries: some of them
-        may have been applied."""
+        """Apply entries in the process and return their replies. After an error, the next call must begin with the same
+        entries, because some may have been applied."""
         self._entries += entries[len(self._replies) :]
         try:
             self._with_retries(lambda channel: self._send(channel, len(self._entries)))
@@ -286,17 +286,15 @@ class StateMachineProxy(BaseStateMachine):
         self._cache_status(applied.status)
 
     def query(self, query: Query) -> Reply:
-        """As ``ChatStateMachine.query``."""
         reply: Reply = self._call(protocol.RunQuery(query)).reply
         return reply
 
     def has_sessions(self) -> bool:
-        """As ``ChatStateMachine.has_sessions``."""
         exist: bool = self._call(protocol.HasSessions()).exist
         return exist
 
     def commit(self) -> None:
-        """As ``ChatStateMachine.commit``."""
+        """Commit in the process, and drop the entries that were kept for resending."""
         status: protocol.Status = self._call(protocol.Commit())
         self._cache_status(status)
         self._committed_index = status.statistics.applied_index
@@ -310,7 +308,8 @@ class StateMachineProxy(BaseStateMachine):
     # --- snapshots and readers -----------------------------------------------------------------------------------
 
     def install(self, prepared: PreparedState) -> None:
-        """As ``ChatStateMachine.install``. Raises ``OutOfOrder`` and ``OSError``."""
+        """Make the process release the database, replace the file with a prepared state, and reopen it. Raises
+        ``OutOfOrder`` and ``OSError``."""
         if prepared.applied_index <= self.applied_index:
             raise OutOfOrder(f"the snapshot of entry {prepared.applied_index} is not ahead of {self.applied_index}")
         assert prepared.path is not None
@@ -328,7 +327,7 @@ class StateMachineProxy(BaseStateMachine):
         self.open(self.origin)
 
     def open_snapshot(self) -> ReaderProxy:
-        """As ``ChatStateMachine.open_snapshot``."""
+        """Pin the current state for export. The caller must close the result."""
         return self._pin(is_snapshot=True)
 
     def open_reader(self) -> ReaderProxy:
@@ -349,20 +348,20 @@ class StateMachineProxy(BaseStateMachine):
         return ReaderProxy(channel, pinned.applied_index)
 
     def mark_corrupt(self) -> None:
-        """As ``ChatStateMachine.mark_corrupt``."""
+        """Mark the database as corrupt if the process is connected, so that the next start rebuilds it."""
         with suppress(Disconnected, OSError, sqlite3.Error, StateUnusable):
             if self._channel is not None and self._is_open:
                 self._channel.call(protocol.MarkCorrupt())
 
     def digest(self) -> str:
-        """As ``ChatStateMachine.digest``."""
+        """Return the digest of the state, by exporting a snapshot and reading its footer."""
         blocks: list[bytes] = []
         self.open_snapshot().write_to(blocks.append)
         *_, footer = read_blocks(blocks)
         return decode_footer(footer).digest
 
     def statistics(self) -> StateMachineStatistics:
-        """As ``ChatStateMachine.statistics``; the counters are those since the process opened the database."""
+        """Return the last statistics that the process reported. Its counters restart when it opens the database."""
         return self.progress
 
 
@@ -370,12 +369,13 @@ class ReaderProxy:
     """A state that the process has pinned, for one export or for searches. Use it from one thread, and close it."""
 
     def __init__(self, channel: Channel[Response] | None, applied_index: int) -> None:
-        """``channel`` is None if the process was unreachable."""
+        """Wrap a connection to the pinned state, or None if the process was unreachable."""
         self._channel = channel
         self.applied_index: Final = applied_index
 
     def write_to(self, write: Callable[[bytes], object]) -> int:
-        """As ``StateSnapshot.write_to``."""
+        """Pass the snapshot's blocks to ``write``, close the reader, and return their size. Raises
+        ``SnapshotAbandoned`` if the process exits."""
         total = 0
         try:
             while data := self._call().data:
@@ -390,7 +390,7 @@ class ReaderProxy:
         return total
 
     def answer(self, query: SearchQuery) -> FoundMessages | None:
-        """As ``SearchIndex.answer``."""
+        """Run one step of a search in the process. Return the results, or None if its index has not caught up."""
         try:
             found: FoundMessages | None = self._call(protocol.Search(query)).found
         except Disconnected as error:

@@ -23,10 +23,10 @@ from impl.chat.store.cache import WITHOUT_TEXT
 from impl.chat.store.database import mark_format_2
 from impl.chat.store.logical_state import Progress, storable
 
-DELETED_AT_ONCE: Final = 1000
+DELETE_LIMIT: Final = 1000
 """The number of messages that one ``DeleteChat`` deletes: about 10 ms of work."""
 
-LOOKED_THROUGH: Final = 10_000
+ERASE_SCAN_LIMIT: Final = 10_000
 """The number of messages that one ``ForgetTexts`` scans: about 10 ms of work."""
 
 USER_TABLES: Final = ("users", "passwords", "administrators", "markers", "profiles")
@@ -110,7 +110,7 @@ def delete_chat(state: State, progress: Progress, command: commands.DeleteChat, 
         connection.execute(f"DELETE FROM {table} WHERE chat_id = ?", (chat_id,))
     connection.execute("DELETE FROM roles WHERE chat_id = ? AND role = 'moderator'", (chat_id,))
     connection.execute("INSERT OR IGNORE INTO private_chats (chat_id) VALUES (?)", (chat_id,))
-    remaining = max(length - DELETED_AT_ONCE, 0)
+    remaining = max(length - DELETE_LIMIT, 0)
     connection.execute("DELETE FROM messages WHERE chat_id = ? AND seq > ?", (chat_id, remaining))
     _record_erasure(state, progress)
     if remaining:
@@ -128,11 +128,11 @@ def forget_texts(state: State, progress: Progress, command: commands.ForgetTexts
     after = min(max(command.after, 0), ID_MAX)
     following = connection.execute(
         "SELECT message_id FROM messages WHERE message_id > ? ORDER BY message_id LIMIT ?",
-        (after, LOOKED_THROUGH + 1),
+        (after, ERASE_SCAN_LIMIT + 1),
     ).fetchall()
     if not following:
         return Done()
-    *_, (last_id,) = following[:LOOKED_THROUGH]
+    *_, (last_id,) = following[:ERASE_SCAN_LIMIT]
     emptied = connection.execute(
         f"""
         UPDATE messages SET text = {WITHOUT_TEXT}
@@ -142,7 +142,7 @@ def forget_texts(state: State, progress: Progress, command: commands.ForgetTexts
     )
     if emptied.rowcount:
         _record_erasure(state, progress)
-    return Done() if len(following) <= LOOKED_THROUGH else commands.DoneInPart(last_id)
+    return Done() if len(following) <= ERASE_SCAN_LIMIT else commands.DoneInPart(last_id)
 
 
 def _record_erasure(state: State, progress: Progress) -> None:

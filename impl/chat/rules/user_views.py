@@ -19,10 +19,10 @@ from impl.chat.store.cache import IS_EMPTY
 from impl.chat.store.database import mark_format_2
 from impl.chat.store.logical_state import Progress, bounds_of
 
-COUNTED: Final = 100
+UNREAD_WINDOW: Final = 100
 """The number of a chat's newest messages among which unread ones are counted."""
 
-LOOKED_AT: Final = 1000
+MENTION_SCAN_LIMIT: Final = 1000
 """The number of mentions scanned for one page, including those in chats that the user has left."""
 
 FROM_MENTIONS: Final = """
@@ -104,11 +104,12 @@ def list_own_chats(state: State, query: commands.ListOwnChats) -> commands.OwnCh
         )
         SELECT chat_id, name, as_of, read, (
             SELECT count(*) FROM messages
-            WHERE messages.chat_id = mine.chat_id AND seq > max(read, as_of - {COUNTED})
+            WHERE messages.chat_id = mine.chat_id AND seq > max(read, as_of - {UNREAD_WINDOW})
               AND author != :user AND kind IN ('text', 'reply') AND NOT {IS_EMPTY}
         ), (
             SELECT count(*) FROM (
-                SELECT 1 {FROM_MENTIONS} AND mentions.chat_id = mine.chat_id AND mentions.seq > read LIMIT {COUNTED}
+                SELECT 1 {FROM_MENTIONS} AND mentions.chat_id = mine.chat_id AND mentions.seq > read
+                LIMIT {UNREAD_WINDOW}
             )
         ), coalesce((SELECT topic FROM topics WHERE topics.chat_id = mine.chat_id), ''),
         coalesce((SELECT CASE one WHEN :user THEN other ELSE one END
@@ -125,7 +126,7 @@ def list_mentions(state: State, query: commands.ListMentions) -> commands.FoundM
         f"""
         SELECT EXISTS (SELECT 1 FROM members WHERE members.chat_id = messages.chat_id AND user_id = :user),
                messages.chat_id, messages.seq, message_id, kind, author, txn_id, text
-        {FROM_MENTIONS} AND message_id < :before ORDER BY message_id DESC LIMIT {LOOKED_AT}
+        {FROM_MENTIONS} AND message_id < :before ORDER BY message_id DESC LIMIT {MENTION_SCAN_LIMIT}
         """,
         {"user": query.actor, "before": min(query.before, ID_MAX)},
     ).fetchall()
@@ -134,7 +135,9 @@ def list_mentions(state: State, query: commands.ListMentions) -> commands.FoundM
     items = tuple(commands.Found(chat_id, Message(*message)) for _, chat_id, *message in islice(readable, limit))
     if len(items) == limit:
         return commands.FoundMessages(items, items[-1].message.message_id if items else 0, state.progress.users)
-    return commands.FoundMessages(items, scanned[-1][3] if len(scanned) == LOOKED_AT else 0, state.progress.users)
+    return commands.FoundMessages(
+        items, scanned[-1][3] if len(scanned) == MENTION_SCAN_LIMIT else 0, state.progress.users
+    )
 
 
 HANDLERS: Final[Handlers] = {

@@ -45,7 +45,7 @@ SELECT_RESPONSES: Final = tuple(
 )
 """The lookup statement for each number of scopes."""
 
-ROWS_AT_ONCE: Final = 25
+ROWS_PER_INSERT: Final = 25
 """The most rows that one statement inserts, which saves a third of the time per row. SQLite prepares a statement for
 each count."""
 
@@ -67,12 +67,12 @@ class Insert:
     def __init__(self, table: str, columns: int) -> None:
         row = f"({', '.join('?' * columns)})"
         self._statements = [
-            f"INSERT OR FAIL INTO {table} VALUES {', '.join([row] * n)}" for n in range(ROWS_AT_ONCE + 1)
+            f"INSERT OR FAIL INTO {table} VALUES {', '.join([row] * n)}" for n in range(ROWS_PER_INSERT + 1)
         ]
 
     def __call__(self, connection: sqlite3.Connection, rows: Sequence[tuple[object, ...]]) -> None:
-        for first in range(0, len(rows), ROWS_AT_ONCE):
-            chunk = rows[first : first + ROWS_AT_ONCE]
+        for first in range(0, len(rows), ROWS_PER_INSERT):
+            chunk = rows[first : first + ROWS_PER_INSERT]
             connection.execute(self._statements[len(chunk)], [*chain.from_iterable(chunk)])
 
 

@@ -4,7 +4,7 @@ Replicas that applied the same entries hold the same rows but not the same files
 from rows: the progress row, then each table in primary key order, each row as a msgpack array. Equal states thus give
 equal bytes. Expired responses are excluded, because the time at which they are purged depends on batch boundaries.
 
-Rows are fetched ``ROWS_AT_ONCE`` at a time to bound memory, and encoded as one list whose header is then stripped.
+Rows are fetched ``ROWS_PER_FETCH`` at a time to bound memory, and encoded as one list whose header is then stripped.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ RETENTION_MS: Final = 24 * 60 * 60 * 1000
 LOG_TIME_STEP_MS: Final = 60 * 60 * 1000
 """The most that one entry advances log time, which limits how much retention a leader's wrong clock can cost."""
 
-ROWS_AT_ONCE: Final = 64
+ROWS_PER_FETCH: Final = 64
 """Rows per fetch: enough to amortize the call, and few enough that the longest rows total a few megabytes."""
 
 DIGEST_BYTES: Final = 32
@@ -140,7 +140,7 @@ def encode_rows(rows: list[tuple[object, ...]]) -> Rows:
 def rows_of(connection: sqlite3.Connection, table: LogicalTable, horizon_ms: int) -> Iterator[Rows]:
     """Yield all rows of a table in order, omitting responses stored before the log time ``horizon_ms``."""
     cursor = connection.execute(table.select, {"horizon_ms": horizon_ms})
-    while rows := cursor.fetchmany(ROWS_AT_ONCE):
+    while rows := cursor.fetchmany(ROWS_PER_FETCH):
         yield encode_rows(rows)
 
 

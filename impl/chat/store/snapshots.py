@@ -46,7 +46,7 @@ from impl.chat.store.logical_state import (
     FORMAT_2_TABLES,
     LOGICAL_TABLES,
     RETENTION_MS,
-    ROWS_AT_ONCE,
+    ROWS_PER_FETCH,
     SAVE_PROGRESS,
     Digest,
     LogicalTable,
@@ -300,7 +300,7 @@ class StateSnapshot:
                 if not is_started:
                     self._cursor.execute(table.select, {"horizon_ms": self._horizon_ms})
                     is_started = True
-                fetched = self._cursor.fetchmany(ROWS_AT_ONCE)
+                fetched = self._cursor.fetchmany(ROWS_PER_FETCH)
             if not fetched:
                 return
             yield encode_rows(fetched)

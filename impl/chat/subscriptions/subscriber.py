@@ -15,7 +15,7 @@ QUEUE_EVENTS: Final = 1024
 """Queue capacity of a live subscriber: more than clients send in one request. Each item is only a reference."""
 
 READ_EVENTS: Final = 100
-"""Messages in one read."""
+"""The most messages that one ``Subscriber.read`` returns."""
 
 KEEP_ALIVE_S: Final = 10.0
 """Keep-alive interval. Proxies close idle connections after 60 s, and clients need to detect a dead node quickly."""

@@ -100,7 +100,7 @@ def test_the_conversation_in_the_guide_is_the_one_that_takes_place(tmp_path):
 def test_the_longest_line_of_a_node_is_no_longer_than_the_guide_says():
     escaped = len(r"\u0000")
     row = len('["",],') + escaped * rows.MAX_KEY_BYTES + rows.MAX_VALUE_BYTES
-    assert len('{"rows":[]}') + rows.ROWS_AT_ONCE * row < 8_000_000
+    assert len('{"rows":[]}') + rows.ROWS_PER_SCAN * row < 8_000_000
     assert "may have 8 MB" in GUIDE.read_text()
 
 

@@ -28,7 +28,7 @@ FETCHED_AROUND = 30
 """Messages fetched around a search result; more than are shown, because edits and reactions get no row."""
 
 MAX_SEQ = 2**62
-"""Greater than any sequence number."""
+"""A sequence number greater than any message's, for reading a chat's newest page."""
 
 RETRY_DELAY_S = 0.5
 """The delay before retrying a call; short, because most failed calls have already waited."""

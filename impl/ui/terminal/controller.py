@@ -28,7 +28,7 @@ from impl.ui.terminal.screen import Row, ScrollPosition, Tab, View
 
 STATUS_INTERVAL_S = 2.0
 STATUS_TIMEOUT_S = 3.0
-"""Shorter than other timeouts, but long enough to try a second node after an unresponsive one."""
+"""The timeout for a status poll: short, but long enough to try a second node after an unresponsive one."""
 
 NO_RESPONSE = "no node responds, retrying"
 
@@ -79,7 +79,7 @@ class PendingMessage(NamedTuple):
     chat_id: int
     text: str
     send: Callable[..., Awaitable[object]]
-    """Sends the entry under the keyword argument ``txn_id``. Safe to retry."""
+    """Sends the message, given its transaction id as the keyword argument ``txn_id``. Safe to retry."""
 
 
 class Controller:

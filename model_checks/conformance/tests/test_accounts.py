@@ -77,7 +77,7 @@ SMALL = 4
 def _small_parts(monkeypatch):
     """Of what is forgotten at once: nothing here is longer than the real ones."""
     for module in (spec_erasure, erasure):
-        for limit in ("DELETED_AT_ONCE", "LOOKED_THROUGH"):
+        for limit in ("DELETE_LIMIT", "ERASE_SCAN_LIMIT"):
             monkeypatch.setattr(module, limit, SMALL)
 
 

@@ -157,9 +157,9 @@ def test_words_are_those_of_the_specification(text):
 
 
 def test_batches_and_windows_of_any_size_find_the_same(program, monkeypatch):
-    monkeypatch.setattr(search, "PIECE_MESSAGES", 3)
+    monkeypatch.setattr(search, "INDEX_BATCH", 3)
     monkeypatch.setattr(search, "WINDOW_MESSAGES", 5)
-    monkeypatch.setattr(search, "FIND_S", 0.0)  # each page ends as soon as it can
+    monkeypatch.setattr(search, "PAGE_TIME_LIMIT_S", 0.0)  # each page ends as soon as it can
     for number in range(40):
         program.step("text", False, False, number % 8, number % 3)
     for word in WORDS:
@@ -189,7 +189,7 @@ def test_an_unusable_index_file_is_rebuilt(program, damage):
 
 def test_a_search_ends_in_time_though_it_has_found_nothing(program, monkeypatch):
     """However many messages have the words, in chats that the searcher may not read."""
-    monkeypatch.setattr(search, "FIND_S", 0.0)
+    monkeypatch.setattr(search, "PAGE_TIME_LIMIT_S", 0.0)
     for number in range(9):
         program.step("text", True, True, 0, number % 8)
     state = program.lockstep.machine.open_reader()

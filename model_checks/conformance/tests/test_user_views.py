@@ -146,8 +146,8 @@ def a_long_chat(both: Program) -> None:
     for query in strange:
         both.ask(query)
     both.write(spec.Join(bob, tea, both.txn_id()))
-    both.lockstep.apply([spec.Send(ann, tea, both.txn_id(), "hello") for _ in range(user_views.COUNTED)])
-    for read in (0, 3, 2, user_views.COUNTED - 1):
+    both.lockstep.apply([spec.Send(ann, tea, both.txn_id(), "hello") for _ in range(user_views.UNREAD_WINDOW)])
+    for read in (0, 3, 2, user_views.UNREAD_WINDOW - 1):
         both.write(user_views.MoveMarker(bob, tea, read))
         both.ask(user_views.ListOwnChats(bob, page))
         both.ask(user_views.ListOwnChats(ann, page))
@@ -169,12 +169,12 @@ def many_mentions(both: Program) -> None:
     both.write(spec.CreateUser(both.txn_id(), "dan"))
     both.write(spec.Join(bob, milk, both.txn_id()))
     both.write(spec.Join(bob, tea, both.txn_id()))
-    both.lockstep.apply([spec.Send(ann, tea, both.txn_id(), "@bob") for _ in range(user_views.LOOKED_AT)])
+    both.lockstep.apply([spec.Send(ann, tea, both.txn_id(), "@bob") for _ in range(user_views.MENTION_SCAN_LIMIT)])
     both.write(spec.Send(bob, tea, both.txn_id(), "@bob"))
     for _ in range(2):
         before = 2**64
         while before:
-            reply = both.lockstep.ask(user_views.ListMentions(bob, before, user_views.LOOKED_AT - 1))
+            reply = both.lockstep.ask(user_views.ListMentions(bob, before, user_views.MENTION_SCAN_LIMIT - 1))
             before = reply.next
         both.ask(user_views.ListOwnChats(bob, spec.Page(0, 9)))
         both.ask(user_views.ListMentions(both.user(3), 2**64, 9))

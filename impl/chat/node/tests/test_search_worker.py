@@ -21,7 +21,7 @@ async def found(node, user, text):
 
 @pytest.mark.usefixtures("everywhere")
 async def test_each_node_finds_what_was_acknowledged_before(tmp_path, autojump_clock, monkeypatch):
-    monkeypatch.setattr(search_index, "PIECE_MESSAGES", 5)
+    monkeypatch.setattr(search_index, "INDEX_BATCH", 5)
     async with chatting(tmp_path) as chat:
         await chat.send_many(chat.leader, "more tea ", 20)
         for number, node in enumerate(chat.cluster.nodes.values()):

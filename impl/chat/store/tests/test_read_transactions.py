@@ -21,7 +21,7 @@ def pinned_pages(machine):
 @pytest.fixture
 def machine(tmp_path, monkeypatch):
     """Its snapshots have a block for each row, so a query is in progress between two blocks."""
-    monkeypatch.setattr(snapshots, "ROWS_AT_ONCE", 1)
+    monkeypatch.setattr(snapshots, "ROWS_PER_FETCH", 1)
     monkeypatch.setattr(snapshots, "BLOCK_BYTES", 1)
     with closing(applied(tmp_path / "chat.db", the_log())) as machine:
         yield machine
