@@ -69,7 +69,7 @@ async def test_a_token_stands_for_its_user(app, ann):
 
 
 @pytest.mark.parametrize("name", ["ann", "nobody"])
-async def test_a_wrong_name_and_a_wrong_password_are_told_the_same(app, ann, name):
+async def test_a_wrong_name_and_a_wrong_password_get_the_same_response(app, ann, name):
     body = b'{"username":"%b","password":"wrong"}' % name.encode()
     answer = await ask(app, "", "POST", "/v1/sessions", body)
     assert (answer.status, answer.json["detail"]) == (401, "The username or password is wrong.")
@@ -277,7 +277,7 @@ async def test_of_a_closed_account_only_its_messages_stay(app, service, ann):
     assert (await ask(app, bobs, "PUT", "/v1/users/me/closed", b'{"password":"correct horse"}')).status == 409
 
 
-async def test_a_chat_is_deleted_with_all_that_was_said_there(app, service, ann, monkeypatch):
+async def test_a_chat_is_deleted_with_its_messages(app, service, ann, monkeypatch):
     monkeypatch.setattr(erasure, "DELETE_LIMIT", 2)
     await ask(app, "", "POST", "/v1/users", ANN.replace(b"ann", b"bob"))
     token, bobs = await log_in(app), await log_in(app, ANN.replace(b"ann", b"bob"))

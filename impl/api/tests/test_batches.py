@@ -82,7 +82,7 @@ async def test_other_services_get_the_messages_to_one_chat_one_after_the_other(a
         ([message("t"), message("t") | {"txt": "a"}], "messages.1.txt"),
     ],
 )
-async def test_a_field_at_fault_refuses_the_whole_request(messages, field):
+async def test_an_invalid_field_refuses_the_whole_request(messages, field):
     service = FakeService()
     answer = await send_many(service, *messages)
     fields = [error["field"] for error in answer.json["errors"]]

@@ -116,7 +116,7 @@ def app(monkeypatch):
 
 
 @pytest.mark.parametrize(("name", "path", "body", "caching", "has_etag"), TABLE, ids=[row[0] for row in TABLE])
-async def test_a_response_says_who_may_keep_it(app, name, path, body, caching, has_etag):
+async def test_a_response_has_cache_headers(app, name, path, body, caching, has_etag):
     answer = await call(app, name.split()[0], path, b"" if body is None else json.dumps(body).encode())
     assert 200 <= answer.status < 300, answer
     assert (answer.headers["cache-control"], "etag" in answer.headers) == (caching, has_etag)
@@ -137,7 +137,7 @@ async def test_so_does_a_response_to_a_subscriber(name):
 
 
 @pytest.mark.parametrize("path", ["/nowhere", "/v1/chats/x", "/v1/users"])
-async def test_a_refusal_is_kept_by_nobody(app, path):
+async def test_an_error_is_never_cached(app, path):
     answer = await call(app, "GET", path)
     assert answer.status >= 400
     assert (answer.headers["cache-control"], "etag" in answer.headers) == ("no-store", False)

@@ -108,7 +108,7 @@ async def test_a_change_with_a_value_of_another_type_is_refused(wrong):
     assert cluster.asked == []
 
 
-async def test_a_snapshot_is_downloaded_whole():
+async def test_a_snapshot_is_downloaded_complete():
     cluster = FakeCluster()
     app = create_app(FakeService(), cluster=cluster)
     answer = await call(app, "GET", "/v1/cluster/snapshot?fresh=true", user=None)
@@ -140,5 +140,5 @@ async def test_metrics_are_text():
 
 
 @pytest.mark.parametrize("path", ["/v1/cluster", "/v1/cluster/snapshot", "/metrics"])
-async def test_a_service_that_is_no_cluster_says_so(path):
+async def test_a_service_that_is_no_cluster_reports_it(path):
     assert (await call(create_app(FakeService()), "GET", path, user=None)).status == 404

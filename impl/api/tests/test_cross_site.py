@@ -132,7 +132,7 @@ async def test_a_page_of_a_member_may_use_every_node(origin):
 
 
 @pytest.mark.parametrize("origin", ELSEWHERE)
-async def test_no_other_page_is_told_anything(origin):
+async def test_other_origins_get_no_cors_headers(origin):
     answer = await preflight(origin)
     assert answer.status == 405
     assert not [name for name in answer.headers if name.startswith("access-control")]
@@ -154,7 +154,7 @@ async def test_every_write_is_guarded_and_every_read_can_be_linked_to():
     assert (taken.status, cluster.asked) == (403, []), "a snapshot costs the disk of the node"
 
 
-async def test_the_host_of_a_whole_url_counts_and_not_the_header():
+async def test_the_host_of_an_absolute_url_counts_and_not_the_header():
     headers = {"Host": "127.0.0.1:3000", "Origin": "http://127.0.0.1:3000"}
     app = create_app(FakeService())
     assert (await call(app, "PUT", f"http://{HERE}/v1/chats/9/members/me", headers=headers)).status == 403

@@ -99,7 +99,7 @@ REFUSED = [
     ("array", "PUT", SEND, b"[]", 422, "invalid-request", ["body", "object"]),
     ("null", "PUT", SEND, b"null", 422, "invalid-request", ["body", "object"]),
     ("missing field", "PUT", SEND, b"{}", 422, "invalid-request", ["text", "missing"]),
-    ("unknown field", "PUT", SEND, b'{"text":"a","txt":"b"}', 422, "invalid-request", ["txt", "no such field"]),
+    ("unknown field", "PUT", SEND, b'{"text":"a","txt":"b"}', 422, "invalid-request", ["txt", "unknown field"]),
     ("text a number", "PUT", SEND, b'{"text":5}', 422, "invalid-request", ["text", "string"]),
     ("text null", "PUT", SEND, b'{"text":null}', 422, "invalid-request", ["text", "string"]),
     ("text empty", "PUT", SEND, b'{"text":""}', 422, "invalid-request", ["text", "at least 1"]),
@@ -137,7 +137,7 @@ REFUSED = [
 @pytest.mark.parametrize(
     ("method", "path", "body", "status", "type_", "words"), [r[1:] for r in REFUSED], ids=[r[0] for r in REFUSED]
 )
-async def test_a_request_at_fault_is_told_so(method, path, body, status, type_, words):
+async def test_an_invalid_request_gets_its_problem(method, path, body, status, type_, words):
     answer = await failing(method, path, body)
     assert (answer.status, answer.json["type"]) == (status, f"urn:telegraft:problem:{type_}")
     for word in words:
@@ -189,7 +189,7 @@ async def test_allow_lists_every_method_of_the_path(method):
 
 
 @pytest.mark.parametrize("user", [None, "", "ann", "-7", "0", "07", "7 ", "7,8", str(2**63)])
-async def test_an_unknown_caller_is_told_what_to_send(user):
+async def test_an_unknown_caller_learns_what_to_send(user):
     answer = await failing("GET", "/v1/users/me/chats", user=user)
     assert answer.status == 401
     assert "Telegraft-User" in answer.json["detail"]
@@ -197,7 +197,7 @@ async def test_an_unknown_caller_is_told_what_to_send(user):
     assert answer.headers["www-authenticate"] == "Bearer, Telegraft-User"
 
 
-async def test_a_caller_who_is_named_twice_is_nobody():
+async def test_a_repeated_user_header_is_rejected():
     """As where a proxy adds the header to one that the client has sent."""
     answer = await failing("GET", "/v1/users/me/chats", headers={"Telegraft-User": "8"})
     assert answer.status == 401
@@ -345,7 +345,7 @@ async def test_not_ready_while_reads_are_refused():
     service.current = msgspec.structs.replace(STATUS, refuses_reads="disk-full")
     answer = await call(create_app(service), "GET", "/readyz", user=None)
     assert (answer.status, answer.json["reason"]) == (503, "disk-full")
-    assert "make room" in answer.json["detail"]
+    assert "free some disk space" in answer.json["detail"]
 
 
 async def test_not_ready_without_a_leader():
@@ -361,10 +361,10 @@ async def test_not_ready_without_a_leader():
     [
         ("waiting", "telegraft member add"),
         ("removed", "was removed from the cluster"),
-        ("superseded", "knows another data directory"),
+        ("superseded", "Another data directory has superseded"),
     ],
 )
-async def test_not_ready_without_a_place_in_the_cluster(membership, words):
+async def test_not_ready_unless_a_member_of_the_cluster(membership, words):
     service = FakeService()
     service.current = msgspec.structs.replace(STATUS, membership=membership)
     assert service.current.leader_id
@@ -423,7 +423,7 @@ async def test_a_body_where_none_is_expected_is_refused(method, path, body):
 
 @pytest.mark.parametrize(("method", "path"), BODILESS)
 @pytest.mark.parametrize("body", [b"", b"{}", b" {}\r\n", b"null"])
-async def test_a_body_that_says_nothing_is_none(method, path, body):
+async def test_an_empty_object_counts_as_no_body(method, path, body):
     """Generic clients send one with every request."""
     headers = {"Content-Type": "application/json", "Content-Length": str(len(body))}
     assert (await call(create_app(FakeService()), method, path, body, headers=headers)).status == 200

@@ -61,7 +61,7 @@ async def service():
 
 @pytest.mark.parametrize("operation", OPERATIONS, ids=lambda operation: operation.endpoint)
 @pytest.mark.parametrize("named", [True, False], ids=["as a member", "as nobody"])
-async def test_nobody_without_a_token_gets_a_word(service, operation, named):
+async def test_requests_without_a_token_are_rejected(service, operation, named):
     app = create_app(service, cluster=FakeCluster(), metrics=lambda: b"")
     target, body, headers = minimal_request(operation, service.bob, service.chat)
     user = str(service.ann) if named else None

@@ -72,7 +72,7 @@ async def test_an_endpoint_may_state_otherwise():
 # --- the leader --------------------------------------------------------------------------------------------------
 
 
-async def test_a_response_tells_the_leader_of_the_moment():
+async def test_a_response_names_the_current_leader():
     service = FakeService()
     app = create_app(service)
     for change in ({"term": 8}, {"leader_id": 2}, {"leader_url": "http://moved"}, {"leader_id": 0, "leader_url": ""}):

@@ -157,7 +157,7 @@ async def test_a_body_in_pieces_is_one_body():
     assert service.commands == [commands.Send(7, 9, "t", "a")]
 
 
-async def test_status_tells_all_that_the_node_knows():
+async def test_status_reports_all_that_the_node_knows():
     answer = await call(create_app(FakeService()), "GET", "/v1/status", user=None)
     fields = {field: getattr(STATUS, field) for field in STATUS.__struct_fields__}
     as_text = {"peers": {str(node): url for node, url in STATUS.peers.items()}, "incarnation": str(STATUS.incarnation)}

@@ -31,7 +31,7 @@ async def test_a_crowd_is_refused_and_one_is_served_at_a_time(monkeypatch, ask):
             for _ in range(MAX_WAITING + 1):
                 nursery.start_soon(ask, room)
             await trio.testing.wait_all_tasks_blocked()
-            with pytest.raises(NotDone, match="too many log-ins"), trio.fail_after(5):
+            with pytest.raises(NotDone, match="too many concurrent logins"), trio.fail_after(5):
                 await ask(room)
         finally:
             go_on.set()

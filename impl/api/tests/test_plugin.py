@@ -41,7 +41,7 @@ async def test_requests_become_commands_as_json():
     ("path", "body", "status", "words"),
     [
         (COMMANDS, b"{}", 422, "command: missing"),
-        (COMMANDS, b'{"command": 1, "value": 2}', 422, "no such field"),
+        (COMMANDS, b'{"command": 1, "value": 2}', 422, "unknown field"),
         (COMMANDS, b'{"command": 1e999}', 422, "NaN, infinity or a number that is too long"),
         (COMMANDS, b'{"command": NaN}', 422, "NaN, infinity or a number that is too long"),
         (COMMANDS, b'{"command": "\\ud800"}', 422, "surrogate"),
@@ -56,9 +56,9 @@ async def test_what_no_program_gets_to_see(path, body, status, words):
     assert words in problem["detail"]
 
 
-async def test_a_cluster_without_a_state_machine_says_so():
+async def test_a_cluster_without_a_state_machine_reports_it():
     service = FakeService()
-    service.raises(NotDone("no-state-machine", "name a program in the option state_machine of all nodes"))
+    service.raises(NotDone("no-state-machine", "set the option state_machine on all nodes"))
     answer = await call(create_app(service), "POST", COMMANDS, b'{"command": 1}')
     assert (answer.status, answer.json["type"]) == (404, "urn:telegraft:problem:no-state-machine")
     service.answer = lambda _: commands.Rejected("no-state-machine", 0)

@@ -119,7 +119,7 @@ async def chat_over_websocket(steps, cuts):
 @pytest.mark.long
 @settings(max_examples=40)
 @given(STEPS, CUTS)
-def test_a_web_socket_answers_in_order_and_tells_as_much_as_it_may(steps, cuts):
+def test_a_web_socket_answers_in_order_and_reports_as_much_as_it_may(steps, cuts):
     wanted, answers, log, told, credits_given = run(chat_over_websocket, steps, cuts)
     assert [len(answer.get("outcomes", ())) for answer in answers] == wanted
     assert all(outcome["status"] == 201 for answer in answers for outcome in answer.get("outcomes", ()))

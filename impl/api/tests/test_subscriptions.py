@@ -93,7 +93,7 @@ async def test_a_client_that_stops_reading_holds_up_nobody(autojump_clock):
         assert await fast_path.texts(30) == texts
 
 
-async def test_who_is_far_behind_is_told_of_a_gap(monkeypatch, autojump_clock):
+async def test_a_subscriber_far_behind_is_notified_of_a_gap(monkeypatch, autojump_clock):
     monkeypatch.setattr(subscriber, "READ_EVENTS", 2)
     monkeypatch.setattr(subscriber, "SKIP_EVENTS", 4)
     async with subscription_server() as (service, connect):
@@ -156,7 +156,7 @@ async def test_a_long_poll_waits_for_the_next_message(autojump_clock):
         assert ([item["kind"] for item in last["items"]], last["more"]) == (["leave"], False)
 
 
-async def test_streams_have_places_of_their_own(autojump_clock):
+async def test_streams_have_slots_of_their_own(autojump_clock):
     limits = ServerLimits(connections_max=1, address_connections_max=1, streams_max=1, address_streams_max=1)
     async with subscription_server(limits) as (service, connect):
         events = Events(connect())
@@ -178,7 +178,7 @@ async def test_what_is_no_position_and_no_chat_is_refused(query, autojump_clock)
 # --- who is there ----------------------------------------------------------------------------------------------------
 
 
-async def test_members_are_told_who_is_there_and_who_is_typing(autojump_clock):
+async def test_members_learn_who_is_present_and_who_is_typing(autojump_clock):
     async with subscription_server() as (service, connect):
         ann, bob, client = Events(connect()), Events(connect()), PlainClient(connect())
         cid = (await service.do(commands.CreateUser("t", "cid"))).user_id
@@ -240,7 +240,7 @@ async def test_a_web_socket_takes_messages_and_gives_as_many_as_it_has_credits_f
         assert (await socket.next()).reason == "stopping"
 
 
-async def test_a_web_socket_tells_who_is_there_if_it_was_asked_to(autojump_clock):
+async def test_a_web_socket_reports_who_is_present_if_it_was_asked_to(autojump_clock):
     async with subscription_server() as (service, connect):
         socket = Socket(connect())
         await socket.open(service.ann, "/v1/socket?people=true")
@@ -256,7 +256,7 @@ async def test_a_web_socket_tells_who_is_there_if_it_was_asked_to(autojump_clock
         ({"else": 1}, "messages: missing; else: unknown field; remove it"),
     ],
 )
-async def test_a_frame_that_is_refused_is_told_what_is_wrong_with_it(frame, detail, autojump_clock):
+async def test_a_frame_that_is_refused_learns_what_is_wrong_with_it(frame, detail, autojump_clock):
     async with subscription_server() as (service, connect):
         socket = Socket(connect())
         await socket.open(service.ann)

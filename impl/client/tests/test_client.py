@@ -193,7 +193,7 @@ async def test_errors_tell_where_and_why(autojump_clock):
     assert (caught.value.reason, caught.value.node in IDS) == ("lost-leadership", True)
 
     caller, _ = client(LOST, REFUSED, timeout_s=1.0)
-    with pytest.raises(OutcomeUnknown, match="attempts in 1 s; the last: ConnectError") as caught_unknown:
+    with pytest.raises(OutcomeUnknown, match="attempts in 1 s; last error: ConnectError") as caught_unknown:
         await caller.execute(SEND)
     assert isinstance(caught_unknown.value, chat_service.OutcomeUnknown)
 
@@ -228,13 +228,13 @@ async def test_execute_returns_a_rejection_and_operations_raise_it(autojump_cloc
 # --- limits ------------------------------------------------------------------------------------------------------
 
 
-async def test_a_client_comes_back_to_a_node_that_has_had_enough_when_it_says(autojump_clock):
+async def test_a_client_comes_back_to_a_rate_limiting_node_after_retry_after(autojump_clock):
     caller, network = client(limited(3), posted(), timeout_s=10.0)
     await caller.send(9, "hello")
     assert [(seen.node, seen.at_s) for seen in network.seen] == [(A, 0.0), (A, pytest.approx(3.0))]
 
 
-async def test_a_client_that_cannot_wait_so_long_says_so_at_once(autojump_clock):
+async def test_a_client_that_cannot_wait_so_long_reports_it_at_once(autojump_clock):
     caller, network = client(limited(20), timeout_s=10.0)
     with pytest.raises(NotDone, match="about too-many-writes") as caught:
         await caller.send(9, "hello")
@@ -363,13 +363,13 @@ async def test_a_transaction_id_that_no_request_can_carry_is_refused_before_send
     assert network.seen == []
 
 
-async def test_a_client_without_a_user_says_so():
+async def test_a_client_without_a_user_reports_it():
     caller = Client([A], transport=ScriptedTransport([posted()]))
     with pytest.raises(ValueError, match="as_user"):
         await caller.send(9, "hello")
 
 
 @pytest.mark.parametrize("nodes", [[], {}, "http://a:1"])
-def test_a_client_without_nodes_says_so(nodes):
+def test_a_client_without_nodes_reports_it(nodes):
     with pytest.raises(ValueError, match="URL"):
         Client(nodes)

@@ -33,7 +33,7 @@ def made(tmp_path):
     return files(tmp_path, "127.0.0.1")
 
 
-async def test_a_client_is_told_whom_to_trust(made, monkeypatch):
+async def test_a_client_learns_whom_to_trust(made, monkeypatch):
     """By a context, or by the environment."""
     async with serving(Https(made, allow_plain=False)) as address:
         url = f"https://{address}"
@@ -46,8 +46,8 @@ async def test_a_client_is_told_whom_to_trust(made, monkeypatch):
 
 async def test_a_client_shows_a_certificate_to_a_server_that_asks_for_one(made, tmp_path, monkeypatch):
     https = Https(made, allow_plain=False)
-    https.certificates.present.load_verify_locations(made.ca)
-    https.certificates.present.verify_mode = ssl.CERT_REQUIRED
+    https.certificates.current.load_verify_locations(made.ca)
+    https.certificates.current.verify_mode = ssl.CERT_REQUIRED
     both = tmp_path / "both.pem"
     both.write_bytes(made.certificate.read_bytes() + made.key.read_bytes())
     monkeypatch.setenv(CA_VARIABLE, str(made.ca))
@@ -56,7 +56,7 @@ async def test_a_client_shows_a_certificate_to_a_server_that_asks_for_one(made, 
         assert await client.status() == STATUS
 
 
-async def test_a_node_that_is_not_trusted_is_told_from_one_that_is_down(made, tmp_path, monkeypatch):
+async def test_a_node_that_is_not_trusted_is_distinguished_from_one_that_is_down(made, tmp_path, monkeypatch):
     monkeypatch.setenv(CA_VARIABLE, str(files(tmp_path / "theirs", "127.0.0.1", ca="theirs").ca))
     async with serving(Https(made, allow_plain=False)) as address, open_http(10.0) as http:
         with pytest.raises(OperatorError, match=f"its certificate was rejected .* set {CA_VARIABLE}"):
@@ -68,7 +68,7 @@ async def test_a_node_that_is_not_trusted_is_told_from_one_that_is_down(made, tm
             await NodeApi(f"http://{address}", http).status()
 
 
-async def test_a_node_without_a_certificate_is_told_from_one_that_is_down():
+async def test_a_node_without_a_certificate_is_distinguished_from_one_that_is_down():
     async with serving(None) as address, open_http(10.0) as http:
         with pytest.raises(OperatorError, match=r"the TLS handshake failed .* use http://"):
             await NodeApi(f"https://{address}", http).status()

@@ -21,7 +21,7 @@ LOG = [
 ]
 
 
-def test_the_last_word_counts():
+def test_the_last_edit_wins():
     log = ChatLog()
     assert log.add(LOG)
     created, hello, reply, oops = log.shown()

@@ -117,14 +117,14 @@ async def test_a_gap_that_could_not_be_read_is_read_at_the_next_call(gaps):
         said = [f"{number}" for number in range(20)]
         await service.say(*said)
         async with Client(nodes.urls, user_id=service.ann) as client, client.events(since=0) as events:
-            missed, failures = events._connection.missed, [NotDone("no-leader", "no leader", attempts=1, node=0)]
+            missed, failures = events._source.missed, [NotDone("no-leader", "no leader", attempts=1, node=0)]
 
             async def fails_once(position):
                 if failures:
                     raise failures.pop()
                 return await missed(position)
 
-            events._connection = events._connection._replace(missed=fails_once)
+            events._source = events._source._replace(missed=fails_once)
             found = []
 
             async def listen():
@@ -137,7 +137,7 @@ async def test_a_gap_that_could_not_be_read_is_read_at_the_next_call(gaps):
             assert found + await texts(events, 23 - len(found)) == ["tea", "", *said, "later"]
 
 
-async def test_a_user_who_may_not_listen_is_told_so():
+async def test_a_user_who_may_not_subscribe_gets_an_error():
     async with serving() as nodes:
         service = nodes.service
         cid = (await service.do(commands.CreateUser("t", "cid"))).user_id
@@ -153,7 +153,7 @@ async def test_without_any_node_it_ends():
                 await anext(client.events())
 
 
-async def test_plain_programs_listen_too():
+async def test_the_blocking_client_can_subscribe():
     async with serving() as nodes:
         service = nodes.service
         await service.say("one", "two")

@@ -151,7 +151,7 @@ def test_the_secret_of_a_new_cluster_makes_its_first_administrator():
             client.create_user("bob", password=PASSWORD)
 
 
-def test_after_its_end_a_client_says_so(client):
+def test_after_its_end_a_client_reports_it(client):
     other = client.as_user(7)
     client.close()
     client.close()

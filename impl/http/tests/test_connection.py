@@ -152,7 +152,7 @@ async def test_a_client_is_told_to_send_its_body_when_somebody_wants_it(autojump
         assert await client.is_closed()
 
 
-async def test_a_large_body_reaches_an_application_whole(autojump_clock):
+async def test_a_large_body_reaches_an_application_complete(autojump_clock):
     async def reading(scope, receive, send):
         pieces, more = [], True
         while more:

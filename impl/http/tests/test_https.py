@@ -128,7 +128,7 @@ async def test_a_server_stops_in_order(tmp_path, autojump_clock):
         assert await busy.is_closed()
 
 
-async def test_a_response_that_the_kernel_has_no_room_for_arrives_whole(tmp_path):
+async def test_a_response_that_the_kernel_has_no_room_for_arrives_complete(tmp_path):
     content = bytes(range(256)) * 16 * 1024
 
     async def fast_path(head, body):
@@ -146,7 +146,7 @@ async def test_a_response_that_the_kernel_has_no_room_for_arrives_whole(tmp_path
         nursery.cancel_scope.cancel()
 
 
-async def test_a_client_without_a_slot_is_told_so(tmp_path, autojump_clock):
+async def test_a_client_without_a_slot_gets_an_error(tmp_path, autojump_clock):
 
     async def never(scope, receive, send):
         await trio.sleep_forever()
@@ -201,7 +201,7 @@ async def test_the_log_says_that_clients_refuse_the_certificate(tmp_path, autoju
     with capture_logs() as said:
         async with serving(tmp_path) as server:
             for _ in range(3):
-                stranger = SecureStream(server.connect(), client_context(), print, dialled="elsewhere")
+                stranger = SecureStream(server.connect(), client_context(), print, dialed="elsewhere")
                 with pytest.raises(trio.BrokenResourceError):
                     await stranger.handshake()
                 await stranger.aclose()

@@ -95,7 +95,7 @@ async def test_a_percent_encoded_transaction_id_arrives_decoded(target, txn_id, 
 
 
 @pytest.mark.parametrize("target", ["http://test/v1/status", "HTTP://other:80/v1/status", "https://[::1]/v1/status"])
-async def test_a_request_may_name_its_whole_url(target, autojump_clock):
+async def test_a_request_may_name_an_absolute_url(target, autojump_clock):
     async with serving() as server:
         client = server.connect()
         assert (await client.ask(request_bytes("GET", target))).json["node_id"] == 2
@@ -253,7 +253,7 @@ async def test_an_idle_connection_is_closed(autojump_clock):
         assert trio.current_time() == pytest.approx(LIMITS.keep_alive_timeout_s)
 
 
-async def test_a_client_that_leaves_takes_no_place_any_longer(autojump_clock):
+async def test_a_client_that_leaves_frees_its_slot(autojump_clock):
     async with serving(server_limits=replace(LIMITS, connections_max=1)) as server:
         for _ in range(3):
             stream, side = server.listener.connect()
@@ -304,7 +304,7 @@ async def busy(server, count, nursery):
         ({"address_connections_max": 2}, "The address of this client has 2 connections open"),
     ],
 )
-async def test_a_connection_without_a_slot_is_told_so(bounds, words, autojump_clock):
+async def test_a_connection_without_a_slot_gets_an_error(bounds, words, autojump_clock):
     async with serving(FakeService(takes_s=5.0), ServerLimits(**bounds)) as server, trio.open_nursery() as nursery:
         clients = await busy(server, 2, nursery)
         refused = server.connect()

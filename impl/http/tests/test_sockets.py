@@ -95,7 +95,7 @@ async def test_a_client_that_stops_reading_does_not_keep_the_server_from_stoppin
             await read_to_the_end(client)
 
 
-async def test_a_response_that_the_kernel_has_no_room_for_arrives_whole():
+async def test_a_response_that_the_kernel_has_no_room_for_arrives_complete():
     content = bytes(range(256)) * 16 * 1024
 
     async def fast_path(head, body):

@@ -103,7 +103,7 @@ async def test_a_bad_certificate_costs_no_link_while_both_are_allowed(tmp_path):
     with structlog.testing.capture_logs() as said:
         async with pair(one, security(tmp_path, 2, ca="theirs", allow_plain=True)) as ends:
             await talk(*ends)
-    assert any("certificate is refused" in line.get("reason", "") for line in said)
+    assert any("certificate was rejected" in line.get("reason", "") for line in said)
 
 
 async def test_a_peer_in_plaintext_is_refused_and_both_logs_say_why(tmp_path):

@@ -118,7 +118,7 @@ async def test_peers_come_go_and_move() -> None:
         nursery.cancel_scope.cancel()
 
 
-async def test_who_leaves_the_peers_is_told_on_the_stream_that_it_keeps() -> None:
+async def test_a_removed_peer_is_notified_on_the_stream_that_it_keeps() -> None:
     """A node that was frozen while it was removed still has its streams: it opens none, and gets no new one."""
     ports = {1: free_port(), 2: free_port()}
     said = [1]
@@ -170,7 +170,7 @@ async def test_who_has_left_the_peers_and_still_speaks_is_answered(monkeypatch: 
         assert one.network.statistics().links[2].connections == 1
 
 
-async def test_the_last_that_a_peer_says_is_heard_out_when_its_own_stream_has_ended() -> None:
+async def test_the_last_hello_of_a_peer_is_handled_when_its_own_stream_has_ended() -> None:
     """A node that was frozen finds both at once; where it knows that peer by its streams alone, its link ends too."""
     heard: list[int] = []
 
@@ -215,7 +215,7 @@ async def test_a_stream_without_a_hello_ends_and_one_with_it_may_be_silent(mock_
             assert await two.received.receive() == reply(2)
 
 
-async def test_nobody_speaks_for_another() -> None:
+async def test_a_peer_cannot_impersonate_another() -> None:
     port = free_port()
     two = End(2, port, {1: free_port(), 3: free_port()})
     async with running(two):

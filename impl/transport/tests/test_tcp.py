@@ -118,7 +118,7 @@ async def test_a_peer_that_dials_is_dialed_back_at_once(monkeypatch: pytest.Monk
         nursery.cancel_scope.cancel()
 
 
-async def test_a_queue_that_overflows_drops_and_says_so() -> None:
+async def test_a_queue_that_overflows_drops_and_reports_it() -> None:
     async with pair() as (one, _):
         await one.send_when_up(reply(0))
         large = AppendEntries(0, 1, 2, 1, 0, 0, (Entry(1, 1, bytes(MAX_QUEUED_BYTES // 2)),), 0, 1)

@@ -43,7 +43,7 @@ def test_a_certificate_that_the_peers_would_refuse_is_refused_by_its_own_node(tm
 def test_a_certificate_is_for_one_node(tmp_path):
     with pytest.raises(CertificateUnusable, match=f"not valid for '{NAME}'"):
         for_peers(files_of_node(tmp_path, 2), NAME)
-    with pytest.raises(CertificateUnusable, match=r"it is for \*\.tea\.telegraft\. .* to name node-1\.tea"):
+    with pytest.raises(CertificateUnusable, match=r"it is for \*\.tea\.telegraft\. .* issued for node-1\.tea"):
         for_peers(files(tmp_path, "*.tea.telegraft"), NAME)
 
 
@@ -78,7 +78,7 @@ def test_nobody_is_asked_for_the_password_of_a_key(tmp_path):
         for_clients(made)
 
 
-def test_new_files_are_used_once_they_are_whole(tmp_path):
+def test_new_files_are_used_once_they_are_complete(tmp_path):
     made = files_of_node(tmp_path, 1)
     renewed = files_of_node(tmp_path / "renewed", 1)
     certificates = Certificates(made, for_clients)

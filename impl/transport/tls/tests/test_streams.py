@@ -128,7 +128,7 @@ async def loopback(secure):
         return secure(await listener.accept()), dialed
 
 
-async def test_what_is_said_in_plaintext_is_still_there_to_be_read(tmp_path):
+async def test_plaintext_is_still_there_to_be_read(tmp_path):
     asked = []
 
     async def on_plaintext(stream):
@@ -144,7 +144,7 @@ async def test_what_is_said_in_plaintext_is_still_there_to_be_read(tmp_path):
         assert (accepted.is_encrypted, asked) == (False, [accepted.transport])
 
 
-async def test_what_is_said_in_plaintext_can_be_refused(tmp_path):
+async def test_plaintext_can_be_refused(tmp_path):
     async def on_plaintext(stream):
         await stream.send_all(b"speak TLS")
         raise trio.BrokenResourceError
