@@ -1,7 +1,7 @@
 """What the specification of the chat service invariants, as functions of one step; and random programs to hold them to.
 
 A program is a list of commands in symbols (the second user, the first chat), so that it always makes sense. ``run``
-carries it out and checks every promise after every step.
+carries it out and checks every invariant after every step.
 """
 
 from __future__ import annotations
@@ -127,8 +127,8 @@ def run(program: tuple[Symbol, ...], promises: tuple[Callable[[Transition], None
         command = command_of(symbol, state, written, now_ms)
         after, reply = spec.apply(state, command)
         step = Transition(state, command, reply, after)
-        for promise in promises:
-            promise(step)
+        for invariant in promises:
+            invariant(step)
         steps.append(step)
         state = after
         if isinstance(command, Write):
@@ -224,7 +224,7 @@ def membership_follows_from_the_log(step: Transition) -> None:
                 members = {message.author, int(message.text)}
             else:
                 assert message.author in members, "only members write and leave"
-                if (gone := spec.leaver(message)) is not None:
+                if (gone := spec.departing_user(message)) is not None:
                     members.remove(gone)
         assert chat.members == members
 
@@ -237,7 +237,7 @@ def only_those_with_a_role_rule_others(step: Transition) -> None:
         for message in chat.messages:
             if message.kind not in spec.MANAGE:
                 assert message.kind != "private" or message.author in {owner, *moderators}
-                moderators.discard(spec.leaver(message) or 0)
+                moderators.discard(spec.departing_user(message) or 0)
                 continue
             user = int(message.text)
             assert user not in {owner, message.author}
@@ -405,7 +405,7 @@ def values_are_pure_and_hashable(step: Transition) -> None:
     assert spec.apply(step.before, step.command) == (step.after, step.reply)
 
 
-PROMISES = (
+INVARIANTS = (
     sequence_numbers_are_dense,
     logs_only_grow,
     a_deleted_text_is_gone,

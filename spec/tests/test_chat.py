@@ -32,7 +32,7 @@ from spec.chat import (
     Write,
     initial,
 )
-from spec.tests.chat_invariants import EXAMPLES, OPENING, PROMISES, Symbol, effects, programs, run
+from spec.tests.chat_invariants import EXAMPLES, OPENING, INVARIANTS, Symbol, effects, programs, run
 
 
 def test_every_invariant_holds() -> None:
@@ -41,7 +41,7 @@ def test_every_invariant_holds() -> None:
     @EXAMPLES
     @given(programs)
     def keeps_them(program: list[Symbol]) -> None:
-        for step in run((*OPENING, *program), PROMISES):
+        for step in run((*OPENING, *program), INVARIANTS):
             outcomes.add(step.reply.reason if isinstance(step.reply, Rejected) else type(step.reply).__name__)
 
     keeps_them()
@@ -65,7 +65,7 @@ def test_an_injected_bug_breaks_an_invariant(bug: Bug) -> None:
     @settings(EXAMPLES, phases=[Phase.generate], report_multiple_bugs=False)  # any failure will do
     @given(programs)
     def keeps_them(program: list[Symbol]) -> None:
-        run((*OPENING, *program), PROMISES)
+        run((*OPENING, *program), INVARIANTS)
 
     with injected(bug), pytest.raises(AssertionError):
         keeps_them()

@@ -312,7 +312,7 @@ def test_without_crosshair_the_command_reports_what_to_install(monkeypatch: pyte
     monkeypatch.setattr("importlib.util.find_spec", lambda name: None)
     result = invoke()
     assert result.exit_code == 2
-    assert "extra `verify`" in " ".join(result.stderr.split())
+    assert "`verify` extra" in " ".join(result.stderr.split())
 
 
 def test_the_worst_verdict_is_the_verdict() -> None:
