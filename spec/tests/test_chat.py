@@ -32,7 +32,7 @@ from spec.chat import (
     Write,
     initial,
 )
-from spec.tests.chat_invariants import EXAMPLES, OPENING, INVARIANTS, Symbol, effects, programs, run
+from spec.tests.chat_invariants import EXAMPLES, INVARIANTS, OPENING, Symbol, effects, programs, run
 
 
 def test_every_invariant_holds() -> None:

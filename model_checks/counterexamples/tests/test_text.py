@@ -70,9 +70,9 @@ def test_every_golden_file_is_a_trace() -> None:
 @pytest.mark.long
 def test_the_same_text_in_every_process() -> None:
     code = (
-        "from model_checks.counterexamples.tests.test_text import told; "
+        "from model_checks.counterexamples.tests.test_text import golden_trace; "
         "from model_checks.counterexamples.text import as_text; "
-        "print(as_text(told('doubled')), end='')"
+        "print(as_text(golden_trace('doubled')), end='')"
     )
     for seed in ("0", "4"):
         run = subprocess.run(
