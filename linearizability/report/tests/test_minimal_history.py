@@ -67,13 +67,13 @@ def test_context_is_added_if_the_core_needs_it(tmp_path: Path) -> None:
 @pytest.mark.long
 def test_a_long_history_gives_the_core_alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     tried: list[int] = []
-    right = _Trials.reproduce
+    right = _Trials.check
 
     def counted(trials: _Trials, operations: Sequence[Operation]) -> Reproduction | None:
         tried.append(len(operations))
         return right(trials, operations)
 
-    monkeypatch.setattr(_Trials, "of", counted)
+    monkeypatch.setattr(_Trials, "check", counted)
     good = log_history(Shape(3000, clients=8))
     end = max(op.ret or op.call for op in good)
     stale = done(10**6, 10**6, end + 1, end + 2, "size", None, 500)
