@@ -175,7 +175,7 @@ def test_a_bug_is_not_refuted_by_what_refutes_the_code_without_it() -> None:
     finding = found("half_seen")
     harmless = dict(finding.bugs)["harmless"]
     assert harmless.outcome == "unknown"
-    assert "without the bug, too" in harmless.reason
+    assert "even without the bug" in harmless.reason
 
 
 @pytest.mark.long
