@@ -45,7 +45,7 @@ async def test_a_log_without_space(tmp_path, autojump_clock):
 @pytest.mark.usefixtures("everywhere")
 async def test_a_database_without_space_beside_a_log_that_has_some(tmp_path, autojump_clock, monkeypatch):
     """What is applied can be read, what is not is refused."""
-    monkeypatch.setattr(cache, "MAX_UNWRITTEN", 1)  # each entry meets the limit by itself
+    monkeypatch.setattr(cache, "MAX_BUFFERED", 1)  # each entry meets the limit by itself
     async with chatting(tmp_path, 1) as chat:
         node = chat.leader
         database = served(node.raft.machine).database.conn
