@@ -38,9 +38,9 @@ async def download(api: NodeApi, file: Path, *, fresh: bool) -> tuple[int, int]:
                     await response.aread()
                     raise error_from_response(response)
                 size_bytes = 0
-                async for piece in response.aiter_bytes(CHUNK_BYTES):
-                    draft.write(size_bytes, piece)
-                    size_bytes += len(piece)
+                async for chunk in response.aiter_bytes(CHUNK_BYTES):
+                    draft.write(size_bytes, chunk)
+                    size_bytes += len(chunk)
             if size_bytes != int(response.headers["Content-Length"]):
                 raise OperatorError(f"the download ended early, after {size_bytes} bytes: try again")
     except httpx2.RequestError as error:

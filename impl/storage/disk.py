@@ -198,11 +198,11 @@ class RealDisk:
     def read_at(self, path: Path, offset: int, size_bytes: int) -> bytes:
         with path.open("rb", buffering=0) as file:
             file.seek(offset)
-            pieces = []
-            while size_bytes and (piece := file.read(size_bytes)):
-                pieces.append(piece)
-                size_bytes -= len(piece)
-            return b"".join(pieces)
+            chunks = []
+            while size_bytes and (chunk := file.read(size_bytes)):
+                chunks.append(chunk)
+                size_bytes -= len(chunk)
+            return b"".join(chunks)
 
     def file_size(self, path: Path) -> int:
         return path.stat().st_size

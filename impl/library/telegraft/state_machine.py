@@ -35,13 +35,13 @@ class Refused(Exception):
 class State:
     """The replicated rows: a dictionary-like mapping from strings to JSON values."""
 
-    def __init__(self, node: _Node, request: dict[str, Any]) -> None:
+    def __init__(self, node: _Node, asked: dict[str, Any]) -> None:
         self._node = node
-        self.index: int = request["index"]
+        self.index: int = asked["index"]
         """The command's unique log index; for a query, the index of the last entry that it sees."""
-        self.time_ms: int = request["time_ms"]
+        self.time_ms: int = asked["time_ms"]
         """Unix time in milliseconds. The same on all nodes, and never decreases."""
-        self.user: str | None = request["user"]
+        self.user: str | None = asked["user"]
         """The id of the calling user, or None if the request names none."""
 
     def get(self, key: str, default: Any = None) -> Any:
