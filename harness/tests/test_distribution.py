@@ -228,7 +228,7 @@ for check in one_run, checks.model("election", "ci"):
 @pytest.mark.long
 def test_saved_names_of_specifications_do_not_depend_on_the_layout(installed: Environment):
     program = """
-from telegraft.model_checks.counterexamples.behavior import ModelInstance
+from telegraft.model_checks.counterexamples.spec_introspection import ModelInstance
 from telegraft.model_checks.profiles import two_phase
 from telegraft.spec import raft
 print(*(ModelInstance("", module, None).specification_name() for module in (raft, two_phase)))

@@ -20,9 +20,9 @@ def test_the_page_that_teaches_raft_is_true() -> None:
     text = "\n".join("" if line.startswith("```") else line for line in PAGE.read_text("utf-8").splitlines())
     examples = doctest.DocTestParser().get_doctest(text, {}, PAGE.name, str(PAGE), 0)
     assert len(examples.examples) > 30
-    told: list[str] = []
-    result = doctest.DocTestRunner().run(examples, out=told.append)
-    assert result.failed == 0, "".join(told)
+    output: list[str] = []
+    result = doctest.DocTestRunner().run(examples, out=output.append)
+    assert result.failed == 0, "".join(output)
 
 
 def test_the_beginning_of_the_module_is_true() -> None:

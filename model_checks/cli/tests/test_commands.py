@@ -66,20 +66,20 @@ def run(*arguments: str | File) -> Result:
 
 
 def test_replay_prints_the_trace_and_exits_with_the_verdict(violating: File, election: File) -> None:
-    told = run("replay", violating)
-    assert told.exit_code == 1
-    assert told.stdout.startswith("Violated: MutualExclusion (Dijkstra 1965), at step 5.\n")
-    told = run("replay", election)
-    assert told.exit_code == 0
-    assert told.stdout.startswith("No property is violated in these 2 steps.\n")
-    assert "sends     server 1 -> server 2: RequestVoteRequest(mterm=2" in told.stdout
+    reported = run("replay", violating)
+    assert reported.exit_code == 1
+    assert reported.stdout.startswith("Violated: MutualExclusion (Dijkstra 1965), at step 5.\n")
+    reported = run("replay", election)
+    assert reported.exit_code == 0
+    assert reported.stdout.startswith("No property is violated in these 2 steps.\n")
+    assert "sends     server 1 -> server 2: RequestVoteRequest(mterm=2" in reported.stdout
 
 
 def test_replay_writes_the_page(violating: File, tmp_path: File) -> None:
     page = tmp_path / "page.html"
-    told = run("replay", violating, "--out", page)
-    assert told.exit_code == 1
-    assert f"The page is in {page}." in told.stderr
+    reported = run("replay", violating, "--out", page)
+    assert reported.exit_code == 1
+    assert f"The page is in {page}." in reported.stderr
     assert len(Document(page.read_text(encoding="utf-8")).of("article")) == 6
     refused = run("replay", violating, "--out", tmp_path / "nowhere" / "page.html")
     assert refused.exit_code == 2
@@ -87,9 +87,9 @@ def test_replay_writes_the_page(violating: File, tmp_path: File) -> None:
 
 
 def test_replay_prints_one_object(violating: File) -> None:
-    told = run("replay", violating, "--json")
-    report = json.loads(told.stdout)
-    assert told.stderr.startswith("Violated: MutualExclusion")
+    reported = run("replay", violating, "--json")
+    report = json.loads(reported.stdout)
+    assert reported.stderr.startswith("Violated: MutualExclusion")
     assert (report["verdict"], report["loop"], report["page"]) == ("invalid", None, None)
     assert report["steps"][3:] == ["Use(1)", "Use(2)"]
     assert report["properties"][0] == {
@@ -128,13 +128,13 @@ def test_a_file_that_is_not_there_is_reported(tmp_path: File) -> None:
 
 
 def test_why_of_the_published_specification(election: File) -> None:
-    told = run("why", election, "BecomeLeader(1)")
+    reported = run("why", election, "BecomeLeader(1)")
     assert (
-        told.stdout
+        reported.stdout
         == "At step 2, BecomeLeader(1) is not enabled; the guard that failed: a leader needs the votes of a quorum.\n"
     )
-    told = run("why", election, "BecomeLeader(2)", "--at", "1", "--json")
-    assert json.loads(told.stdout) == {
+    reported = run("why", election, "BecomeLeader(2)", "--at", "1", "--json")
+    assert json.loads(reported.stdout) == {
         "action": "BecomeLeader(2)",
         "at": 1,
         "answer": "disabled",
@@ -174,13 +174,13 @@ def appended(tmp_path: File, monkeypatch: pytest.MonkeyPatch) -> File:
 
 
 def test_a_message_is_reported_once(appended: File) -> None:
-    told = run("replay", appended)
+    reported = run("replay", appended)
     assert (
         "  2  server 2: Receive(2, ...)\n"
         "      receives  server 1 -> server 2: RequestVoteRequest(term=2, last_log_term=0, last_log_index=0)\n"
-    ) in told.stdout
-    assert "server 1: AppendEntries(1, 2, 0, 1)\n" in told.stdout
-    assert "mtype" not in told.stdout
+    ) in reported.stdout
+    assert "server 1: AppendEntries(1, 2, 0, 1)\n" in reported.stdout
+    assert "mtype" not in reported.stdout
 
 
 @pytest.mark.parametrize(
@@ -211,8 +211,8 @@ def test_a_message_is_reported_once(appended: File) -> None:
     ],
 )
 def test_why_of_the_specification_of_raft(appended: File, action: str, explanation: str) -> None:
-    told = run("why", appended, action, "--at", "4")
-    assert (told.exit_code, told.stdout) == (0, f"At step 4, {explanation}\n"), told.stderr
+    reported = run("why", appended, action, "--at", "4")
+    assert (reported.exit_code, reported.stdout) == (0, f"At step 4, {explanation}\n"), reported.stderr
 
 
 def test_why_rejects_server_zero(appended: File) -> None:
@@ -312,10 +312,10 @@ def test_an_internal_error_never_exits_like_a_violation(
 def test_errors_are_reported_in_json(arguments: tuple[str, ...]) -> None:
     result = run(*arguments, "--json")
     assert result.exit_code == 2
-    told = json.loads(result.stdout)
-    assert told["verdict"] == "unknown"
-    assert "nonsense" in told["error"]
-    assert told["error"] in result.stderr
+    reported = json.loads(result.stdout)
+    assert reported["verdict"] == "unknown"
+    assert "nonsense" in reported["error"]
+    assert reported["error"] in result.stderr
 
 
 @pytest.mark.parametrize(
@@ -344,8 +344,8 @@ def test_explore_says_where_and_ends_at_a_signal(election: File, number: signal.
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process, ExitStack() as end:
         end.callback(process.kill)  # it serves for ever, should anything here fail
         assert process.stdout is not None
-        told = json.loads(process.stdout.readline())
-        assert told["url"].startswith("http://127.0.0.1:")
-        assert "/?path=0." in told["url"]
+        reported = json.loads(process.stdout.readline())
+        assert reported["url"].startswith("http://127.0.0.1:")
+        assert "/?path=0." in reported["url"]
         process.send_signal(number)
         assert process.wait(timeout=120) == 0

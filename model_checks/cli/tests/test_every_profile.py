@@ -73,8 +73,10 @@ def test_a_path_is_saved_loaded_replayed_and_asked_about(
     assert replayed.exit_code == 0, replayed.output
     assert json.loads(replayed.stdout)["steps"] == [action_text(action) for action in path.actions]
     last = action_text(path.actions[-1])
-    told = run("why", file, last, "--at", str(len(path.actions) - 1))
-    assert (told.exit_code, told.stdout) == (0, f"At step {len(path.actions) - 1}, {last} is enabled.\n"), told.output
+    reported = run("why", file, last, "--at", str(len(path.actions) - 1))
+    assert (reported.exit_code, reported.stdout) == (0, f"At step {len(path.actions) - 1}, {last} is enabled.\n"), (
+        reported.output
+    )
 
 
 @pytest.mark.parametrize(

@@ -33,7 +33,7 @@ CLOCKS = {"LeaseRead", "Tick"}
 """Actions that are about clocks, which lockstep does not see."""
 
 CRASH_BEFORE_REPORT = {"Store"}
-"""That a snapshot was complete and nobody had been told is too rare for chance: it has a test of its own."""
+"""A crash just after a snapshot is stored is too rare in random runs, so it has its own test."""
 
 
 MORE = 10
@@ -93,7 +93,7 @@ def crashed_with_a_snapshot(own_entries=0):
     return world
 
 
-def test_a_snapshot_is_complete_and_nobody_was_told() -> None:
+def test_a_crash_after_storing_a_snapshot() -> None:
     world = crashed_with_a_snapshot()
     world.restart(3)
     assert world.lockstep.taken["Store"] == 1
@@ -197,7 +197,7 @@ def test_cluster_longer() -> None:
     assert missing(cluster.taken, CRASH_BEFORE_REPORT) == set()
 
 
-# --- planted bugs are not --------------------------------------------------------------------------------------------
+# --- injected bugs ---------------------------------------------------------------------------------------------------
 
 BUGS = {**core.BUGS, **core.RESPONSE_BUGS}
 
@@ -221,7 +221,7 @@ SEEN = {
     "accepted-at-1": ("faults", 0),
     "completed-without-index": ("membership", 0),
 }
-"""Planted bugs, and a run of three nodes, as kind and seed, in which lockstep is the first to object: in a step it is
+"""Injected bugs, and a run of three nodes, as kind and seed, in which lockstep is the first to object: in a step it is
 asked before the invariants of the world. Other seeds are tried after it."""
 
 MAX_SEEDS = 20
@@ -277,7 +277,7 @@ def test_a_longer_log_of_an_earlier_term_wins_no_vote(bug: AbstractContextManage
 
 
 @pytest.mark.parametrize("name", ONLY_SEEN)
-def test_nobody_else_sees(name: str) -> None:
+def test_only_lockstep_detects(name: str) -> None:
     """The same run without the specification ends well."""
     kind, known = SEEN[name]
 
@@ -294,6 +294,6 @@ def test_nobody_else_sees(name: str) -> None:
     assert first_found(seeds_from(known, MAX_SEEDS), ends_well)
 
 
-def test_the_state_machine_sees_a_planted_bug() -> None:
+def test_the_state_machine_sees_an_injected_bug() -> None:
     with injected(BUGS["vote-cleared-in-same-term"]), pytest.raises(Violation, match="refinement"):
         run_machine(machine(), examples=400, steps=40, shrink=False)  # it ends with the first that shows the bug

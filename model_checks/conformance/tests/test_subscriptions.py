@@ -96,13 +96,13 @@ class World:
             self.write(account_types.EndSession(user, self.sessions[user]))
             self.sessions[user] = self.log_in(user)
         elif self.listeners:
-            listener = self.listeners[number % len(self.listeners)]
+            subscriber = self.listeners[number % len(self.listeners)]
             if what == "return":  # with its position alone, to this node or another
-                self.listeners.remove(listener)
-                listener.close()
-                self.listen(listener.user_id, listener.position, listener.only_chat)
-                listener = self.listeners[-1]
-            await self.read(listener)
+                self.listeners.remove(subscriber)
+                subscriber.close()
+                self.listen(subscriber.user_id, subscriber.position, subscriber.only_chat)
+                subscriber = self.listeners[-1]
+            await self.read(subscriber)
 
     def listen(self, user, position, only_chat):
         session = self.sessions[user] if self.count % 3 else 0
@@ -112,31 +112,31 @@ class World:
             )
         )
 
-    async def read(self, listener):
+    async def read(self, subscriber):
         """What is read is what follows in the specification; and if nothing is read, nothing follows."""
         self.subscriptions.dispatch()
         state = self.lockstep.state.chat
-        position = min(listener.position, state.last_id)
-        wanted = events_after(state, listener.user_id, position, listener.only_chat or None)
-        session_lives = listener.session_id in (0, self.sessions[listener.user_id])
-        is_member = listener.only_chat == 0 or listener.user_id in chat.chat_of(state, listener.only_chat).members
+        position = min(subscriber.position, state.last_id)
+        wanted = events_after(state, subscriber.user_id, position, subscriber.only_chat or None)
+        session_lives = subscriber.session_id in (0, self.sessions[subscriber.user_id])
+        is_member = subscriber.only_chat == 0 or subscriber.user_id in chat.chat_of(state, subscriber.only_chat).members
         reason = "" if session_lives and (is_member or wanted) else "not-a-member" if session_lives else "session-ended"
         try:
-            found = await listener.read()
+            found = await subscriber.read()
         except Ended as ended:
             found = ended
         assert getattr(found, "reason", "") == reason
         if reason:
-            self.listeners.remove(listener)
-            listener.close()
+            self.listeners.remove(subscriber)
+            subscriber.close()
             return
         if isinstance(found, Gap):
             assert found == (position, state.last_id)
             return
-        told = tuple(Event(event.chat_id, to_spec(event.message)) for event in found)
-        assert told == wanted[: len(told)]
-        assert told or not wanted
-        assert listener.position >= max((one.message.message_id for one in told), default=0)
+        delivered = tuple(Event(event.chat_id, to_spec(event.message)) for event in found)
+        assert delivered == wanted[: len(delivered)]
+        assert delivered or not wanted
+        assert subscriber.position >= max((one.message.message_id for one in delivered), default=0)
 
 
 async def run(program):
@@ -144,12 +144,12 @@ async def run(program):
     for step in program:
         await world.step(*step)
     world.subscriptions.dispatch()
-    for listener in list(world.listeners):
-        while listener in world.listeners and listener.is_readable:
-            await world.read(listener)
-    for listener in world.listeners:
+    for subscriber in list(world.listeners):
+        while subscriber in world.listeners and subscriber.is_readable:
+            await world.read(subscriber)
+    for subscriber in world.listeners:
         assert not events_after(
-            world.lockstep.state.chat, listener.user_id, listener.position, listener.only_chat or None
+            world.lockstep.state.chat, subscriber.user_id, subscriber.position, subscriber.only_chat or None
         )
 
 
@@ -184,7 +184,7 @@ def _keeps_what_was_missed_by_a_former_member(patch):
 
 
 def _shows_a_chat_after_the_removal(patch):
-    patch.setattr(Dispatcher, "_leave", lambda self, listener, chat_id: None)
+    patch.setattr(Dispatcher, "_leave", lambda self, subscriber, chat_id: None)
 
 
 def _loses_what_was_in_the_queue_at_a_return(patch):
@@ -201,8 +201,8 @@ def _doubles_after_a_snapshot(patch):
     begin = Dispatcher.resync
 
     def again(self):
-        for listener in self._subscribers:
-            listener.position -= 1 if listener.position < ID_MAX else 0
+        for subscriber in self._subscribers:
+            subscriber.position -= 1 if subscriber.position < ID_MAX else 0
         begin(self)
 
     patch.setattr(Dispatcher, "resync", again)

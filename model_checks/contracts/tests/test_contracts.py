@@ -100,17 +100,17 @@ def test_a_spurious_counterexample_is_not_reported(name: str) -> None:
     ],
 )
 def test_what_could_not_be_explored_is_unknown(name: str, reason: str) -> None:
-    told = explore_in_worker(specimen(name), 5.0)
-    assert told.outcome == "unknown"
-    assert reason in told.reason
-    assert Finding(specimen(name), told, (("bug", Exploration("refuted")),)).verdict == "unknown"
+    reported = explore_in_worker(specimen(name), 5.0)
+    assert reported.outcome == "unknown"
+    assert reason in reported.reason
+    assert Finding(specimen(name), reported, (("bug", Exploration("refuted")),)).verdict == "unknown"
 
 
 @pytest.mark.long
 def test_a_budget_that_no_path_ends_within_leaves_it_unknown() -> None:
-    told = explore_in_worker(specimen("endless"), 1.0)
-    assert (told.outcome, told.paths) == ("unknown", 0)
-    assert "budget" in told.reason
+    reported = explore_in_worker(specimen("endless"), 1.0)
+    assert (reported.outcome, reported.paths) == ("unknown", 0)
+    assert "budget" in reported.reason
 
 
 def test_a_module_that_cannot_be_imported_leaves_it_unknown() -> None:
@@ -118,9 +118,9 @@ def test_a_module_that_cannot_be_imported_leaves_it_unknown() -> None:
         return True
 
     nowhere.__module__ = "model_checks.contracts.nowhere"
-    told = explore_in_worker(Contract(nowhere, "", ()), 5.0)
-    assert told.outcome == "unknown"
-    assert "No module named" in told.reason
+    reported = explore_in_worker(Contract(nowhere, "", ()), 5.0)
+    assert reported.outcome == "unknown"
+    assert "No module named" in reported.reason
 
 
 @pytest.mark.long
@@ -153,8 +153,8 @@ def test_the_command_does_not_take_an_unfinished_exploration_for_a_proof(monkeyp
     monkeypatch.setattr("model_checks.contracts.run.explore_in_worker", unfinished)
     result = invoke("--target", "up_to_date", "--json")
     assert result.exit_code == 3
-    told = json.loads(result.stdout)
-    assert (told["verdict"], told["contracts"][0]["verdict"]) == ("unknown", "unknown")
+    reported = json.loads(result.stdout)
+    assert (reported["verdict"], reported["contracts"][0]["verdict"]) == ("unknown", "unknown")
     assert "the budget ran out; retry with a larger --budget" in result.stderr
 
 
@@ -277,9 +277,9 @@ def invoke(*arguments: str) -> Any:
 def test_the_command_prints_one_object() -> None:
     result = invoke("--target", "id_taken_apart", "--json", "--jobs", "1")
     assert result.exit_code == 0
-    told = json.loads(result.stdout)
-    assert told["verdict"] == "valid"
-    (contract,) = told["contracts"]
+    reported = json.loads(result.stdout)
+    assert reported["verdict"] == "valid"
+    (contract,) = reported["contracts"]
     assert contract["outcome"] == "confirmed"
     assert [bug["outcome"] for bug in contract["planted"]] == ["refuted"]
     assert all(bug["counterexample"] for bug in contract["planted"])

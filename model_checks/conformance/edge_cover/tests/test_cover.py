@@ -108,9 +108,9 @@ def test_an_injected_bug_is_not_an_edge(name: str, model: str) -> None:
         report = cover_model(MODELS[model])
     assert report.verdict == "invalid"
     assert report.failure is not None
-    told = "\n".join(report_lines(report))
-    assert "A step of the core is not an edge." in told
-    assert report.failure.problem in told
+    output = "\n".join(report_lines(report))
+    assert "A step of the core is not an edge." in output
+    assert report.failure.problem in output
 
 
 def test_a_core_that_breaks_down_is_not_an_edge(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -170,9 +170,9 @@ def test_a_reason_applies_only_under_its_condition(name: str) -> None:
     assert report.verdict == "unknown"
     assert excuse in report.unexplained
     assert excuse[0] in report.untaken
-    told = "\n".join(report_lines(report))
-    assert f"{excuse[1]}: UNEXPLAINED; this reason does not apply here: " in told
-    assert "NEVER TAKEN" in told
+    output = "\n".join(report_lines(report))
+    assert f"{excuse[1]}: UNEXPLAINED; this reason does not apply here: " in output
+    assert "NEVER TAKEN" in output
 
 
 def test_an_action_that_is_never_taken_needs_a_reason() -> None:
