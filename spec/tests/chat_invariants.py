@@ -117,7 +117,7 @@ def resolved(program: tuple[Symbol, ...]) -> Iterator[Symbol]:
             yield symbol
 
 
-def run(program: tuple[Symbol, ...], promises: tuple[Callable[[Transition], None], ...]) -> list[Transition]:
+def run(program: tuple[Symbol, ...], invariants: tuple[Callable[[Transition], None], ...]) -> list[Transition]:
     """Run a program from the beginning and hold every step against the invariants."""
     state, now_ms = spec.initial(), FIRST_STAMP_MS
     written: list[Write] = []
@@ -127,7 +127,7 @@ def run(program: tuple[Symbol, ...], promises: tuple[Callable[[Transition], None
         command = command_of(symbol, state, written, now_ms)
         after, reply = spec.apply(state, command)
         step = Transition(state, command, reply, after)
-        for invariant in promises:
+        for invariant in invariants:
             invariant(step)
         steps.append(step)
         state = after

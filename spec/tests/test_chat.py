@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-from hypothesis import Phase, given, settings
+from hypothesis import Phase, example, given, settings
 from hypothesis import strategies as st
 
 from model_checks.mutants import Bug, injected
@@ -34,12 +34,21 @@ from spec.chat import (
 )
 from spec.tests.chat_invariants import EXAMPLES, INVARIANTS, OPENING, Symbol, effects, programs, run
 
+RARE_OUTCOMES = [
+    Symbol("join", 1, 1, "t1", "", 0),  # not-invited
+    Symbol("open_direct", 1, 0, "t1", "", 0),
+    Symbol("open_direct", 1, 0, "t2", "", 0),  # ChatFound
+    Symbol("open_direct", 1, 4, "t3", "", 0),  # no-such-user
+]
+"""Reaches the outcomes that random programs often miss."""
+
 
 def test_every_invariant_holds() -> None:
     outcomes: set[str] = set()
 
     @EXAMPLES
     @given(programs)
+    @example(RARE_OUTCOMES)
     def keeps_them(program: list[Symbol]) -> None:
         for step in run((*OPENING, *program), INVARIANTS):
             outcomes.add(step.reply.reason if isinstance(step.reply, Rejected) else type(step.reply).__name__)
@@ -57,7 +66,7 @@ def test_every_invariant_holds() -> None:
         "Chats",
         "Users",
     }
-    assert outcomes == wanted, "some outcome was never reached: the promises say nothing about it"
+    assert outcomes == wanted, "some outcome was never reached: the invariants say nothing about it"
 
 
 @pytest.mark.parametrize("bug", CHAT_BUGS, ids=[bug.name for bug in CHAT_BUGS])
