@@ -35,6 +35,8 @@ from spec.chat import (
 from spec.tests.chat_invariants import EXAMPLES, INVARIANTS, OPENING, Symbol, effects, programs, run
 
 RARE_OUTCOMES = [
+    Symbol("send_about", 0, 0, "t1", "one", 0),  # not-the-author
+    Symbol("send_about", 1, 0, "t6", "one", 0),  # no-such-message
     Symbol("join", 1, 1, "t1", "", 0),  # not-invited
     Symbol("open_direct", 1, 0, "t1", "", 0),
     Symbol("open_direct", 1, 0, "t2", "", 0),  # ChatFound
