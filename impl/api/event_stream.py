@@ -30,35 +30,35 @@ KEEP_ALIVE: Final = b":\n\n"
 class EventStream:
     """The event stream of one client."""
 
-    def __init__(self, listener: Subscriber, first: Sequence[SharedMessage] | Gap, position: int) -> None:
+    def __init__(self, subscriber: Subscriber, first: Sequence[SharedMessage] | Gap, position: int) -> None:
         """Start the stream with ``first``, the events already read after the client's ``position``."""
-        position = min(position, listener.position)
-        self._listener = listener
+        position = min(position, subscriber.position)
+        self._subscriber = subscriber
         self._preamble = b"retry: %d\n%b%b" % (RETRY_MS, _event("position", position, {}), _encoded(first))
 
     async def run(self, stream: ClientStream, head: bytes) -> None:
         """Send ``head``, then events until the client disconnects or the subscription ends. Raises
         ``trio.BrokenResourceError``."""
-        listener = self._listener
-        listener.wake = stream.wake
+        subscriber = self._subscriber
+        subscriber.wake = stream.wake
         try:
             await stream.send(head + self._preamble)
-            while listener.is_readable or listener.presence_updates or await stream.pause():
-                events = await listener.read()
-                presence, listener.presence_updates = listener.presence_updates, {}
+            while subscriber.is_readable or subscriber.presence_updates or await stream.pause():
+                events = await subscriber.read()
+                presence, subscriber.presence_updates = subscriber.presence_updates, {}
                 if events or presence:
                     await stream.send(_encoded(events) + b"".join([_presence_event(one) for one in presence.values()]))
-                elif listener.needs_keep_alive:
+                elif subscriber.needs_keep_alive:
                     await stream.send(KEEP_ALIVE)
                 else:
                     continue
-                listener.last_write_at = trio.current_time()
+                subscriber.last_write_at = trio.current_time()
         except Ended as end:
-            await stream.send(_event("end", listener.position, {"reason": end.reason}))
+            await stream.send(_event("end", subscriber.position, {"reason": end.reason}))
         except NotDone as error:
-            await stream.send(_event("end", listener.position, {"reason": error.reason}))
+            await stream.send(_event("end", subscriber.position, {"reason": error.reason}))
         finally:
-            listener.close()
+            subscriber.close()
 
 
 def _encoded(events: Sequence[SharedMessage] | Gap) -> bytes:

@@ -46,9 +46,9 @@ def accept_of(key: str) -> str:
 class WebSocket:
     """The WebSocket of one client."""
 
-    def __init__(self, listener: Subscriber, send: Send) -> None:
+    def __init__(self, subscriber: Subscriber, send: Send) -> None:
         """Use ``send`` to execute the messages in each frame."""
-        self._listener = listener
+        self._subscriber = subscriber
         self._send = send
         self._credits = 0
         self._frames = Connection(ConnectionType.SERVER)
@@ -62,7 +62,7 @@ class WebSocket:
                 nursery.start_soon(self._run_and_cancel, self._send_events, stream, nursery.cancel_scope)
                 nursery.start_soon(self._run_and_cancel, self._receive_frames, stream, nursery.cancel_scope)
         finally:
-            self._listener.close()
+            self._subscriber.close()
 
     async def _run_and_cancel(
         self, task: Callable[[ClientStream], Awaitable[None]], stream: ClientStream, scope: trio.CancelScope
@@ -111,7 +111,7 @@ class WebSocket:
             frame = _frame.validate_json(text)
             if isinstance(frame, schemas.Credits):
                 self._credits += frame.credits
-                self._listener.wake()
+                self._subscriber.wake()
                 return
             response = await self._send(frame)
         except ValidationError as error:
@@ -123,31 +123,31 @@ class WebSocket:
     # --- to the client -----------------------------------------------------------------------------------------------
 
     async def _send_events(self, stream: ClientStream) -> None:
-        listener = self._listener
+        subscriber = self._subscriber
         try:
             while True:
-                if listener.end_reason or (self._credits and listener.is_readable):
-                    events = await listener.read(self._credits)
+                if subscriber.end_reason or (self._credits and subscriber.is_readable):
+                    events = await subscriber.read(self._credits)
                     assert not isinstance(events, Gap)
                     if events:
                         self._credits -= len(events)
                         items = [event.encoded(schemas.event) for event in events]
-                        news = schemas.news(items, listener.position, listener.is_readable)
-                        await self._write(stream, TextMessage(news.decode("utf-8")))
-                        listener.last_write_at = trio.current_time()
-                elif listener.needs_auth_check:
-                    await listener.check()
-                elif listener.presence_updates:
-                    presence, listener.presence_updates = listener.presence_updates, {}
+                        page = schemas.event_page(items, subscriber.position, subscriber.is_readable)
+                        await self._write(stream, TextMessage(page.decode("utf-8")))
+                        subscriber.last_write_at = trio.current_time()
+                elif subscriber.needs_auth_check:
+                    await subscriber.check()
+                elif subscriber.presence_updates:
+                    presence, subscriber.presence_updates = subscriber.presence_updates, {}
                     text = b'{"people":[%b]}' % b",".join([encode_presence(one) for one in presence.values()])
                     await self._write(stream, TextMessage(text.decode("ascii")))
-                    listener.last_write_at = trio.current_time()
-                elif listener.needs_keep_alive:
+                    subscriber.last_write_at = trio.current_time()
+                elif subscriber.needs_keep_alive:
                     await self._write(stream, Ping())
-                    listener.last_write_at = trio.current_time()
+                    subscriber.last_write_at = trio.current_time()
                 else:
                     woken = trio.Event()
-                    listener.wake = woken.set
+                    subscriber.wake = woken.set
                     await woken.wait()
         except (Ended, NotDone) as end:
             await self._write(stream, CloseConnection(CloseReason.NORMAL_CLOSURE, end.reason))

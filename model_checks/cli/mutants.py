@@ -29,7 +29,7 @@ def mutants_command(
     name: Annotated[
         list[str] | None, typer.Option("--name", help="Only bugs whose name contains this; repeatable.")
     ] = None,
-    show_trace: Annotated[bool, typer.Option("--story", help="Also print each counterexample.")] = False,
+    show_trace: Annotated[bool, typer.Option("--trace", "--story", help="Also print each counterexample.")] = False,
     page: Annotated[
         File | None, typer.Option("--page", help="Write one bug's counterexample as HTML.", show_default=False)
     ] = None,

@@ -327,9 +327,9 @@ def _with_long_log(server: Server, log: LongLog) -> Server:
     return server._replace(log=log, disk=disk)  # type: ignore[arg-type]
 
 
-def chunk_message(node_id: NodeId, asked: events.SendChunk) -> InstallSnapshot:
+def chunk_message(node_id: NodeId, chunk: events.SendChunk) -> InstallSnapshot:
     """Return the message that a driver sends for a snapshot chunk, without the data, which is not compared."""
-    return InstallSnapshot(0, node_id, asked.target, asked.term, asked.base, asked.offset, b"", 0, asked.round)
+    return InstallSnapshot(0, node_id, chunk.target, chunk.term, chunk.base, chunk.offset, b"", 0, chunk.round)
 
 
 def is_contiguous(entries: Sequence[CoreEntry], after: int) -> bool:

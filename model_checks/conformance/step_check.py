@@ -165,8 +165,8 @@ class StepCheck:
                 if lease:
                     done |= {one.token for one in self.effects.reads}  # answered by the lease
                 return [token for token in tokens if token not in done]
-            case events.Receive(ReadIndex() as asked):
-                return [client_replies.ReadIndexId(asked.source, asked.run_id, asked.context)]
+            case events.Receive(ReadIndex() as request):
+                return [client_replies.ReadIndexId(request.source, request.run_id, request.context)]
         return []
 
     def _refuses(self, request: ReadIndex) -> bool:
@@ -212,8 +212,8 @@ class StepCheck:
                 self.take("AppendEntries", sent.target, sent.prev_log_index, len(sent.entries), commit_index)
             elif isinstance(sent, TimeoutNow):
                 self.take("Transfer", sent.target)
-        for asked in self.effects.chunks:
-            self.shadow.sends(chunk_message(self.node_id, asked))
+        for chunk in self.effects.chunks:
+            self.shadow.sends(chunk_message(self.node_id, chunk))
         if self.server.role == state.LEADER and self.after.role != state.LEADER:
             self.take("StepDown")
         self.begin_rounds(self.after.round)

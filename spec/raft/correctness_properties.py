@@ -316,8 +316,8 @@ def linearizable_reads(constants: Constants, state: State) -> Problems:
     """A read is answered at an index that is not below what was committed when it was requested (dissertation 6.4)."""
     served = state.history.served
     if served is not None and served.read_index < served.floor:
-        asked = f"and {served.floor} were committed when it was requested"
-        yield f"a read was answered as of entry {served.read_index}, {asked}"
+        floor_text = f"and {served.floor} were committed when it was requested"
+        yield f"a read was answered as of entry {served.read_index}, {floor_text}"
 
 
 @no_violations
@@ -338,14 +338,14 @@ def exactly_once(constants: Constants, i: Id, server: Server) -> Problems:
     effects = server.machine.effects
     committed = [entry.value for entry in server.log[: server.commit_index] if isinstance(entry.value, Command)]
     for client in sorted({command.client for command in (*committed, *effects)}):
-        asked = [command for command in committed if command.client == client]
+        requested = [command for command in committed if command.client == client]
         done = [command for command in effects if command.client == client]
-        if done == sorted(set(done)) and asked and done[-1:] == [max(asked)]:
+        if done == sorted(set(done)) and requested and done[-1:] == [max(requested)]:
             continue
         for command in dict.fromkeys(done):
             if done.count(command) > 1:
                 yield f"server {i} has applied {done.count(command)} times: {value_text(command)}"
-        for command in asked:
+        for command in requested:
             if command not in done:
                 yield f"server {i} has not applied {value_text(command)}, which is committed"
         yield f"server {i} has applied, in this order: {', '.join(map(value_text, done))}"

@@ -28,7 +28,7 @@ DEFAULT = Constants()
 
 
 class Cluster(NamedTuple):
-    """``Cluster()`` has three new servers; ``founded`` makes a cluster of any other model."""
+    """``Cluster()`` has three new servers; ``new_cluster`` makes a cluster of any other model."""
 
     constants: Constants = DEFAULT
     state: State = raft.initial(DEFAULT)[0]
@@ -78,16 +78,16 @@ class Cluster(NamedTuple):
                 return cluster
 
     def __repr__(self) -> str:
-        servers = [picture(i, server) for i, server in enumerate(self.state.servers, 1)]
+        servers = [describe_server(i, server) for i, server in enumerate(self.state.servers, 1)]
         return "\n".join([*servers, *map(arrow, self.state.messages)])
 
 
-def founded(constants: Constants) -> Cluster:
+def new_cluster(constants: Constants) -> Cluster:
     """Return the initial cluster of a model."""
     return Cluster(constants, raft.initial(constants)[0])
 
 
-def picture(i: Id, server: Server) -> str:
+def describe_server(i: Id, server: Server) -> str:
     """Format a server, as in ``1  Leader     term 2  log [2:x] 2:y``."""
     committed, rest = server.log[: server.commit_index], server.log[server.commit_index :]
     parts = [f"[{entries(committed)}]"] if committed else []
@@ -108,3 +108,6 @@ def arrow(message: Message) -> str:
         if name not in unused or unused[name] != value:
             fields.append(f"{name}={(entries(value) or '-') if name == 'entries' else value}")
     return f"{message.source} -> {message.dest}  {message.mtype}({', '.join(fields)})"
+
+
+founded, picture = new_cluster, describe_server  # the names in release 0.1.0

@@ -11,7 +11,7 @@ import pytest
 from spec.language import Disabled
 from spec.raft import interactive
 from spec.raft.constants import Constants, Features
-from spec.raft.interactive import Cluster, founded
+from spec.raft.interactive import Cluster, new_cluster
 
 PAGE = Path(__file__).parents[2] / "docs" / "specification.md"
 
@@ -45,7 +45,7 @@ def test_every_method_is_an_action_or_says_why_not() -> None:
 
 
 def test_what_a_feature_adds_is_shown() -> None:
-    cluster = founded(Constants(servers=2, features=Features(pre_vote=True)))
+    cluster = new_cluster(Constants(servers=2, features=Features(pre_vote=True)))
     assert repr(cluster.timeout(2)).splitlines() == [
         "1  Follower   term 1  log -",
         "2  PreCandidate  term 1  log -",

@@ -32,47 +32,47 @@ from impl.node.service import NotDone
 class SubscriptionEndpoints(EndpointGroup):
     @operation("GET", "/v1/events", problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND), media_type=MEDIA_TYPE)
     async def events(
-        self, actor: Caller, position: EventPosition, only_chat: ChatFilter, people: WantsPresence
+        self, actor: Caller, position: EventPosition, only_chat: ChatFilter, wants_presence: WantsPresence
     ) -> Response:
         """Stream new messages from one or all of the caller's chats as server-sent events."""
-        listener = self._listen(actor, position, only_chat, skips=True, wants_presence=people)
+        subscriber = self._subscribe(actor, position, only_chat, skips=True, wants_presence=wants_presence)
         try:
-            first = await self._read(listener)
+            first = await self._read(subscriber)
         except BaseException:
-            listener.close()
+            subscriber.close()
             raise
         # X-Accel-Buffering stops nginx from buffering the stream
         headers = {"Content-Type": MEDIA_TYPE, "X-Accel-Buffering": "no"}
-        return _Stream(listener, EventStream(listener, first, position).run, 200, headers)
+        return _Stream(subscriber, EventStream(subscriber, first, position).run, 200, headers)
 
     @operation("GET", "/v1/socket", status=101, problems=(problems.NOT_FOUND,))
     async def socket(
-        self, actor: Caller, position: Position, only_chat: ChatFilter, people: WantsPresence, key: SocketKey
+        self, actor: Caller, position: Position, only_chat: ChatFilter, wants_presence: WantsPresence, key: SocketKey
     ) -> Response:
         """Open a WebSocket for sending and receiving messages."""
-        listener = self._listen(actor, position, only_chat, skips=False, wants_presence=people)
+        subscriber = self._subscribe(actor, position, only_chat, skips=False, wants_presence=wants_presence)
         if position == ID_MAX:  # the stream begins now, not with the first frame
-            await self._read(listener)
-        socket = WebSocket(listener, partial(ChatEndpoints(self._service, self._context).send_many, actor))
-        return _Stream(listener, socket.run, 101, {"Upgrade": "websocket", "Sec-WebSocket-Accept": accept_of(key)})
+            await self._read(subscriber)
+        socket = WebSocket(subscriber, partial(ChatEndpoints(self._service, self._context).send_many, actor))
+        return _Stream(subscriber, socket.run, 101, {"Upgrade": "websocket", "Sec-WebSocket-Accept": accept_of(key)})
 
     @operation("GET", "/v1/sync", problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND))
     async def sync(
         self, actor: Caller, position: Position, wait_s: Wait, only_chat: ChatFilter
     ) -> Annotated[bytes, schemas.News]:
         """Long-poll for messages after a position, in one or all of the caller's chats."""
-        listener = self._listen(actor, position, only_chat, skips=False)
+        subscriber = self._subscribe(actor, position, only_chat, skips=False)
         try:
-            events = await self._read(listener)
+            events = await self._read(subscriber)
             with trio.move_on_after(wait_s):
                 while not events:
-                    await listener.wait()
-                    events = await self._read(listener)
+                    await subscriber.wait()
+                    events = await self._read(subscriber)
             assert not isinstance(events, Gap)
-            has_more = listener.is_readable and not listener.has_left_chat
-            return schemas.news([event.encoded(schemas.event) for event in events], listener.position, has_more)
+            has_more = subscriber.is_readable and not subscriber.has_left_chat
+            return schemas.event_page([event.encoded(schemas.event) for event in events], subscriber.position, has_more)
         finally:
-            listener.close()
+            subscriber.close()
 
     @operation("PUT", "/v1/chats/{chat}/typing", problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND))
     async def type(self, actor: Caller, chat: ChatId) -> schemas.Done:
@@ -87,7 +87,7 @@ class SubscriptionEndpoints(EndpointGroup):
             raise Problem(problems.NOT_FOUND, "This server does not support subscriptions.")
         return self._context.subscriptions
 
-    def _listen(
+    def _subscribe(
         self, actor: int, position: int, only_chat: int, *, skips: bool, wants_presence: bool = False
     ) -> Subscriber:
         return self._dispatcher().subscribe(
@@ -99,29 +99,29 @@ class SubscriptionEndpoints(EndpointGroup):
             wants_presence=wants_presence,
         )
 
-    async def _read(self, listener: Subscriber) -> Sequence[SharedMessage] | Gap:
+    async def _read(self, subscriber: Subscriber) -> Sequence[SharedMessage] | Gap:
         try:
-            return await listener.read()
+            return await subscriber.read()
         except Ended as end:
             if end.reason in error_mapping.REJECTIONS:
-                raise error_mapping.rejection(Rejected(end.reason, 0), listener.only_chat) from None
+                raise error_mapping.rejection(Rejected(end.reason, 0), subscriber.only_chat) from None
             raise NotDone(end.reason, "this node is closing its streams: use another node") from None
 
 
 class _Stream(Response):
     """Sends the response head, then hands the connection to ``run``, which must close the subscriber."""
 
-    def __init__(self, listener: Subscriber, run: StreamHandler, status: int, headers: Mapping[str, str]) -> None:
+    def __init__(self, subscriber: Subscriber, run: StreamHandler, status: int, headers: Mapping[str, str]) -> None:
         super().__init__(status_code=status, headers=headers)
         del self.headers["content-length"]
-        self._listener = listener
+        self._subscriber = subscriber
         self._run = run
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         handover = scope.get("extensions", {}).get(HANDOVER)
         try:
             if scope["method"] == "HEAD":
-                self._listener.close()
+                self._subscriber.close()
                 await super().__call__(scope, receive, send)
                 return
             reason = "This server does not support streams" if handover is None else handover.prepare()
@@ -129,6 +129,6 @@ class _Stream(Response):
                 raise NotDone("overloaded", f"{reason}: use GET /v1/sync, or try another node")
             await send({"type": "http.response.start", "status": self.status_code, "headers": self.raw_headers})
         except BaseException:
-            self._listener.close()
+            self._subscriber.close()
             raise
         handover.run = self._run

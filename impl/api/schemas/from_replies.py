@@ -89,7 +89,7 @@ def event(chat_id: int, message: commands.Message) -> bytes:
     return b'{"chat_id":"%d",%b' % (chat_id, _message_item(message)[1:])
 
 
-def news(events: Iterable[bytes], position: int, more: bool) -> bytes:
+def event_page(events: Iterable[bytes], position: int, more: bool) -> bytes:
     """Encode a ``News`` body from already encoded events."""
     return b'{"items":[%b],"position":"%d","more":%b}' % (b",".join(events), position, _json(more))
 

@@ -63,7 +63,7 @@ def broken_state(name: str) -> Core:
             core.leader = Leader(core)
             core.leader.progress = {2: Progress(3, 64), 3: Progress(2, 64)}
             core.leader.progress[2].match = 2
-            core.leader._transfer = _Transfer(None, 2, asked=True)
+            core.leader._transfer = _Transfer(None, 2, timeout_now_sent=True)
         case "in_flight_adds_up":
             core.leader = Leader(core)
             core.leader.progress = {2: Progress(2, 64), 3: Progress(2, 64)}

@@ -63,7 +63,7 @@ def run(*arguments: str) -> Result:
 
 def test_the_trace_is_built_with_the_bug_injected(tmp_path: Path) -> None:
     page = tmp_path / "page.html"
-    result = run("--name", "half of", "--story", "--page", str(page), "--json")
+    result = run("--name", "half of", "--trace", "--page", str(page), "--json")
     assert result.exit_code == 0
     (row,) = json.loads(result.stdout)["mutants"]
     assert (row["violated"], row["steps"], row["caught"]) == ("election safety", 4, True)

@@ -180,12 +180,12 @@ class Trial:
         self.refusals += [one.reason for one in effects.refused]
         for message in effects.send:
             self._send(message)
-        for asked in effects.chunks:
-            if asked.base.index == self.server.snapshot_index:  # the specification no longer has older snapshots
-                self.path.append(Action("SendSnapshot", self.id, (asked.target,)))
+        for chunk in effects.chunks:
+            if chunk.base.index == self.server.snapshot_index:  # the specification no longer has older snapshots
+                self.path.append(Action("SendSnapshot", self.id, (chunk.target,)))
                 self._send(
                     InstallSnapshot(
-                        0, self.id, asked.target, asked.term, asked.base, 0, SNAPSHOT, len(SNAPSHOT), asked.round
+                        0, self.id, chunk.target, chunk.term, chunk.base, 0, SNAPSHOT, len(SNAPSHOT), chunk.round
                     )
                 )
         for chunk in effects.store:

@@ -93,8 +93,8 @@ def attempts(features: Features, state: State, cluster: Cluster, action: Action)
                     lambda trial: expire_lease(trial) and trial.do(Receive(message)),
                 )
             yield f"{sent}", lambda trial: trial.do(Receive(message))
-        case "ClientRequest", asked:
-            yield f"proposals {asked}", lambda trial: trial.do(Propose(tuple(enumerate(asked, trial.token))))
+        case "ClientRequest", commands:
+            yield f"proposals {commands}", lambda trial: trial.do(Propose(tuple(enumerate(commands, trial.token))))
         case (("AppendEntries" | "SendSnapshot"), (j, *_)):
             yield "a heartbeat", wait
             yield f"a heartbeat after {j} was unreachable", lambda trial: trial.do(Unreachable(j)) or wait(trial)

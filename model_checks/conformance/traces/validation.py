@@ -169,7 +169,7 @@ def _sent_later(senders: list[NodeTrace]) -> dict[tuple[NodeId, Hashable], str]:
 
 def sent_by(node: NodeId, body: StepRecord) -> list[Message]:
     """Return the messages that a step sent, including snapshot chunks."""
-    return [*body.effects.send, *(chunk_message(node, asked) for asked in body.effects.chunks)]
+    return [*body.effects.send, *(chunk_message(node, chunk) for chunk in body.effects.chunks)]
 
 
 def identity(message: Message) -> Hashable:
