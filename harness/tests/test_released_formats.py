@@ -160,7 +160,7 @@ async def test_a_backup(released: Path, tmp_path: Path, autojump_clock: trio.tes
     config = 'cluster = "again"\nnode_id = 1\ndata_dir = "data"\nhttp = "127.0.0.1:1"\npeer = "127.0.0.1:2"\n'
     (home / "node.toml").write_text(config)
     expected = json.loads((released / "expected.json").read_text())
-    assert restore(load_config(home / "node.toml"), released / "chat.backup").index == expected["backup_index"]
+    assert restore(load_config(home / "node.toml"), released / "chat.backup").base.index == expected["backup_index"]
     for chat in expected["chats"].values():
         chat["messages"] = [message for message in chat["messages"] if not message[5].startswith("last")]
     async with StoredCluster(tmp_path / "group").running() as group:

@@ -16,7 +16,7 @@ import typer
 from impl.cli import operator_commands as commands
 from impl.cli.options import PlainGroup
 from impl.cli.startup import run_node, run_state_machine
-from impl.runtime.output import EXIT_INTERRUPTED, EXIT_USAGE, crash_guard
+from impl.runtime.output import EXIT_INTERRUPTED, EXIT_USAGE, crash_guard, leaf_exceptions
 
 COMMANDS_GROUP = "telegraft.commands"
 
@@ -117,7 +117,7 @@ def build(command: str | None = None) -> typer.Typer:
     """Register the subcommands of the other packages, sorted by entry point, and return the application.
 
     Given a ``command`` (empty for the command list), import only the package that registers it, or else the packages
-    that are not in ``LISTED``. The other commands get placeholders.
+    that are not in ``LISTED``. The other commands get placeholders, which only show them in the help.
     """
     found = sorted(importlib.metadata.entry_points(group=COMMANDS_GROUP), key=lambda entry_point: entry_point.name)
     chosen = [one for one in found if command in (one.name, *LISTED.get(one.value, ()))]
@@ -126,17 +126,12 @@ def build(command: str | None = None) -> typer.Typer:
         if command is None or entry_point in chosen or (listed is None and not chosen):
             entry_point.load()(app)
         elif listed is not None:
-            _list(listed)
+            for name, summary in listed.items():
+                if name in LISTED_GROUPS:
+                    app.add_typer(typer.Typer(), name=name, help=summary)
+                else:
+                    app.command(name, help=summary)(lambda: None)
     return app
-
-
-def _list(commands: dict[str, str]) -> None:
-    """Register placeholders that only show these commands in the help."""
-    for name, summary in commands.items():
-        if name in LISTED_GROUPS:
-            app.add_typer(typer.Typer(), name=name, help=summary)
-        else:
-            app.command(name, help=summary)(lambda: None)
 
 
 @crash_guard()
@@ -148,10 +143,8 @@ def main() -> None:
         if command not in OWN_COMMANDS and words[:1] != ["--version"]:
             build(command)
         app()
-    except KeyboardInterrupt:
-        sys.exit(EXIT_INTERRUPTED)
-    except BaseExceptionGroup as group:  # trio wraps an interrupt that meets a nursery, such as that of a connection
-        if group.split(KeyboardInterrupt)[1] is not None:
+    except (KeyboardInterrupt, BaseExceptionGroup) as raised:  # trio wraps an interrupt that meets a nursery
+        if not all(isinstance(error, KeyboardInterrupt) for error in leaf_exceptions(raised)):
             raise
         sys.exit(EXIT_INTERRUPTED)
     except ModuleNotFoundError as error:

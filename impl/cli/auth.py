@@ -31,12 +31,8 @@ def register(
     ] = False,
 ) -> None:
     """Create a user. The password is prompted for, or read from standard input."""
-    password = _password("Password: ", again=True)
-
-    async def work(api: NodeApi) -> None:
-        await api.post("/v1/users", {"username": username, "password": password})
-
-    operate(cluster, work, in_session=other)
+    body = {"username": username, "password": _password("Password: ", again=True)}
+    operate(cluster, lambda api: api.post("/v1/users", body), in_session=other)
 
 
 @app.command("close-registration")
@@ -60,13 +56,8 @@ def log_in(
     label: Annotated[str, typer.Option("--label", help="A label for the session.")] = "telegraft auth",
 ) -> None:
     """Open a session and print its token: export TELEGRAFT_TOKEN=$(telegraft auth log-in USERNAME)."""
-    password = _password("Password: ")
-
-    async def work(api: NodeApi) -> None:
-        body = {"username": username, "password": password, "label": label}
-        print((await api.request("POST", "/v1/sessions", body))["token"])
-
-    operate(cluster, work, in_session=False)
+    body = {"username": username, "password": _password("Password: "), "label": label}
+    print(operate(cluster, lambda api: api.request("POST", "/v1/sessions", body), in_session=False)["token"])
 
 
 @app.command("password")
@@ -78,13 +69,21 @@ def set_password(
     ] = False,
 ) -> None:
     """Set or change a user's password. This ends all of the user's sessions."""
-    if reset:
-        another = _password("New password: ", again=True)
-        operate(cluster, lambda api: _reset_password(api, username, another))
-        return
-    old = _password("Old password (empty if none): ")
+    old = "" if reset else _password("Old password (empty if none): ")
     new = _password("New password: ", again=True)
-    operate(cluster, lambda api: _change_password(api, username, old, new), in_session=False)
+
+    async def work(api: NodeApi) -> None:
+        if reset:
+            await api.request("PUT", f"/v1/users/{await _id_of(api, username)}/password", {"new": new})
+        elif old:
+            session_id, caller = await _open_session(api, username, old)
+            await api.request("PUT", "/v1/users/me/password", {"old": old, "new": new}, caller)
+            await api.request("DELETE", f"/v1/sessions/{session_id}", None, caller)
+        else:  # a user without a password cannot log in, but a cluster without administrators trusts the user header
+            caller = {USER_HEADER: await _id_of(api, username)}
+            await api.request("PUT", "/v1/users/me/password", {"old": old, "new": new}, caller)
+
+    operate(cluster, work, in_session=reset)
 
 
 @app.command("close")
@@ -95,11 +94,19 @@ def close_account(
     messages: Annotated[bool, typer.Option("--messages", help="Also erase the user's messages.")] = False,
 ) -> None:
     """Permanently close an account. Its messages are kept, and its username cannot be reused."""
-    if other:
-        operate(cluster, lambda api: _close_other(api, username, messages=messages))
-        return
-    password = _password("Password: ")
-    operate(cluster, lambda api: _close_own(api, username, password, messages=messages), in_session=False)
+    password = "" if other else _password("Password: ")
+
+    async def work(api: NodeApi) -> None:
+        if other:
+            user, body, caller = await _id_of(api, username), None, None
+        else:
+            user, body = "me", {"password": password}
+            _, caller = await _open_session(api, username, password)
+        if messages:
+            await api.request("DELETE", f"/v1/users/{user}/messages", None, caller)
+        await api.request("PUT", f"/v1/users/{user}/closed", body, caller)
+
+    operate(cluster, work, in_session=other)
 
 
 @app.command("log-out")
@@ -126,25 +133,17 @@ def make_token(
     body: dict[str, object] = {"label": label, "scope": "write" if write else "read"}
     body |= {} if chat is None else {"chat_id": str(chat)}
     body |= {} if days is None else {"lasts_s": days * 24 * 60 * 60}
-
-    async def work(api: NodeApi) -> None:
-        print((await api.request("POST", "/v1/tokens", body))["token"])
-
-    operate(cluster, work)
+    print(operate(cluster, lambda api: api.request("POST", "/v1/tokens", body))["token"])
 
 
 @app.command("sessions")
 def sessions(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
     """List the sessions and API tokens of the user of TELEGRAFT_TOKEN."""
-
-    async def work(api: NodeApi) -> None:
-        for item in (await api.request("GET", "/v1/sessions", None))["items"]:
-            where = f" in chat {item['chat_id']}" if item["chat_id"] else ""
-            is_this = " (this one)" if item["is_this"] else ""
-            idle_days = item["idle_s"] // (24 * 60 * 60)
-            print(f"{item['session_id']}  {item['scope']}{where}, idle {idle_days} days  {item['label']}{is_this}")
-
-    operate(cluster, work)
+    for item in operate(cluster, lambda api: api.request("GET", "/v1/sessions", None))["items"]:
+        where = f" in chat {item['chat_id']}" if item["chat_id"] else ""
+        is_this = " (this one)" if item["is_this"] else ""
+        idle_days = item["idle_s"] // (24 * 60 * 60)
+        print(f"{item['session_id']}  {item['scope']}{where}, idle {idle_days} days  {item['label']}{is_this}")
 
 
 @app.command("end")
@@ -166,7 +165,12 @@ def end_session(
 @app.command()
 def require(username: Username, cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
     """Make a user an administrator. Once an administrator exists, login is permanently required."""
-    operate(cluster, lambda api: _promote(api, username))
+
+    async def work(api: NodeApi) -> None:
+        user_id = await _id_of(api, username)
+        await api.request("PUT", f"/v1/administrators/{user_id}", None, {USER_HEADER: user_id})
+
+    operate(cluster, work)
 
 
 @app.command()
@@ -203,41 +207,10 @@ def _require_token() -> None:
         )
 
 
-async def _promote(api: NodeApi, username: str) -> None:
-    user_id = await _id_of(api, username)
-    await api.request("PUT", f"/v1/administrators/{user_id}", None, {USER_HEADER: user_id})
-
-
-async def _close_own(api: NodeApi, username: str, password: str, *, messages: bool) -> None:
+async def _open_session(api: NodeApi, username: str, password: str) -> tuple[str, dict[str, str]]:
+    """Log in, and return the session's id and the header that authenticates with it."""
     opened = await api.request("POST", "/v1/sessions", {"username": username, "password": password})
-    caller = {"Authorization": f"Bearer {opened['token']}"}
-    if messages:
-        await api.request("DELETE", "/v1/users/me/messages", None, caller)
-    await api.request("PUT", "/v1/users/me/closed", {"password": password}, caller)
-
-
-async def _close_other(api: NodeApi, username: str, *, messages: bool) -> None:
-    user_id = await _id_of(api, username)
-    if messages:
-        await api.request("DELETE", f"/v1/users/{user_id}/messages", None)
-    await api.request("PUT", f"/v1/users/{user_id}/closed", None)
-
-
-async def _change_password(api: NodeApi, username: str, old: str, new: str) -> None:
-    """Change a password in a temporary session. A user without a password cannot log in, so send the user header
-    instead, which a cluster without administrators trusts."""
-    if old:
-        opened = await api.request("POST", "/v1/sessions", {"username": username, "password": old})
-        caller = {"Authorization": f"Bearer {opened['token']}"}
-    else:
-        caller = {USER_HEADER: await _id_of(api, username)}
-    await api.request("PUT", "/v1/users/me/password", {"old": old, "new": new}, caller)
-    if old:
-        await api.request("DELETE", f"/v1/sessions/{opened['session_id']}", None, caller)
-
-
-async def _reset_password(api: NodeApi, username: str, new: str) -> None:
-    await api.request("PUT", f"/v1/users/{await _id_of(api, username)}/password", {"new": new})
+    return opened["session_id"], {"Authorization": f"Bearer {opened['token']}"}
 
 
 async def _id_of(api: NodeApi, username: str) -> str:

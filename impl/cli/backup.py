@@ -11,11 +11,12 @@ import httpx2
 
 from impl.chat.node.data_directory import DATABASE, open_chat_directory
 from impl.chat.store.database import StateUnusable
+from impl.cli.options import operate
 from impl.client.operator import NodeApi, OperatorError, error_from_response
 from impl.http import wire
 from impl.raft.log import RaftLog
 from impl.runtime.config import ConfigError, NodeConfig, load_config
-from impl.runtime.output import print_confirmation, report_errors
+from impl.runtime.output import print_confirmation, print_error, report_errors
 from impl.storage.disk import RealDisk, RealFile
 from impl.storage.errors import DiskFull, FormatTooNew, SnapshotDamaged, StorageError, StorageFailed
 from impl.storage.snapshot_file import verify_snapshot
@@ -64,7 +65,7 @@ def _draft_of(file: Path) -> Iterator[RealFile]:
             out.sync()
         finally:
             out.close()
-        _check(draft)
+        verify_snapshot(disk, draft)
         draft.rename(file)
         with suppress(OSError):  # some network file systems cannot sync a directory
             disk.sync_directory(file.parent)
@@ -73,15 +74,6 @@ def _draft_of(file: Path) -> Iterator[RealFile]:
             f"{file} cannot be written ({error.strerror or error}): choose an existing, writable directory with enough "
             "free space"
         ) from error
-    finally:
-        with suppress(OSError):
-            draft.unlink(missing_ok=True)
-
-
-def _check(draft: Path) -> None:
-    """Verify a download. Raises ``OperatorError`` if it is corrupt or its format is too new, and ``OSError``."""
-    try:
-        verify_snapshot(RealDisk(), draft)
     except SnapshotDamaged as error:
         raise OperatorError(
             f"the backup arrived damaged at byte {error.offset} ({error.problem}), and was discarded: try again. The "
@@ -93,6 +85,9 @@ def _check(draft: Path) -> None:
             f"the node sends snapshots of format {error.found}, and this release reads up to {error.supported}, so the "
             "backup cannot be checked here: take it with the `telegraft` of the release that the node runs"
         ) from error
+    finally:
+        with suppress(OSError):
+            draft.unlink(missing_ok=True)
 
 
 def save(config: NodeConfig, file: Path) -> Snapshot:
@@ -114,11 +109,17 @@ def save(config: NodeConfig, file: Path) -> Snapshot:
     return saved
 
 
-def save_offline(config_path: Path, file: Path) -> int:
-    """Run ``telegraft backup --config`` and return the exit status."""
-    try:
-        saved = save(load_config(config_path), file)
-    except Exception as raised:
-        return report_errors(raised, (ConfigError, StorageError, StateUnusable, OSError), (StorageFailed, DiskFull))
-    print_confirmation(f"{file}: everything up to entry {saved.base.index}, {saved.size_bytes:,} bytes")
+def main(file: Path, cluster: str, config: Path | None, *, fresh: bool) -> int:
+    """Run ``telegraft backup`` and return the exit status. With ``config``, read that stopped node's directory."""
+    if file.exists():
+        return print_error(f"{file} exists: choose another name")
+    if config is None:
+        index, size_bytes = operate(cluster, lambda api: download(api, file, fresh=fresh))
+    else:
+        try:
+            saved = save(load_config(config), file)
+        except Exception as raised:
+            return report_errors(raised, (ConfigError, StorageError, StateUnusable, OSError), (StorageFailed, DiskFull))
+        index, size_bytes = saved.base.index, saved.size_bytes
+    print_confirmation(f"{file}: everything up to entry {index}, {size_bytes:,} bytes")
     return 0

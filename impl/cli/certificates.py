@@ -9,17 +9,19 @@ own CA, such as step-ca or cert-manager.
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
 from pathlib import Path
 
 from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from impl.runtime.node_ids import MAX_NODE_ID
-from impl.runtime.output import ERROR, EXIT_USAGE, print_confirmation
+from impl.runtime.output import print_confirmation, print_error
 from impl.transport.peer_tls import node_name
 
 CA_DAYS = 3650
@@ -53,7 +55,7 @@ class Authority:
             self._create()
         try:
             self._certificate = x509.load_pem_x509_certificate(self.file.read_bytes())
-            key = serialization.load_pem_private_key(self._key_file.read_bytes(), None)
+            key = load_pem_private_key(self._key_file.read_bytes(), None)
             if not isinstance(key, ec.EllipticCurvePrivateKey):
                 raise ValueError("its key is not an elliptic-curve key")
             self._key = key
@@ -70,15 +72,10 @@ class Authority:
         key = ec.generate_private_key(ec.SECP256R1())
         name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"Telegraft {self._cluster}")])
         own = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
-        certificate = (
-            _draft(name, name, key.public_key(), CA_DAYS)
-            .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-            .add_extension(_usage(signs_certificates=True), critical=True)
-            .add_extension(own, critical=False)
-            .sign(key, hashes.SHA256())
-        )
+        draft = _draft(name, name, key.public_key(), is_ca=True)
+        certificate = draft.add_extension(own, critical=False).sign(key, hashes.SHA256())
         _write(self._key_file, _pem(key), replace=False)
-        _write(self.file, certificate.public_bytes(serialization.Encoding.PEM), replace=False, mode=0o644)
+        _write(self.file, certificate.public_bytes(Encoding.PEM), replace=False, mode=0o644)
 
     def certify(self, node_id: int, hosts: list[str]) -> Path:
         """Issue a node's certificate and return its path. Raises ``CannotCertify`` if the file exists."""
@@ -114,35 +111,24 @@ class Authority:
         both = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
         issuer = self._certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
         certificate = (
-            _draft(subject, self._certificate.subject, key.public_key(), NODE_DAYS)
-            .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-            .add_extension(_usage(signs_certificates=False), critical=True)
+            _draft(subject, self._certificate.subject, key.public_key(), is_ca=False)
             .add_extension(both, critical=False)
             .add_extension(x509.SubjectAlternativeName(names), critical=False)
             .add_extension(x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(issuer), critical=False)
             .sign(self._key, hashes.SHA256())
         )
-        _write(file, certificate.public_bytes(serialization.Encoding.PEM) + _pem(key), replace=replace)
+        _write(file, certificate.public_bytes(Encoding.PEM) + _pem(key), replace=replace)
 
 
-def _draft(subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey, days: int) -> x509.CertificateBuilder:
+def _draft(
+    subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey, *, is_ca: bool
+) -> x509.CertificateBuilder:
+    """Begin a certificate with the validity period, constraints and key usage of a CA or of a node."""
     now = datetime.now(UTC)
-    return (
-        x509.CertificateBuilder()
-        .subject_name(subject)
-        .issuer_name(issuer)
-        .public_key(key)
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(now - CLOCK_SKEW)
-        .not_valid_after(now + timedelta(days=days))
-    )
-
-
-def _usage(*, signs_certificates: bool) -> x509.KeyUsage:
-    return x509.KeyUsage(
-        digital_signature=not signs_certificates,
-        key_cert_sign=signs_certificates,
-        crl_sign=signs_certificates,
+    usage = x509.KeyUsage(
+        digital_signature=not is_ca,
+        key_cert_sign=is_ca,
+        crl_sign=is_ca,
         content_commitment=False,
         key_encipherment=False,
         data_encipherment=False,
@@ -150,13 +136,22 @@ def _usage(*, signs_certificates: bool) -> x509.KeyUsage:
         encipher_only=False,
         decipher_only=False,
     )
+    return (
+        x509.CertificateBuilder()
+        .subject_name(subject)
+        .issuer_name(issuer)
+        .public_key(key)
+        .serial_number(x509.random_serial_number())
+        .not_valid_before(now - CLOCK_SKEW)
+        .not_valid_after(now + timedelta(days=CA_DAYS if is_ca else NODE_DAYS))
+        .add_extension(x509.BasicConstraints(ca=is_ca, path_length=0 if is_ca else None), critical=True)
+        .add_extension(usage, critical=True)
+    )
 
 
 def _host(text: str) -> x509.GeneralName:
-    try:
+    with suppress(ValueError):
         return x509.IPAddress(ip_address(text))
-    except ValueError:
-        pass
     try:
         return x509.DNSName(text)
     except ValueError as error:
@@ -164,9 +159,7 @@ def _host(text: str) -> x509.GeneralName:
 
 
 def _pem(key: ec.EllipticCurvePrivateKey) -> bytes:
-    pem: bytes = key.private_bytes(
-        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-    )
+    pem: bytes = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
     return pem
 
 
@@ -191,8 +184,7 @@ def main(folder: Path, cluster: str, nodes: list[str], *, renew: bool) -> int:
         authority = Authority(folder, cluster)
         made = [authority.renew(node_id) if renew else authority.certify(node_id, hosts) for node_id, hosts in wanted]
     except (CannotCertify, OSError) as error:
-        ERROR.write_line(f"telegraft: {error}")
-        return EXIT_USAGE
+        return print_error(error)
     print_confirmation("\n".join([f"{file}: {'renewed' if renew else 'certificate and key'}" for file in made]))
     if not renew:
         print_confirmation(

@@ -10,7 +10,7 @@ import trio
 from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.client.node_selection import NodeSelector
-from impl.runtime.output import ERROR, report_errors
+from impl.runtime.output import ERROR, print_error, report_errors
 from impl.ui.terminal.login import ChatStartError
 from impl.ui.terminal.tty import chat
 
@@ -33,7 +33,7 @@ def main(urls: list[str], username: str, chat_id: int | None) -> int:
     try:
         NodeSelector(urls)
     except ValueError as error:
-        return report_errors(error, (ValueError,), ())
+        return print_error(error)
     try:
         trio.run(run)
     except BaseException as error:

@@ -74,14 +74,13 @@ async def _keep_running(
     """Supervise one node, restarting it if ``restart`` is set. Return when it stays down."""
     worked = False
     reported = ""  # the last reported exit reason; cleared when the node becomes ready
-    start_command = f"telegraft node --config {folder / 'node.toml'}"
+    config_file, log = folder / "node.toml", folder / "node.log"
+    start_command = f"telegraft node --config {config_file}"
+    environment = {**os.environ, "TELEGRAFT_TRACE_FILE": str((folder / TRACE).resolve())} if trace else None
     while True:
         await _until_ports_are_free(configs[node_id], hints)
-        log_begins = _size(folder / "node.log")
-        environment = {**os.environ, "TELEGRAFT_TRACE_FILE": str((folder / TRACE).resolve())} if trace else None
-        process = spawn(
-            node_command(folder / "node.toml"), folder / "node.log", pipe_stdout=True, environment=environment
-        )
+        log_begins = log.stat().st_size if log.exists() else 0
+        process = spawn(node_command(config_file), log, pipe_stdout=True, environment=environment)
         try:
             assert process.stdout is not None
             async with trio.lowlevel.FdStream(os.dup(process.stdout.fileno())) as stdout:
@@ -101,7 +100,7 @@ async def _keep_running(
         status = process.returncode or 0
         how = f"killed by {signal.Signals(-status).name}" if status < 0 else f"exited with status {status}"
         if status > 0 or (status == 0 and not worked):
-            why = lost_data_advice(node_id, configs) or _exit_reason(folder / "node.log", log_begins)
+            why = lost_data_advice(node_id, configs) or _exit_reason(log, log_begins)
             if why != reported:
                 OUT.write_line(f"node {node_id}  {'exited' if worked else 'cannot be started'}: {why}")
                 hints.tried(node_id, is_up=False)
@@ -141,17 +140,12 @@ async def _first_line(stdout: trio.abc.ReceiveStream) -> bytes:
     return b""
 
 
-def _size(file: Path) -> int:
-    return file.stat().st_size if file.exists() else 0
-
-
 def _exit_reason(log: Path, begin: int) -> str:
     """Extract a node's exit reason from its log, starting at byte offset ``begin``."""
-    lines = log.read_bytes()[begin:].decode("utf-8", "replace").strip().splitlines()
-    reported = next((line for line in reversed(lines) if line.startswith("telegraft: ")), "")
-    if not reported:
-        return f"it exited unexpectedly, see {log}"
-    return reported.removeprefix("telegraft: ")
+    for line in reversed(log.read_bytes()[begin:].decode("utf-8", "replace").strip().splitlines()):
+        if line.startswith("telegraft: "):
+            return line.removeprefix("telegraft: ")
+    return f"it exited unexpectedly, see {log}"
 
 
 async def run(

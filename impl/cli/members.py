@@ -30,7 +30,7 @@ CONFLICT_REASONS = ("configuration-changed", "change-in-progress")
 MAX_CONFLICTS = 10
 """The number of attempts to add a learner despite concurrent changes."""
 
-Reporter = Callable[[str], None]
+MEMBER_FIELDS = ("node_id", "incarnation", "peer", "url")
 
 
 class ClusterAdmin:
@@ -39,7 +39,7 @@ class ClusterAdmin:
     Unless ``force`` is set, the leader rejects a change that would leave no reachable quorum (``no-quorum``).
     """
 
-    def __init__(self, api: NodeApi, say: Reporter, *, force: bool = False) -> None:
+    def __init__(self, api: NodeApi, say: Callable[[str], None], *, force: bool = False) -> None:
         self.api = api
         self.say = say
         self.force = force
@@ -71,8 +71,7 @@ class ClusterAdmin:
                 f"the member first (telegraft member remove {node_id}), then add it again"
             )
         elif (existing["peer"], existing["url"]) != (new["peer"], new["url"]):
-            others = [as_member(member) for member in group["members"] if member["node_id"] != node_id]
-            await self._change(group, [*others, new], voters_of(group))
+            await self._change(group, [*members_except(group, node_id), new], voters_of(group))
             self.say(f"node {node_id} is a {existing['role']} already; its address is now {new['peer']}")
         else:
             self.say(f"node {node_id} is a {existing['role']} already")
@@ -90,24 +89,23 @@ class ClusterAdmin:
         """Add a learner, retrying after concurrent changes."""
         for _ in range(MAX_CONFLICTS):
             try:
-                await self._change(group, [*map(as_member, group["members"]), new], voters_of(group))
+                await self._change(group, [*group["members"], new], voters_of(group))
+                return
             except OperatorError as error:
                 if error.reason not in CONFLICT_REASONS:
                     raise
                 group = await self._settled()
-            else:
-                return
         raise OperatorError(f"{MAX_CONFLICTS} other changes came first: repeat the command when they have finished")
 
     async def promote(self, node_id: int) -> None:
         """Make a learner a voter, once it has caught up."""
 
         async def give_vote(group: Json) -> None:
-            await self._check_incarnation(member_of(group, node_id))
+            await self._check_incarnation(require_member(group, node_id))
             if node_id in voters_of(group):
                 self.say(f"node {node_id} votes")
                 return
-            await self._change(group, list(map(as_member, group["members"])), [*voters_of(group), node_id])
+            await self._change(group, group["members"], [*voters_of(group), node_id])
             self.say(f"node {node_id} votes now")
 
         await self._once_caught_up(node_id, give_vote)
@@ -115,22 +113,17 @@ class ClusterAdmin:
     async def remove(self, node_id: int) -> None:
         """Remove a member from the cluster."""
         group = await self.look()
-        if member_of(group, node_id) is None:
-            raise OperatorError(f"node {node_id} is not a member: {names(group)}")
+        require_member(group, node_id)
         if voters_of(group) == [node_id]:
             raise OperatorError(f"node {node_id} is the only voter: add another node first")
-        await self._change(
-            group,
-            [as_member(member) for member in group["members"] if member["node_id"] != node_id],
-            [voter for voter in voters_of(group) if voter != node_id],
-        )
+        voters = [voter for voter in voters_of(group) if voter != node_id]
+        await self._change(group, members_except(group, node_id), voters)
         self.say(f"node {node_id} is no longer a member; stop it, and keep or remove its data directory")
 
     async def replace(self, old: int, url: str) -> int:
         """Replace member ``old`` with the node at ``url`` in one change, and return the new node's id."""
         group = await self.look()
-        if member_of(group, old) is None:
-            raise OperatorError(f"node {old} is not a member: {names(group)}")
+        require_member(group, old)
         voted = old in voters_of(group)
         new = int(new_member(await self.api.at(url).status(), group["cluster"], url)["node_id"])
         if new == old:
@@ -144,11 +137,7 @@ class ClusterAdmin:
 
         async def swap(group: Json) -> None:
             stay = [voter for voter in voters_of(group) if voter not in (old, new)]
-            await self._change(
-                group,
-                [as_member(member) for member in group["members"] if member["node_id"] != old],
-                [*stay, new] if voted else stay,
-            )
+            await self._change(group, members_except(group, old), [*stay, new] if voted else stay)
 
         await self._once_caught_up(new, swap)
         self.say(f"node {new} has replaced node {old}; stop the old one")
@@ -199,9 +188,7 @@ class ClusterAdmin:
         reported_s = -math.inf
         while trio.current_time() < deadline:
             group = await self.look()
-            member = member_of(group, node_id)
-            if member is None:
-                raise OperatorError(f"node {node_id} is not a member: {names(group)}")
+            member = require_member(group, node_id)
             if not group["changing"] and member["match_index"] and member["behind"] <= CAUGHT_UP_ENTRIES:
                 return group
             if trio.current_time() - reported_s > 2:
@@ -231,7 +218,7 @@ class ClusterAdmin:
                 {
                     "expected_index": group["configuration_index"],
                     "expected_term": group["configuration_term"],
-                    "members": members,
+                    "members": [{field: member[field] for field in MEMBER_FIELDS} for member in members],
                     "voters": sorted(voters),
                     **({"force": True} if self.force else {}),  # earlier releases reject the field
                 },
@@ -248,9 +235,9 @@ class ClusterAdmin:
             if now["changing"] or existing != wanted or sorted(voters_of(now)) != sorted(voters):
                 raise
 
-    async def _check_incarnation(self, member: Json | None) -> None:
+    async def _check_incarnation(self, member: Json) -> None:
         """Raise ``OperatorError`` if the node is reachable and its incarnation differs from the member's."""
-        if member is None or not member["url"]:
+        if not member["url"]:
             return
         try:
             running = str((await self.api.at(member["url"]).status()).incarnation)
@@ -284,20 +271,24 @@ def new_member(status: NodeStatus, cluster: str, url: str) -> Json:
     return {"node_id": status.node_id, "incarnation": str(status.incarnation), "peer": status.peer, "url": url}
 
 
-def as_member(member: Json) -> Json:
-    return {field: member[field] for field in ("node_id", "incarnation", "peer", "url")}
-
-
 def member_of(group: Json, node_id: int) -> Json | None:
     return next((member for member in group["members"] if member["node_id"] == node_id), None)
 
 
+def require_member(group: Json, node_id: int) -> Json:
+    """Return the member with this id, or raise ``OperatorError``."""
+    if (found := member_of(group, node_id)) is None:
+        ids = ", ".join(str(member["node_id"]) for member in group["members"])
+        raise OperatorError(f"node {node_id} is not a member: members are {ids}")
+    return found
+
+
+def members_except(group: Json, node_id: int) -> list[Json]:
+    return [member for member in group["members"] if member["node_id"] != node_id]
+
+
 def voters_of(group: Json) -> list[int]:
     return [member["node_id"] for member in group["members"] if member["role"] in ("voter", "joining")]
-
-
-def names(group: Json) -> str:
-    return "members are " + ", ".join(str(member["node_id"]) for member in group["members"])
 
 
 def table(group: Json) -> str:

@@ -196,18 +196,10 @@ async def run_node(config: NodeConfig, node_class: type[ChatNode] = ChatNode) ->
         if secure_peers is not None or secure_clients is not None:
             await nursery.start(watch_certificates, secure_peers, secure_clients)
         shutdown = trio.Event()
+        fast_path = FastPath(node, authenticator=authenticator, writes=writes)
+        serve_http = partial(serve, fast_path=fast_path, https=secure_clients, shutdown=shutdown, counters=counters)
         async with trio.open_nursery() as front:
-            await front.start(
-                partial(
-                    serve,
-                    app,
-                    config.http,
-                    fast_path=FastPath(node, authenticator=authenticator, writes=writes),
-                    https=secure_clients,
-                    shutdown=shutdown,
-                    counters=counters,
-                )
-            )
+            await front.start(serve_http, app, config.http)
             with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
                 _print_ready(config)
                 front.start_soon(_build_application, app)

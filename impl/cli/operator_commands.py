@@ -5,19 +5,20 @@ from __future__ import annotations
 import json
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
 
 from impl.cli import auth
 from impl.cli.options import DEFAULT_CLUSTER, URL_VARIABLE, ClusterOption, JsonOption, PlainGroup, operate
 from impl.runtime.node_ids import MAX_NODE_ID
-from impl.runtime.output import ERROR, EXIT_USAGE, print_confirmation, print_result
+from impl.runtime.output import ERROR, print_error, print_result
 from impl.runtime.shutdown import sigterm_as_interrupt
 
 if TYPE_CHECKING:
     from impl.cli.members import ClusterAdmin
-    from impl.client.operator import NodeApi
+
+T = TypeVar("T")
 
 app = typer.Typer()
 member_app = typer.Typer(cls=PlainGroup, help="List, add, remove and replace cluster members.", no_args_is_help=True)
@@ -73,8 +74,7 @@ def _require_cryptography() -> None:
     from importlib.util import find_spec
 
     if find_spec("cryptography") is None:
-        ERROR.write_line("telegraft: creating certificates requires an optional package: pip install cryptography")
-        raise typer.Exit(EXIT_USAGE)
+        raise typer.Exit(print_error("creating certificates requires an optional package: pip install cryptography"))
 
 
 @cluster_app.command()
@@ -111,13 +111,12 @@ def up(
         _require_cryptography()
     from impl.cli import dev_cluster
 
-    options = {
-        "restart": restart,
-        "trace": trace,
-        "tls": tls,
-        "state_machine": state_machine and state_machine.resolve(),
-    }
-    raise typer.Exit(dev_cluster.main(nodes, data_dir, http_port, peer_port, **options))
+    plugin = state_machine and state_machine.resolve()
+    raise typer.Exit(
+        dev_cluster.main(
+            nodes, data_dir, http_port, peer_port, restart=restart, trace=trace, tls=tls, state_machine=plugin
+        )
+    )
 
 
 @app.command()
@@ -144,11 +143,11 @@ def chat(
     raise typer.Exit(command.main(urls, username, int(number) if number else None))
 
 
-def _operate(url: str, work: Callable[[ClusterAdmin], Awaitable[object]], *, force: bool = False) -> None:
+def _operate(url: str, work: Callable[[ClusterAdmin], Awaitable[T]], *, force: bool = False) -> T:
     """Run a membership operation against a running cluster."""
     from impl.cli.members import ClusterAdmin
 
-    operate(url, lambda api: work(ClusterAdmin(api, ERROR.write_line, force=force)))
+    return operate(url, lambda api: work(ClusterAdmin(api, ERROR.write_line, force=force)))
 
 
 @member_app.command("list")
@@ -156,11 +155,8 @@ def list_members(cluster: ClusterOption = DEFAULT_CLUSTER, as_json: JsonOption =
     """List the members, the leader and each member's replication lag."""
     from impl.cli.members import table
 
-    async def work(group: ClusterAdmin) -> None:
-        seen = await group.look()
-        raise typer.Exit(print_result(json.dumps(seen) if as_json else table(seen)))
-
-    _operate(cluster, work)
+    group = _operate(cluster, lambda admin: admin.look())
+    raise typer.Exit(print_result(json.dumps(group) if as_json else table(group)))
 
 
 @member_app.command("add")
@@ -171,7 +167,7 @@ def add_member(
     force: ForceOption = False,
 ) -> None:
     """Add a node as a learner, and promote it once it has caught up."""
-    _operate(cluster, lambda group: group.add(url, learner=learner), force=force)
+    _operate(cluster, lambda admin: admin.add(url, learner=learner), force=force)
 
 
 @member_app.command("remove")
@@ -179,7 +175,7 @@ def remove_member(
     node_id: NodeIdArgument, cluster: ClusterOption = DEFAULT_CLUSTER, force: ForceOption = False
 ) -> None:
     """Remove a node from the cluster."""
-    _operate(cluster, lambda group: group.remove(node_id), force=force)
+    _operate(cluster, lambda admin: admin.remove(node_id), force=force)
 
 
 @member_app.command("promote")
@@ -187,7 +183,7 @@ def promote_member(
     node_id: NodeIdArgument, cluster: ClusterOption = DEFAULT_CLUSTER, force: ForceOption = False
 ) -> None:
     """Make a learner a voter, once it has caught up."""
-    _operate(cluster, lambda group: group.promote(node_id), force=force)
+    _operate(cluster, lambda admin: admin.promote(node_id), force=force)
 
 
 @member_app.command("replace")
@@ -198,7 +194,7 @@ def replace_member(
     force: ForceOption = False,
 ) -> None:
     """Replace a member: the new node catches up, then the two are swapped in one change."""
-    _operate(cluster, lambda group: group.replace(old, url), force=force)
+    _operate(cluster, lambda admin: admin.replace(old, url), force=force)
 
 
 @app.command()
@@ -209,7 +205,7 @@ def transfer(
     ] = 0,
 ) -> None:
     """Transfer leadership to another node."""
-    _operate(cluster, lambda group: group.transfer(target))
+    _operate(cluster, lambda admin: admin.transfer(target))
 
 
 @app.command()
@@ -222,19 +218,9 @@ def backup(
     ] = None,
 ) -> None:
     """Save a snapshot of a node's state for `telegraft restore`."""
-    from impl.cli.backup import download, save_offline
+    from impl.cli import backup as command
 
-    if file.exists():
-        ERROR.write_line(f"telegraft: {file} exists: choose another name")
-        raise typer.Exit(EXIT_USAGE)
-    if config is not None:
-        raise typer.Exit(save_offline(config, file))
-
-    async def work(api: NodeApi) -> None:
-        index, size_bytes = await download(api, file, fresh=fresh)
-        print_confirmation(f"{file}: everything up to entry {index}, {size_bytes:,} bytes")
-
-    operate(cluster, work)
+    raise typer.Exit(command.main(file, cluster, config, fresh=fresh))
 
 
 @app.command()
@@ -298,19 +284,11 @@ def doctor(
             "requires a data directory and conflicts with --set-aside", param_hint="--compare-state"
         )
     if data_dir is None:
-        _compare_nodes(cluster or "", as_json=as_json)
-        return
+        from impl.cli.doctor.cluster_comparison import ask, print_comparison
+
+        raise typer.Exit(print_comparison(operate(cluster or "", ask), as_json=as_json))
     from impl.cli.doctor import report as doctor
 
     with sigterm_as_interrupt():  # so that a signal removes the temporary copy of the state
         status = doctor.main(data_dir, as_json=as_json, aside=set_aside, config=config, compare_state=compare_state)
     raise typer.Exit(status)
-
-
-def _compare_nodes(url: str, *, as_json: bool) -> None:
-    from impl.cli.doctor.cluster_comparison import ask, print_comparison
-
-    async def work(api: NodeApi) -> None:
-        raise typer.Exit(print_comparison(await ask(api), as_json=as_json))
-
-    operate(url, work)

@@ -5,15 +5,17 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 from typer.core import TyperGroup
 
-from impl.runtime.output import ERROR, EXIT_FAILED, EXIT_USAGE
+from impl.runtime.output import EXIT_FAILED, print_error
 
 if TYPE_CHECKING:
     from impl.client.operator import NodeApi
+
+T = TypeVar("T")
 
 DEFAULT_CLUSTER = "http://127.0.0.1:8101"
 """The URL of node 1 in a default ``telegraft cluster up``."""
@@ -41,23 +43,22 @@ def token() -> str:
     return os.environ.get(TOKEN_VARIABLE, "").strip()
 
 
-def operate(url: str, work: Callable[[NodeApi], Awaitable[object]], *, in_session: bool = True) -> None:
-    """Run ``work`` against a cluster. On error, print a message and exit."""
+def operate(url: str, work: Callable[[NodeApi], Awaitable[T]], *, in_session: bool = True) -> T:
+    """Run ``work`` against a cluster and return its result. On error, print a message and exit."""
     import trio
 
     from impl.client.connections import open_http
     from impl.client.operator import REQUEST_TIMEOUT_S, InvalidUrl, NodeApi, OperatorError
     from impl.transport.tls.certificates import CertificateUnusable
 
-    async def run() -> None:
+    async def run() -> T:
         async with open_http(REQUEST_TIMEOUT_S, token=token() if in_session else "") as http:
-            await work(NodeApi(url, http))
+            return await work(NodeApi(url, http))
 
     try:
-        trio.run(run)
+        return trio.run(run)
     except (InvalidUrl, CertificateUnusable) as error:
-        ERROR.write_line(f"telegraft: {error}")
-        raise typer.Exit(EXIT_USAGE) from error
+        raise typer.Exit(print_error(error)) from error
     except OperatorError as error:
         words = str(error)
         if error.reason in NO_SESSION:
@@ -65,8 +66,7 @@ def operate(url: str, work: Callable[[NodeApi], Awaitable[object]], *, in_sessio
             words = f"{NO_SESSION[error.reason]}: export {TOKEN_VARIABLE}=$(telegraft auth log-in USERNAME{named})"
         elif url == DEFAULT_CLUSTER:
             words += f". The default node is {url}; use `--cluster URL` to choose another"
-        ERROR.write_line(f"telegraft: {words}")
-        raise typer.Exit(EXIT_FAILED) from error
+        raise typer.Exit(print_error(words, EXIT_FAILED)) from error
 
 
 class PlainGroup(TyperGroup):

@@ -16,10 +16,9 @@ import shutil
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 
-import msgspec
+from msgspec.structs import replace
 
 from impl.chat.node.data_directory import DATABASE
 from impl.chat.store.database import Origin, StateUnusable, check_sqlite_version, open_reader
@@ -50,19 +49,10 @@ class CannotRestore(Exception):
     """The restore failed and changed nothing. The message gives the cause and the remedy."""
 
 
-@dataclass(frozen=True, slots=True)
-class Restored:
-    """The result of a restore."""
-
-    cluster_before: str
-    index: int
-    voters: tuple[NodeId, ...]
-
-
-def restore(config: NodeConfig, backup: Path, *, same_name: bool = False, disk: Disk | None = None) -> Restored:
-    """Create an initial member's data directory from a backup. Raises ``CannotRestore`` and ``StorageError``, leaving
-    no files behind."""
-    disk = disk or RealDisk()
+def restore(config: NodeConfig, backup: Path, *, same_name: bool = False) -> Header:
+    """Create an initial member's data directory from a backup, and return the backup's header. Raises ``CannotRestore``
+    and ``StorageError``, leaving no files behind."""
+    disk = RealDisk()
     if not backup.is_file():
         raise CannotRestore(f"{backup} does not exist: specify a file written by `telegraft backup`")
     header = check_backup(disk, backup)
@@ -73,36 +63,27 @@ def restore(config: NodeConfig, backup: Path, *, same_name: bool = False, disk: 
             "one is permanently gone, pass --same-name"
         )
     target = config.data_dir
-    configuration = members_of(config, digest_of(backup))
+    configuration = members_of(config, backup)
     member = configuration.member(config.node_id)
     assert member is not None
     identity = Identity(config.cluster, config.node_id, header.group, member.incarnation)
     base = Base(header.base.index, header.base.term, configuration)
-    with _writing(target), _all_or_nothing(target):
-        staging_folder = target / STAGING_FOLDER
-        format_directory(disk, staging_folder, identity, base, has_accounts=header.has_accounts)
-        write_term(disk, staging_folder, identity, base.term)
-        try:
-            import_state(disk, staging_folder, backup, header, identity, base)
-        except SnapshotUnusable as error:
-            raise CannotRestore(
-                f"{backup} is not a backup that this release can use: {error}. {USE_ANOTHER}"
-            ) from error
-        move_into_place(disk, staging_folder, target)
-    return Restored(header.cluster, base.index, config.voters)
-
-
-@contextmanager
-def _writing(target: Path) -> Iterator[None]:
-    """Convert disk errors to ``CannotRestore``."""
+    staging_folder = target / STAGING_FOLDER
     try:
-        yield
+        with _all_or_nothing(target):
+            format_directory(disk, staging_folder, identity, base, has_accounts=header.has_accounts)
+            write_term(disk, staging_folder, identity, base.term)
+            import_state(disk, staging_folder, backup, header, identity, base)
+            move_into_place(disk, staging_folder, target)
+    except SnapshotUnusable as error:
+        raise CannotRestore(f"{backup} is not a backup that this release can use: {error}. {USE_ANOTHER}") from error
     except (DiskFull, StorageFailed, OSError, sqlite3.Error) as error:
         why = error.error if isinstance(error, DiskFull | StorageFailed) else error
         raise CannotRestore(
             f"{target} cannot be written ({why}). Nothing was created. Check that its disk has space for several times "
             "the backup, and that you have write permission; then restore again"
         ) from error
+    return header
 
 
 @contextmanager
@@ -153,23 +134,18 @@ def check_backup(disk: Disk, backup: Path) -> Header:
     return header
 
 
-def digest_of(backup: Path) -> bytes:
-    with backup.open("rb") as file:
-        return hashlib.file_digest(file, lambda: hashlib.blake2b(digest_size=32)).digest()
-
-
-def members_of(config: NodeConfig, digest: bytes) -> Configuration:
+def members_of(config: NodeConfig, backup: Path) -> Configuration:
     """Return the new cluster's configuration, with incarnations derived from its name and the backup's digest."""
+    with backup.open("rb") as file:
+        digest = hashlib.file_digest(file, lambda: hashlib.blake2b(digest_size=32)).digest()
     group = initial_configuration(config.voters)
 
     def incarnation(node_id: NodeId) -> int:
         named = hashlib.blake2b(f"{config.cluster} {node_id} ".encode() + digest, digest_size=8).digest()
         return (int.from_bytes(named, "big") >> 1) | 2  # below 2^63, and never a bootstrap incarnation
 
-    members = tuple(
-        msgspec.structs.replace(member, incarnation=incarnation(member.node_id)) for member in group.members
-    )
-    return msgspec.structs.replace(group, members=members)
+    members = tuple(replace(member, incarnation=incarnation(member.node_id)) for member in group.members)
+    return replace(group, members=members)
 
 
 def write_term(disk: Disk, directory: Path, identity: Identity, term: int) -> None:
@@ -200,15 +176,15 @@ def main(config_path: Path, backup: Path, *, same_name: bool) -> int:
     try:
         check_sqlite_version()
         config = load_config(config_path)
-        made = restore(config, backup, same_name=same_name)
+        header = restore(config, backup, same_name=same_name)
     except Exception as raised:
         return report_errors(
             raised, (CannotRestore, ConfigError, StateUnusable, StorageError), (StorageFailed, DiskFull)
         )
-    others = [voter for voter in made.voters if voter != config.node_id]
+    others = [voter for voter in config.voters if voter != config.node_id]
     also = f"; do the same for nodes {', '.join(map(str, others))} with the same backup" if others else ""
     print_confirmation(
-        f"{config.data_dir} holds the state of cluster {made.cluster_before!r} up to entry {made.index}, as node "
+        f"{config.data_dir} holds the state of cluster {header.cluster!r} up to entry {header.base.index}, as node "
         f"{config.node_id} of cluster {config.cluster!r}{also}; then start"
     )
     return 0

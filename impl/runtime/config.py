@@ -36,19 +36,6 @@ WILDCARD_HOSTS = ("0.0.0.0", "::")
 """Wildcard hosts. A node can listen on them, but a node that dials one reaches itself."""
 
 
-PATH_OPTIONS = (
-    "data_dir",
-    "state_machine",
-    "trace_file",
-    "peer_certificate",
-    "peer_key",
-    "peer_ca",
-    "http_certificate",
-    "http_key",
-)
-"""Options that are paths. In a configuration file, relative paths are resolved against the file's folder."""
-
-
 class ConfigError(Exception):
     """The configuration is invalid. The message names the file and each offending key."""
 
@@ -191,10 +178,10 @@ class NodeConfig(BaseModel):
             raise ValueError(
                 f"heartbeat_ticks ({self.heartbeat_ticks}) must be less than election_ticks ({self.election_ticks})"
             )
-        most_ms = (self.election_ticks - 3) * self.tick_ms
-        if self.lease_ms > max(most_ms, 0):
+        most_ms = max(self.election_ticks - 3, 0) * self.tick_ms
+        if self.lease_ms > most_ms:
             raise ValueError(
-                f"lease_ms ({self.lease_ms}) must be at most (election_ticks - 3) * tick_ms ({max(most_ms, 0)}), or "
+                f"lease_ms ({self.lease_ms}) must be at most (election_ticks - 3) * tick_ms ({most_ms}), or "
                 "another leader could be elected while this one still answers by its lease"
             )
         return self
@@ -262,15 +249,15 @@ def is_loopback(address: str) -> bool:
 
 
 def load_config(path: Path) -> NodeConfig:
-    """Read a node's configuration. Raises ``ConfigError``."""
+    """Read a node's configuration, resolving relative paths against the file's folder. Raises ``ConfigError``."""
     try:
         values: dict[str, Any] = tomllib.loads(path.read_text(encoding="utf-8"))
     except OSError as error:
         raise ConfigError(f"{path}: cannot be read ({error.strerror}): pass an existing file with --config") from error
     except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
         raise ConfigError(f"{path}: not a TOML file: {error}") from error
-    for key in PATH_OPTIONS:
-        if isinstance(values.get(key), str):
+    for key, field in NodeConfig.model_fields.items():
+        if field.annotation in (Path, Path | None) and isinstance(values.get(key), str):
             values[key] = path.parent / values[key]
     if misspelled := _misspelled_variables():
         raise ConfigError("\n".join(misspelled))
@@ -283,15 +270,13 @@ def load_config(path: Path) -> NodeConfig:
 def _misspelled_variables() -> list[str]:
     """Return an error message for each environment variable that looks like a misspelled option. Other variables with
     the prefix are accepted."""
+    options = NodeConfig.model_fields.keys()
     messages = []
     for variable in sorted(os.environ):
         name = variable.lower().removeprefix(PREFIX.lower())
-        if name == variable.lower() or name in NodeConfig.model_fields.keys() | CLIENT_VARIABLES:
+        if name == variable.lower() or name in options | CLIENT_VARIABLES:
             continue
-        near = difflib.get_close_matches(
-            name, NodeConfig.model_fields.keys() - COMMON_NAMES, n=1, cutoff=TYPO_SIMILARITY
-        )
-        if near:
+        if near := difflib.get_close_matches(name, options - COMMON_NAMES, n=1, cutoff=TYPO_SIMILARITY):
             messages.append(
                 f"environment variable {variable}: unknown option: did you mean "
                 f"{PREFIX}{near[0].upper()}? Correct it, or unset it"

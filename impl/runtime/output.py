@@ -80,14 +80,19 @@ EXIT_CRASHED = 3
 EXIT_INTERRUPTED = 130
 
 
+def print_error(error: object, status: int = EXIT_USAGE) -> int:
+    """Print an error message on standard error and return ``status``."""
+    ERROR.write_line(f"telegraft: {error}")
+    return status
+
+
 def print_result(text: str, status: int = 0) -> int:
     """Print a command's result. Return ``status``, or ``EXIT_USAGE`` if the result cannot be written."""
     lost = OUT.lost
     OUT.write_line(text)
     if OUT.lost == lost:
         return status
-    ERROR.write_line(f"telegraft: cannot write the result to standard output: {OUT.why}")
-    return EXIT_USAGE
+    return print_error(f"cannot write the result to standard output: {OUT.why}")
 
 
 def print_confirmation(text: str) -> None:
@@ -109,7 +114,7 @@ def report_errors(raised: BaseException, usage_errors: Errors, failures: Errors)
         raise raised
     for error in errors:
         if not isinstance(error, KeyboardInterrupt):
-            ERROR.write_line(f"telegraft: {error}")
+            print_error(error)
     return EXIT_FAILED if any(isinstance(error, (*failures, KeyboardInterrupt)) for error in errors) else EXIT_USAGE
 
 

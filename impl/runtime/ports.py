@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import errno
 import socket
-from collections.abc import Iterable
 from pathlib import Path
 
 OUTGOING_RANGE = Path("/proc/sys/net/ipv4/ip_local_port_range")
@@ -42,22 +41,14 @@ def port_conflict(host: str, port: int) -> str:
 
 def holder(port: int) -> str:
     """Describe what is using a port and what to do about it, as "in use by ...: ..."."""
-    states = {state for table in SOCKET_TABLES if table.exists() for state in socket_states(port, _lines(table))}
+    tables = (table.read_text(encoding="ascii") for table in SOCKET_TABLES if table.exists())
+    rows = (line.split() for table in tables for line in table.splitlines())
+    states = {row[3] for row in rows if len(row) > 3 and row[1].endswith(f":{port:04X}")}  # by local address
     if states == {TIME_WAIT}:
         return TIME_WAIT_MESSAGE
     if states and LISTEN not in states:
         return f"in use by a connection of another process: end it (`ss -tanp 'sport = :{port}'` shows which it is)"
     return f"in use by another process: stop it (`ss -ltnp 'sport = :{port}'` shows which it is)"
-
-
-def socket_states(port: int, table: Iterable[str]) -> set[str]:
-    """Return the states of the sockets with this local port, given the lines of ``/proc/net/tcp``."""
-    rows = (line.split() for line in table)
-    return {row[3] for row in rows if len(row) > 3 and row[1].endswith(f":{port:04X}")}
-
-
-def _lines(table: Path) -> list[str]:
-    return table.read_text(encoding="ascii").splitlines()
 
 
 def ephemeral_ports() -> range:

@@ -7,11 +7,12 @@ the nondeterministic command; later differences may only be consequences.
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Mapping
 from typing import NamedTuple
 
 from impl.client.operator import NodeApi, OperatorError
-from impl.runtime.output import ERROR, print_result
+from impl.runtime.output import print_error, print_result
 
 ADVICE = (
     "The program is not deterministic: see docs/your_own_state_machine.md for alternatives to clocks and random "
@@ -30,12 +31,10 @@ class Comparison(NamedTuple):
 
 def compare(digests: Mapping[int, Mapping[int, tuple[str, str]]]) -> Comparison:
     """Find the first differing entry in a mapping of node -> log index -> (digest, command)."""
-    entries: dict[int, dict[int, tuple[str, str]]] = {}
-    for node, known in digests.items():
-        for index, one in known.items():
-            entries.setdefault(index, {})[node] = one
-    shared = {index: found for index, found in sorted(entries.items()) if len(found) > 1}
-    for index, found in shared.items():
+    counts = Counter(index for known in digests.values() for index in known)
+    shared = sorted(index for index, count in counts.items() if count > 1)
+    for index in shared:
+        found = {node: known[index] for node, known in digests.items() if index in known}
         groups: dict[str, list[int]] = {}
         for node, (digest, _) in sorted(found.items()):
             groups.setdefault(digest, []).append(node)
@@ -51,7 +50,7 @@ async def ask(api: NodeApi) -> Comparison:
         try:
             found = await api.at(member["url"]).request("GET", "/v1/state-machine/digests", None)
         except OperatorError as error:
-            ERROR.write_line(f"telegraft: node {member['node_id']} is skipped: {error}")
+            print_error(f"node {member['node_id']} is skipped: {error}")
         else:
             digests[member["node_id"]] = {one["index"]: (one["digest"], one["command"]) for one in found["items"]}
     return compare(digests)
@@ -59,14 +58,13 @@ async def ask(api: NodeApi) -> Comparison:
 
 def print_comparison(found: Comparison, *, as_json: bool) -> int:
     """Print the result and return the exit status: 0 if nodes agree, 1 if they differ, 2 if nothing was compared."""
-    status = 1 if found.entry else 0 if found.compared else 2
-    if as_json:
-        return print_result(json.dumps(found._asdict()), status)
-    if not found.compared:
-        return print_result("Nothing to compare: no two nodes have a digest of the same state-machine command.", 2)
-    if not found.entry:
-        return print_result(f"All nodes agree on the recent commands ({found.compared:,} compared).")
-    return print_result(f"{difference(found)}\n{ADVICE}.", status)
+    if found.entry:
+        status, text = 1, f"{difference(found)}\n{ADVICE}."
+    elif found.compared:
+        status, text = 0, f"All nodes agree on the recent commands ({found.compared:,} compared)."
+    else:
+        status, text = 2, "Nothing to compare: no two nodes have a digest of the same state-machine command."
+    return print_result(json.dumps(found._asdict()) if as_json else text, status)
 
 
 def difference(found: Comparison) -> str:

@@ -12,6 +12,7 @@ from __future__ import annotations
 import errno
 import sqlite3
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Literal, TypeAlias
 
@@ -42,14 +43,7 @@ from impl.storage.recovery import Recovery
 from impl.storage.snapshot_file import intact_bytes, read_header, verify_snapshot
 from impl.storage.snapshots import PART_SUFFIX
 
-Compare: TypeAlias = Callable[[RealDisk, Path, Identity], list[str]]
-"""Compares the chat state with the log, as ``state_comparison.differences`` does."""
-
 Verdict: TypeAlias = Literal["healthy", "torn tail", "damaged", "not formatted", "in use", "unreadable"]
-
-
-class NotComparable(Exception):
-    """The chat state cannot be compared with the log."""
 
 
 class SegmentReport(msgspec.Struct):
@@ -110,6 +104,9 @@ class Report(msgspec.Struct):
     has_accounts: bool = False  # the cluster was bootstrapped by a release that has accounts
     is_reachable: bool | None = None  # from other machines; None without a configuration
 
+    def mark_damaged(self, advice: str) -> None:
+        self.verdict, self.advice = "damaged", advice
+
 
 class Inspection(Recovery):
     """Reads a log without keeping its entries."""
@@ -139,64 +136,53 @@ class Inspection(Recovery):
         return found
 
 
-def examine(directory: Path, compare: Compare | None = None) -> Report:
+def examine(directory: Path, *, compare_state: bool = False, program: Path | None = None) -> Report:
     """Inspect a data directory without changing it. Corruption is reported, not raised. If the log is intact,
-    ``compare`` checks the chat state against it."""
+    ``compare_state`` checks the chat state against it, using the state-machine plug-in ``program``, if any."""
+    if directory.exists() and not directory.is_dir():
+        return Report(str(directory), "not formatted", f"{directory} is not a directory: specify a node's data_dir.")
     report = Report(str(directory))
     disk = RealDisk()
-    if directory.exists() and not directory.is_dir():
-        return _set_verdict(report, "not formatted", f"{directory} is not a directory: specify a node's data_dir.")
-    if not _is_data_directory(disk, directory):  # avoids creating a lock file in an unrelated directory
-        return _set_verdict(report, "not formatted", str(NotFormatted(directory)))
-    lock: DiskLock | None = None
+    lock = None
     try:
-        lock = lock_directory(disk, directory)
-    except DirectoryInUse as error:
-        return _set_verdict(report, "in use", str(error))
-    except NotFormatted as error:
-        return _set_verdict(report, "not formatted", str(error))
-    except StorageError as error:
-        if not isinstance(error, StorageFailed) or error.error.errno not in NO_SPACE_ERRNOS | {errno.EROFS}:
-            return _set_verdict(report, "unreadable", str(error))
-    try:
+        lock = _lock(disk, directory)
         _examine_snapshots(disk, directory / SNAPSHOTS_FOLDER, report)
         report.applied_index, report.state_problem = _applied_index(directory / STATE_FILE)
         if report.applied_index is not None:
             report.needs_sessions = _needs_sessions(directory / STATE_FILE)
         _examine_log(disk, directory, report)
         _examine_pins(disk, directory, report)
-        if compare is not None and report.identity is not None and report.verdict in ("healthy", "torn tail"):
-            _compare_state(compare(disk, directory, report.identity), report)
-    except NotComparable as error:
-        _set_verdict(report, "unreadable", f"The state was not compared with the log: {error}.")
+        if compare_state and report.verdict in ("healthy", "torn tail"):
+            _compare_state(disk, directory, program, report)
+    except DirectoryInUse as error:
+        report.verdict, report.advice = "in use", str(error)
     except NotFormatted as error:
-        _set_verdict(report, "not formatted", str(error))
+        report.verdict, report.advice = "not formatted", str(error)
     except LogDamaged as error:
         report.damaged_file, report.damaged_offset = str(error.file), error.offset
-        _set_verdict(report, "damaged", str(error))
+        report.mark_damaged(str(error))
     except OrphanedNodeFiles as error:
-        _set_verdict(report, "damaged", str(error))
+        report.mark_damaged(str(error))
     except StorageError as error:
-        _set_verdict(report, "unreadable", str(error))
+        report.verdict, report.advice = "unreadable", str(error)
     finally:
         if lock is not None:
             lock.release()
     return report
 
 
-def _is_data_directory(disk: RealDisk, directory: Path) -> bool:
-    try:
+def _lock(disk: RealDisk, directory: Path) -> DiskLock | None:
+    """Lock a data directory, or return None if the file system is read-only or full. Raises ``StorageError``."""
+    with suppress(OSError):  # locking will hit the same error and report it
         names = disk.list_directory(directory)
-        return any(name.startswith(NODE_FILE_PREFIXES) for name in names) or last_quarantine_number(names) > 0
-    except FileNotFoundError:
-        return False
-    except OSError:
-        return True  # locking will hit the same error and report it
-
-
-def _set_verdict(report: Report, verdict: Verdict, advice: str) -> Report:
-    report.verdict, report.advice = verdict, advice
-    return report
+        if not any(name.startswith(NODE_FILE_PREFIXES) for name in names) and not last_quarantine_number(names):
+            raise NotFormatted(directory)  # avoids creating a lock file in an unrelated directory
+    try:
+        return lock_directory(disk, directory)
+    except StorageFailed as error:
+        if error.error.errno not in NO_SPACE_ERRNOS | {errno.EROFS}:
+            raise
+        return None
 
 
 def _examine_log(disk: RealDisk, directory: Path, report: Report) -> None:
@@ -218,21 +204,18 @@ def _examine_log(disk: RealDisk, directory: Path, report: Report) -> None:
         report.term, report.voted_for = found.hard_state.term, found.hard_state.voted_for
         report.base, report.last_index, report.torn_bytes = found.base, found.end.last_index, found.torn_bytes
     if report.torn_bytes:
-        _set_verdict(
-            report,
-            "torn tail",
+        report.verdict = "torn tail"
+        report.advice = (
             f"{report.torn_bytes} bytes of an incomplete write are at the end of the log. This "
             "is normal after a crash of the machine: the write had not been acknowledged, and the next start removes "
             "it. Without a crash the last write may have been damaged later, and an acknowledged entry may be "
-            "lost: then replace the node.",
+            "lost: then replace the node."
         )
     if report.applied_index is not None and report.applied_index > report.last_index:
-        _set_verdict(
-            report,
-            "damaged",
+        report.mark_damaged(
             f"The log ends at entry {report.last_index}, and chat.db has applied entries up to {report.applied_index}: "
             "the end of the log is lost, and with it entries that may have been acknowledged. The node does not start, "
-            f"because a majority could then lose them. {RECOVERY_ADVICE}",
+            f"because a majority could then lose them. {RECOVERY_ADVICE}"
         )
     if report.verdict != "damaged":
         _check_snapshots(directory / SNAPSHOTS_FOLDER, report)
@@ -247,11 +230,9 @@ def _check_snapshots(directory: Path, report: Report) -> None:
         report.damaged_file = str(directory / damaged.name)
     if begin == 0 or any(one.index >= begin and not one.problem for one in complete):
         if damaged is not None:
-            _set_verdict(
-                report,
-                "damaged",
+            report.mark_damaged(
                 f"{report.damaged_file}: {damaged.problem}. The log does not depend on it: move this one file away, "
-                "and leave the rest. --set-aside would discard more than is lost.",
+                "and leave the rest. --set-aside would discard more than is lost."
             )
         return
     missing = f"The log begins after entry {begin}, and no snapshot covers the earlier entries"
@@ -269,7 +250,7 @@ def _check_snapshots(directory: Path, report: Report) -> None:
         )
     else:
         advice = f"{report.damaged_file}: {damaged.problem}. {missing}: the node does not start. {RECOVERY_ADVICE}"
-    _set_verdict(report, "damaged", advice)
+    report.mark_damaged(advice)
 
 
 def _examine_pins(disk: RealDisk, directory: Path, report: Report) -> None:
@@ -279,14 +260,12 @@ def _examine_pins(disk: RealDisk, directory: Path, report: Report) -> None:
     except LogDamaged as error:
         if report.verdict in ("healthy", "torn tail"):
             report.damaged_file, report.damaged_offset = str(error.file), error.offset
-            _set_verdict(
-                report,
-                "damaged",
+            report.mark_damaged(
                 f"{error.file} is damaged: {error.problem}. It records the data directory of each peer. Nothing else "
                 "depends on it, but the node does not start with it. If you know that no node of this cluster was "
                 "ever bootstrapped or restored a second time, move this one file away, and start the node: it records "
                 "the directories again as its peers connect. If you "
-                "do not know, replace the node: `telegraft doctor --set-aside` keeps the files and prints the steps.",
+                "do not know, replace the node: `telegraft doctor --set-aside` keeps the files and prints the steps."
             )
 
 
@@ -326,15 +305,20 @@ def _needs_sessions(database: Path) -> bool | None:
         return None
 
 
-def _compare_state(differences: list[str], report: Report) -> None:
-    report.state_differences = differences
-    if differences:
-        report.damaged_file = str(Path(report.directory) / STATE_FILE)
-        _set_verdict(
-            report,
-            "damaged",
-            f"{report.damaged_file} does not match the log: {'; '.join(differences)}. The log and snapshots "
-            "are intact. Move this one file away, and start the node: it rebuilds the state from them.",
+def _compare_state(disk: RealDisk, directory: Path, program: Path | None, report: Report) -> None:
+    from impl.cli.doctor.state_comparison import NotComparable, differences  # slow import, rarely needed
+
+    assert report.identity is not None
+    try:
+        report.state_differences = found = differences(disk, directory, report.identity, program)
+    except NotComparable as error:
+        report.verdict, report.advice = "unreadable", f"The state was not compared with the log: {error}."
+        return
+    if found:
+        report.damaged_file = str(directory / STATE_FILE)
+        report.mark_damaged(
+            f"{report.damaged_file} does not match the log: {'; '.join(found)}. The log and snapshots "
+            "are intact. Move this one file away, and start the node: it rebuilds the state from them."
         )
 
 

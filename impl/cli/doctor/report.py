@@ -7,14 +7,14 @@ from pathlib import Path
 import msgspec
 
 from impl.chat.store.database import StateUnusable, check_sqlite_version
-from impl.cli.doctor.inspection import CertificateReport, Compare, Report, Verdict, examine
+from impl.cli.doctor.inspection import CertificateReport, Report, Verdict, examine
 from impl.raft.messages import Configuration
 from impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
-from impl.runtime.config import ConfigError, NodeConfig, is_reachable, load_config
-from impl.runtime.output import ERROR, EXIT_FAILED, EXIT_USAGE, print_confirmation, print_result
+from impl.runtime.config import ConfigError, is_reachable, load_config
+from impl.runtime.output import EXIT_FAILED, EXIT_USAGE, print_confirmation, print_error, print_result
 from impl.storage.disk import RealDisk
 from impl.storage.errors import DiskFull, StorageError
-from impl.storage.quarantine import SetAside, set_aside
+from impl.storage.quarantine import set_aside
 from impl.transport.tls.expiry import HOW_TO_RENEW, WARNING_DAYS, Expiry
 
 EXIT_STATUS: dict[Verdict, int] = {
@@ -25,12 +25,6 @@ EXIT_STATUS: dict[Verdict, int] = {
     "in use": EXIT_USAGE,
     "unreadable": EXIT_USAGE,
 }
-
-
-def certificates_of(config: NodeConfig) -> list[CertificateReport]:
-    """Report on the certificates that the node presents to peers and clients."""
-    files = {file for file in (config.peer_certificate, config.http_certificate) if file is not None}
-    return [CertificateReport(str(file), Expiry(file).days()) for file in sorted(files)]
 
 
 def describe_members(configuration: Configuration) -> str:
@@ -114,17 +108,26 @@ def access(report: Report) -> str:
     return f"login is not required: user ids are trusted{where} (telegraft auth require changes that)"
 
 
-def next_steps(made: SetAside) -> list[str]:
-    """Return the operator's next steps after ``--set-aside``."""
-    node_id = made.before.node_id
-    return [
-        f"Everything is kept in {made.folder}; the directory is formatted as {made.after}.",
-        "It does not vote until it is a member again. On any working node of the cluster:",
-        f"  1. telegraft member remove {node_id} --cluster URL",
-        "  2. start this node: telegraft node --config FILE",
-        "  3. telegraft member add URL_OF_THIS_NODE --cluster URL",
-        "It then copies the state from its peers. Keep the folder until it has caught up (telegraft member list).",
-    ]
+def _set_aside(directory: Path) -> int:
+    """Run ``--set-aside``, print the operator's next steps and return the exit status. Raises ``StorageError``."""
+    if (verdict := examine(directory).verdict) in ("healthy", "torn tail", "in use"):
+        return print_error(f"{directory} is {verdict}: nothing was set aside.")
+    try:
+        made = set_aside(RealDisk(), directory)
+    except DiskFull as error:
+        return print_error(
+            f"there is no space in {directory} for a new log ({error.needed_bytes:,} bytes). The old files are kept. "
+            "Free some space on this file system, and repeat the command to finish."
+        )
+    print_confirmation(
+        f"Everything is kept in {made.folder}; the directory is formatted as {made.after}.\n"
+        "It does not vote until it is a member again. On any working node of the cluster:\n"
+        f"  1. telegraft member remove {made.before.node_id} --cluster URL\n"
+        "  2. start this node: telegraft node --config FILE\n"
+        "  3. telegraft member add URL_OF_THIS_NODE --cluster URL\n"
+        "It then copies the state from its peers. Keep the folder until it has caught up (telegraft member list)."
+    )
+    return 0
 
 
 def main(
@@ -138,44 +141,17 @@ def main(
     """Run ``telegraft doctor`` and return the exit status: 0 if healthy, 1 if damaged, 2 if it cannot be inspected."""
     try:
         check_sqlite_version()
-    except StateUnusable as error:
-        ERROR.write_line(f"telegraft: {error}")
-        return EXIT_USAGE
-    if problem := slow_checksum_warning():
-        ERROR.write_line(f"telegraft: {problem}, and so is this inspection: {SLOW_CHECKSUM_ADVICE}.")
-    if aside:
-        found = examine(directory)
-        if found.verdict in ("healthy", "torn tail", "in use"):
-            ERROR.write_line(f"telegraft: {directory} is {found.verdict}: nothing was set aside.")
-            return EXIT_USAGE
-        try:
-            steps = next_steps(set_aside(RealDisk(), directory))
-        except DiskFull as error:
-            ERROR.write_line(
-                f"telegraft: there is no space in {directory} for a new log ({error.needed_bytes:,} bytes). The old "
-                "files are kept. Free some space on this file system, and repeat the command to finish."
-            )
-            return EXIT_USAGE
-        except StorageError as error:
-            ERROR.write_line(f"telegraft: {error}")
-            return EXIT_USAGE
-        print_confirmation("\n".join(steps))
-        return 0
-    try:
+        if problem := slow_checksum_warning():
+            print_error(f"{problem}, and so is this inspection: {SLOW_CHECKSUM_ADVICE}.")
+        if aside:
+            return _set_aside(directory)
         loaded = load_config(config) if config is not None else None
-        report = examine(directory, _comparison(loaded) if compare_state else None)
-    except ConfigError as error:
-        ERROR.write_line(f"telegraft: {error}")
-        return EXIT_USAGE
+    except (StateUnusable, StorageError, ConfigError) as error:
+        return print_error(error)
+    report = examine(directory, compare_state=compare_state, program=loaded.state_machine if loaded else None)
     if loaded is not None:
-        report.certificates = certificates_of(loaded)
+        files = {file for file in (loaded.peer_certificate, loaded.http_certificate) if file is not None}
+        report.certificates = [CertificateReport(str(file), Expiry(file).days()) for file in sorted(files)]
         report.is_reachable = is_reachable(loaded)
     words = msgspec.json.encode(report).decode() if as_json else "\n".join(format_report(report))
     return print_result(words, EXIT_STATUS[report.verdict])
-
-
-def _comparison(config: NodeConfig | None) -> Compare:
-    from impl.cli.doctor.state_comparison import differences  # slow import, rarely needed
-
-    program = config.state_machine if config is not None else None
-    return lambda disk, directory, identity: differences(disk, directory, identity, program)

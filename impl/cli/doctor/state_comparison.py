@@ -6,21 +6,23 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack
 from pathlib import Path
 
 from impl.chat.recovery import verify
 from impl.chat.store.database import Origin, open_read_only
 from impl.chat.store.logical_state import UnusableEntry, progress_of
 from impl.chat.store.snapshots import SnapshotUnusable
-from impl.cli.doctor.inspection import NotComparable
 from impl.plugin.process import PluginProcess, ProcessFailed
 from impl.storage.disk import Disk
 from impl.storage.identity import Identity
 from impl.storage.initialization import SNAPSHOTS_FOLDER, STATE_FILE, check_formatted
 from impl.storage.recovery import Recovery
 from impl.storage.snapshot_file import payload, read_header
+
+
+class NotComparable(Exception):
+    """The chat state cannot be compared with the log."""
 
 
 def differences(disk: Disk, directory: Path, identity: Identity, program: Path | None) -> list[str]:
@@ -36,7 +38,11 @@ def differences(disk: Disk, directory: Path, identity: Identity, program: Path |
         raise NotComparable("there is no chat.db: the next start rebuilds it from snapshot and log")
     origin = Origin(identity.cluster, identity.group, identity.incarnation)
     try:
-        with open_read_only(database) as ours, _running(program) as custom:
+        with open_read_only(database) as ours, ExitStack() as cleanup:
+            plugin = None if program is None else PluginProcess(program)
+            if plugin is not None:
+                plugin.start()
+                cleanup.callback(plugin.close)
             applied_index = progress_of(ours).applied_index
             if log.base is not None and applied_index < log.base.index:
                 raise NotComparable(
@@ -45,7 +51,7 @@ def differences(disk: Disk, directory: Path, identity: Identity, program: Path |
                 )
             snapshot = _newest(disk, directory / SNAPSHOTS_FOLDER, applied_index)
             blocks = None if snapshot is None else payload(disk, snapshot)
-            return verify(ours, origin, blocks, log.entries, database, custom)
+            return verify(ours, origin, blocks, log.entries, database, plugin)
     except (UnusableEntry, SnapshotUnusable, ProcessFailed, ValueError, sqlite3.Error, OSError) as error:
         raise NotComparable(str(error)) from error
 
@@ -57,16 +63,3 @@ def _newest(disk: Disk, directory: Path, applied_index: int) -> Path | None:
         if "." not in name and read_header(disk, directory / name)[0].base.index <= applied_index:
             return directory / name
     return None
-
-
-@contextmanager
-def _running(program: Path | None) -> Iterator[PluginProcess | None]:
-    if program is None:
-        yield None
-        return
-    process = PluginProcess(program)
-    process.start()
-    try:
-        yield process
-    finally:
-        process.close()

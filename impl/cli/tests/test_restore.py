@@ -69,7 +69,7 @@ def test_a_node_that_is_stopped_is_backed_up_from_its_disk(tmp_path, backup):
     assert save(at, tmp_path / "saved").base.index == 10
     assert (tmp_path / "saved").stat().st_mode & 0o077 == 0
     assert [path.name for path in tmp_path.glob("saved*")] == ["saved"]
-    assert restore(config(tmp_path, 2, "later"), tmp_path / "saved").index == 10
+    assert restore(config(tmp_path, 2, "later"), tmp_path / "saved").base.index == 10
 
 
 @pytest.mark.parametrize("has_accounts", [True, False])
@@ -90,12 +90,13 @@ def test_all_members_begin_with_the_same_state_and_the_same_cluster(tmp_path, ba
     seen = []
     for node_id in MEMBERS:
         at = config(tmp_path, node_id)
-        made = restore(at, backup)
-        assert (made.cluster_before, made.index, made.voters) == ("before", 10, MEMBERS)
+        header = restore(at, backup)
+        assert (header.cluster, header.base.index) == ("before", 10)
         opened = open_chat_directory(RealDisk(), at, at.data_dir / DATABASE)
         try:
             assert opened.newest is not None
             assert opened.base == opened.newest.base
+            assert opened.base.configuration.voters == MEMBERS
             assert opened.hard_state.term == 3
             assert opened.identity.cluster == "after"
             member = opened.newest.base.configuration.member(node_id)

@@ -386,12 +386,9 @@ def _configure(node_id: int, peers: Mapping[int, str], data_dir: Path, options: 
 
 def _recover(machine: StateMachine, config: _Config, bootstrap: bool) -> OpenDirectory[_Replica]:
     if bootstrap:
+        base = Base(configuration=initial_configuration(config.voters))
         with suppress(AlreadyFormatted):
-            identity, base = (
-                Identity(config.cluster, config.node_id),
-                Base(configuration=initial_configuration(config.voters)),
-            )
-            format_directory(RealDisk(), config.data_dir, identity, base)
+            format_directory(RealDisk(), config.data_dir, Identity(config.cluster, config.node_id), base)
     try:
         return open_directory(RealDisk(), config, lambda identity, base, entries, read: _Replica(machine, read()))
     except NotFormatted as error:
