@@ -15,6 +15,7 @@ from impl.raft.invariants import View
 from impl.raft.messages import CONFIGURATION, Base, Entry, HardState, NodeId
 
 STATE_BYTES = 16
+INITIAL_STATE = bytes(STATE_BYTES)
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,12 +62,16 @@ class Member:
     snapshots: dict[int, Snapshot] = field(default_factory=dict)  # complete and durable, by index
     partial: Partial | None = None
     to_store: deque[StoreChunk] = field(default_factory=deque)  # received chunks not yet stored
-    state: bytes = b""  # the state machine's hash chain
+    state: bytes = INITIAL_STATE  # the state machine's hash chain
     full: bool = False  # the disk is full, so batches wait
     hung: bool = False  # the disk completes no writes
     clock_ms: float = 0.0
     rate: float = 1.0  # clock rate, within the drift bound that leases assume
     ticked_ms: float = 0.0  # when the last tick was due, by that clock
+
+    @property
+    def leads(self) -> bool:
+        return self.up and self.core.role == "leader"
 
 
 def content_of(base: Base, state: bytes, size_bytes: int) -> bytes:

@@ -16,7 +16,8 @@ A failing run prints the command that replays its seed, with every action and th
 from __future__ import annotations
 
 import random
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import asdict, dataclass
 
 from harness.simulation.invariants import Violation
 from harness.simulation.world import World
@@ -159,12 +160,11 @@ class Campaign:
         return 0
 
     def run(self) -> World:
-        world = self.world
-        names = [name for name in ActionWeights.__slots__ if getattr(self.weights, name) > 0]
-        weights = [getattr(self.weights, name) for name in names]
+        world, actions = self.world, self.actions()
+        enabled = {name: weight for name, weight in asdict(self.weights).items() if weight > 0}
         try:
-            for name in self.rng.choices(names, weights, k=self.steps):
-                getattr(self, f"_{name}")()
+            for name in self.rng.choices(list(enabled), list(enabled.values()), k=self.steps):
+                actions[name]()
                 self._print_journal()
             self.demand_progress()
         except Violation as violation:
@@ -191,7 +191,41 @@ class Campaign:
                 print(self.world.describe().lstrip("\n"))
             self.world.journal.clear()
 
-    # --- actions, named as in ActionWeights ------------------------------------------------------------------------
+    # --- actions ----------------------------------------------------------------------------------------------------
+
+    def actions(self) -> dict[str, Callable[[], None]]:
+        """Return the action for each field of ``ActionWeights`` that this campaign can give a weight."""
+        return {
+            "tick": self._tick,
+            "deliver": self._deliver,
+            "stream": self._stream,
+            "reorder": self._reorder,
+            "duplicate": self._duplicate,
+            "drop": self._drop,
+            "repeat": self._repeat,
+            "advance_clock": self._advance_clock,
+            "depose": self._depose,
+            "settle_majority": self._settle_majority,
+            "flush": self._flush,
+            "flush_one": self._flush_one,
+            "propose": self._propose,
+            "read": self._read,
+            "unreachable": self._unreachable,
+            "crash": self._crash,
+            "restart": self._restart,
+            "cut_link": self._cut_link,
+            "cut_node": self._cut_node,
+            "bisect": self._bisect,
+            "heal": self._heal,
+            "lose_all": self._lose_all,
+            "store": self._store,
+            "compact": self._compact,
+            "transfer": self._transfer,
+            "full": self._full,
+            "damage": self._damage,
+            "pause": self._pause,
+            "stale_responses": self._stale_responses,
+        }
 
     def _random_live_node(self) -> int | None:
         up = [node_id for node_id, member in self.world.members.items() if member.up]
@@ -266,7 +300,7 @@ class Campaign:
             self.world.flush(node, 1)
 
     def _likely_leader(self) -> int | None:
-        leaders = [i for i, member in self.world.members.items() if member.up and member.core.role == "leader"]
+        leaders = [i for i, member in self.world.members.items() if member.leads]
         return self.rng.choice(leaders) if leaders and self.rng.random() < 0.95 else self._random_live_node()
 
     def _propose(self) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 
 from harness.simulation.actions import DRIFT, LEASE_SHARE, TICK_MS
@@ -32,6 +33,9 @@ class Leases(Membership):
 
     def lease_ms(self) -> int:
         return int((LEASE_ELECTION_TICKS - 3) * TICK_MS * LEASE_SHARE)
+
+    def actions(self) -> dict[str, Callable[[], None]]:
+        return super().actions() | {"late_confirmation": self._late_confirmation}
 
     def _tick(self) -> None:
         self.world.elapse(self.rng, self.rng.choice([1, 2, 4]))
@@ -121,7 +125,7 @@ class Leases(Membership):
         world = self.world
         others = [node for node in world.members if node != leader]
         world.settle(others)
-        leading = [node for node in others if world.members[node].up and world.core(node).role == "leader"]
+        leading = [node for node in others if world.members[node].leads]
         if leading and self.rng.random() < 0.5:
             world.propose(self.rng.choice(leading))
             world.settle(others)

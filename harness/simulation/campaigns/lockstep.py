@@ -28,14 +28,14 @@ MAX_SERVERS = 9
 """The number of servers in the specification, including those that join later."""
 
 
-StatusObserverer = Callable[[Core, Event, Effects], None]
+Watcher = Callable[[Core, Event, Effects], None]
 
 
 def watched(core_class: type[Core]) -> type[Core]:
     """Return a subclass of ``core_class`` that reports each step to its ``watcher``. Injected bugs stay in effect."""
 
-    class StatusObservered(core_class):  # type: ignore[valid-type, misc]
-        watcher: StatusObserverer | None = None
+    class Watched(core_class):  # type: ignore[valid-type, misc]
+        watcher: Watcher | None = None
 
         def step(self, event: Event) -> Effects:
             effects: Effects = super().step(event)
@@ -43,7 +43,7 @@ def watched(core_class: type[Core]) -> type[Core]:
                 self.watcher(self, event, effects)
             return effects
 
-    return StatusObservered
+    return Watched
 
 
 @dataclass(slots=True)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 
 from harness.simulation.campaigns.faults import Campaign
@@ -37,6 +38,14 @@ class Membership(Campaign):
             compact=rng.choice([0, 1, 4]),
             transfer=rng.choice([0, 1, 3]),
         )
+
+    def actions(self) -> dict[str, Callable[[], None]]:
+        return super().actions() | {
+            "change": self._change,
+            "repair_membership": self._repair_membership,
+            "join": self._join,
+            "wipe": self._wipe,
+        }
 
     def _configurations(self) -> list[Configuration]:
         """Return every configuration that a member uses now, or could adopt after a restart or from a delayed or
