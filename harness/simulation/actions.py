@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 from itertools import product
 
 from harness.simulation.invariants import InvariantChecker, Violation
-from harness.simulation.member import STATE_BYTES, Member, Partial, Snapshot, content_of, state_of
+from harness.simulation.member import Member, Partial, Snapshot, content_of, state_of
 from impl.raft import Core, Settings, invariants
 from impl.raft.configuration import initial_configuration
 from impl.raft.events import (
@@ -77,7 +77,6 @@ class Actions(InvariantChecker):
     max_in_flight_appends: int = 64
     max_uncommitted_entries: int = 4096
     max_pending_reads: int = 4096
-
     max_in_flight_bytes: int = 8 * 1024 * 1024
     snapshot_bytes: int = 64
     snapshot_chunk_bytes: int = 1024 * 1024
@@ -102,15 +101,13 @@ class Actions(InvariantChecker):
         """Add a node with an empty data directory."""
         priority = self.priorities[node_id - 1] if node_id <= len(self.priorities) else 2
         run_id = 1 + (incarnation - 1) * RUNS_PER_INCARNATION  # unique per process, like a driver's random id
-        settings = self._settings(node_id, incarnation, run_id, priority)
-        member = Member(node_id, self.core_class(settings, base=base))
-        member.incarnation, member.priority, member.run_id = incarnation, priority, run_id
+        core = self.core_class(self._settings(node_id, incarnation, run_id, priority), base=base)
+        member = Member(node_id, core, incarnation=incarnation, run_id=run_id, priority=priority)
         member.disk_base = member.written_base = base
-        member.state = b"\0" * STATE_BYTES
         self.members[node_id] = member
         return member
 
-    def _settings(self, node_id: NodeId, incarnation: int = 1, run_id: int = 1, priority: int = 2) -> Settings:
+    def _settings(self, node_id: NodeId, incarnation: int, run_id: int, priority: int) -> Settings:
         return Settings(
             node_id=node_id,
             incarnation=incarnation,
@@ -161,7 +158,8 @@ class Actions(InvariantChecker):
         """Propose ``count`` payloads that contain their tokens, padded to ``size_bytes``."""
         tokens = self._new_tokens(count)
         self.journal.append(("propose", node_id, tokens))
-        self._step(self.members[node_id], Propose(tuple((token, _payload(token, size_bytes)) for token in tokens)))
+        proposals = tuple((token, (b"%d" % token).ljust(size_bytes, b".")) for token in tokens)
+        self._step(self.members[node_id], Propose(proposals))
         return tokens
 
     def read(self, node_id: NodeId, count: int = 1, *, lease: bool = False) -> list[Token]:
@@ -251,12 +249,10 @@ class Actions(InvariantChecker):
         self.journal.append(("wipe", node_id))
         member = self.members[node_id]
         self.lost_disks[node_id, member.incarnation] = member.disk_entries
-        for vote in [vote for vote in self.votes if vote[1] == node_id]:
-            del self.votes[vote]
+        self.votes = {vote: candidate for vote, candidate in self.votes.items() if vote[1] != node_id}
         self._next_incarnation += 1
-        clock_ms, ticked_ms, rate = member.clock_ms, member.ticked_ms, member.rate
-        member = self._add(node_id, self._next_incarnation, Base())
-        member.clock_ms, member.ticked_ms, member.rate = clock_ms, ticked_ms, rate
+        new = self._add(node_id, self._next_incarnation, Base())
+        new.clock_ms, new.ticked_ms, new.rate = member.clock_ms, member.ticked_ms, member.rate
         self.reached["wipe"] += 1
 
     def lost_members(self) -> set[NodeId]:
@@ -347,10 +343,8 @@ class Actions(InvariantChecker):
         if not count:
             return
         self.journal.append(("flush", node_id, count))
-        sequence = 0
-        for _ in range(count):
-            sequence = self._make_durable(member)
-        self._report(member, sequence, count)
+        sequences = [self._make_durable(member) for _ in range(count)]
+        self._report(member, sequences[-1], count)
 
     def _report(self, member: Member, sequence: int, count: int) -> None:
         """Report the last of ``count`` writes, and then the one before it: syncs may end out of order."""
@@ -503,8 +497,7 @@ class Actions(InvariantChecker):
         except Exception as error:
             raise Violation(type(error).__name__, f"{event!r} at node {member.node_id}: {error}") from error
         member.view = view(member.core)
-        broken = violations(before, member.view, member.core)
-        if broken:
+        if broken := violations(before, member.view, member.core):
             rule = " ".join((getattr(invariants, broken[0]).__doc__ or "").split())
             raise Violation(broken[0], f"{rule} After {event!r}, node {member.node_id} violates {', '.join(broken)}")
         self._check_persist(member, effects)
@@ -522,7 +515,6 @@ class Actions(InvariantChecker):
         if effects.restore is not None:
             self._restore(member, effects.restore)
         self._check_apply(member, effects)
-        self._apply_to_state(member, effects)
         for message in effects.send:
             self._send(message)
         member.to_store.extend(effects.store)
@@ -551,19 +543,15 @@ class Actions(InvariantChecker):
                 f"{node_id} {'' if member.up else 'DOWN '}{core.role} term {core.term} voted {core.voted_for} leader "
                 f"{core.leader_id} commit {core.commit_index} applied {member.applied} disk {len(member.disk_entries)} "
                 f"log {core.log.base.index}-{len(member.written_entries)} [..{terms}] "
-                f"{'full ' if member.full else ''}{'hung ' if member.hung else ''}{_format_config(core, member)}"
+                f"{'full ' if member.full else ''}{'hung ' if member.hung else ''}{_format_config(member)}"
             )
         return "\n    " + "\n    ".join(lines)
 
 
-def _payload(token: Token, size_bytes: int) -> bytes:
-    return (b"%d" % token).ljust(size_bytes, b".")
-
-
-def _format_config(core: Core, member: Member) -> str:
-    config = core.configuration
+def _format_config(member: Member) -> str:
+    config = member.core.configuration
     text = ",".join(map(str, config.voters))
     if config.outgoing:
         text += f"<-{','.join(map(str, config.outgoing))}"
     learners = "".join(f"+{i}" for i in config.learners)
-    return f"{{{text}{learners}}}@{core.configuration_index} incarnation {member.incarnation}"
+    return f"{{{text}{learners}}}@{member.core.configuration_index} incarnation {member.incarnation}"

@@ -29,8 +29,7 @@ from __future__ import annotations
 import errno
 import os
 from collections.abc import Callable, Iterator
-from copy import copy
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from random import Random
 
@@ -73,12 +72,20 @@ class _File:
     pending: list[_Write | _Truncate | _Allocate] = field(default_factory=list)
     copied_bytes: int = 0  # overwritten content that still takes space
 
+    def change(self, operation: _Write | _Truncate | _Allocate) -> None:
+        _apply_to_content(self.current, operation, bytes)
+        self.pending.append(operation)
+
 
 @dataclass
 class _Directory:
     current: dict[str, _Node] = field(default_factory=dict)
     durable: dict[str, _Node] = field(default_factory=dict)
     pending: list[dict[str, _Node | None]] = field(default_factory=list)  # name changes; None means removed
+
+    def change(self, names: dict[str, _Node | None]) -> None:
+        _apply_to_names(self.current, names)
+        self.pending.append(names)
 
 
 _Node = _File | _Directory
@@ -89,14 +96,12 @@ def _apply_to_content(
 ) -> None:
     if isinstance(operation, _Truncate):
         del content[operation.size_bytes :]
-        return
-    if isinstance(operation, _Allocate):
+    elif isinstance(operation, _Allocate):
         content.extend(bytes(max(operation.size_bytes - len(content), 0)))
-        return
-    end = operation.offset + len(operation.data)
-    if len(content) < operation.offset:
-        content.extend(fill(operation.offset - len(content)))
-    content[operation.offset : end] = operation.data
+    else:
+        if len(content) < operation.offset:
+            content.extend(fill(operation.offset - len(content)))
+        content[operation.offset : operation.offset + len(operation.data)] = operation.data
 
 
 def _apply_to_names(names: dict[str, _Node], change: dict[str, _Node | None]) -> None:
@@ -135,16 +140,19 @@ def _surviving_content(file: _File, random: Random) -> bytearray:
     return content
 
 
-def _after_power_loss(node: _Node, random: Random) -> _Node:
-    if isinstance(node, _File):
-        content = _surviving_content(node, random)
-        return _File(current=bytearray(content), durable=content, copied_bytes=node.copied_bytes)
+def _after_power_loss(directory: _Directory, random: Random) -> _Directory:
     rate = random.choice(SURVIVAL_RATES)
-    names = dict(node.durable)
-    for operation in node.pending:
+    names = dict(directory.durable)
+    for operation in directory.pending:
         if random.random() < rate:
             _apply_to_names(names, operation)
-    survivors = {name: _after_power_loss(child, random) for name, child in sorted(names.items())}
+    survivors: dict[str, _Node] = {}
+    for name, node in sorted(names.items()):
+        if isinstance(node, _Directory):
+            survivors[name] = _after_power_loss(node, random)
+        else:
+            content = _surviving_content(node, random)
+            survivors[name] = _File(current=bytearray(content), durable=content, copied_bytes=node.copied_bytes)
     return _Directory(current=dict(survivors), durable=survivors)
 
 
@@ -159,10 +167,10 @@ class SimulatedDisk:
         self.observe: Callable[[int, str, Path], None] | None = None
         self._random = Random(seed)
         self._root = _Directory()
-        self._locks: dict[str, SimulatedLock] = {}
+        self._locks: dict[tuple[str, ...], SimulatedLock] = {}
         self._process = 0  # incremented by kill() to invalidate handles
         self._powered = True
-        self._writes_to_failure = 0  # 0: no failure is armed
+        self._writes_to_failure = 0  # like the next, counts down and fails on reaching 0
         self._syncs_to_failure = 0
         self._operations_to_power_off: int | None = None
 
@@ -178,9 +186,7 @@ class SimulatedDisk:
         disk = SimulatedDisk(
             random.getrandbits(64), capacity_bytes=self.capacity_bytes, copies_on_write=self.copies_on_write
         )
-        root = _after_power_loss(self._root, random)
-        assert isinstance(root, _Directory)
-        disk._root = root
+        disk._root = _after_power_loss(self._root, random)
         return disk
 
     def kill(self) -> None:
@@ -210,53 +216,42 @@ class SimulatedDisk:
     # Disk
 
     def list_directory(self, path: Path) -> list[str]:
-        self._check_power()
         return sorted(self._directory(path).current)
 
     def make_directory(self, path: Path) -> None:
-        self._check_power()
-        parent = self._directory(path.parent)
-        if path.name in parent.current:
-            raise _error(errno.EEXIST, path)
-        self._begin("make_directory", path)
-        self._change_names(parent, {path.name: _Directory()})
+        self._create("make_directory", path, _Directory())
 
     def read_file(self, path: Path) -> bytes:
-        self._check_power()
         return bytes(self._file(path).current)
 
     def read_ahead(self, path: Path) -> None:
-        self._check_power()
         self._file(path)
 
     def read_at(self, path: Path, offset: int, size_bytes: int) -> bytes:
-        self._check_power()
         return bytes(self._file(path).current[offset : offset + size_bytes])
 
     def file_size(self, path: Path) -> int:
-        self._check_power()
         return len(self._file(path).current)
 
     def open_file(self, path: Path, *, create: bool = False) -> SimulatedFile:
-        self._check_power()
-        if not create:
-            return SimulatedFile(self, path, self._file(path))
+        if create:
+            self._create("create", path, _File())
+        return SimulatedFile(self, path, self._file(path))
+
+    def _create(self, operation: str, path: Path, node: _Node) -> None:
         parent = self._directory(path.parent)
         if path.name in parent.current:
             raise _error(errno.EEXIST, path)
-        self._begin("create", path)
-        file = _File()
-        self._change_names(parent, {path.name: file})
-        return SimulatedFile(self, path, file)
+        self._begin(operation, path)
+        parent.change({path.name: node})
 
     def rename(self, old: Path, new: Path) -> None:
-        self._check_power()
         node = self._node(old)
         if old.parent != new.parent:
             self._move(old, new, node)
             return
         self._begin("rename", new)
-        self._change_names(self._directory(old.parent), {old.name: None, new.name: node})
+        self._directory(old.parent).change({old.name: None, new.name: node})
 
     def _move(self, old: Path, new: Path, node: _Node) -> None:
         """Move to another directory, atomically and durably, as a journaling file system does."""
@@ -271,13 +266,11 @@ class SimulatedDisk:
         source.pending = [change for change in source.pending if old.name not in change]
 
     def remove(self, path: Path) -> None:
-        self._check_power()
         self._file(path)
         self._begin("remove", path)
-        self._change_names(self._directory(path.parent), {path.name: None})
+        self._directory(path.parent).change({path.name: None})
 
     def sync_directory(self, path: Path) -> None:
-        self._check_power()
         directory = self._directory(path)
         self._begin("sync_directory", path)
         if self._sync_fails():
@@ -291,7 +284,7 @@ class SimulatedDisk:
 
     def lock(self, path: Path) -> SimulatedLock:
         self._check_power()
-        key = _key(path)
+        key = _parts(path)
         if key in self._locks:
             raise AlreadyLocked(path, "a simulated process")
         if path.name not in self._directory(path.parent).current:
@@ -316,68 +309,9 @@ class SimulatedDisk:
         if self.observe is not None:
             self.observe(self.operations, operation, path)
 
-    def _write(self, path: Path, file: _File, offset: int, data: bytes) -> None:
-        self._begin("write", path)
-        error = 0
-        if self._writes_to_failure:
-            self._writes_to_failure -= 1
-            if not self._writes_to_failure:
-                error = errno.EIO
-                data = data[: self._random.randrange(len(data) + 1)]
-        if self.capacity_bytes is not None:
-            free_bytes = max(self.capacity_bytes - self.used_bytes, 0)
-            in_place = len(file.current) - offset  # negative if the write leaves a hole
-            room = max(free_bytes + (min(in_place, 0) if self.copies_on_write else in_place), 0)
-            if len(data) > room:
-                error = errno.ENOSPC
-                data = data[:room]
-        if data:
-            if self.copies_on_write:
-                file.copied_bytes += max(min(len(file.current) - offset, len(data)), 0)
-            write = _Write(offset, bytes(data))
-            _apply_to_content(file.current, write, bytes)
-            file.pending.append(write)
-        if error:
-            raise self._failure(error, path)
-
-    def _allocate(self, path: Path, file: _File, size_bytes: int) -> None:
-        self._begin("allocate", path)
-        allocate, error = _Allocate(size_bytes), 0
-        if self.capacity_bytes is not None:
-            room = self.capacity_bytes - self.used_bytes + len(file.current)
-            if size_bytes > max(room, len(file.current)):
-                error = errno.ENOSPC
-                allocate = _Allocate(self._random.randrange(max(room, 0) + 1))
-        _apply_to_content(file.current, allocate, bytes)
-        file.pending.append(allocate)
-        if error:
-            raise self._failure(error, path)
-
-    def _truncate(self, path: Path, file: _File, size_bytes: int) -> None:
-        self._begin("truncate", path)
-        if size_bytes == 0:
-            file.copied_bytes = 0
-        truncate = _Truncate(size_bytes)
-        _apply_to_content(file.current, truncate, bytes)
-        file.pending.append(truncate)
-
-    def _sync(self, path: Path, file: _File) -> None:
-        self._begin("sync", path)
-        if self._sync_fails():
-            torn = copy(file)
-            torn.pending = [operation for operation in file.pending if isinstance(operation, _Write)]
-            file.durable = _surviving_content(torn, self._random)
-            file.pending = [operation for operation in file.pending if not isinstance(operation, _Write)]
-            raise self._failure(errno.EIO, path)
-        for operation in file.pending:
-            _apply_to_content(file.durable, operation, bytes)
-        file.pending.clear()
-
     def _sync_fails(self) -> bool:
-        if not self._syncs_to_failure:
-            return False
         self._syncs_to_failure -= 1
-        return not self._syncs_to_failure
+        return self._syncs_to_failure == 0
 
     def _failure(self, number: int, path: Path) -> OSError:
         self.failures += 1
@@ -385,11 +319,8 @@ class SimulatedDisk:
 
     # The tree
 
-    def _change_names(self, directory: _Directory, change: dict[str, _Node | None]) -> None:
-        _apply_to_names(directory.current, change)
-        directory.pending.append(change)
-
     def _node(self, path: Path) -> _Node:
+        self._check_power()
         node: _Node = self._root
         for name in _parts(path):
             if not isinstance(node, _Directory):
@@ -423,32 +354,66 @@ class SimulatedFile:
         self._open = True
 
     def write(self, offset: int, data: bytes) -> None:
-        self._check()
-        self._disk._write(self._path, self._file, offset, data)
+        self._begin("write")
+        disk, file, error = self._disk, self._file, 0
+        disk._writes_to_failure -= 1
+        if disk._writes_to_failure == 0:
+            error = errno.EIO
+            data = data[: disk._random.randrange(len(data) + 1)]
+        in_place = len(file.current) - offset  # negative if the write leaves a hole
+        if disk.capacity_bytes is not None:
+            free_bytes = max(disk.capacity_bytes - disk.used_bytes, 0)
+            room = max(free_bytes + (min(in_place, 0) if disk.copies_on_write else in_place), 0)
+            if len(data) > room:
+                error = errno.ENOSPC
+                data = data[:room]
+        if data:
+            if disk.copies_on_write:
+                file.copied_bytes += max(min(in_place, len(data)), 0)
+            file.change(_Write(offset, bytes(data)))
+        if error:
+            raise disk._failure(error, self._path)
 
     def truncate(self, size_bytes: int) -> None:
-        self._check()
-        self._disk._truncate(self._path, self._file, size_bytes)
+        self._begin("truncate")
+        if size_bytes == 0:
+            self._file.copied_bytes = 0
+        self._file.change(_Truncate(size_bytes))
 
     def allocate(self, size_bytes: int) -> None:
-        self._check()
-        self._disk._allocate(self._path, self._file, size_bytes)
+        self._begin("allocate")
+        disk, file = self._disk, self._file
+        if disk.capacity_bytes is not None:
+            room = disk.capacity_bytes - disk.used_bytes + len(file.current)
+            if size_bytes > max(room, len(file.current)):
+                file.change(_Allocate(disk._random.randrange(max(room, 0) + 1)))
+                raise disk._failure(errno.ENOSPC, self._path)
+        file.change(_Allocate(size_bytes))
 
     def sync(self) -> None:
-        self._check()
-        self._disk._sync(self._path, self._file)
+        self._begin("sync")
+        disk, file = self._disk, self._file
+        if disk._sync_fails():
+            torn = replace(file, pending=[operation for operation in file.pending if isinstance(operation, _Write)])
+            file.durable = _surviving_content(torn, disk._random)
+            file.pending = [operation for operation in file.pending if not isinstance(operation, _Write)]
+            raise disk._failure(errno.EIO, self._path)
+        for operation in file.pending:
+            _apply_to_content(file.durable, operation, bytes)
+        file.pending.clear()
 
     def close(self) -> None:
         self._open = False
 
-    def _check(self) -> None:
+    def _begin(self, operation: str) -> None:
         self._disk._check_power()
         if not self._open or self._process != self._disk._process:
             raise _error(errno.EBADF, self._path)
+        self._disk._begin(operation, self._path)
 
 
 class SimulatedLock:
-    def __init__(self, disk: SimulatedDisk, key: str) -> None:
+    def __init__(self, disk: SimulatedDisk, key: tuple[str, ...]) -> None:
         self._disk = disk
         self._key = key
 
@@ -463,10 +428,6 @@ def _error(number: int, path: Path) -> OSError:
 
 def _parts(path: Path) -> tuple[str, ...]:
     return tuple(part for part in path.parts if part not in ("/", "."))
-
-
-def _key(path: Path) -> str:
-    return "/".join(_parts(path))
 
 
 def _used_bytes(directory: _Directory) -> int:

@@ -52,7 +52,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 
-from harness.simulation.member import STATE_BYTES, Member, after_entry, state_of, token_of
+from harness.simulation.member import INITIAL_STATE, Member, after_entry, state_of, token_of
 from impl.raft.configuration import configuration_of
 from impl.raft.events import ANY_COMMITTED, Effects, Event, Propose, Reconfigure, Token
 from impl.raft.invariants import View
@@ -87,12 +87,13 @@ def majority_of(voters: Collection[NodeId], agreeing: Collection[NodeId]) -> boo
     return 2 * sum(voter in agreeing for voter in voters) > len(voters)
 
 
-def is_quorum(configuration: Configuration, agreeing: Iterable[NodeId]) -> bool:
+def is_quorum(config: Configuration, agreeing: Collection[NodeId]) -> bool:
     """Return whether ``agreeing`` is a quorum: a majority of the voters and of any outgoing voters (section 6)."""
-    agreed = set(agreeing)
-    if configuration.outgoing and not majority_of(configuration.outgoing, agreed):
-        return False
-    return majority_of(configuration.voters, agreed)
+    return majority_of(config.voters, agreeing) and (not config.outgoing or majority_of(config.outgoing, agreeing))
+
+
+def _holds(log: list[Entry], entry: Entry) -> bool:
+    return log[entry.index - 1 : entry.index] == [entry]
 
 
 @dataclass(slots=True)
@@ -113,7 +114,7 @@ class InvariantChecker:
     known: dict[tuple[int, int], tuple[int, bytes]] = field(init=False, default_factory=dict)  # by (index, term)
     committed: list[Entry] = field(init=False, default_factory=list)
     commit_terms: list[int] = field(init=False, default_factory=list)  # of the member that was first to commit it
-    states: list[bytes] = field(init=False, default_factory=lambda: [b"\0" * STATE_BYTES])  # after each committed entry
+    states: list[bytes] = field(init=False, default_factory=lambda: [INITIAL_STATE])  # after each committed entry
     configurations: list[tuple[int, Configuration]] = field(init=False, default_factory=list)  # committed
     deciding: Configuration = field(init=False, default_factory=Configuration)  # by which the last entry was committed
     lost_disks: dict[tuple[NodeId, int], list[Entry]] = field(init=False, default_factory=dict)  # by incarnation
@@ -192,7 +193,7 @@ class InvariantChecker:
     def _lose(self, entries: Iterable[Entry]) -> None:
         """Check that committed entries that a member drops remain on enough other disks."""
         for old in entries:
-            if old.index <= len(self.committed) and self.committed[old.index - 1] == old:
+            if _holds(self.committed, old):
                 self.reached["committed entry replaced at a minority"] += 1
                 self._check_durable(old)
 
@@ -214,9 +215,7 @@ class InvariantChecker:
             return
         expected, at = member.written_base.configuration, member.written_base.configuration_index
         for entry in reversed(member.written_entries[member.written_base.index :]):
-            if entry.kind == CONFIGURATION:
-                found = configuration_of(entry)
-                assert found is not None
+            if (found := configuration_of(entry)) is not None:
                 expected, at = found, entry.index
                 break
         if (core.configuration, core.configuration_index) != (expected, at):
@@ -228,10 +227,9 @@ class InvariantChecker:
         if core.role != "leader":
             return
         current = self._before
-        changes = [e for e in effects.persist.entries if e.kind == CONFIGURATION and e.term == core.term]
-        for entry in changes:
-            new = configuration_of(entry)
-            assert new is not None
+        for entry in effects.persist.entries:
+            if entry.term != core.term or (new := configuration_of(entry)) is None:
+                continue
             learners_only = not current.joint and not new.joint and new.voters == current.voters
             enters = not current.joint and new.outgoing == current.voters
             leaves = current.joint and not new.joint and new.voters == current.voters
@@ -285,10 +283,7 @@ class InvariantChecker:
                 )
             for entry, term in zip(reversed(self.committed), reversed(self.commit_terms), strict=True):
                 if term < core.term:
-                    if member.written_entries[entry.index - 1 : entry.index] != [entry]:
-                        raise Violation(
-                            "leader_completeness", f"node {member.node_id} leads {core.term} without {entry}"
-                        )
+                    self._check_complete(member, entry)
                     break
         config = core.configuration
         if not config.joint and core.configuration_index <= core.commit_index and member.node_id not in config.voters:
@@ -301,6 +296,10 @@ class InvariantChecker:
                 there = other.disk_entries[progress.match - 1].term if progress.match <= len(other.disk_entries) else -1
                 if there != member.written_entries[progress.match - 1].term:
                     raise Violation("match_is_true", f"node {member.node_id} assumes that {peer} has {progress.match}")
+
+    def _check_complete(self, leader: Member, entry: Entry) -> None:
+        if not _holds(leader.written_entries, entry):
+            raise Violation("leader_completeness", f"node {leader.node_id} leads {leader.core.term} without {entry}")
 
     def _check_received(self, member: Member, before: View, message: Message) -> None:
         core = member.core
@@ -338,9 +337,7 @@ class InvariantChecker:
                 isinstance(message, InstallSnapshotResponse) and message.done
             ):
                 claimed_length = message.index
-            if disk.term < claimed_term:
-                raise Violation("durable_before_said", f"{message} while the disk has {disk}")
-            if votes_for and disk.term == claimed_term and disk.voted_for != votes_for:
+            if disk.term < claimed_term or (votes_for and disk.term == claimed_term and disk.voted_for != votes_for):
                 raise Violation("durable_before_said", f"{message} while the disk has {disk}")
             # A request delayed by the disk may be sent after the log was replaced; it is then merely stale.
             log_end = (member.core.log.last_index, member.core.log.last_term)
@@ -368,11 +365,10 @@ class InvariantChecker:
             raise Violation("durable_before_said", f"{message} while the disk ends {member.disk_entries[-1:]}")
         if isinstance(message, AppendEntriesResponse | InstallSnapshotResponse):
             leader = self.members[message.target]
-            if leader.up and leader.core.role == "leader" and leader.core.term == message.term:
-                log = leader.written_entries
-                text = log[length - 1].term if length <= len(log) else -3
-                if text != there and length <= len(log):
-                    raise Violation("acknowledged_matches", f"{message}: term {there} here, {text} at the leader")
+            if leader.leads and leader.core.term == message.term and length <= len(leader.written_entries):
+                term = leader.written_entries[length - 1].term
+                if term != there:
+                    raise Violation("acknowledged_matches", f"{message}: term {there} here, {term} at the leader")
 
     # --- Commits ---
 
@@ -394,8 +390,7 @@ class InvariantChecker:
             self.committed.append(entry)
             self.commit_terms.append(core.term)
             self.states.append(after_entry(self.states[-1], entry))
-            found = configuration_of(entry)
-            if found is not None:
+            if (found := configuration_of(entry)) is not None:
                 self.configurations.append((entry.index, found))
         if core.role == "leader" and core.log.term_at(core.commit_index) != core.term:
             raise Violation("commits_its_own_term", f"node {member.node_id} of term {core.term}: {core.commit_index}")
@@ -411,12 +406,9 @@ class InvariantChecker:
             raise Violation("committed_is_durable", f"{last} is committed, but on the disks of {names} only")
         self.deciding = held[-1]
         for other in self.members.values():
-            if other.up and other.core.role == "leader" and other.core.term > core.term:
+            if other.leads and other.core.term > core.term:
                 self.reached["commit by a deposed leader"] += 1
-                if other.written_entries[last.index - 1 : last.index] != [last]:
-                    raise Violation(
-                        "leader_completeness", f"node {other.node_id} leads {other.core.term} without {last}"
-                    )
+                self._check_complete(other, last)
 
     def _holders(self, entry: Entry, config: Configuration) -> list[NodeId]:
         """Return the members whose configured incarnation has ``entry`` on disk, with no pending write that would
@@ -427,7 +419,7 @@ class InvariantChecker:
             truncates = any(batch.entries[0].index <= entry.index for batch in member.pending if batch.entries)
             if truncates and member.incarnation == named.incarnation:
                 continue
-            if self._disk_of(named.node_id, named.incarnation)[entry.index - 1 : entry.index] == [entry]:
+            if _holds(self._disk_of(named.node_id, named.incarnation), entry):
                 holders.append(named.node_id)
         return holders
 
@@ -491,12 +483,10 @@ class InvariantChecker:
             for named in config.members
             if hearing.get((named.node_id, named.incarnation), -1) >= asked
         }
-        if is_quorum(self._before, confirming) or is_quorum(core.configuration, confirming):
-            return
-        if token in member.lease_reads:
+        if not is_quorum(self._before, confirming) and not is_quorum(core.configuration, confirming):
+            if token not in member.lease_reads:
+                raise Violation("confirmed_reads", f"read {token} is confirmed by {sorted(confirming)} only")
             self.reached["lease read"] += 1
-            return
-        raise Violation("confirmed_reads", f"read {token} is confirmed by {sorted(confirming)} only")
 
     def _check_changes(self, member: Member, effects: Effects) -> None:
         for done in effects.completed:
@@ -533,8 +523,9 @@ class InvariantChecker:
             member.applied += 1
             if entry.index != member.applied or entry != self.committed[entry.index - 1]:
                 raise Violation("state_machine_safety", f"node {member.node_id} applies {entry} as {member.applied}")
-            if len(member.disk_entries) < entry.index or member.disk_entries[entry.index - 1] != entry:
+            if not _holds(member.disk_entries, entry):
                 raise Violation("durable_before_applied", f"node {member.node_id} applies {entry}")
+            member.state = after_entry(member.state, entry)
             for token, term in member.proposals.pop(entry.index, ()):
                 if term != entry.term:  # overwritten by another leader's entry, so certainly lost
                     self.reached["proposal lost"] += 1
@@ -546,6 +537,8 @@ class InvariantChecker:
                     self.reached["proposal acknowledged"] += 1
         if member.applied != member.core.released_index:
             raise Violation("state_machine_safety", f"{member.core.released_index} released, {member.applied} applied")
+        if effects.apply:
+            self._check_state(member)
 
     def _restore(self, member: Member, base: Base) -> None:
         """Replace the state machine by the content of a snapshot, before anything else is applied."""
@@ -568,12 +561,6 @@ class InvariantChecker:
             del member.proposals[index]  # the outcome is inside the snapshot; clients retry
         self.reached["restore"] += 1
 
-    def _apply_to_state(self, member: Member, effects: Effects) -> None:
-        for entry in effects.apply:
-            member.state = after_entry(member.state, entry)
-        if effects.apply:
-            self._check_state(member)
-
     def _check_state(self, member: Member) -> None:
         if member.state != self.states[member.applied]:
             raise Violation(
@@ -595,7 +582,5 @@ class InvariantChecker:
                     raise Violation("one_vote_per_term", f"node {member.node_id}: {self.votes[vote]} and {batch}")
                 self.ballots[(*vote, member.incarnation)] = batch.hard_state.voted_for
         if batch.entries:
-            cut = batch.entries[0].index - 1
-            del member.disk_entries[cut:]
-            member.disk_entries.extend(batch.entries)
+            member.disk_entries[batch.entries[0].index - 1 :] = batch.entries
         return batch.sequence

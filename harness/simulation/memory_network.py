@@ -53,7 +53,7 @@ class Link:
     def __init__(self, network: MemoryNetwork, source: int, target: int, random: Random) -> None:
         self.extra_s = 0.0  # on top of the latency of all links
         self._network = network
-        self._ends = (source, target)
+        self._source, self._target = source, target
         self._random = random
         self._put, self._frames = trio.open_memory_channel[tuple[float, ChatNode, ChatNode, Hello | bytes]](math.inf)
         self._delivery = trio.CancelScope()
@@ -63,13 +63,12 @@ class Link:
 
     def dial(self) -> None:
         """Open a stream if the source has a link to the target and both are running."""
-        source, target = self._ends
-        sender, receiver = self._network.nodes.get(source), self._network.nodes.get(target)
-        if sender is None or receiver is None or not self._network.has_link(source, target):
+        sender, receiver = self._network.nodes.get(self._source), self._network.nodes.get(self._target)
+        if sender is None or receiver is None or self._network.port(self._source).links.to(self._target) is None:
             return
         if self._dialed != (sender, receiver):
             self._dialed = sender, receiver
-            hello = sender.raft.introduce(target)
+            hello = sender.raft.introduce(self._target)
             self._put.send_nowait((trio.current_time() + HELLO_LATENCY_S, sender, receiver, hello))
 
     def hang_up(self) -> None:
@@ -77,10 +76,10 @@ class Link:
         self._dialed = None
         if self._admitted is not None:
             self._admitted = None
-            self._network.port(self._ends[1]).links.forget(self._ends[0])
+            self._network.port(self._target).links.forget(self._source)
 
     def send(self, receiver: ChatNode, frame: bytes) -> None:
-        sender = self._network.nodes.get(self._ends[0])
+        sender = self._network.nodes.get(self._source)
         if sender is None:
             return  # the sender is shutting down: its streams have broken
         self.dial()
@@ -95,7 +94,8 @@ class Link:
     async def run(self) -> None:
         async for due, sender, receiver, frame in self._frames:
             await trio.sleep_until(due)
-            if self._ends in self._network.cuts or self._network.nodes.get(self._ends[1]) is not receiver:
+            is_cut = (self._source, self._target) in self._network.cuts
+            if is_cut or self._network.nodes.get(self._target) is not receiver:
                 self._lose()
                 if isinstance(frame, Hello):
                     self._schedule_redial(sender, receiver)
@@ -105,9 +105,9 @@ class Link:
                 if isinstance(frame, Hello):
                     await self._handshake(sender, receiver, frame)
                 elif self._admitted == (sender, receiver):
-                    links = self._network.port(self._ends[1]).links
-                    if links.to(self._ends[0]) is None:
-                        links.add_stranger(self._ends[0], ADDRESS)
+                    links = self._network.port(self._target).links
+                    if links.to(self._source) is None:
+                        links.add_stranger(self._source, ADDRESS)
                     for message in FrameReader().feed(frame):
                         assert not isinstance(message, Hello)
                         await receiver.raft.deliver(message)
@@ -116,16 +116,16 @@ class Link:
         try:
             await receiver.raft.admit(hello)
         except NotAdmitted:
-            if (self._ends[1], self._ends[0]) not in self._network.cuts:
+            if (self._target, self._source) not in self._network.cuts:
                 with suppress(NotAdmitted):
-                    await sender.raft.admit(receiver.raft.introduce(self._ends[0]))
+                    await sender.raft.admit(receiver.raft.introduce(self._source))
             self._schedule_redial(sender, receiver)
             return
         if self._dialed == (sender, receiver):
             self._admitted = sender, receiver
-            links = self._network.port(self._ends[1]).links
-            if not links.is_peer(self._ends[0]):
-                links.add_stranger(self._ends[0], ADDRESS)
+            links = self._network.port(self._target).links
+            if not links.is_peer(self._source):
+                links.add_stranger(self._source, ADDRESS)
 
     def source_left(self) -> None:
         """Notify the source, if connected, that it is no longer a peer of the target."""
@@ -134,11 +134,11 @@ class Link:
 
     async def _notify_removed_peer(self, sender: ChatNode, receiver: ChatNode) -> None:
         await trio.sleep(HELLO_LATENCY_S)
-        while (self._ends[1], self._ends[0]) in self._network.cuts:  # noqa: ASYNC110 - retries, like the real link
+        while (self._target, self._source) in self._network.cuts:  # noqa: ASYNC110 - retries, like the real link
             await trio.sleep(RECONNECT_S)
         if self._admitted == (sender, receiver):
             with suppress(NotAdmitted):
-                await sender.raft.admit(receiver.raft.introduce(self._ends[0]))
+                await sender.raft.admit(receiver.raft.introduce(self._source))
 
     def _schedule_redial(self, sender: ChatNode, receiver: ChatNode) -> None:
         if self._dialed == (sender, receiver):
@@ -151,18 +151,16 @@ class Link:
             self.dial()
 
     def _lose(self) -> None:
-        sender = self._network.nodes.get(self._ends[0])
-        if self._network.conditions.noticed_s is not None and sender is not None and not self._loss_pending:
+        sender, noticed_s = self._network.nodes.get(self._source), self._network.conditions.noticed_s
+        if noticed_s is not None and sender is not None and not self._loss_pending:
             self._loss_pending = True
-            self._network.nursery.start_soon(
-                self._notice, sender, self._random.uniform(*self._network.conditions.noticed_s)
-            )
+            self._network.nursery.start_soon(self._notice, sender, self._random.uniform(*noticed_s))
 
     async def _notice(self, sender: ChatNode, after_s: float) -> None:
         await trio.sleep(after_s)
         self._loss_pending = False
-        if self._network.nodes.get(self._ends[0]) is sender:
-            sender.raft.on_loss(self._ends[1])
+        if self._network.nodes.get(self._source) is sender:
+            sender.raft.on_loss(self._target)
 
 
 class Port:
@@ -195,7 +193,7 @@ class Port:
         if self._network.observe_send is not None:
             self._network.observe_send(self._node_id, message, frame)
         receiver = self._network.nodes.get(message.target)
-        if receiver is None or not self._network.has_link(self._node_id, message.target):
+        if receiver is None or self._network.port(self._node_id).links.to(message.target) is None:
             return False  # the node is down, or its address is unknown
         self._network.links[self._node_id, message.target].send(receiver, frame)
         return True
@@ -226,11 +224,6 @@ class MemoryNetwork:
         """All frames that were sent."""
         self.observe_send: Callable[[int, WireMessage, bytes], None] | None = None
         self._ports: dict[int, Port] = {}
-
-    def has_link(self, source: int, target: int) -> bool:
-        """Return whether ``source`` has a link to ``target`` (see ``impl.transport.links``)."""
-        port = self._ports.get(source)
-        return port is not None and port.links.to(target) is not None
 
     def port(self, node_id: int) -> Port:
         """Return the port of the node's current or most recent process."""

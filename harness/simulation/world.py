@@ -55,7 +55,7 @@ class World(Actions):
 
     def leader(self) -> NodeId | None:
         """Return the leader with the highest term, or None."""
-        leading = [m for m in self.members.values() if m.up and m.core.role == "leader"]
+        leading = [m for m in self.members.values() if m.leads]
         return max(leading, key=lambda m: m.core.term).node_id if leading else None
 
     def elect(self, node_id: NodeId, among: Sequence[NodeId] | None = None) -> None:
@@ -67,11 +67,7 @@ class World(Actions):
                 member = self.members[other]
                 if other == node_id:
                     self.tick(other)
-                elif (
-                    member.up
-                    and member.core.role != "leader"
-                    and member.core._ticks_since_contact < self.election_ticks
-                ):
+                elif member.up and not member.leads and member.core._ticks_since_contact < self.election_ticks:
                     self.tick(other, entropy=self.election_ticks - 1)
             self.settle(among)
             if self.core(node_id).role == "leader":
@@ -127,10 +123,9 @@ class World(Actions):
         ticks = 0
         while not (leader := self.leader()) or any(m.core.leader_id != leader for m in self.named(leader)):
             ticks += 1
-            if ticks <= leader_ticks:
-                self.tick_all(1, chance)
-                continue
-            raise Violation("liveness_leader", f"no leader {leader_ticks} ticks after healing: {self.describe()}")
+            if ticks > leader_ticks:
+                raise Violation("liveness_leader", f"no leader {leader_ticks} ticks after healing: {self.describe()}")
+            self.tick_all(1, chance)
         self.tick_all(progress_ticks, chance)  # earlier requests may have exhausted the leader's limits
         leader = self._settled_leader(chance, leader_ticks)
         (token,) = self.propose(leader)
