@@ -207,7 +207,7 @@ def peers_command(
     directory: Directory = None,
 ) -> None:
     """Compare Telegraft with etcd and PySyncObj: three nodes each, the same loads, interleaved."""
-    from harness.bench.load import peers
+    from harness.bench.load import peers, runner
 
     loads = parse_loads(workload, clients, 0.0, peers.ETCD_WORKLOADS)
     require_disk(directory)
@@ -216,10 +216,11 @@ def peers_command(
         program = peers.find_etcd()
         if not peers.has_pysyncobj():
             log(peers.PYSYNCOBJ_HINT)
-        runs = peers.run_on_all_systems(
-            program, loads, directory, seconds=seconds, warm_up_s=warm_up, rounds=rounds, progress=progress.update
-        )
-        rows = peers.compare([(name, progress.finish(name, run)) for name, run in runs])
+        with peers.running_systems(program, loads, directory) as systems:
+            runs = runner.run_loads(
+                systems, loads, seconds=seconds, warm_up_s=warm_up, rounds=rounds, progress=progress.update
+            )
+            rows = peers.compare([(name, progress.finish(name, run)) for name, run in runs])
     show(peers.peers_table(rows), json, {"rows": rows})
 
 
@@ -361,9 +362,8 @@ def check_command(
     require_folder(checkout, "--porcupine", porcupine.INSTALL_HINT)
     parts = set(CheckPart) if only is None else {only}
     if plot is not None and CheckPart.GROWTH not in parts:
-        raise typer.BadParameter(
-            f"--only {only} does not measure growth, so there is nothing to plot", param_hint="--plot"
-        )
+        message = f"--only {only} does not measure growth, so there is nothing to plot"
+        raise typer.BadParameter(message, param_hint="--plot")
     if not program.is_file() if program is not None else only is CheckPart.POLYLIN:
         raise typer.BadParameter(f"executable not found.\n{polylin.INSTALL_HINT}", param_hint="--polylin")
     require_folder(plot and plot.parent, "--plot")

@@ -134,9 +134,7 @@ def run_tlc(jar: Path, model: str, bounds: Bounds, *, symmetry: bool, workers: i
 
 def parse_tlc_output(done: ProcessResult) -> SearchResult:
     """Return the counts that TLC printed. Raise ``BenchmarkError`` if it did not complete the search."""
-    counts = re.search(
-        r"^(\d+) states generated, (\d+) distinct states found, 0 states left", done.stdout, re.MULTILINE
-    )
+    counts = re.search(r"(?m)^(\d+) states generated, (\d+) distinct states found, 0 states left", done.stdout)
     depth = re.search(r"depth of the complete state graph search is (\d+)", done.stdout)
     if counts is None or depth is None or "No error has been found" not in done.stdout:
         raise BenchmarkError("TLC did not finish: " + " | ".join(done.stdout.splitlines()[-5:]))

@@ -10,8 +10,10 @@ times are measured from the kill:
 
 from __future__ import annotations
 
+import math
 import statistics
 from collections.abc import Collection, Iterator
+from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
 from random import Random
@@ -25,7 +27,6 @@ from impl.chat.commands import Send
 from impl.client.client import Client
 from impl.client.connections import open_http, status_of
 from impl.client.errors import NotDone, OutcomeUnknown
-from impl.node.service import NodeStatus
 from impl.runtime.config import NodeConfig
 
 NODES = 3
@@ -86,7 +87,7 @@ async def measure_failovers(directory: Path, trials: int, log: Log) -> list[tupl
                 writer.leader_killed(killed_at)
                 with trio.move_on_after(TIMEOUT_S) as scope:
                     leader_at = await watch.leader_after(term)
-                    replied_at = await writer.reply()
+                    replied_at = await writer.replied_at.receive()
                 if scope.cancelled_caught:
                     raise BenchmarkError(f"no new leader within {TIMEOUT_S:g} s after kill -9 of node {leader}")
                 by_status_ms, by_client_ms = (leader_at - killed_at) * 1000, (replied_at - killed_at) * 1000
@@ -100,22 +101,20 @@ async def measure_failovers(directory: Path, trials: int, log: Log) -> list[tupl
     return outages
 
 
+@dataclass(frozen=True)
 class LeaderWatch:
     """Polls the nodes for the leader."""
 
-    def __init__(self, cluster: Cluster, http: httpx2.AsyncClient, timeout_s: float = TIMEOUT_S) -> None:
-        self._cluster = cluster
-        self._http = http
-        self._timeout_s = timeout_s
-
-    async def _status(self, node: int) -> NodeStatus | None:
-        return await status_of(self._http, self._cluster.direct_url(node))
+    cluster: Cluster
+    http: httpx2.AsyncClient
+    timeout_s: float = TIMEOUT_S
 
     async def wait_until_healthy(self, without: Collection[int] = ()) -> tuple[int, int]:
         """Wait until all nodes except ``without`` have caught up with one leader. Return its id and term."""
-        with trio.move_on_after(self._timeout_s):
+        urls = [self.cluster.direct_url(node) for node in self.cluster.node_ids if node not in without]
+        with trio.move_on_after(self.timeout_s):
             while True:
-                statuses = [await self._status(node) for node in self._cluster.node_ids if node not in without]
+                statuses = [await status_of(self.http, url) for url in urls]
                 responding = [status for status in statuses if status is not None]
                 leaders = [status for status in responding if status.role == "leader"]
                 if len(responding) == len(statuses) and len(leaders) == 1:
@@ -125,7 +124,7 @@ class LeaderWatch:
                     ):
                         return leader.node_id, leader.term
                 await trio.sleep(POLL_S)
-        raise BenchmarkError(f"the cluster did not recover within {self._timeout_s:g} s")
+        raise BenchmarkError(f"the cluster did not recover within {self.timeout_s:g} s")
 
     async def leader_after(self, term: int) -> float:
         """Return the trio time at which a node is first seen to lead a term after ``term``."""
@@ -133,33 +132,28 @@ class LeaderWatch:
 
         async def poll(node: int) -> None:
             while not seen_at:
-                status = await self._status(node)
+                status = await status_of(self.http, self.cluster.direct_url(node))
                 if status is not None and status.role == "leader" and status.term > term:
                     seen_at.append(trio.current_time())
                 await trio.sleep(POLL_S)
 
         async with trio.open_nursery() as nursery:
-            for node, process in self._cluster.nodes.items():
+            for node, process in self.cluster.nodes.items():
                 if process.state == "up":
                     nursery.start_soon(poll, node)
         return seen_at[0]
 
 
 class _Writer:
-    """Writes messages continuously, and notes the first response after a given time."""
+    """Writes messages continuously, and notes the first response after a kill."""
 
     def __init__(self) -> None:
-        self._killed_at: float | None = None
-        self._replied = trio.Event()
-        self._replied_at = 0.0
+        self._killed_at = math.inf
+        self._put, self.replied_at = trio.open_memory_channel[float](1)
 
     def leader_killed(self, instant: float) -> None:
-        self._killed_at, self._replied = instant, trio.Event()
-
-    async def reply(self) -> float:
-        """Wait for the first response since ``leader_killed``, and return its trio time."""
-        await self._replied.wait()
-        return self._replied_at
+        """Make ``replied_at`` deliver the trio time of the first response after ``instant``."""
+        self._killed_at = instant
 
     async def run(self, client: Client, user_id: int, chat_id: int) -> None:
         for number in count(1):
@@ -170,13 +164,9 @@ class _Writer:
             except (NotDone, OutcomeUnknown):
                 continue
             now = trio.current_time()
-            if (
-                self._killed_at is not None
-                and now > self._killed_at
-                and (began > self._killed_at or answer.attempts > 1)
-            ):
-                self._killed_at, self._replied_at = None, now
-                self._replied.set()
+            if now > self._killed_at and (began > self._killed_at or answer.attempts > 1):
+                self._killed_at = math.inf
+                self._put.send_nowait(now)
             await trio.sleep(WRITE_PAUSE_S)
 
 

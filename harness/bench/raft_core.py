@@ -13,6 +13,7 @@ import statistics
 import time
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 
@@ -59,15 +60,8 @@ class InMemoryCluster:
     def __init__(self, log: Sequence[Entry] = (), core_class: type[Core] = Core) -> None:
         """Elect a leader. All cores start with ``log`` committed and applied: entries of term 1, from index 1."""
         hard_state = HardState(term=1) if log else None
-        self._cores = {
-            node: core_class(
-                Settings(node, NODES, election_ticks=ELECTION_TICKS, heartbeat_ticks=HEARTBEAT_TICKS),
-                hard_state,
-                log,
-                len(log),
-            )
-            for node in NODES
-        }
+        settings = partial(Settings, voters=NODES, election_ticks=ELECTION_TICKS, heartbeat_ticks=HEARTBEAT_TICKS)
+        self._cores = {node: core_class(settings(node), hard_state, log, len(log)) for node in NODES}
         self._in_flight: deque[tuple[Core, Event]] = deque()
         self.leader = self._cores[NODES[0]]
         self.committed = 0  # entries that the leader has handed out to be applied

@@ -105,8 +105,7 @@ def append_ratio(directory: Path, *, appends: int = APPENDS) -> dict[str, float]
 def recovery_ratio(directory: Path, size_bytes: int, *, rounds: int = RECOVERY_ROUNDS) -> dict[str, float]:
     """Time opening a log of about ``size_bytes`` against reading and checksumming its files.
 
-    Returns ``ratio``, the medians ``open_s``, ``read_s`` and ``keep_s``, ``bytes``, ``entries``, and ``cached_ratio``,
-    the ratio with a warm page cache.
+    Returns ``ratio``, the medians ``open_s``, ``read_s`` and ``keep_s``, ``bytes`` and ``entries``.
     """
     log_dir = directory / "recovery"
     wal, _ = Wal.open(RealDisk(), log_dir, IDENTITY, format_new=True)
@@ -116,24 +115,21 @@ def recovery_ratio(directory: Path, size_bytes: int, *, rounds: int = RECOVERY_R
         if wal.statistics().last_index % (BATCH * 64) == 0:
             wal.sync()
     wal.close()
-    cold, entries = _recover_in_new_processes(log_dir, rounds, cold=True)
-    cached, _ = _recover_in_new_processes(log_dir, rounds, cold=False)
+    cold, entries = _recover_in_new_processes(log_dir, rounds)
     return {
         "ratio": cold["open"] / cold["read"],
         **{f"{mode}_s": seconds for mode, seconds in cold.items()},
-        "cached_ratio": cached["open"] / cached["read"],
         "bytes": sum(path.stat().st_size for path in segments(log_dir)),
         "entries": entries,
     }
 
 
-def _recover_in_new_processes(log_dir: Path, rounds: int, *, cold: bool) -> tuple[dict[str, float], int]:
+def _recover_in_new_processes(log_dir: Path, rounds: int) -> tuple[dict[str, float], int]:
     """Return the median seconds of each mode of ``_recover``, and the number of entries in the log."""
     entries = []
 
     def measure(mode: str) -> float:
-        if cold:
-            _drop_from_page_cache(segments(log_dir))
+        _drop_from_page_cache(segments(log_dir))
         seconds, count = run("log recovery", python("-m", __name__, str(log_dir), mode)).stdout.split()
         entries.append(int(count))
         return float(seconds)
@@ -166,20 +162,15 @@ def _drop_from_page_cache(files: list[Path]) -> None:
     if not hasattr(os, "posix_fadvise"):
         return
     for path in files:
-        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-        try:
-            os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
-        finally:
-            os.close(descriptor)
+        with path.open("rb") as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 def log_figures(directory: Path, *, quick: bool, log: Log) -> Iterator[Figure]:
     """Measure appends and recovery in ``directory``. Raises ``StorageError``."""
     log("appending to a log and to a plain file")
     result = append_ratio(directory, appends=QUICK_APPENDS if quick else APPENDS)
-    detail = (
-        f"{result['append_s'] * 1e6:.0f} and {result['bare_s'] * 1e6:.0f} microseconds for {result['bytes']:.0f} bytes"
-    )
+    detail = f"{result['append_s'] * 1e6:.0f} and {result['bare_s'] * 1e6:.0f} microseconds for {result['bytes']} bytes"
     name = f"log append of {BATCH} entries / plain write and fdatasync"
     yield Figure(name, result["ratio"], "", target=TARGET_APPEND_RATIO, detail=detail)
     log("opening a log, and reading and checksumming its files")

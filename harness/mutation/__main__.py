@@ -53,20 +53,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if not drawn:
         parser.error("no mutants match the given paths and ids")
     with sigterm_as_interrupt():
-        trials = trio.run(run_mutants, root, drawn, options.minutes, options.workers, _print_progress)
+        trials = trio.run(run_mutants, root, drawn, options.minutes, options.workers)
     for trial in trials:
         if trial.killed_by is None:
             print(survivor(trial))
-    below = [
-        path for path in paths if print_rate(path, [trial for trial in trials if trial.folder == path], options.floor)
-    ]
+    below = [print_rate(path, [trial for trial in trials if trial.folder == path], options.floor) for path in paths]
     if len(trials) < len(drawn):
         print(f"out of time: tested {len(trials)} of {len(drawn)} mutants")
-    return 1 if below else 0 if len(trials) == len(drawn) else 3
-
-
-def _print_progress(text: str) -> None:
-    print(text, file=sys.stderr, flush=True)
+    return 1 if any(below) else 0 if len(trials) == len(drawn) else 3
 
 
 def print_rate(path: str, trials: Sequence[Trial], floor: int) -> bool:

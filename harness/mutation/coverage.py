@@ -17,7 +17,7 @@ import os
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from itertools import accumulate, chain, takewhile
+from itertools import chain, takewhile
 from pathlib import Path
 from typing import Any
 
@@ -39,17 +39,9 @@ with open(pathlib.Path(__file__).with_name("{FILE}"), "r+b") as file:
 """
 
 
-@dataclass(frozen=True, slots=True)
-class Block:
-    """The first and last line (1-based) of a sequence of statements in a function."""
-
-    first: int
-    last: int
-
-
-def blocks_of(source: bytes) -> list[Block]:
-    """Return the blocks of all functions, in the order of their marks."""
-    return [Block(_first_line(body[0]), _last_line(body[-1])) for body in _bodies(ast.parse(source))]
+def blocks_of(source: bytes) -> list[range]:
+    """Return the line numbers (1-based) of each block of all functions, in the order of their marks."""
+    return [range(_first_line(body[0]), _last_line(body[-1]) + 1) for body in _bodies(ast.parse(source))]
 
 
 def instrumented(source: bytes, number: int) -> bytes:
@@ -67,11 +59,9 @@ def instrumented(source: bytes, number: int) -> bytes:
     return b"".join(lines)
 
 
-def block_at(blocks: list[Block], line: int) -> int | None:
+def block_at(blocks: list[range], line: int) -> int | None:
     """Return the index of the innermost block that contains the line, or None outside functions."""
-    around = [
-        (block.last - block.first, index) for index, block in enumerate(blocks) if block.first <= line <= block.last
-    ]
+    around = [(len(block), index) for index, block in enumerate(blocks) if line in block]
     return min(around)[1] if around else None
 
 
@@ -120,12 +110,11 @@ class Sources:
         self.texts = {path: (root / path).read_bytes() for path in paths}
         self.digests = {path: digest(text) for path, text in self.texts.items()}
         self.blocks = {path: blocks_of(text) for path, text in self.texts.items()}
-        self._by_number = [(path, index) for path, blocks in self.blocks.items() for index in range(len(blocks))]
-        starts = accumulate(map(len, self.blocks.values()), initial=0)
-        self.numbers = {
-            path: range(start, start + len(blocks))
-            for start, (path, blocks) in zip(starts, self.blocks.items(), strict=False)
-        }
+        self.numbers: dict[str, range] = {}
+        self._by_number: list[tuple[str, int]] = []
+        for path, blocks in self.blocks.items():
+            self.numbers[path] = range(len(self._by_number), len(self._by_number) + len(blocks))
+            self._by_number += [(path, index) for index in range(len(blocks))]
 
     def mark(self, copy: ProjectCopy) -> None:
         """Replace the sources in a project copy with instrumented ones."""

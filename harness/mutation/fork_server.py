@@ -174,10 +174,8 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(0))
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent receives Ctrl-C too, and then terminates this process
     for module in PRELOADED:
-        try:
+        with suppress(ImportError):  # the project under test does not use it
             importlib.import_module(module)
-        except ImportError:
-            continue  # the project under test does not use it
     with deterministic_PRNG():  # Hypothesis cannot register its generator after gc.freeze() on Python 3.14
         pass
     gc.freeze()  # pytest collects garbage several times, in each fork

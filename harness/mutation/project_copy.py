@@ -26,7 +26,7 @@ class ProjectCopy:
         shutil.copytree(root, self.root, ignore=IGNORED, symlinks=True)
         (folder / "tmp").mkdir(parents=True)
         self._written = 0
-        self._process: trio.Process | None = None
+        self._server: trio.Process | None = None
 
     def write(self, path: str, source: bytes) -> None:
         """Replace a file, giving it a unique mtime: Python detects stale bytecode only by mtime and size."""
@@ -36,19 +36,18 @@ class ProjectCopy:
 
     async def run_tests(self, request: dict[str, Any]) -> dict[str, Any]:
         """Send a request to the fork server, starting it if needed, and return the response."""
-        if self._process is None:
+        if self._server is None:
             environment = os.environ | {"PYTHONPATH": str(self.root), "TMPDIR": str(self._folder / "tmp")}
             environment.pop("PYTHONDONTWRITEBYTECODE", None)  # recompiling takes longer than most tests
             command = [sys.executable, "-P", str(SERVER), str(self._folder)]
-            self._process = await trio.lowlevel.open_process(
+            self._server = await trio.lowlevel.open_process(
                 command, stdin=-1, stdout=-1, cwd=self.root, env=environment
             )
-        assert self._process.stdin is not None
-        assert self._process.stdout is not None
-        await self._process.stdin.send_all(json.dumps(request).encode() + b"\n")
+        assert self._server.stdio is not None
+        await self._server.stdio.send_all(json.dumps(request).encode() + b"\n")
         answer = b""
         while not answer.endswith(b"\n"):
-            part = await self._process.stdout.receive_some()
+            part = await self._server.stdio.receive_some()
             if not part:
                 raise RuntimeError(f"the fork server in {self._folder} exited unexpectedly")
             answer += part
@@ -57,11 +56,9 @@ class ProjectCopy:
 
     async def close(self) -> None:
         """Stop the fork server and any tests that it is running."""
-        if self._process is not None:
+        if self._server is not None:
             with trio.CancelScope(shield=True):
-                self._process.terminate()
-                await self._process.wait()
-            assert self._process.stdin is not None
-            assert self._process.stdout is not None
-            await self._process.stdin.aclose()
-            await self._process.stdout.aclose()
+                self._server.terminate()
+                await self._server.wait()
+            assert self._server.stdio is not None
+            await self._server.stdio.aclose()

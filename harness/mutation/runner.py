@@ -10,9 +10,10 @@ A mutant is killed if a test fails or hangs. Each worker has its own copy of the
 from __future__ import annotations
 
 import hashlib
+import sys
 import tempfile
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -73,10 +74,8 @@ def draw(root: Path, paths: Sequence[str], seed: int, count: int) -> list[tuple[
     return [(path, mutant) for _, _, path, mutant in sorted(drawn, key=lambda row: row[:2])]
 
 
-async def run_mutants(
-    root: Path, drawn: Sequence[tuple[str, Mutant]], minutes: float, workers: int, progress: Callable[[str], None]
-) -> list[Trial]:
-    """Test the mutants in order until the time budget is used up."""
+async def run_mutants(root: Path, drawn: Sequence[tuple[str, Mutant]], minutes: float, workers: int) -> list[Trial]:
+    """Test the mutants in order until the time budget is used up, printing the progress to stderr."""
     began = time.monotonic()
     packages = sorted({mutant.path.split("/")[0] for _, mutant in drawn})
     test_files = [file for package in packages for file in sorted((root / package).rglob("test_*.py"))]
@@ -87,6 +86,9 @@ async def run_mutants(
     coverage = Coverage(Sources(root, [path for package in packages for path in sources_of(root, package)]))
     trials: list[Trial] = []
     to_measure, to_try = iter(nearest), iter(drawn)
+
+    def report(text: str) -> None:
+        print(f"{time.monotonic() - began:5.0f} s  {text}", file=sys.stderr, flush=True)
 
     async def measure(copy: ProjectCopy) -> None:
         coverage.sources.mark(copy)
@@ -99,7 +101,7 @@ async def run_mutants(
         for path, mutant in to_try:
             if time.monotonic() < began + minutes * 60:
                 trials.append(await _run_mutant(copy, path, mutant, coverage))
-                progress(f"{time.monotonic() - began:5.0f} s  {mutant.id}  {trials[-1].killed_by or 'SURVIVED'}")
+                report(f"{mutant.id}  {trials[-1].killed_by or 'SURVIVED'}")
 
     with tempfile.TemporaryDirectory(prefix="mutation-", ignore_cleanup_errors=True) as folder:
         copies = [ProjectCopy(root, Path(folder) / str(number)) for number in range(workers)]
@@ -107,9 +109,7 @@ async def run_mutants(
             async with trio.open_nursery() as nursery:
                 for copy in copies:
                     nursery.start_soon(measure, copy)
-            progress(
-                f"{time.monotonic() - began:5.0f} s  {len(coverage.seconds)} tests in {len(nearest)} files measured"
-            )
+            report(f"{len(coverage.seconds)} tests in {len(nearest)} files measured")
             async with trio.open_nursery() as nursery:
                 for copy in copies:
                     nursery.start_soon(work, copy)
@@ -131,9 +131,8 @@ async def _run_mutant(copy: ProjectCopy, folder: str, mutant: Mutant, coverage: 
                 request = {"files": [tests[0].partition("::")[0] for tests in files], "tests": names}
                 answer = await copy.run_tests(request | {"limit_s": int(limit_s)})
                 if answer["status"] != 0:
-                    return Trial(
-                        folder, mutant, answer.get("failed", f"the tests exited with status {answer['status']}"), 0
-                    )
+                    killed_by = answer.get("failed", f"the tests exited with status {answer['status']}")
+                    return Trial(folder, mutant, killed_by, 0)
         return Trial(folder, mutant, None, sum(map(len, by_file)))
     finally:
         copy.write(mutant.path, mutant.source)

@@ -41,7 +41,7 @@ CALLS = {
     "the explorer": "from harness.bench.explorer import TWO_SERVERS, run_explorer; "
     "run_explorer(TWO_SERVERS, symmetry=False, workers=1)",
     "a scaling case": "from harness.bench.checker import scaling; scaling.measure(scaling.QUICK, rounds=1, log=print)",
-    "log recovery": "from harness.bench import storage; storage._recover_in_new_processes(Path('.'), 1, cold=False)",
+    "log recovery": "from harness.bench import storage; storage._recover_in_new_processes(Path('.'), 1)",
     "a run": "from harness.systems import expected_verdicts as v; v.run_once('etcd', '', 1, 1.0, Path('out'))",
 }
 """Code that starts a process and waits for it."""

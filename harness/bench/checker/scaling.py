@@ -106,14 +106,11 @@ def figures(rows: Sequence[Row]) -> Iterator[Figure]:
         yield Figure(describe(row.case), row.seconds, "s", target=target, detail=detail)
     for model in ("chat", "log"):
         short, long = by_case.get(Case(model, 10_000)), by_case.get(Case(model, 1_000_000))
-        if short is None or long is None:
-            continue
-        growth = long.us_per_operation / short.us_per_operation
-        yield Figure(f"{model}, time per operation, 10^6 / 10^4", growth, "", target=TARGET_GROWTH)
-        if model == "chat":
-            gib = long.grown_bytes / 2**30
-            yield Figure("chat, 10^6, RSS growth", gib, "GiB", target=TARGET_GIB)
-
+        if short is not None and long is not None:
+            growth = long.us_per_operation / short.us_per_operation
+            yield Figure(f"{model}, time per operation, 10^6 / 10^4", growth, "", target=TARGET_GROWTH)
+            if model == "chat":
+                yield Figure("chat, 10^6, RSS growth", long.grown_bytes / 2**30, "GiB", target=TARGET_GIB)
     for model in COLLECTIONS:
         short, long = by_case.get(collection_case(model, 1_000)), by_case.get(collection_case(model, 100_000))
         if short is not None and long is not None:

@@ -69,10 +69,9 @@ class _Chat(Subject):
         simulation.now = max(op.call if op.ret is None else op.ret for op in operations) + 1
         for number, chat in enumerate(self.chats):
             client = number % self.shape.clients
+            actor = self.users[client]
             for after in range(0, len(self.messages[chat]), FINAL_READ_LIMIT):
-                self._call_alone(
-                    client, "read", actor=self.users[client], chat=chat, after=after, limit=FINAL_READ_LIMIT
-                )
+                self._call_alone(client, "read", actor=actor, chat=chat, after=after, limit=FINAL_READ_LIMIT)
         return operations
 
     def _set_up(self) -> None:
@@ -147,11 +146,8 @@ class _Chat(Subject):
         chat, after = arguments["chat"], arguments["after"]
         if reply.items:
             self.seen[client][chat] = max(reply.items[-1].seq, self.seen[client].get(chat, 0))
-        return {
-            "type": "messages",
-            "items": self.messages[chat][after : after + len(reply.items)],
-            "as_of": reply.as_of,
-        }
+        items = self.messages[chat][after : after + len(reply.items)]
+        return {"type": "messages", "items": items, "as_of": reply.as_of}
 
 
 def chat_history(shape: Shape) -> list[Operation]:

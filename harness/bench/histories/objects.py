@@ -275,7 +275,6 @@ class FencedLock(Subject):
 
     def __init__(self) -> None:
         self.latest = 0
-        self.is_held = False
         self.held: dict[int, int] = {}
 
     def next_request(self, client: int, rng: Random) -> Request:
@@ -287,15 +286,13 @@ class FencedLock(Subject):
     def apply(self, client: int, request: Request) -> Any:
         f, _ = request
         if f == "acquire":
-            if self.is_held:
+            if self.held:
                 return False
             self.latest += 1
-            self.is_held = True
             self.held[client] = self.latest
             return self.latest
         if f == "release":
             del self.held[client]
-            self.is_held = False
         return True
 
 

@@ -12,7 +12,6 @@ import ssl
 import threading
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from functools import partial
 from itertools import count, cycle
 from time import perf_counter
 from typing import NamedTuple, TypeVar
@@ -25,6 +24,7 @@ from harness.chat.workloads.client_calls import CLIENT_ERRORS, ServiceCaller
 from harness.recorder import Value
 from harness.run.recorded_calls import Caller
 from impl.chat.secrets import new_secret
+from impl.cli.options import token
 from impl.client.client import Client
 
 CONCURRENCY = 16
@@ -52,22 +52,14 @@ class Account(NamedTuple):
 class Setup:
     """Creates users, chats and messages through at least ``CONCURRENCY`` callers. Methods raise ``BenchmarkError``."""
 
-    def __init__(
-        self,
-        callers: Sequence[Caller],
-        run: str,
-        client: Client | None = None,
-        accounts: Mapping[int, str] | None = None,
-        registrar: Client | None = None,
-    ) -> None:
-        """``client`` logs users in, and ``registrar`` (by default ``client``) registers them. ``accounts`` maps user
-        ids to tokens if the cluster requires login."""
+    def __init__(self, callers: Sequence[Caller], run: str, client: Client, accounts: Mapping[int, str]) -> None:
+        """``client`` registers users and logs them in. ``accounts`` has the token of each shared account by user id."""
         self._idle_callers = list(callers)
         self._client = client
-        self._registrar = registrar or client
+        self._registrar = client.in_session(token())  # an administrator's, if registration is closed
         self._run = run
         self._counter = 0
-        self.tokens = dict(accounts or {})
+        self.tokens = dict(accounts)
         """The token of each user that has a session."""
         self._accounts = cycle(self.tokens.copy()) if accounts else None
 
@@ -81,20 +73,21 @@ class Setup:
         """Return the id of a new user who is logged in, or of the next shared account."""
         if self._accounts is not None:
             return next(self._accounts)
-        assert self._client is not None
-        assert self._registrar is not None
-        self._counter += 1
-        user, token = await _register_and_log_in(self._client, self._registrar, f"load-{self._run}{self._counter}")
-        self.tokens[user] = token
+        user, account = await self.register()
+        try:
+            self.tokens[user] = (await self._client.log_in(*account, label="load")).token
+        except CLIENT_ERRORS as error:
+            raise BenchmarkError(f"cannot log in for the load: {error}") from error
         return user
 
-    async def account(self) -> Account:
-        """Register a user without logging in."""
-        assert self._registrar is not None
+    async def register(self) -> tuple[int, Account]:
+        """Register a user without logging in, and return the user id and the account."""
         self._counter += 1
         account = Account(f"load-{self._run}{self._counter}", new_secret())
-        await _register(self._registrar, account)
-        return account
+        try:
+            return (await self._registrar.create_user(account.username, password=account.password)).user_id, account
+        except CLIENT_ERRORS as error:
+            raise BenchmarkError(f"cannot register a user for the load: {error}") from error
 
     async def chat(self, user: int) -> int:
         """Create a chat with ``user`` as a member, and return its id."""
@@ -109,8 +102,8 @@ class Setup:
     async def _call(self, f: str, **request: str) -> Value:
         self._counter += 1
         lane = self._idle_callers.pop()
-        token = self.tokens.get(int(request.get("actor", 0)))
-        caller = lane if token is None or self._client is None else ServiceCaller(self._client.in_session(token), {})
+        session = self.tokens.get(int(request.get("actor", 0)))
+        caller = lane if session is None else ServiceCaller(self._client.in_session(session), {})
         done = await caller.call(
             f, request | {"txn_id": f"{self._run}s{self._counter}"}, node=None, timeout_s=CALL_TIMEOUT_S
         )
@@ -119,34 +112,6 @@ class Setup:
             reason = done.value.get("detail") or done.reply.get("reason")
             raise BenchmarkError(f"cannot create the users and chats for the load: {f}: {reason}")
         return done.reply
-
-
-async def create_accounts(client: Client, run: str, token: str = "") -> dict[int, str]:
-    """Register and log in ``ACCOUNTS`` users, and return their tokens by user id.
-
-    If registration is closed, ``token`` must be an administrator's.
-    """
-    registrar = client.in_session(token) if token else client
-    names = [f"load-{run}a{number}" for number in range(ACCOUNTS)]
-    return dict(await run_concurrently([partial(_register_and_log_in, client, registrar, name) for name in names]))
-
-
-async def _register_and_log_in(client: Client, registrar: Client, name: str) -> tuple[int, str]:
-    """Register a user and log in. Returns the id and the token."""
-    account = Account(name, new_secret())
-    user_id = await _register(registrar, account)
-    try:
-        return user_id, (await client.log_in(*account, label="load")).token
-    except CLIENT_ERRORS as error:
-        raise BenchmarkError(f"cannot log in for the load: {error}") from error
-
-
-async def _register(registrar: Client, new: Account) -> int:
-    """Register a user and return the user id."""
-    try:
-        return (await registrar.create_user(new.username, password=new.password)).user_id
-    except CLIENT_ERRORS as error:
-        raise BenchmarkError(f"cannot register a user for the load: {error}") from error
 
 
 async def run_concurrently(calls: Sequence[Callable[[], Awaitable[T]]]) -> list[T]:

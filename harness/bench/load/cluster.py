@@ -21,6 +21,7 @@ from harness.chat.cluster import prepare_direct
 from harness.cluster.interface import NodeFailed
 from impl.cli.dev_cluster import node_command
 from impl.client.connections import client_tls_context, describe_tls_failure, open_http, status_of
+from impl.node.service import NodeStatus
 
 RESPONSE_TIMEOUT_S = 5.0
 
@@ -95,13 +96,9 @@ async def discover(urls: Sequence[str]) -> Endpoints:
     async with open_http(RESPONSE_TIMEOUT_S) as http:
         with trio.move_on_after(RESPONSE_TIMEOUT_S * 2):
             while True:
-                found = {url.rstrip("/"): await status_of(http, url.rstrip("/")) for url in urls}
-                unresponsive = [url for url, status in found.items() if status is None]
-                if unresponsive:
-                    reason = await _tls_problem(http, unresponsive[0]) or "is it running? Check the address"
-                    raise BenchmarkError(f"{unresponsive[0]} does not respond as a Telegraft node: {reason}")
-                known = {status.node_id: url for url, status in found.items() if status is not None}
-                any_status = next(status for status in found.values() if status is not None)
+                found = {url.rstrip("/"): await _status(http, url.rstrip("/")) for url in urls}
+                known = {status.node_id: url for url, status in found.items()}
+                any_status = next(iter(found.values()))
                 if len(known) == 1:
                     known = {**any_status.peers, **known}
                 if any_status.leader_id in known:
@@ -114,13 +111,16 @@ async def discover(urls: Sequence[str]) -> Endpoints:
     raise BenchmarkError("the cluster has no leader; a majority of its nodes must be running")
 
 
-async def _tls_problem(http: httpx2.AsyncClient, url: str) -> str:
-    """Describe the TLS error of an unresponsive node; empty if there is none."""
+async def _status(http: httpx2.AsyncClient, url: str) -> NodeStatus:
+    """Return a node's status. Raise ``BenchmarkError``, with the TLS error if there is one, if it does not respond."""
+    if status := await status_of(http, url):
+        return status
+    reason = "is it running? Check the address"
     try:
         await http.get(url)
     except httpx2.RequestError as error:
-        return describe_tls_failure(error)
-    return ""
+        reason = describe_tls_failure(error) or reason
+    raise BenchmarkError(f"{url} does not respond as a Telegraft node: {reason}")
 
 
 def fetch_counters(address: Address, *, use_tls: bool = False) -> Counters:

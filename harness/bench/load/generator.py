@@ -24,7 +24,7 @@ from dataclasses import dataclass, field
 from time import perf_counter
 from typing import Any, ClassVar, NamedTuple, TypeAlias
 
-from harness.bench.load.http1 import InvalidHttp, connect_tls, message_length, retry_after_s
+from harness.bench.load.http1 import connect_tls, message_length, retry_after_s
 from harness.run.machine_load import cpu_times_of
 
 Address: TypeAlias = tuple[str, int]
@@ -311,7 +311,7 @@ class Generator:
             data = connection.received + data if data else b""
         try:
             end = message_length(data)
-        except (InvalidHttp, ValueError):
+        except ValueError:  # including InvalidHttp
             self._abandon(client, now_s, "no HTTP")
             return
         if not data:

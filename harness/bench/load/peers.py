@@ -26,7 +26,7 @@ from harness.bench.load.cluster import Endpoints, fetch, temporary_cluster
 from harness.bench.load.generator import Address, RawRequest, Workload
 from harness.bench.load.http1 import encode_http, message_body
 from harness.bench.load.results import Load, LoadRun, Row, summarize_loads
-from harness.bench.load.runner import Progress, System, run_loads, telegraft_system
+from harness.bench.load.runner import System, telegraft_system
 from harness.bench.load.workloads import PAGE, TEXT
 from harness.cluster.interface import NodeFailed
 from harness.cluster.node import HOST, SupervisedNode
@@ -79,10 +79,9 @@ def _wait_for_leader(nodes: Sequence[SupervisedNode], endpoints: Callable[[], En
 
 def find_etcd() -> str:
     """Return the path of etcd. Raise ``InputError`` with installation advice if it is missing."""
-    found = executables.find("etcd")
-    if not found:
-        raise InputError(ETCD_HINT)
-    return found
+    if found := executables.find("etcd"):
+        return found
+    raise InputError(ETCD_HINT)
 
 
 def running_etcd(program: str, directory: Path) -> AbstractContextManager[Endpoints]:
@@ -126,7 +125,6 @@ class EtcdPut(Workload):
     """Puts one value per request at the leader, through the JSON gateway, in which keys and values are in base64."""
 
     def __init__(self, endpoints: Endpoints) -> None:
-        self.leader = endpoints.leader
         self._hosts = endpoints.hosts
         self._run = secrets.token_hex(4)
         self._puts = 0
@@ -168,7 +166,7 @@ class EtcdRange(EtcdPut):
         body = f'{{"key":"{first}","range_end":"{end}","limit":"{PAGE}"}}'
         self._range = [_request(host, "range", body) for host in self._hosts]
         for _ in range(PAGE):
-            fetch(endpoints.addresses[self.leader], "POST", "/v3/kv/put", message_body(self.put(self.leader).data))
+            fetch(endpoints.addresses[endpoints.leader], "POST", "/v3/kv/put", message_body(self.put(0).data))
 
     def next_request(self, client: int) -> RawRequest:
         return RawRequest(self.leader, self._range[self.leader])
@@ -215,7 +213,6 @@ class PySyncObjPut(Workload):
     """Puts one value per request at the leader."""
 
     def __init__(self, endpoints: Endpoints) -> None:
-        self.leader = endpoints.leader
         self._requests = [encode_http("POST", "/put", {"Host": host}, TEXT.encode()) for host in endpoints.hosts]
 
     def next_request(self, client: int) -> RawRequest:
@@ -243,17 +240,9 @@ class Comparison(msgspec.Struct, frozen=True):
     doubt: str
 
 
-def run_on_all_systems(
-    program: str,
-    loads: Sequence[Load],
-    directory: Path | None,
-    *,
-    seconds: float,
-    warm_up_s: float,
-    rounds: int,
-    progress: Progress,
-) -> Iterator[tuple[str, LoadRun]]:
-    """Start the clusters, and yield each run with its system's name. ``program`` is etcd's path."""
+@contextmanager
+def running_systems(program: str, loads: Sequence[Load], directory: Path | None) -> Iterator[list[System]]:
+    """Run a cluster of each system, prepared for the loads, until the block ends. ``program`` is etcd's path."""
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="telegraft-peers-", dir=directory)))
         ours = telegraft_system(stack.enter_context(temporary_cluster(NODES, folder)), loads)
@@ -263,10 +252,9 @@ def run_on_all_systems(
         systems = [ours, System("etcd", lambda: etcd_endpoints(endpoints.addresses), workloads)]
         if has_pysyncobj() and "send" in names:
             third = stack.enter_context(running_pysyncobj(folder))
-            systems.append(
-                System("pysyncobj", lambda: pysyncobj_endpoints(third.addresses), {"send": PySyncObjPut(third)})
-            )
-        yield from run_loads(systems, loads, seconds=seconds, warm_up_s=warm_up_s, rounds=rounds, progress=progress)
+            workloads = {"send": PySyncObjPut(third)}
+            systems.append(System("pysyncobj", lambda: pysyncobj_endpoints(third.addresses), workloads))
+        yield systems
 
 
 def compare(runs: Sequence[tuple[str, LoadRun]]) -> list[Comparison]:

@@ -22,12 +22,10 @@ def results_table(report: Report) -> Table:
     headings = ("workload", "clients", "per second", *latencies, *cpu_times, "errors")
     rows = []
     for row in report.rows:
-        times = map(
-            format_number, (row.p50_ms, row.p90_ms, row.p99_ms, row.p999_ms, row.leader_cpu_us, row.follower_cpu_us)
-        )
+        times = row.p50_ms, row.p90_ms, row.p99_ms, row.p999_ms, row.leader_cpu_us, row.follower_cpu_us
         errors = row.errors | ({"not sent in time": row.late} if row.late else {})
         listed = ", ".join(f"{count:,} {kind}" for kind, count in errors.items())
-        rows.append([workload_label(row), str(row.clients), f"{row.per_s:,.0f}", *times, listed])
+        rows.append([workload_label(row), str(row.clients), f"{row.per_s:,.0f}", *map(format_number, times), listed])
     notes = [f"{load_label(row)}: {row.doubt}." for row in report.rows if row.doubt]
     notes += token_costs(report.rows) + login_costs(report.rows)
     if report.check is not None:
@@ -38,15 +36,12 @@ def results_table(report: Report) -> Table:
 def token_costs(rows: Sequence[Row]) -> list[str]:
     """Describe the leader's extra CPU time for token authentication, for loads measured with and without it."""
     without = {(row.clients, row.rate): row.leader_cpu_us for row in rows if row.workload == "send"}
-    notes = []
-    for row in rows:
-        before_us, with_us = without.get((row.clients, row.rate)), row.leader_cpu_us
-        if row.workload == "send-token" and before_us and with_us:
-            change = with_us / before_us - 1
-            notes.append(
-                f"{plural(row.clients, 'client')}: a message with a token costs the leader {change:+.0%} CPU time."
-            )
-    return notes
+    return [
+        f"{plural(row.clients, 'client')}: a message with a token costs the leader "
+        f"{row.leader_cpu_us / before_us - 1:+.0%} CPU time."
+        for row in rows
+        if row.workload == "send-token" and row.leader_cpu_us and (before_us := without.get((row.clients, row.rate)))
+    ]
 
 
 def login_costs(rows: Sequence[Row]) -> list[str]:
@@ -127,9 +122,8 @@ def _plots(runs: Sequence[LoadRun]) -> str:
     for run in runs:
         name, requests = plural(run.step.clients, "client"), run.per_s * run.seconds
         # A percentile is meaningful only if at least one request took longer.
-        latencies.append(
-            Line(name, [(q, ms) for q, ms in run.times_ms if q <= PERCENTILES[-1][0] and requests * (1 - q) >= 1])
-        )
+        points = [(q, ms) for q, ms in run.times_ms if q <= PERCENTILES[-1][0] and requests * (1 - q) >= 1]
+        latencies.append(Line(name, points))
         throughputs += [Line(name, run.over_time)] if run.over_time else []
     percentiles = Axis(PERCENTILES, lambda q: -math.log10(1 - q))  # 90%, 99% and 99.9% are equally spaced
     times = log_axis([ms for line in latencies for _, ms in line.points if ms] or [1], "ms")

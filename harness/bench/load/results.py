@@ -105,11 +105,7 @@ def summarize_run(
 ) -> LoadRun:
     """Summarize a run. ``nodes`` has each node's id, whether it leads, and its counters before and after the run."""
     times = stats.times
-    changes = [
-        after.leader_changes - before.leader_changes
-        for _, _, before, after in nodes
-        if after.leader_changes is not None and before.leader_changes is not None
-    ]
+    changes = [_increase(before.leader_changes, after.leader_changes) for _, _, before, after in nodes]
     return LoadRun(
         step=load,
         seconds=round(stats.seconds, 3),
@@ -121,7 +117,7 @@ def summarize_run(
         max_ms=_ms(times.longest_us),
         errors=dict(stats.errors),
         late=stats.late,
-        leader_changes=max(changes, default=None),
+        leader_changes=max((count for count in changes if count is not None), default=None),
         generator_busy=round(stats.busy, 3),
         generator_lag_us=round(stats.lag_us, 1),
         generator_waited=round(stats.waited, 3),
@@ -136,10 +132,8 @@ def summarize_run(
 def _node_usage(
     node_id: int, leads: bool, before: Counters, after: Counters, responses: int, elapsed_s: float
 ) -> NodeUsage:
-    cpu_s, syncs, commits = (
-        None if (first := getattr(before, name)) is None or (last := getattr(after, name)) is None else last - first
-        for name in ("cpu_s", "syncs", "commits")
-    )
+    cpu_s = _increase(before.cpu_s, after.cpu_s)
+    syncs, commits = _increase(before.syncs, after.syncs), _increase(before.commits, after.commits)
     return NodeUsage(
         node_id,
         leads,
@@ -148,6 +142,10 @@ def _node_usage(
         memory_mb=None if after.memory_bytes is None else round(after.memory_bytes / 1e6, 1),
         syncs_per_commit=round(syncs / commits, 3) if syncs is not None and commits else None,
     )
+
+
+def _increase(before: float | None, after: float | None) -> float | None:
+    return None if before is None or after is None else after - before
 
 
 def _throughput(over_time: Sequence[tuple[float, int]], per_request: int) -> list[tuple[float, float]]:

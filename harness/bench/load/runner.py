@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from datetime import UTC, datetime, timedelta
 from functools import partial
+from itertools import product
 from pathlib import Path
 from time import perf_counter, perf_counter_ns
 from typing import NamedTuple, TypeAlias
@@ -17,11 +18,11 @@ from typing import NamedTuple, TypeAlias
 import trio
 
 from harness.bench.load.accounts import (
+    ACCOUNTS,
     CALL_TIMEOUT_S,
     CONCURRENCY,
     Setup,
     background_logins,
-    create_accounts,
     run_concurrently,
 )
 from harness.bench.load.cluster import Endpoints, discover, fetch_counters
@@ -35,7 +36,6 @@ from harness.chat.workloads.client_calls import ServiceCaller, failed
 from harness.recorder import EndType, Recorder
 from harness.run.checker_process import HistoryCheck, check_in_subprocess
 from harness.run.recorded_calls import Completion, RecordedCaller
-from impl.cli.options import token
 from impl.client.client import Client
 from impl.client.outcomes import Attempt, AttemptOutcome, of_response
 from impl.client.requests import request_of
@@ -58,25 +58,22 @@ class System(NamedTuple):
 def telegraft_system(urls: Sequence[str], loads: Sequence[Load]) -> System:
     """Discover a Telegraft cluster, and create the users and chats that the loads need. Raises ``BenchmarkError``."""
     endpoints = trio.run(discover, urls)
-    return System(
-        "telegraft",
-        lambda: trio.run(discover, list(endpoints.urls.values())),
-        trio.run(_prepare_workloads, endpoints, loads),
-    )
+    workloads = trio.run(_prepare_workloads, endpoints, loads)
+    return System("telegraft", lambda: trio.run(discover, list(endpoints.urls.values())), workloads)
 
 
 async def _prepare_workloads(endpoints: Endpoints, loads: Sequence[Load]) -> Mapping[str, Workload]:
     workloads: dict[str, Workload] = {}
     async with Client(endpoints.urls, timeout_s=CALL_TIMEOUT_S, attempt_timeout_s=CALL_TIMEOUT_S) as client:
         lanes = [ServiceCaller(client, {})] * CONCURRENCY
-        accounts = await create_accounts(client, new_run_id(), token()) if endpoints.needs_sessions else None
-        registrar = client.in_session(token())
+        shared = Setup(lanes, new_run_id(), client, {})
+        if endpoints.needs_sessions:
+            await run_concurrently([shared.logged_in_user] * ACCOUNTS)
         for name in dict.fromkeys(load.workload for load in loads):
             run = new_run_id()
-            workload = WORKLOADS[name](endpoints, run)
+            workload = workloads[name] = WORKLOADS[name](endpoints, run)
             clients = max(load.clients for load in loads if load.workload == name)
-            await workload.prepare(Setup(lanes, run, client, accounts, registrar), clients)
-            workloads[name] = workload
+            await workload.prepare(Setup(lanes, run, client, shared.tokens), clients)
     return workloads
 
 
@@ -90,11 +87,9 @@ def run_loads(
     progress: Progress = lambda system, load, stats: None,
 ) -> Iterator[tuple[str, LoadRun]]:
     """Yield each run as it finishes, with its system's name. Raises ``BenchmarkError``."""
-    for _ in range(rounds):
-        for load in loads:
-            for system in systems:
-                if load.workload in system.workloads:
-                    yield system.name, run_load(system, load, seconds, warm_up_s, progress)
+    for _, load, system in product(range(rounds), loads, systems):
+        if load.workload in system.workloads:
+            yield system.name, run_load(system, load, seconds, warm_up_s, progress)
 
 
 def run_load(system: System, load: Load, seconds: float, warm_up_s: float, progress: Progress) -> LoadRun:
@@ -207,7 +202,7 @@ def completion_of(exchange: Exchange) -> Completion:
 
 async def _set_up(endpoints: Endpoints, recorder: Recorder, workload: RandomReadsAndSends, run: str) -> None:
     async with Client(endpoints.urls) as client:
-        await workload.prepare(Setup(_recorded_callers(client, recorder), run), CHECKED_CLIENTS)
+        await workload.prepare(Setup(_recorded_callers(client, recorder), run, client, {}), CHECKED_CLIENTS)
 
 
 async def _read_everything(endpoints: Endpoints, recorder: Recorder, workload: RandomReadsAndSends) -> None:

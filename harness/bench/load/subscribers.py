@@ -11,6 +11,7 @@ import selectors
 import socket
 import ssl
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from time import perf_counter, process_time
 from typing import Final
 
@@ -41,16 +42,16 @@ class SubstringCounter:
         return data.count(self._substring)
 
 
+@dataclass
 class FanOutGenerator:
     """Runs one fan-out load with ``clients`` subscribers. It is used like a ``Generator``."""
 
-    def __init__(
-        self, addresses: Sequence[Address], workload: FanOut, clients: int, tls: ssl.SSLContext | None = None
-    ) -> None:
-        self._addresses = addresses
-        self._tls = tls
-        self._workload = workload
-        self._clients = clients
+    addresses: Sequence[Address]
+    workload: FanOut
+    clients: int
+    tls: ssl.SSLContext | None = None
+
+    def __post_init__(self) -> None:
         self._selector = selectors.DefaultSelector()
         self._sockets: list[socket.socket] = []
         self._senders: dict[int, socket.socket] = {}  # by node
@@ -62,8 +63,8 @@ class FanOutGenerator:
         """Send messages for ``seconds`` after the warm-up, calling ``on_tick`` after each."""
         stats = self.stats
         try:
-            for client in range(self._clients):
-                stream = self._stream(self._workload.subscribe(client))
+            for client in range(self.clients):
+                stream = self._stream(self.workload.subscribe(client))
                 self._selector.register(stream, selectors.EVENT_READ, SubstringCounter(MESSAGE))
             warm_until_s = perf_counter() + warm_up_s
             while perf_counter() < warm_until_s:
@@ -86,17 +87,17 @@ class FanOutGenerator:
 
     def _send_and_wait(self) -> float:
         """Send one request. Return the seconds from its acknowledgment until all subscribers have its messages."""
-        request = self._workload.next_request(0)
+        request = self.workload.next_request(0)
         if request.node not in self._senders:
             self._senders[request.node] = self._connect(request.node)
         sender = self._senders[request.node]
         sender.sendall(request.data)
         response = sender.recv(RECEIVE_BYTES)
         acknowledged_s = perf_counter()
-        if not self._workload.is_success(response):
+        if not self.workload.is_success(response):
             raise ConnectionError(f"a send failed with {response[:12].decode('latin-1')!r}")
         self.stats.responses += 1
-        missing = self._clients * self._workload.per_request
+        missing = self.clients * self.workload.per_request
         while missing:
             ready = self._selector.select(TIMEOUT_S)
             if not ready:
@@ -126,10 +127,10 @@ class FanOutGenerator:
         return stream
 
     def _connect(self, node: int) -> socket.socket:
-        address = self._addresses[node]
+        address = self.addresses[node]
         connection = socket.create_connection(address, timeout=TIMEOUT_S)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if self._tls is not None:
-            connection = self._tls.wrap_socket(connection, server_hostname=address[0])
+        if self.tls is not None:
+            connection = self.tls.wrap_socket(connection, server_hostname=address[0])
         self._sockets.append(connection)
         return connection

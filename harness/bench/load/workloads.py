@@ -154,7 +154,7 @@ class SendDuringLogins(SendToLeader):
 
     async def prepare(self, setup: Setup, clients: int) -> None:
         await super().prepare(setup, clients)
-        self.account = await setup.account()
+        _, self.account = await setup.register()
 
 
 class SendLarge(SendToLeader):
