@@ -339,7 +339,7 @@ def report_command(run_dir: RunDir, json: JsonOption = False) -> None:
     except (ReportError, OSError) as error:
         typer.echo(f"telegraft: {error}", err=True)
         raise typer.Exit(EXIT_USAGE) from None
-    typer.echo(to_json({"report": str(path)}) if json else str(path))
+    typer.echo(msgspec.json.encode({"report": str(path)}).decode() if json else str(path))
 
 
 @harness_app.command("day")
@@ -414,7 +414,7 @@ def execute_run(
     try:
         with writing_to(sys.stdout):
             if json:
-                sys.stdout.write(to_json(record) + "\n")
+                sys.stdout.write(msgspec.json.encode(record).decode() + "\n")
             else:
                 show(record, Console())
     except OutputLost as lost:
@@ -449,7 +449,3 @@ def parse_faults(text: str) -> tuple[str, ...]:
         message = f"unknown fault family {unknown[0]!r}; expected one of {', '.join(FAMILIES)}, all, none"
         raise typer.BadParameter(message, param_hint="--faults")
     return tuple(name for name in FAMILIES if name in names)
-
-
-def to_json(value: dict[str, Any]) -> str:
-    return msgspec.json.encode(value).decode()

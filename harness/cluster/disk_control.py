@@ -18,10 +18,6 @@ class DiskState(msgspec.Struct, frozen=True):
     slow_ms: int = 0  # added to every sync
     hung: bool = False
 
-    def combine(self, other: DiskState) -> DiskState:
-        """Combine two states, keeping the longer sync delay."""
-        return DiskState(self.full or other.full, max(self.slow_ms, other.slow_ms), self.hung or other.hung)
-
 
 HEALTHY_DISK = DiskState()
 
@@ -35,11 +31,9 @@ class DiskControl:
 
     @property
     def state(self) -> DiskState:
-        """The combination of all active faults."""
-        state = HEALTHY_DISK
-        for held in self._held.values():
-            state = state.combine(held)
-        return state
+        """The combination of all active faults, with the longest sync delay."""
+        held = [HEALTHY_DISK, *self._held.values()]
+        return DiskState(any(s.full for s in held), max(s.slow_ms for s in held), any(s.hung for s in held))
 
     def hold(self, holder: Hashable, state: DiskState) -> None:
         """Apply these faults until ``holder`` releases them."""

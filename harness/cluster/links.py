@@ -41,10 +41,6 @@ class Links:
                 self.client.setdefault(target, link)
 
     @property
-    def every(self) -> tuple[Link, ...]:
-        return tuple(self.routes.values())
-
-    @property
     def client_address(self) -> dict[int, Address]:
         """The address at which clients reach each node."""
         return {target: address for (source, target, _), address in self.addresses.items() if source == CLIENTS}
@@ -92,6 +88,5 @@ class Links:
 
     def heal(self, holder: Hashable, *, reset: bool) -> None:
         """Undo the cuts of ``holder``. Connections on those links resume, or are reset."""
-        for link in self.every:
-            if link.is_held_by(holder):
-                link.release(holder, reset=reset)
+        for link in self.routes.values():
+            link.release(holder, reset=reset)

@@ -58,11 +58,11 @@ async def note(nodes: Mapping[int, Any], folder: Path, now_ns: Callable[[], int]
 
 def read(folder: Path) -> dict[int, Growth]:
     """Return the recorded growth by node, if any. Raise ``ValueError`` if the file is corrupt."""
-    found: dict[int, Growth] = {}
     try:
         lines = (folder / FILE).read_bytes().splitlines()
     except FileNotFoundError:
         return {}
+    found: dict[int, Growth] = {}
     for number, line in enumerate(lines, 1):
         try:
             time_ns, grown = msgspec.json.decode(line, type=tuple[int, dict[int, int]])

@@ -17,12 +17,8 @@ ATTEMPTS = 500
 """Enough to find a free port on a machine with thousands of listeners."""
 
 
-class NoFreePort(OSError):
-    """No free port was found on loopback."""
-
-
 def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
-    """Return ``count`` distinct ports that are currently free. Raises ``NoFreePort``."""
+    """Return ``count`` distinct ports that are currently free. Raises ``OSError``."""
     chooser = random.SystemRandom()  # unseeded: two runs with the same seed may be concurrent
     highest = ephemeral_start() - 1
     found: list[int] = []
@@ -32,7 +28,7 @@ def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
             found.append(port)
         if len(found) >= count:
             return found[:count]
-    raise NoFreePort(f"fewer than {count} ports are free on {host} between {LOWEST_PORT} and {highest}")
+    raise OSError(f"fewer than {count} ports are free on {host} between {LOWEST_PORT} and {highest}")
 
 
 def is_free(port: int, host: str) -> bool:

@@ -68,29 +68,6 @@ class PrefixedStream(trio.abc.HalfCloseableStream):
         await self._inner.aclose()
 
 
-class ForwardedRequests(trio.abc.ReceiveStream):
-    """A client's request stream with the intercepted requests answered and filtered out."""
-
-    def __init__(self, client: trio.abc.HalfCloseableStream, interceptor: Interceptor) -> None:
-        self._client = client
-        self._interceptor = interceptor
-
-    async def wait(self) -> None:
-        """Wait for data to forward, without consuming it. Raises the same errors as ``receive_some``."""
-        self._client = PrefixedStream(self._client, await self.receive_some())
-
-    async def receive_some(self, max_bytes: int | None = None) -> bytes:
-        while True:
-            chunk = bytes(await self._client.receive_some(max_bytes))
-            response = self._interceptor(chunk)
-            if response is None:
-                return chunk
-            await self._client.send_all(response)
-
-    async def aclose(self) -> None:
-        await self._client.aclose()
-
-
 class Direction(enum.Enum):
     FORWARD = "forward"
     BACKWARD = "backward"
@@ -103,30 +80,26 @@ class Valve:
     """A gate that is closed while it has at least one holder."""
 
     def __init__(self) -> None:
-        self._holders: set[Hashable] = set()
-        self._open_client = trio.Event()
-        self._open_client.set()
+        self.holders: set[Hashable] = set()
+        self._opened = trio.Event()
 
     @property
     def is_open(self) -> bool:
-        return not self._holders
-
-    def is_held_by(self, holder: Hashable) -> bool:
-        return holder in self._holders
+        return not self.holders
 
     def close(self, holder: Hashable) -> None:
-        if not self._holders:
-            self._open_client = trio.Event()
-        self._holders.add(holder)
+        if self.is_open:
+            self._opened = trio.Event()
+        self.holders.add(holder)
 
     def release(self, holder: Hashable) -> None:
-        self._holders.discard(holder)
-        if not self._holders:
-            self._open_client.set()
+        self.holders.discard(holder)
+        if self.is_open:
+            self._opened.set()
 
     async def wait_open(self) -> None:
-        while self._holders:
-            await self._open_client.wait()
+        while self.holders:
+            await self._opened.wait()
 
 
 @dataclass
@@ -161,10 +134,10 @@ class Connection:
 class Link:
     """A proxy that forwards connections to ``target`` through one valve per direction."""
 
-    def __init__(self, name: str, target: Address, *, delay_s: float = 0.0) -> None:
+    def __init__(self, name: str, target: Address) -> None:
         self.name = name
         self.target = target
-        self.delay_s = delay_s
+        self.delay_s = 0.0
         self.interceptor: Interceptor | None = None  # answers some requests in place of the target
         self.valves = {direction: Valve() for direction in BOTH}
         self._connections: set[Connection] = set()
@@ -187,21 +160,16 @@ class Link:
         for direction in directions:
             self.valves[direction].close(holder)
 
-    def is_held_by(self, holder: Hashable) -> bool:
-        return any(valve.is_held_by(holder) for valve in self.valves.values())
-
     def release(self, holder: Hashable, *, reset: bool) -> None:
-        """Release the valves of ``holder``. With ``reset``, first reset the open connections."""
-        if reset:
+        """Release the valves of ``holder``. With ``reset``, if it holds any, first reset the open connections."""
+        if reset and any(holder in valve.holders for valve in self.valves.values()):
             self.reset_connections()
         for valve in self.valves.values():
             valve.release(holder)
 
-    def reset_connections(self) -> int:
-        """Reset all open connections and return their number."""
+    def reset_connections(self) -> None:
         for connection in self._connections:
             connection.abort()
-        return len(self._connections)
 
     def statistics(self) -> LinkStatistics:
         return replace(self._counts, connections_open=len(self._connections))
@@ -229,17 +197,15 @@ class Link:
                         await trio.aclose_forcefully(stream)
 
     async def _connect_and_pump(self, connection: Connection) -> None:
-        sent: trio.abc.ReceiveStream = connection.near
-        if self.interceptor is not None:
-            sent = others = ForwardedRequests(connection.near, self.interceptor)
+        near, interceptor = connection.near, self.interceptor
+        if interceptor is not None:  # answer requests without the target, until one must be forwarded
             try:
-                await others.wait()
+                near = PrefixedStream(near, await receive_forwarded(near, interceptor))
             except (trio.BrokenResourceError, trio.ClosedResourceError):
                 return
-        self._counts.connections_held += not all(valve.is_open for valve in self.valves.values())
-        while not all(valve.is_open for valve in self.valves.values()):
-            for valve in self.valves.values():
-                await valve.wait_open()
+        self._counts.connections_held += any(valve.holders for valve in self.valves.values())
+        while closed := [valve for valve in self.valves.values() if not valve.is_open]:
+            await closed[0].wait_open()
         try:
             with trio.fail_after(DIAL_TIMEOUT_S):
                 connection.far = await self.dial()
@@ -247,7 +213,7 @@ class Link:
             connection.reset = True
             return
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._pump, connection, sent, connection.far, Direction.FORWARD)
+            nursery.start_soon(self._pump, connection, near, connection.far, Direction.FORWARD, interceptor)
             nursery.start_soon(self._pump, connection, connection.far, connection.near, Direction.BACKWARD)
 
     async def dial(self) -> trio.abc.HalfCloseableStream:
@@ -257,14 +223,15 @@ class Link:
     async def _pump(
         self,
         connection: Connection,
-        source: trio.abc.ReceiveStream,
+        source: trio.abc.HalfCloseableStream,
         sink: trio.abc.HalfCloseableStream,
         direction: Direction,
+        interceptor: Interceptor | None = None,
     ) -> None:
         valve = self.valves[direction]
         try:
             while True:
-                chunk = await source.receive_some(CHUNK_BYTES)
+                chunk = await receive_forwarded(source, interceptor)
                 if not valve.is_open:
                     self._counts.chunks_held += 1
                     await valve.wait_open()
@@ -280,6 +247,15 @@ class Link:
                     self._counts.backward_bytes += len(chunk)
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError):
             connection.abort()  # busy: a pipelining client caused two concurrent sends
+
+
+async def receive_forwarded(source: trio.abc.Stream, interceptor: Interceptor | None) -> bytes:
+    """Return the next chunk to forward, after answering any intercepted requests before it."""
+    while True:
+        chunk = bytes(await source.receive_some(CHUNK_BYTES))
+        if interceptor is None or (response := interceptor(chunk)) is None:
+            return chunk
+        await source.send_all(response)
 
 
 async def close_with_reset(stream: trio.abc.AsyncResource) -> None:

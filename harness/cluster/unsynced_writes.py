@@ -14,7 +14,6 @@ import struct
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple
 
 from harness.cluster import preload
 from harness.cluster.preload import FaultUnsupported as FaultUnsupported
@@ -25,13 +24,16 @@ NOT_DATA = ("*-shm", "lock.mdb", "*.mdb-lock", "pg_dynshmem/*")
 """Patterns of the files that SQLite, LMDB and PostgreSQL map only to share memory, and rebuild after a crash."""
 
 RECORD = struct.Struct("=6Q")
-"""Kind, inode, birth, offset, the number of old bytes that follow, and a size: as in ``unsynced.c``."""
+"""Kind, inode, birth, offset, the number of old bytes that follow, and a size, as in ``unsynced.c``. The size is the
+file's before a write, or the journal's before a sync."""
 
 SHARED = struct.Struct("=ii")
 """Layout of the shared file: a lock, and a flag that marks a lost record."""
 
 FileId = tuple[int, int]
 """Inode number and birth time in ns, since inode numbers are reused."""
+
+ALL_FILES: FileId = (0, 0)
 
 AT_FDCWD = -100
 AT_SYMLINK_NOFOLLOW = 0x100
@@ -48,15 +50,6 @@ def compile_library(folder: Path) -> Path:
         library.unlink()
         raise FaultUnsupported(f"cannot track unsynced writes in {folder}: its file system has no birth times")
     return library
-
-
-class Write(NamedTuple):
-    """A write that may have to be undone."""
-
-    file: FileId
-    offset: int
-    old: bytes
-    size: int  # file size before the write
 
 
 class Journal:
@@ -92,7 +85,8 @@ class Journal:
             with suppress(OSError):  # the process has exited
                 if reason := self._process_bypass_reason(process):
                     return reason
-        if self._is_damaged():
+        _, has_lost_record = SHARED.unpack_from(self._shared.read_bytes())
+        if has_lost_record:
             return "a record of its writes is missing"
         files = {
             file: path
@@ -134,20 +128,22 @@ class Journal:
         journal is incomplete."""
         if reason := self.bypass_reason(()):
             raise FaultUnsupported(f"{reason}; nothing was rolled back")
-        content = self._journal.read_bytes()
-        synced = _synced_offsets(content)
+        synced: dict[FileId, int] = {}  # the journal offset up to which the writes to each file are synced
         known = self._files()
         undone = 0
-        for start, write in reversed(list(_writes(content))):
-            path = known.get(write.file)
-            if path is None or start < max(synced.get(write.file, 0), synced.get((0, 0), 0)):
+        for at, (kind, inode, birth, offset, _, size), old in reversed(list(_records(self._journal.read_bytes()))):
+            if kind in (SYNCED, ALL_SYNCED):  # a sync follows the writes that it covers, so it is seen before them
+                covered = ALL_FILES if kind == ALL_SYNCED else (inode, birth)
+                synced[covered] = max(synced.get(covered, 0), size)
+            path = known.get((inode, birth))
+            if kind != WRITTEN or path is None or at < max(synced.get((inode, birth), 0), synced.get(ALL_FILES, 0)):
                 continue
             with path.open("r+b") as file:
                 # Do not restore data that an unrecorded truncation removed.
-                size = file.seek(0, os.SEEK_END)
-                file.seek(write.offset)
-                file.write(write.old[: max(size - write.offset, 0)])
-                file.truncate(min(size, write.size))
+                end = file.seek(0, os.SEEK_END)
+                file.seek(offset)
+                file.write(old[: max(end - offset, 0)])
+                file.truncate(min(end, size))
             undone += 1
         return undone
 
@@ -155,9 +151,6 @@ class Journal:
         """Remove the journal's files and the library, once all nodes have stopped."""
         for file in (self._journal, self._shared, self._library):
             file.unlink(missing_ok=True)
-
-    def _is_damaged(self) -> bool:
-        return bool(SHARED.unpack_from(self._shared.read_bytes())[1])
 
     def _files(self) -> dict[FileId, Path]:
         found = (Path(folder, name) for folder, _, names in os.walk(self._directory) for name in names)
@@ -182,22 +175,6 @@ def _records(content: bytes) -> Iterator[tuple[int, tuple[int, ...], bytes]]:
             return
         yield at, record, content[at + RECORD.size : end]
         at = end
-
-
-def _writes(content: bytes) -> Iterator[tuple[int, Write]]:
-    for at, (kind, inode, birth, offset, _, size), old in _records(content):
-        if kind == WRITTEN:
-            yield at, Write((inode, birth), offset, old, size)
-
-
-def _synced_offsets(content: bytes) -> dict[FileId, int]:
-    """Return, by file, the journal offset up to which writes are synced. The key (0, 0) means all files."""
-    found: dict[FileId, int] = {}
-    for _, (kind, inode, birth, _, _, size), _ in _records(content):
-        if kind in (SYNCED, ALL_SYNCED):
-            file = (0, 0) if kind == ALL_SYNCED else (inode, birth)
-            found[file] = max(found.get(file, 0), size)
-    return found
 
 
 def file_id(path: Path) -> FileId:

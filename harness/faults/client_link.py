@@ -32,9 +32,6 @@ class ClientLink(LinkFamily):
         count = rng.randint(1, nodes)
         return Draw(kind, "leader", count, reset=kind == "lose-replies" or rng.random() < 0.5)
 
-    def on_leader(self) -> Draw:
-        return Draw("lose-replies", "leader", 1, reset=True)
-
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
         who = format_nodes(hit, target)
         return {

@@ -18,19 +18,15 @@ class ClockStep(NodeFamily):
     kinds = ("one", "minority", "some", "all")
     leader_share = 0.6
 
-    def step_s(self, plan: FaultPlan) -> int:
-        return STEPS_S[plan.index % len(STEPS_S)]
-
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
-        step_s = self.step_s(plan)
-        clocks = "the clock" if len(hit) == 1 else "the clocks"
-        jump = "jumps" if len(hit) == 1 else "jump"
+        step_s = plan.select(STEPS_S)
+        clocks, jump = ("the clock", "jumps") if len(hit) == 1 else ("the clocks", "jump")
         return f"{clocks} of {format_nodes(hit, target)} {jump} {abs(step_s)} s {'ahead' if step_s > 0 else 'back'}"
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         for node in hit:
-            target.cluster.nodes[node].clock.step(self.step_s(plan))
+            target.cluster.nodes[node].clock.step(plan.select(STEPS_S))
 
     async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         for node in hit:
-            target.cluster.nodes[node].clock.step(-self.step_s(plan))
+            target.cluster.nodes[node].clock.step(-plan.select(STEPS_S))

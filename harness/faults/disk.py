@@ -57,7 +57,7 @@ class DiskSlow(DiskFamily):
     leader_share = 0.7
 
     def state(self, plan: FaultPlan) -> DiskState:
-        return DiskState(slow_ms=SLOW_MS[plan.index % len(SLOW_MS)])
+        return DiskState(slow_ms=plan.select(SLOW_MS))
 
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
         return f"syncs of {format_nodes(hit, target)} take {self.state(plan).slow_ms} ms longer"

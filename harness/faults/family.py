@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import random
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Hashable
+from collections.abc import Awaitable, Callable, Hashable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import ClassVar, Literal, TypeAlias
@@ -40,6 +40,10 @@ class FaultPlan(msgspec.Struct, frozen=True):
     @property
     def end_ms(self) -> int:
         return self.start_ms + self.duration_ms
+
+    def select(self, strengths: Sequence[int]) -> int:
+        """Return this fault's strength; consecutive plans take turns."""
+        return strengths[self.index % len(strengths)]
 
 
 @dataclass(frozen=True)
@@ -123,9 +127,9 @@ class Family(ABC):
     def draw(self, rng: random.Random, nodes: int) -> Draw:
         """Choose a kind and its size for a cluster of this many nodes."""
 
-    @abstractmethod
     def on_leader(self) -> Draw:
-        """Return a draw aimed at the leader. If the family removes nodes, it takes the leader out of the quorum."""
+        """Return a draw that takes the leader out of the quorum; see ``harness.faults.schedule.LEADER_FAMILIES``."""
+        return Draw("one", "leader", 1)
 
     @abstractmethod
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
@@ -159,9 +163,6 @@ class NodeFamily(Family):
     def draw(self, rng: random.Random, nodes: int) -> Draw:
         kind, count = draw_size(rng, nodes, self.kinds)
         return Draw(kind, "leader" if rng.random() < self.leader_share else "anyone", count)
-
-    def on_leader(self) -> Draw:
-        return Draw("one", "leader", 1)
 
 
 class LinkFamily(Family):

@@ -26,9 +26,6 @@ class PartialPartition(LinkFamily):
         aim: Aim = "leader" if rng.random() < LEADER_SHARE else "anyone"
         return Draw(kind, aim, min(count, nodes), reset=rng.random() < RESET_SHARE)
 
-    def on_leader(self) -> Draw:
-        return Draw("one-link", "leader", 2)
-
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
         if plan.kind == "ring":
             return f"{format_nodes(hit, target)} form a ring: each reaches only its neighbors"

@@ -20,9 +20,6 @@ class RollingRestart(Family):
     def draw(self, rng: random.Random, nodes: int) -> Draw:
         return Draw("all", rng.choice(("leader", "follower")), nodes)  # the leader first, or last
 
-    def on_leader(self) -> Draw:
-        return Draw("one", "leader", 1)
-
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
         return f"kill -9 and restart of {format_nodes(hit, target)}, one after the other"
 

@@ -14,7 +14,7 @@ from __future__ import annotations
 import itertools
 import random
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from typing import Protocol
 
 import msgspec
@@ -110,11 +110,8 @@ def draw_schedule(params: ScheduleParams) -> Schedule:
             start_ms=round(p.slot.start_s * 1000),
             duration_ms=round(p.slot.duration_s * 1000),
             family=p.family,
-            kind=p.draw.kind,
-            aim=p.draw.aim,
-            count=p.draw.count,
             order=tuple(order_rng.sample(range(1, params.nodes + 1), params.nodes)),
-            reset=p.draw.reset,
+            **asdict(p.draw),
         )
         for index, p in enumerate(placed)
     )
@@ -161,13 +158,11 @@ def fill_slots(
 
     With ``by_rank`` and too few slots, a partition is preferred to a pause, since an isolated leader still responds.
     """
-    must = [name for name in LEADER_FAMILIES if name in removing]
-    ranked = list(must)
-    if must[:1] == ["kill"]:
-        rest = must[1:]
-        rng.shuffle(rest)
-        must = ["kill", *rest]
-    must = (ranked if by_rank and len(slots) < len(must) else must)[: len(slots)]
+    ranked = [name for name in LEADER_FAMILIES if name in removing]
+    shuffled = ranked[1:]
+    if "kill" in ranked:
+        rng.shuffle(shuffled)
+    must = (ranked if by_rank and len(slots) < len(ranked) else ranked[:1] + shuffled)[: len(slots)]
     where = rng.sample(range(len(slots)), len(must))
     fixed = dict(zip(where, must, strict=True))
     spare = [number for number in range(len(slots)) if number not in fixed]
@@ -175,8 +170,7 @@ def fill_slots(
     placed: list[Placed] = []
     for number, slot in enumerate(slots):
         if number in fixed:
-            name = fixed[number]
-            placed.append(Placed(slot, name, FAMILIES[name].on_leader()))
+            placed.append(Placed(slot, fixed[number], FAMILIES[fixed[number]].on_leader()))
             continue
         name = named[number] if number in named else rng.choice(removing)
         placed.append(Placed(slot, name, FAMILIES[name].draw(rng, nodes)))

@@ -15,14 +15,11 @@ class SlowLink(NodeFamily):
     kinds = ("one", "minority", "all")
     leader_share = 0.6
 
-    def delay_ms(self, plan: FaultPlan) -> int:
-        return DELAYS_MS[plan.index % len(DELAYS_MS)]
-
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
-        return f"the links of {format_nodes(hit, target)} to other nodes are delayed by {self.delay_ms(plan)} ms"
+        return f"the links of {format_nodes(hit, target)} to other nodes are delayed by {plan.select(DELAYS_MS)} ms"
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
-        target.cluster.links.delay(hit, self.delay_ms(plan) / 1000)
+        target.cluster.links.delay(hit, plan.select(DELAYS_MS) / 1000)
 
     async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         target.cluster.links.delay(hit, 0.0)

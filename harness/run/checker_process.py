@@ -112,11 +112,6 @@ def check_history(history: Path, deadline_s: float, model: str = "chat", partiti
     return history_check
 
 
-def main(arguments: list[str]) -> None:
-    history, deadline_s, model, partition_by = arguments
-    result = check_history(Path(history), float(deadline_s), model, partition_by)
-    sys.stdout.buffer.write(msgspec.json.encode(result))
-
-
 if __name__ == "__main__":
-    main(sys.argv[1:])
+    path, deadline, *model_and_field = sys.argv[1:]
+    sys.stdout.buffer.write(msgspec.json.encode(check_history(Path(path), float(deadline), *model_and_field)))

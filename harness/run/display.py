@@ -39,13 +39,13 @@ class View:
     """The state of a run as seen by displays. Fields are set as the run creates its components."""
 
     params: RunParams
+    recorder: Recorder
     planned_s: float | None = None  # workload duration; None if a scripted day determines it
     phase: str = "starting"
     workload_began: float | None = None  # trio's clock
     cluster: SupervisedCluster[Any] | None = None
     observer: StatusObserver | None = None
     nemesis: Nemesis | None = None
-    recorder: Recorder | None = None
     invitation: str = ""  # instructions for joining the chat, once it is open
     status_page: str = ""  # text with the URL of the node status page, once the nodes respond
     events: deque[tuple[float, str, str]] = field(default_factory=lambda: deque(maxlen=EVENTS_SHOWN))
@@ -54,7 +54,7 @@ class View:
     @property
     def now_s(self) -> float:
         """Seconds since the start of the run on the history's clock, which all displayed times use."""
-        return 0.0 if self.recorder is None else self.recorder.now_ns() / 1e9
+        return self.recorder.now_ns() / 1e9
 
     @property
     def elapsed_s(self) -> float:
@@ -71,16 +71,10 @@ class View:
 
     def sample(self) -> None:
         """Sample the number of completed operations, for ``rate``."""
-        if self.recorder is None:
-            return
         now = trio.current_time()
         self._counts.append((now, self.recorder.operations_completed))
         while len(self._counts) > 2 and self._counts[1][0] < now - RATE_WINDOW_S:
             self._counts.popleft()
-
-    @property
-    def operations(self) -> int:
-        return 0 if self.recorder is None else self.recorder.operations_completed
 
     @property
     def rate(self) -> float:
@@ -89,15 +83,6 @@ class View:
             return 0.0
         (t0, n0), (t1, n1) = self._counts[0], self._counts[-1]
         return (n1 - n0) / (t1 - t0) if t1 > t0 else 0.0
-
-    def node_row(self, node: int) -> tuple[str, str, str, str]:
-        """Return a node's state, role, term and applied index as text."""
-        assert self.cluster is not None
-        state = self.cluster.nodes[node].state
-        seen = None if self.observer is None else self.observer.views[node]
-        if seen is None or state != "up" or not seen.responsive:
-            return ("no response" if state == "up" else state, "", "", "")
-        return ("up", seen.role, str(seen.term), str(seen.applied_index))
 
 
 class Display:
@@ -144,8 +129,9 @@ class PlainLines(Display):
         if view.workload_began is None or view.elapsed_s < self._next_line_s:
             return
         self._next_line_s = view.elapsed_s + PLAIN_LINE_EVERY_S
+        done = view.recorder.operations_completed
         leader = view.observer.leader() if view.observer is not None else None
-        self._print_line(view, f"{view.operations} operations, {view.rate:.0f}/s, leader: node {leader or 'unknown'}")
+        self._print_line(view, f"{done} operations, {view.rate:.0f}/s, leader: node {leader or 'unknown'}")
 
     def _print_line(self, view: View, text: str) -> None:
         self._console.print(f"{view.now_s:6.1f} s  {text}", markup=False, highlight=False, soft_wrap=True)
@@ -172,7 +158,6 @@ class LiveDisplay(Display):
         self._live.stop()
 
     def render(self, view: View) -> Group:
-        """Render the current state."""
         params = view.params
         bug = f", injected bug: {params.bug}" if params.bug else ""
         head = Text.assemble(
@@ -180,30 +165,30 @@ class LiveDisplay(Display):
         )
         if view.workload_began is not None:
             head.append(f"  {view.progress}")
-        counts = Text.assemble((f"{view.operations}", "bold"), " operations  ", (f"{view.rate:.0f}", "bold"), "/s")
-        if view.recorder is not None:
-            tallies = view.recorder.tallies.values()
-            ok, fail = sum(t.ok for t in tallies), sum(t.fail for t in tallies)
-            counts.append(f"   ok {ok}  not done {fail}  unknown {view.operations - ok - fail}")
+        done, ok = view.recorder.operations_completed, view.recorder.operations_succeeded
+        fail = sum(tally.fail for tally in view.recorder.tallies.values())
+        counts = Text.assemble((f"{done}", "bold"), " operations  ", (f"{view.rate:.0f}", "bold"), "/s")
+        counts.append(f"   ok {ok}  not done {fail}  unknown {done - ok - fail}")
         if view.observer is not None:
             counts.append(f"   leader changes {view.observer.leader_changes}")
         events = Text()
         for at_s, text, color in view.events:
             events.append(f"{at_s:6.1f} s  ", "dim")
-            events.append(f"{text}\n", color or "")
+            events.append(f"{text}\n", color)
         return Group(head, self._nodes(view), counts, events)
 
     def _nodes(self, view: View) -> Table:
         table = Table(box=None, pad_edge=False)
         for column in ("node", "state", "role", "term", "applied", ""):
             table.add_column(column, justify="right" if column in {"term", "applied"} else "left")
-        for node in view.cluster.node_ids if view.cluster is not None else ():
-            state, role, term, applied = view.node_row(node)
-            hit = ", ".join(
-                fault.description
-                for fault in (view.nemesis.active.values() if view.nemesis is not None else ())
-                if node in fault.nodes
-            )
-            style = "bold green" if role == "leader" else "" if state == "up" else "red"
-            table.add_row(str(node), state, role, term, applied, Text(hit, FAULT_COLOR), style=style)
+        faults = () if view.nemesis is None else view.nemesis.active.values()
+        for number, node in sorted(view.cluster.nodes.items()) if view.cluster is not None else ():
+            hit = Text(", ".join(fault.description for fault in faults if number in fault.nodes), FAULT_COLOR)
+            seen = view.observer and view.observer.views[number]
+            if node.state == "up" and seen and seen.responsive:
+                style = "bold green" if seen.role == "leader" else ""
+                table.add_row(str(number), "up", seen.role, str(seen.term), str(seen.applied_index), hit, style=style)
+            else:
+                state = "no response" if node.state == "up" else node.state
+                table.add_row(str(number), state, "", "", "", hit, style="red")
         return table

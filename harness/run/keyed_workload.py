@@ -143,10 +143,9 @@ class KeyedWorkload:
         old = lane.seen.get(key, "" if self._mix.string_values else None)
         if f == "cas" and old is None:  # nothing to compare with yet
             f = self._mix.update
-        string_values = self._mix.string_values
-        new: Any = (
-            f"{lane.number}-{lane.operations}" if string_values else lane.number * VALUES_PER_CLIENT + lane.operations
-        )
+        new: Any = lane.number * VALUES_PER_CLIENT + lane.operations
+        if self._mix.string_values:
+            new = f"{lane.number}-{lane.operations}"
         request: Value = {"key": key}
         if f != self._mix.read:
             request["value"] = [old, new] if f == "cas" else new

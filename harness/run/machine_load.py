@@ -110,7 +110,12 @@ class LoadMonitor:
             "steal": round(stolen / passed, 3) if passed else 0.0,
             "latest_wake_up_s": round(self.late_s, 3),
         }
-        return found | {"busy": describe_load(found) if slowdown(total) >= BUSY_SLOWDOWN else ""}
+        busy = (
+            f"the machine was busy: the run's work took {found['slowdown']:.1f} times as long as on an idle one "
+            f"(load {found['load']:g} on {found['processors']} CPUs, {found['steal']:.0%} stolen by the "
+            f"hypervisor, wake-ups up to {found['latest_wake_up_s']:.1f} s late)"
+        )
+        return found | {"busy": busy if slowdown(total) >= BUSY_SLOWDOWN else ""}
 
     def _ticks(self) -> tuple[int, int]:
         """Return the total and the stolen ticks, summed over all CPUs."""
@@ -136,12 +141,3 @@ def slowdown(share: CpuTimes) -> float:
     load_per_processor = os.getloadavg()[0] / (os.cpu_count() or 1)
     factor = (share.ran_s + share.waited_s) / share.ran_s if share.ran_s else load_per_processor
     return max(1.0, factor)
-
-
-def describe_load(found: dict[str, Any]) -> str:
-    """Describe the load of a busy machine in one sentence."""
-    return (
-        f"the machine was busy: the run's work took {found['slowdown']:.1f} times as long as on an idle one "
-        f"(load {found['load']:g} on {found['processors']} CPUs, {found['steal']:.0%} stolen by the "
-        f"hypervisor, wake-ups up to {found['latest_wake_up_s']:.1f} s late)"
-    )

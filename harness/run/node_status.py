@@ -32,7 +32,6 @@ class StatusObserver(ABC):
         self.views = {node: NodeView() for node in nodes}
         self.leaders: dict[int, set[int]] = {}  # term -> observed leaders
         self._leader: int | None = None
-        self._leader_term = -1
 
     @abstractmethod
     async def run(self) -> None:
@@ -59,9 +58,9 @@ class StatusObserver(ABC):
 
     def record_leader(self, node: int, term: int) -> None:
         """Record that ``node`` was observed as the leader of ``term``."""
+        if term > max(self.leaders, default=-1):
+            self._leader = node
         seen = self.leaders.setdefault(term, set())
         if node not in seen:
             seen.add(node)
             self._recorder.leader(node, term)
-        if term > self._leader_term:
-            self._leader, self._leader_term = node, term

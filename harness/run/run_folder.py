@@ -24,7 +24,6 @@ import contextlib
 import os
 import platform
 import shlex
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from importlib import metadata
 from pathlib import Path
@@ -48,42 +47,19 @@ MAX_RUNS_PER_SECOND = 100
 """Maximum number of runs with the same seed that may start within one second."""
 
 
-@dataclass(frozen=True)
 class RunFolder:
     """The paths of a run's files. ``root`` is the folder given by ``--out``."""
 
-    root: Path
-    path: Path
-
-    @property
-    def history(self) -> Path:
-        return self.path / "history.jsonl"
-
-    @property
-    def schedule(self) -> Path:
-        return self.path / "schedule.json"
-
-    @property
-    def params(self) -> Path:
-        return self.path / "params.json"
-
-    @property
-    def verdict(self) -> Path:
-        return self.path / "verdict.json"
-
-    @property
-    def report(self) -> Path:
-        return self.path / "report.html"
-
-    @property
-    def traces(self) -> Path:
-        """The trace folder, which exists only with ``RunParams.trace``."""
-        return self.path / "traces"
-
-    @property
-    def error(self) -> Path:
-        """The traceback file, which exists only if the harness failed."""
-        return self.path / "harness-error.txt"
+    def __init__(self, root: Path, path: Path) -> None:
+        self.root = root
+        self.path = path
+        self.history = path / "history.jsonl"
+        self.schedule = path / "schedule.json"
+        self.params = path / "params.json"
+        self.verdict = path / "verdict.json"
+        self.report = path / "report.html"
+        self.traces = path / "traces"  # only with ``RunParams.trace``
+        self.error = path / "harness-error.txt"  # the traceback, only if the harness failed
 
     def write_json(self, path: Path, value: Any) -> None:
         """Atomically write an indented JSON file."""
@@ -111,7 +87,13 @@ def create(out: Path, params: RunParams, schedule: Schedule, now: datetime | Non
         f"timing differs. To check the recorded history again: telegraft check {folder.history} "
         f"--model {params.model_name}{f' --partition {params.partition_by}' if params.partition_by else ''}\n"
     )
-    folder.write_json(folder.params, {"kind": params.kind, **params.model_dump(mode="json"), **versions()})
+    environment = {
+        "telegraft": metadata.version("telegraft"),
+        "python": platform.python_version(),
+        "system": f"{platform.system()} {platform.release()} {platform.machine()}",
+        "started": datetime.now(UTC).isoformat(timespec="seconds"),
+    }
+    folder.write_json(folder.params, {"kind": params.kind, **params.model_dump(mode="json"), **environment})
     folder.schedule.write_bytes(schedule.encode())
     update_symlink(home / "latest", path.name)
     update_symlink(out / "latest", f"{params.name}/{path.name}")
@@ -179,13 +161,3 @@ def load_schedule(path: Path, params: RunParams) -> Schedule:
         fault.family in params.faults and sorted(fault.order) == nodes for fault in recorded.faults
     )
     return recorded if fits else draw_schedule(params)
-
-
-def versions() -> dict[str, str]:
-    """Return the Telegraft, Python and OS versions and the start time."""
-    return {
-        "telegraft": metadata.version("telegraft"),
-        "python": platform.python_version(),
-        "system": f"{platform.system()} {platform.release()} {platform.machine()}",
-        "started": datetime.now(UTC).isoformat(timespec="seconds"),
-    }

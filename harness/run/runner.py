@@ -31,6 +31,7 @@ from typing import Any, Generic, Protocol, TypeVar
 
 import trio
 
+import harness.report
 from harness.cluster import log_timestamps
 from harness.cluster.interface import NodeFailed
 from harness.cluster.node import CRASH_POLL_S, SupervisedCluster
@@ -161,7 +162,7 @@ class Run(ABC, Generic[C]):
         self.machine = LoadMonitor(self.processes)
         self.time_scale = min(self.machine.slowdown, MAX_TIME_SCALE)
         planned_s = None if params.planned_s is None else params.planned_s * self.time_scale
-        self.view = View(params, planned_s=planned_s, recorder=recorder)
+        self.view = View(params, recorder, planned_s)
         self._scope = trio.CancelScope()  # the phase that a signal cancels
         self._faults_scope: trio.CancelScope | None = None  # set from the first fault until the nodes are restarted
 
@@ -236,7 +237,6 @@ class Run(ABC, Generic[C]):
             file.writelines(traceback.format_exception(error))
 
     async def check(self) -> HistoryCheck:
-        """Check the history."""
         self.enter("checking the history")
         with trio.CancelScope() as self._scope:
             params = self.params
@@ -386,10 +386,8 @@ class Run(ABC, Generic[C]):
                 self._scope.cancel()
 
     def _announce(self, plan: FaultPlan, description: str, started: bool) -> None:
-        if started:
-            self._note(description, FAULT_COLOR)
-        else:
-            self._note(f"healed: {description}", HEALED_COLOR)
+        text, color = (description, FAULT_COLOR) if started else (f"healed: {description}", HEALED_COLOR)
+        self._note(text, color)
 
     def _note_crash(self, crash: str) -> None:
         self.crashes.append(crash)
@@ -405,12 +403,9 @@ def write_report(folder: RunFolder, record: dict[str, Any], enter: Callable[[str
     record and does not change the verdict."""
     try:
         enter("writing the report")
-        from harness.report import ReportError, write_report
-
-        try:
-            record["report"] = str(write_report(folder.path))
-        except (ReportError, OSError) as error:
-            record["report_error"] = str(error)
+        record["report"] = str(harness.report.write_report(folder.path))
+    except (harness.report.ReportError, OSError) as error:
+        record["report_error"] = str(error)
     except KeyboardInterrupt:
         record["report_error"] = f"interrupted; to write it: telegraft harness report {folder.path}"
         return False

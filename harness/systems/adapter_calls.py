@@ -9,6 +9,7 @@ from __future__ import annotations
 import traceback
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from inspect import isawaitable, iscoroutine, iscoroutinefunction
 from pathlib import Path
 from threading import Lock
@@ -43,16 +44,15 @@ async def call_adapter(
     None after an error. If ``on_abandoned`` returns an awaitable, it runs in trio.
     """
     try:
-        return await _call_adapter(function, arguments, on_abandoned)
+        if iscoroutinefunction(function):
+            return await function(*arguments)
+        answer = await _call_in_thread(partial(function, *arguments), on_abandoned)
+        return await answer if isawaitable(answer) else answer
     except MemoryError as error:
         raise AdapterCrashed("the adapter raised MemoryError") from error
 
 
-async def _call_adapter(
-    function: Callable[..., Any], arguments: tuple[Any, ...], on_abandoned: Callable[[Any], object]
-) -> Any:
-    if iscoroutinefunction(function):
-        return await function(*arguments)
+async def _call_in_thread(function: Callable[[], Any], on_abandoned: Callable[[Any], object]) -> Any:
     lock, token = Lock(), trio.lowlevel.current_trio_token()
     is_over = is_abandoned = False
     result: Any = None
@@ -60,7 +60,7 @@ async def _call_adapter(
     def work() -> Any:
         nonlocal is_over, result
         try:
-            result = function(*arguments)
+            result = function()
             return result
         finally:
             with lock:  # exactly one of the thread and the caller cleans up
@@ -78,7 +78,7 @@ async def _call_adapter(
                         rest.close()
 
     try:
-        answer = await trio.to_thread.run_sync(work, abandon_on_cancel=True, limiter=_LIMITER)
+        return await trio.to_thread.run_sync(work, abandon_on_cancel=True, limiter=_LIMITER)
     except trio.Cancelled:
         with lock:
             is_abandoned = True
@@ -87,7 +87,6 @@ async def _call_adapter(
             with trio.CancelScope(shield=True):
                 await trio.to_thread.run_sync(clean_up, abandon_on_cancel=True, limiter=_LIMITER)
         raise
-    return await answer if isawaitable(answer) else answer
 
 
 async def _finish(closing: Awaitable[object]) -> None:

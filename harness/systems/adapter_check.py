@@ -22,7 +22,7 @@ import trio
 from harness.recorder import Tally
 from harness.run.keyed_workload import MIXES
 from harness.run.params import RUNS, RunParams, SystemParams
-from harness.run.recorded_calls import PROGRESS_TIMEOUT_S, RETRY_PAUSE_S
+from harness.run.recorded_calls import PROGRESS_TIMEOUT_S, RETRY_PAUSE_S, Completion
 from harness.run.verdict import MIN_SUCCEEDED, Findings
 from harness.systems.adapter_calls import SystemCaller, call_adapter
 from harness.systems.system import Site, System
@@ -130,18 +130,17 @@ async def set_up_keeps_data(system: System, sites: Mapping[int, Site], move_on_a
     canary = "1" if mix.string_values else 1
     nodes = itertools.cycle(sites)
 
-    async def attempt(f: str, **request: Any) -> tuple[bool, Any]:
+    async def attempt(f: str, **request: Any) -> Completion:
         # On a new connection: an old one may have a cache, or refer to a table that was replaced.
         async with aclosing(SystemCaller(system, sites, lane=0)) as caller:
             done = await caller.call(f, request, node=next(nodes), timeout_s=OPERATION_TIMEOUT_S)
         await trio.sleep(RETRY_PAUSE_S)
-        return done.outcome == "ok", done.value.get("reply")
+        return done
 
     with move_on_after(PROGRESS_TIMEOUT_S) as writing:
         for number in itertools.count():  # a new key each time: a write that timed out may take effect after set_up
             key = f"canary-{number}"
-            succeeded, _ = await attempt(mix.update, key=key, value=canary)
-            if succeeded:
+            if (await attempt(mix.update, key=key, value=canary)).outcome == "ok":
                 break
     if writing.cancelled_caught:
         return False
@@ -151,7 +150,6 @@ async def set_up_keeps_data(system: System, sites: Mapping[int, Site], move_on_a
         return False
     with move_on_after(PROGRESS_TIMEOUT_S):
         while True:
-            succeeded, reply = await attempt(mix.read, key=key)
-            if succeeded:
-                return reply in (canary, [canary], (canary,), {canary})
+            if (read := await attempt(mix.read, key=key)).outcome == "ok":
+                return read.value["reply"] in (canary, [canary], (canary,), {canary})
     return False

@@ -69,9 +69,7 @@ class BypassDetector:
 
     def poll(self) -> set[Bypass]:
         """Return the currently visible bypasses. Blocks for tens of milliseconds."""
-        listening = sockets.tcp_sockets(
-            sockets.LISTENING
-        )  # first, or a node's new listener would seem to have no owner
+        listening = sockets.tcp_sockets(sockets.LISTENING)  # first, or a new listener would seem to have no owner
         held = {node: sockets.descriptors(with_descendants(self._processes(node))) for node in self._sites}
         owners = {inode: node for node, inodes in held.items() for inode in inodes}
         listeners = _by_address(listening, owners)

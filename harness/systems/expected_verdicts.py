@@ -13,7 +13,7 @@ import argparse
 import json
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -48,19 +48,23 @@ def main(arguments: Sequence[str]) -> int:
     if unknown := set(given.systems) - set(registry.names()):
         parser.error(f"unknown system {min(unknown)}; expected one of {', '.join(registry.names())}")
     statuses = set()
-    for name in given.systems:
-        if missing := registry.load(name)().missing():
+    installed = []
+    for name in given.systems or registry.names():
+        adapter = registry.load(name)
+        if not (missing := adapter().missing()):
+            installed.append((name, adapter))
+        elif given.systems:
             print(f"{name}: {missing}", file=sys.stderr)
             statuses.add(EXIT_INCONCLUSIVE)
     print("| system | option | expected | verdicts | the last that is not valid |\n|---|---|---|---|---|", flush=True)
-    for name, option in cases(given.systems or registry.names()):
-        seeds = range(given.seed, given.seed + given.rounds)
-        adapter = registry.load(name)
+    seeds = range(given.seed, given.seed + given.rounds)
+    for name, adapter in installed:
         duration_s = given.duration or max(DURATION_S, 2 * adapter.fault_s[1] + FAULT_FREE_S)
-        records = [run_once(name, option, seed, duration_s, given.out) for seed in seeds]
-        expected = adapter.expected.get(option, "")
-        statuses.update(status_of(record, expected) for record in records)
-        print(row(name, option, records, expected), flush=True)
+        for option in ("", *adapter.options):
+            records = [run_once(name, option, seed, duration_s, given.out) for seed in seeds]
+            expected = adapter.expected.get(option, "")
+            statuses.update(status_of(record, expected) for record in records)
+            print(row(name, option, records, expected), flush=True)
     return min(statuses - {EXIT_AS_EXPECTED}, default=EXIT_AS_EXPECTED)
 
 
@@ -75,14 +79,6 @@ def status_of(record: dict[str, Any], expected: str) -> int:
     return EXIT_INCONCLUSIVE if verdict == "unknown" else EXIT_UNEXPECTED
 
 
-def cases(names: Sequence[str]) -> Iterator[tuple[str, str]]:
-    """Yield each installed system without options, and with each single option."""
-    for name in names:
-        adapter = registry.load(name)
-        if not adapter().missing():
-            yield from ((name, option) for option in ("", *adapter.options))
-
-
 def run_once(name: str, option: str, seed: int, duration_s: float, out: Path) -> dict[str, Any]:
     """Execute a run and return its verdict.json, or a record with its last error line."""
     command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", "--system", name]
@@ -92,10 +88,8 @@ def run_once(name: str, option: str, seed: int, duration_s: float, out: Path) ->
     try:
         return dict(json.loads(done.stdout))
     except ValueError:
-        return {
-            "verdict": "no verdict",
-            "reason": (done.stderr.strip() or "the command message nothing").splitlines()[-1],
-        }
+        error = done.stderr.strip() or "the command printed nothing"
+        return {"verdict": "no verdict", "reason": error.splitlines()[-1]}
 
 
 def row(name: str, option: str, records: Sequence[dict[str, Any]], expected: str = "") -> str:

@@ -98,10 +98,8 @@ def _from_file(path: Path) -> type[System]:
     assert spec.loader is not None
     module = module_from_spec(spec)
     sys.modules[name] = module  # dataclasses look themselves up there
-    try:
+    with _reporting_errors(f"{path} cannot be loaded"):
         spec.loader.exec_module(module)
-    except (Exception, SystemExit) as error:
-        raise SystemUnusable(f"{path} cannot be loaded: {describe_error(error)}") from error
     found = [
         value
         for value in vars(module).values()

@@ -80,7 +80,7 @@ class SharedProxies(Links):
         """Listen on each shared address for as long as the node listens behind it."""
         listening: dict[tuple[int, str], trio.CancelScope] = {}
         while True:
-            own = sockets.inodes([os.getpid()])  # links listen at the same ports of other hosts
+            own = sockets.descriptors([os.getpid()])  # links listen at the same ports of other hosts
             listened = {end.port for end in sockets.tcp_sockets(sockets.LISTENING) if end.inode not in own}
             for node, site in self._sites.items():
                 for port, real in site.bind.items():
@@ -116,12 +116,10 @@ class SharedProxies(Links):
             return None
         if end == 0:
             return None
-        if end in sockets.inodes([os.getpid()]):
+        if end in sockets.descriptors([os.getpid()]):
             return CLIENTS
-        return next((node for node in self._sites if end in self._held(node)), CLIENTS)
-
-    def _held(self, node: int) -> set[int]:
-        return sockets.inodes(with_descendants(self._processes(node)))
+        owners = (node for node in self._sites if end in sockets.descriptors(with_descendants(self._processes(node))))
+        return next(owners, CLIENTS)
 
     async def _poll_bypasses(self) -> None:
         detector = BypassDetector(self._sites, self._processes)

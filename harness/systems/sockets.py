@@ -120,14 +120,14 @@ def _host(packed: bytes) -> str:
     return str(address.ipv4_mapped or address)
 
 
-def _read(state: int, proc: Path = PROC, protocol: str = "tcp") -> list[Endpoint]:
-    def host(digits: str) -> str:  # 32-bit message in host byte order
+def _read(state: int, protocol: str = "tcp") -> list[Endpoint]:
+    def host(digits: str) -> str:  # 32-bit words in host byte order
         return _host(b"".join(_INODE.pack(int(digits[at : at + 8], 16)) for at in range(0, len(digits), 8)))
 
     table = ""
     for name in (protocol, f"{protocol}6"):
         with suppress(OSError):
-            table += (proc / "net" / name).read_text()
+            table += (PROC / "net" / name).read_text()
     return [
         Endpoint(host(near), int(port, 16), host(far), int(far_port, 16), int(inode))
         for near, port, far, far_port, found, inode in ROW.findall(table)
@@ -176,16 +176,11 @@ def may_have_received(pid: int, descriptor: int) -> bool:
     return True
 
 
-def inodes(processes: Iterable[int], proc: Path = PROC) -> set[int]:
-    """Return the inodes of the sockets that these processes hold."""
-    return set(descriptors(processes, proc))
-
-
-def descriptors(processes: Iterable[int], proc: Path = PROC) -> dict[int, tuple[int, int]]:
+def descriptors(processes: Iterable[int]) -> dict[int, tuple[int, int]]:
     """Map the inode of each socket that these processes hold to a PID and a file descriptor."""
     found = {}
     for pid in processes:
-        folder = f"{proc}/{pid}/fd/"
+        folder = f"{PROC}/{pid}/fd/"
         with suppress(OSError):
             for descriptor in os.listdir(folder):
                 with suppress(OSError):

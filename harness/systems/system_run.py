@@ -198,8 +198,7 @@ class SystemRun(Run[SystemCluster]):
                     message = f"`is_healthy` of the adapter took more than {HEALTH_CHECK_TIMEOUT_S:g} s"
                 if at_start and isinstance(error, NotImplementedError):
                     return f": {message}"
-                ended = [str(number) for number, node in cluster.nodes.items() if node.crashed]
-                if ended:
+                if ended := [str(number) for number, node in cluster.nodes.items() if node.crashed]:
                     return f": node {' and node '.join(ended)} exited unexpectedly"
                 if message != shown and trio.current_time() - shown_s >= STATUS_INTERVAL_S:
                     shown, shown_s = message, trio.current_time()
@@ -256,8 +255,7 @@ class SystemRun(Run[SystemCluster]):
         system = self.system
         named = {"name": system.name or registry.display_name(self.params.adapter), "version": self._version}
         more = {"model": self.params.model, "options": self.params.options, "uncut": list(system.uncut)}
-        details: dict[str, Any] = {"system": named | more}
-        details |= self._violation_details
+        details: dict[str, Any] = {"system": named | more, **self._violation_details}
         if self.smoke_test is not None:
             details["adapter"] = msgspec.to_builtins(self.smoke_test)
         return details | super().verdict_extras()

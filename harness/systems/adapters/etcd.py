@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from base64 import b64decode, b64encode
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import Any, ClassVar
 
 import httpx2
@@ -69,12 +70,9 @@ class Etcd(System):
         found = {}
         async with httpx2.AsyncClient(timeout=STATUS_TIMEOUT_S, trust_env=False) as http:
             for node, site in sites.items():
-                try:
+                with suppress(httpx2.HTTPError):
                     answer = await http.post(f"http://{HOST}:{site.bind['client']}/v3/maintenance/status", json={})
-                except httpx2.HTTPError:
-                    continue
-                if answer.status_code == 200:
-                    found[node] = answer.json() | {"leader": answer.json().get("leader", "0")}
+                    found[node] = {"leader": "0"} | answer.raise_for_status().json()
         return found
 
     async def connect(self, site: Site) -> httpx2.AsyncClient:
@@ -118,5 +116,4 @@ class Etcd(System):
 async def _post(http: httpx2.AsyncClient, method: str, body: dict[str, Any]) -> Any:
     """Send a KV request. ``HTTPError`` means an unknown outcome: etcd returns 503 or 504 after a timeout."""
     answer = await http.post(f"/v3/kv/{method}", json=body)
-    answer.raise_for_status()
-    return answer.json()
+    return answer.raise_for_status().json()

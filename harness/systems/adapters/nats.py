@@ -11,7 +11,7 @@ import asyncio
 import threading
 import time
 from collections.abc import Coroutine, Mapping, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import cache
 from typing import Any, ClassVar
 
@@ -82,13 +82,9 @@ cluster {{
 
     def leader(self, sites: Mapping[int, Site]) -> int | None:
         for site in sites.values():
-            try:
-                with closing(Connection(site.bind["client"])) as connection:
-                    named = connection.run(connection.stream.stream_info(f"KV_{BUCKET}")).cluster.leader
-            except Exception:
-                continue  # this node is down, or knows no leader
-            if named:
-                return int(named.removeprefix("n"))
+            with suppress(Exception), closing(Connection(site.bind["client"])) as connection:  # the node may be down
+                if named := connection.run(connection.stream.stream_info(f"KV_{BUCKET}")).cluster.leader:
+                    return int(named.removeprefix("n"))
         return None
 
     def set_up(self, sites: Mapping[int, Site]) -> None:

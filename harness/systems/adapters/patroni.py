@@ -90,11 +90,6 @@ class Patroni(PostgreSQL):
                 return node
         return None
 
-    def set_up(self, sites: Mapping[int, Site]) -> None:
-        leader = self.leader(sites)
-        assert leader is not None
-        postgresql.create_tables(sites[leader])
-
     def connect(self, site: Site) -> Any:
         members = _get_json(site.advertise["status"], "/cluster")["members"]
         leading = [int(member["name"][1:]) for member in members if member["role"] == "leader"]

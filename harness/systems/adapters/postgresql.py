@@ -95,7 +95,11 @@ class PostgreSQL(System):
         return PRIMARY
 
     def set_up(self, sites: Mapping[int, Site]) -> None:
-        create_tables(sites[PRIMARY])
+        leader = self.leader(sites)
+        assert leader is not None
+        with _connect(sites[leader].bind["sql"]) as connection:
+            connection.execute("CREATE TABLE objects (key text PRIMARY KEY, value text NOT NULL)")
+            connection.execute("CREATE TABLE elements (key text, element bigint, PRIMARY KEY (key, element))")
 
     def connect(self, site: Site) -> Any:
         return Connection(site, PRIMARY, reads_here=self.is_on("standby-reads"))
@@ -154,12 +158,6 @@ class Connection:
     def close(self) -> None:
         self.primary.close()
         self.for_reads.close()
-
-
-def create_tables(primary: Site) -> None:
-    with _connect(primary.bind["sql"]) as connection:
-        connection.execute("CREATE TABLE objects (key text PRIMARY KEY, value text NOT NULL)")
-        connection.execute("CREATE TABLE elements (key text, element bigint, PRIMARY KEY (key, element))")
 
 
 def switch_user_command(folder: Path | None = None, end_signal: str = "KILL") -> list[str]:

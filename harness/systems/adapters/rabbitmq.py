@@ -268,5 +268,4 @@ def _open_client(timeout_s: float = STATUS_TIMEOUT_S) -> httpx2.AsyncClient:
 async def _get_json(http: httpx2.AsyncClient, site: Site, what: str) -> Any:
     """Query a node's management API. Raises ``HTTPError``."""
     answer = await http.get(f"http://{HOST}:{site.bind['status']}/api/{what}")
-    answer.raise_for_status()
-    return answer.json()
+    return answer.raise_for_status().json()

@@ -1,4 +1,4 @@
-"""Runs a program as a child subreaper, and kills its orphans when it exits: ``python reaper.py PROGRAM ARGUMENTS...``
+"""Runs a program as a child subreaper, and kills its orphans when it exits: ``python subreaper.py PROGRAM ARGS...``
 
 Patroni daemonizes PostgreSQL, which would reparent it to init. The harness could then neither kill it with its node nor
 attribute its connections.

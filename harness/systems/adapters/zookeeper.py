@@ -147,9 +147,7 @@ def _status(site: Site) -> dict[str, str]:
     try:
         with socket.create_connection((HOST, site.bind["client"]), STATUS_TIMEOUT_S) as connection:
             connection.sendall(b"srvr")
-            text = b""
-            while chunk := connection.recv(4096):
-                text += chunk
+            text = b"".join(iter(lambda: connection.recv(4096), b""))
     except OSError:
         return {}
     pairs = (line.partition(": ") for line in text.decode(errors="replace").splitlines())

@@ -441,7 +441,7 @@ def test_the_end_of_a_connection_is_found_among_all_sockets():
                 with far:
                     inode = os.fstat(dialler.fileno()).st_ino
                     assert sockets.inode_of(far.getpeername(), far.getsockname()) == inode
-                    assert inode in sockets.inodes([os.getpid()])
+                    assert inode in sockets.descriptors([os.getpid()])
                     same = [end for end in sockets.tcp_sockets(sockets.ESTABLISHED) if end.inode == inode]
                     assert same == [end for end in sockets._read(sockets.ESTABLISHED) if end.inode == inode]
                     assert (same[0].far_host, same[0].far_port) == (HOST, port)
