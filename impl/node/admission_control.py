@@ -63,8 +63,7 @@ class WriteQueue:
         """Remove and return the writes that have waited for too long."""
         late = []
         while self.wait_s(now_s) > MAX_WAIT_S:
-            late.append(next(iter(self._waiting)))
-            del self._waiting[late[-1]]
+            late.append(self._waiting.popitem(last=False)[0])
         return late
 
     def take(self, room: int, room_bytes: int = MAX_GROUP_BYTES) -> tuple[tuple[Token, bytes], ...]:

@@ -24,6 +24,7 @@ import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
+from dataclasses import InitVar, dataclass
 from itertools import islice
 from typing import Any, Generic, TypeVar, cast
 
@@ -67,13 +68,13 @@ M = TypeVar("M", bound=StateMachine)
 log = structlog.get_logger()
 
 
-class ApplierStatistics(msgspec.Struct, frozen=True):
+class ApplierStatistics(msgspec.Struct):
     """Counters since the start of the process."""
 
-    queries: int  # answered
-    restored: int  # snapshots restored
-    backlog: int  # committed entries not yet applied (gauge)
-    waiting_queries: int  # gauge
+    queries: int = 0  # answered
+    restored: int = 0  # snapshots restored
+    backlog: int = 0  # committed entries not yet applied (gauge)
+    waiting_queries: int = 0  # gauge
 
 
 class _WaitingQuery(msgspec.Struct, frozen=True, order=True):
@@ -85,44 +86,35 @@ class _WaitingQuery(msgspec.Struct, frozen=True, order=True):
     future: Future[Any]
 
 
+@dataclass(eq=False, repr=False)
 class Applier(Generic[M]):
     """The state machine, and the entries, queries and jobs that wait for it."""
 
-    def __init__(
-        self,
-        machine: M,
-        restore: Callable[[M, Base], None],
-        run_blocking: RunBlocking,
-        room: DiskMonitor,
-        tokens: Tokens,
-        applied: Callable[[Sequence[Entry], Sequence[Any]], None],
-        restored: Callable[[Base], None],
-        application: Application,
-    ) -> None:
-        """``restore`` loads a snapshot into the machine. ``applied`` and ``restored`` are completion callbacks."""
-        self.machine = machine
-        """Other tasks may only read its properties; method calls go through ``between_batches``."""
-        self._restore = restore
-        self._run_blocking = run_blocking
-        self._application = application
-        self.storage_errors = application.storage_errors
-        self._disk_errors: tuple[type[Exception], ...] = (OSError, *application.storage_errors)
-        self._disk_monitor = room
-        self._futures: Futures[Any] = Futures(tokens)
-        self._on_applied = applied
-        self._on_restored = restored
+    machine: M
+    """Other tasks may only read its properties; method calls go through ``between_batches``."""
+    _restore: Callable[[M, Base], None]  # loads a snapshot into the machine
+    _run_blocking: RunBlocking
+    _disk_monitor: DiskMonitor
+    tokens: InitVar[Tokens]
+    _on_applied: Callable[[Sequence[Entry], Sequence[Any]], None]
+    _on_restored: Callable[[Base], None]
+    _application: Application
+
+    def __post_init__(self, tokens: Tokens) -> None:
+        self.storage_errors = self._application.storage_errors
+        self._disk_errors: tuple[type[Exception], ...] = (OSError, *self.storage_errors)
+        self._futures: Futures[Any] = Futures(tokens)  # of queries and jobs
         self._entries: deque[Entry] = deque()
         self._last_index = 0  # of the last entry received
         self._snapshot: Base | None = None  # to be restored before the entries
         self._queries: list[_WaitingQuery] = []  # a heap by read index
         self._jobs: deque[tuple[Callable[[M], Any], Callable[[Any], None], Future[tuple[Any]]]] = deque()
-        self._job_futures: Futures[tuple[Any]] = Futures(tokens)
         self._wake = Wakeup()
         self._has_delayed = trio.Event()  # set while entries wait for a batch
         self._applied = trio.Event()  # set while applied entries are uncommitted
         self._commit_is_due = False
         self._committed = trio.Event()
-        self._answered = self._restored = 0
+        self._counters = ApplierStatistics()
 
     @property
     def applied_index(self) -> int:
@@ -169,7 +161,7 @@ class Applier(Generic[M]):
         ):
             with suppress(*self.storage_errors):  # the task retries and handles the error
                 reply = self.machine.query(query)
-                self._answered += 1
+                self._counters.queries += 1
                 return reply
         with self._futures.open(deadline) as future:
             heapq.heappush(self._queries, _WaitingQuery(index, future.token, query, future))
@@ -184,7 +176,7 @@ class Applier(Generic[M]):
     async def between_batches(self, job: Callable[[M], T], release: Callable[[T], None] = lambda _: None) -> T:
         """Run a short job on the worker thread with exclusive access to the state machine. If the caller is cancelled,
         the result is passed to ``release`` for cleanup."""
-        with self._job_futures.open() as future:
+        with self._futures.open() as future:
             self._jobs.append((job, release, future))
             self._wake.notify()
             try:
@@ -293,7 +285,7 @@ class Applier(Generic[M]):
         if base.index <= self.machine.applied_index:
             return  # its entries have been applied already
         await self._retry_while_disk_full(lambda: self._run_blocking(self._restore, self.machine, base))
-        self._restored += 1
+        self._counters.restored += 1
         log.info("state replaced by a snapshot", index=base.index)
         self._on_restored(base)
 
@@ -336,7 +328,7 @@ class Applier(Generic[M]):
     def _deliver_results(self, queries: Sequence[_WaitingQuery], answers: Sequence[Any]) -> None:
         for waiting, answer in zip(queries, answers, strict=True):
             waiting.future.put(answer)
-            self._answered += not isinstance(answer, NotDone)
+            self._counters.queries += not isinstance(answer, NotDone)
 
     def _apply_and_query(
         self, entries: Sequence[Entry], queries: Iterable[_WaitingQuery]
@@ -357,9 +349,4 @@ class Applier(Generic[M]):
         self.machine.close()
 
     def statistics(self) -> ApplierStatistics:
-        return ApplierStatistics(
-            queries=self._answered,
-            restored=self._restored,
-            backlog=len(self._entries),
-            waiting_queries=len(self._queries),
-        )
+        return msgspec.structs.replace(self._counters, backlog=len(self._entries), waiting_queries=len(self._queries))

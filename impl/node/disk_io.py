@@ -65,11 +65,6 @@ class DiskMonitor:
         """Return whether a writer is waiting for disk space."""
         return writer in self._waiting
 
-    async def wait_for(self, writer: str, error: Exception) -> None:
-        """Record that a writer found the disk full, and sleep until its next retry."""
-        self.report_full(writer, error)
-        await trio.sleep(RETRY_S)
-
     def report_full(self, writer: str, error: Exception) -> None:
         """Record that a writer found the disk full. The caller waits ``RETRY_S`` before retrying."""
         if not self._waiting:

@@ -16,12 +16,14 @@ import time
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 
 import msgspec
 import structlog
+import trio
 
 from impl.node.admission_control import MAX_GROUP_BYTES, count_within_bytes
-from impl.node.disk_io import DiskMonitor
+from impl.node.disk_io import RETRY_S, DiskMonitor
 from impl.node.worker_thread import Worker
 from impl.raft.events import Event, Persist, Persisted
 from impl.raft.messages import Base, Entry, HardState
@@ -46,22 +48,17 @@ class LogWriterStatistics(msgspec.Struct, frozen=True):
     log: WalStatistics
 
 
+@dataclass(eq=False, repr=False)
 class LogWriter:
     """Queues the core's batches and writes them to the log."""
 
-    def __init__(
-        self,
-        wal: Wal,
-        disk: Worker,
-        room: DiskMonitor,
-        post: Callable[[Event], None],
-        clock_s: Callable[[], float] = time.monotonic,
-    ) -> None:
-        self._wal = wal
-        self._disk = disk
-        self._disk_monitor = room
-        self._post = post
-        self._clock_s = clock_s
+    _wal: Wal
+    _disk: Worker
+    _disk_monitor: DiskMonitor
+    _post: Callable[[Event], None]
+    _clock_s: Callable[[], float] = time.monotonic
+
+    def __post_init__(self) -> None:
         self._waiting: list[Persist] = []
         self._begun: Sequence[Persist] = ()  # the waiting batches that are being written
         self._is_idle = False  # while ``run`` awaits a result, and nothing is being written
@@ -93,7 +90,8 @@ class LogWriter:
                     taken_s, written_bytes = await self._disk.result()
                 except DiskFull as error:
                     if len(self._begun) == 1:
-                        await self._disk_monitor.wait_for("log", error)
+                        self._disk_monitor.report_full("log", error)
+                        await trio.sleep(RETRY_S)
                     self._begin(self._begun[:1])
                 else:
                     done = self._begun

@@ -24,6 +24,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from typing import NamedTuple, NoReturn
 
 import msgspec
@@ -88,26 +89,21 @@ class PeerVerifierStatistics(msgspec.Struct, frozen=True):
     superseded: bool  # peers know another directory for this node
 
 
+@dataclass(eq=False, repr=False)
 class PeerVerifier:
     """Accepts or rejects incoming peer streams."""
 
-    def __init__(
-        self,
-        identity: Identity,
-        directory_id: str,
-        pins: Pins,
-        run_blocking: RunBlocking,
-        record_peer: Callable[[Hello], Awaitable[None]] = Application.record_peer,
-    ) -> None:
-        self.directory_id = directory_id
+    _identity: Identity
+    directory_id: str
+    _pins: Pins
+    _run_blocking: RunBlocking
+    _record_peer: Callable[[Hello], Awaitable[None]] = Application.record_peer
+
+    def __post_init__(self) -> None:
         self.superseded = False
         """Whether a peer knows another directory under this node's id and incarnation."""
         self.reported = UNKNOWN
         """This node's incarnation in the newest configuration that a peer has reported."""
-        self._identity = identity
-        self._pins = pins
-        self._run_blocking = run_blocking
-        self._record_peer = record_peer
         self._lock = trio.Lock()
         self._present: dict[NodeId, MemberAt] = {}  # newest incarnation shown by each accepted peer
         self._refused: Counter[NodeId] = Counter()
@@ -131,21 +127,15 @@ class PeerVerifier:
         async with self._lock:
             known = self._pins.directory_of(presented.node_id, presented.incarnation)
             if known not in ("", presented.directory_id) or not presented.directory_id:
-                self._refuse(
-                    presented,
-                    "its data directory differs from the recorded one",
-                    REPLACE_ADVICE,
-                    known_directory_id=known,
-                )
+                why = "its data directory differs from the recorded one"
+                self._refuse(presented, why, REPLACE_ADVICE, known_directory_id=known)
             if is_member and hello.expects and not is_same_cluster:
                 why = "it knows another incarnation of this node"
                 self._refuse(presented, why, STOP_ONE_ADVICE, expected_incarnation=hello.expects)
-            self._compare(
-                MemberAt(hello.configuration_index if is_same_cluster else 0, presented.incarnation), presented, here
-            )
+            shows = MemberAt(hello.configuration_index if is_same_cluster else 0, presented.incarnation)
+            self._compare(shows, presented, here)
             others = [pin for pin in hello.pins if pin.node_id != self._identity.node_id]
-            new_pins = self._pins.new_pins(presented, others)
-            if new_pins:
+            if new_pins := self._pins.new_pins(presented, others):
                 await self._remember(presented, new_pins)
             if is_same_cluster or not configuration.members:
                 await self._write(presented, self._record_peer(hello))
@@ -157,10 +147,8 @@ class PeerVerifier:
         """Reject a peer if a configuration at least as new as its own names another incarnation."""
         present = self._present.get(presented.node_id, UNKNOWN)
         known = here if here.incarnation and here.configuration_index >= present.configuration_index else present
-        if (
-            known.incarnation not in (0, presented.incarnation)
-            and shows.configuration_index <= known.configuration_index
-        ):
+        is_newer = shows.configuration_index > known.configuration_index
+        if known.incarnation not in (0, presented.incarnation) and not is_newer:
             why = "another incarnation of the node is known here"
             self._refuse(presented, why, REMOVE_ADVICE, known_incarnation=known.incarnation)
         if shows.configuration_index >= present.configuration_index:

@@ -36,13 +36,13 @@ StaleIndex: TypeAlias = Callable[[float], Awaitable[int]]
 """Given a deadline, return the lowest applied index at which a stale read may be answered."""
 
 
-class ReadsStatistics(msgspec.Struct, frozen=True):
+class ReadsStatistics(msgspec.Struct):
     """Counters since the start of the process."""
 
-    waiting: int  # waiting for a read index (gauge)
-    confirmed: int  # by a heartbeat round or a lease
-    refused: int
-    stale: int  # answered without a read index, from the state as it was
+    waiting: int = 0  # waiting for a read index (gauge)
+    confirmed: int = 0  # by a heartbeat round or a lease
+    refused: int = 0
+    stale: int = 0  # answered without a read index, from the state as it was
 
 
 class Reads:
@@ -53,14 +53,14 @@ class Reads:
         self._driver = driver
         self._applier = applier
         self._futures: Futures[int] = Futures(tokens)
-        self._confirmed = self._refused = self._stale = 0
+        self._counters = ReadsStatistics()
 
     async def query(
         self, query: Any, consistency: Consistency, deadline: float, stale_index: StaleIndex | None = None
     ) -> Any:
         """Answer a query. ``stale_index`` bounds the staleness of a stale read. Raises ``NotDone``."""
         if consistency == "stale":
-            self._stale += 1
+            self._counters.stale += 1
             index = ANY_INDEX if stale_index is None else await stale_index(deadline)
         else:
             index = await self.read_index(deadline, lease=consistency == "lease")
@@ -100,15 +100,13 @@ class Reads:
     # --- effects of the core -----------------------------------------------------------------------------------------
 
     def ready(self, ready: ReadReady) -> None:
-        self._confirmed += self._futures.put(ready.token, ready.index)
+        self._counters.confirmed += self._futures.put(ready.token, ready.index)
 
     def refused(self, refused: Refused) -> bool:
         """Handle a rejection by the core. Return whether it belonged to a read."""
         is_ours = self._futures.put(refused.token, NotDone(refused.reason, f"the read was refused: {refused.reason}"))
-        self._refused += is_ours
+        self._counters.refused += is_ours
         return is_ours
 
     def statistics(self) -> ReadsStatistics:
-        return ReadsStatistics(
-            waiting=len(self._futures), confirmed=self._confirmed, refused=self._refused, stale=self._stale
-        )
+        return msgspec.structs.replace(self._counters, waiting=len(self._futures))

@@ -16,6 +16,7 @@ counts as all of them.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
+from dataclasses import InitVar, dataclass
 from functools import partial
 from typing import Any, Generic, NamedTuple, TypeVar
 
@@ -80,63 +81,33 @@ class _ForwardedRequest(NamedTuple):
     size: int  # see ``RequestKind.count``
 
 
-class _RetryState(msgspec.Struct):
-    """The retry state of one request."""
-
-    deadline: float
-    has_effect: bool
-    maybe_done: bool = False  # an interrupted attempt may have succeeded
-
-    def end(self, error: Exception) -> NotDone | OutcomeUnknown | None:
-        """Record a failed attempt. Return the final error, or None to retry."""
-        if isinstance(error, NotDone):
-            problem = error
-        elif isinstance(error, OutcomeUnknown):
-            if self.has_effect:
-                return error
-            problem = NotDone("read-timeout", error.detail)  # queries have no effect
-        else:
-            self.maybe_done = self.maybe_done or self.has_effect
-            problem = NotDone("lost-leadership", "the leader stepped down before it responded")
-        if problem.reason in RETRIED and current_time() + RETRY_PAUSE_S < self.deadline:
-            return None
-        if self.maybe_done:
-            return OutcomeUnknown(f"an earlier attempt may have succeeded; the last: {problem.detail}")
-        return problem
-
-
-class RequestRouterStatistics(msgspec.Struct, frozen=True):
+class RequestRouterStatistics(msgspec.Struct):
     """Counters since the start of the process."""
 
-    open: int  # in progress, local and forwarded (gauge)
-    failed: int  # client requests that ended as not done or unknown
-    repeated: int  # retries after leader changes
-    forwarded: int  # attempts that were sent to a leader
+    open: int = 0  # in progress, local and forwarded (gauge)
+    failed: int = 0  # client requests that ended as not done or unknown
+    repeated: int = 0  # retries after leader changes
+    forwarded: int = 0  # attempts that were sent to a leader
 
 
+@dataclass(eq=False, repr=False)
 class RequestRouter:
     """The requests in progress on this node."""
 
-    def __init__(
-        self,
-        node_id: NodeId,
-        run_id: str,
-        driver: Driver,
-        tokens: Tokens,
-        send: Callable[[WireMessage], bool],
-        kinds: Iterable[RequestKind[Any, Any]],
-        group: int = 0,
-    ) -> None:
-        self._node_id = node_id
-        self._run_id = run_id
-        self._driver = driver
-        self._send = send
+    _node_id: NodeId
+    _run_id: str
+    _driver: Driver
+    tokens: InitVar[Tokens]
+    _send: Callable[[WireMessage], bool]
+    kinds: InitVar[Iterable[RequestKind[Any, Any]]]
+    _group: int = 0
+
+    def __post_init__(self, tokens: Tokens, kinds: Iterable[RequestKind[Any, Any]]) -> None:
         self._kinds = {kind.number: kind for kind in kinds}
-        self._group = group
         self._futures: Futures[bytes] = Futures(tokens)
         self._asked: dict[Token, NodeId] = {}  # the leader that each open request was sent to
         self._pending_batches: dict[int, list[_ForwardedRequest]] = {}  # forwarded requests awaiting a task, by kind
-        self._failed = self._repeated = self._forwarded = 0
+        self._counters = RequestRouterStatistics()
         self.open = 0
         """The requests in progress. ``Writes.execute`` counts its own here."""
         self.max_open = MAX_OPEN_REQUESTS
@@ -176,38 +147,43 @@ class RequestRouter:
         """
         # A request that has failed once was admitted before. It may be in a log, and must not be refused as not done.
         if failed is None and self.open + count > self.max_open:
-            self._failed += count
+            self._counters.failed += count
             raise self._overloaded()
         self.open += count
-        retries: _RetryState | None = None
+        maybe_done = False  # an interrupted attempt may have succeeded
         try:
             while True:
                 try:
-                    if failed is not None and retries is None:
+                    if failed is not None:
                         raise failed
                     answer = await attempt()
-                except (NotDone, OutcomeUnknown, LeaderChanged) as error:
-                    retries = retries or _RetryState(deadline, has_effect)
-                    if (end := retries.end(error)) is not None:
-                        self._failed += count
-                        raise end from None
+                except NotDone as error:
+                    problem = error
+                except OutcomeUnknown as error:
+                    if has_effect:
+                        raise
+                    problem = NotDone("read-timeout", error.detail)  # queries have no effect
+                except LeaderChanged:
+                    maybe_done = has_effect
+                    problem = NotDone("lost-leadership", "the leader stepped down before it responded")
                 else:
-                    if retries is not None and retries.maybe_done and hides_outcome and hides_outcome(answer):
-                        self._failed += count
+                    if maybe_done and hides_outcome and hides_outcome(answer):
                         raise OutcomeUnknown(
                             "an earlier attempt may have succeeded; the retry's response does not show whether it did"
                         )
                     return answer
+                if problem.reason not in RETRIED or current_time() + RETRY_PAUSE_S >= deadline:
+                    if maybe_done:
+                        raise OutcomeUnknown(f"an earlier attempt may have succeeded; the last: {problem.detail}")
+                    raise problem
+                failed = None
                 await trio.sleep(RETRY_PAUSE_S)
-                self._repeated += count
+                self._counters.repeated += count
+        except (NotDone, OutcomeUnknown):
+            self._counters.failed += count
+            raise
         finally:
             self.open -= count
-
-    def _begin(self, count: int = 1) -> None:
-        """Count requests as in progress. Raises ``NotDone`` if there are too many."""
-        if self.open + count > self.max_open:
-            raise self._overloaded()
-        self.open += count
 
     def _overloaded(self) -> NotDone:
         return NotDone("overloaded", f"node {self._node_id} has {self.open} requests in progress")
@@ -216,7 +192,7 @@ class RequestRouter:
         """Return the error with which to reject ``count`` requests before parsing them, or None to accept them."""
         if self.open + count <= self.max_open:
             return None
-        self._failed += count
+        self._counters.failed += count
         return self._overloaded()
 
     async def leader(self, deadline: float) -> NodeId:
@@ -240,10 +216,7 @@ class RequestRouter:
         leader = self._driver.core.leader_id or await self.leader(deadline)
         if leader == self._node_id:
             return await kind.execute(request, deadline)
-        return await self._forward(leader, kind, request, deadline)
-
-    async def _forward(self, leader: NodeId, kind: RequestKind[Q, A], request: Q, deadline: float) -> A:
-        self._forwarded += 1
+        self._counters.forwarded += 1
         with self._futures.open(deadline) as future:
             self._asked[future.token] = leader
             timeout_ms = max(int((deadline - current_time()) * 1000), 1)
@@ -311,13 +284,15 @@ class RequestRouter:
             kind = self._kinds[message.kind]
             request = kind.decode(message.body)
             size = kind.count(request) if kind.count else 1
-            self._begin(size)
+            if self.open + size > self.max_open:
+                raise self._overloaded()
         except NotDone as error:
             self._reply(message, "not-done", reason=error.reason, detail=error.detail)
             return None
         except (msgspec.MsgspecError, ValueError, RecursionError) as error:
             self._reply(message, "not-done", reason="bad-request", detail=str(error))
             return None
+        self.open += size
         taken = _ForwardedRequest(message, kind, request, current_time() + message.timeout_ms / 1000, size)
         if kind.execute_batch is None:
             return [taken]
@@ -365,9 +340,7 @@ class RequestRouter:
             self._reply(message, "unknown", detail=f"the reply cannot be sent: {error}")
 
     def statistics(self) -> RequestRouterStatistics:
-        return RequestRouterStatistics(
-            open=self.open, failed=self._failed, repeated=self._repeated, forwarded=self._forwarded
-        )
+        return msgspec.structs.replace(self._counters, open=self.open)
 
 
 async def _outcome(attempt: Awaitable[A]) -> A | Exception:

@@ -6,6 +6,7 @@ Every request ends in one of three ways: with a response, with ``NotDone`` (no e
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager
 from typing import Literal, NamedTuple, Protocol, TypeAlias
 
@@ -116,15 +117,12 @@ class BackupView(msgspec.Struct, frozen=True):
     size_bytes: int
 
 
-class BackupReader(Protocol):
+class BackupReader(NamedTuple):
     """Reads a snapshot file in chunks, exactly as stored."""
 
-    @property
-    def view(self) -> BackupView: ...
-
-    async def read(self, offset: int, limit_bytes: int) -> bytes:
-        """Return up to ``limit_bytes`` bytes at ``offset``. Raises ``NotDone`` if the snapshot is gone."""
-        ...
+    view: BackupView
+    read: Callable[[int, int], Awaitable[bytes]]
+    """Given an offset and a limit, return up to that many bytes. Raises ``NotDone`` if the snapshot is gone."""
 
 
 class ClusterService(Protocol):

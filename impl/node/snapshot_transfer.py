@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
+from dataclasses import dataclass
 
 import msgspec
 import structlog
@@ -37,13 +38,13 @@ STALLED_S = 30.0
 log = structlog.get_logger()
 
 
-class SnapshotTransferStatistics(msgspec.Struct, frozen=True):
+class SnapshotTransferStatistics(msgspec.Struct):
     """Counters since the start of the process."""
 
-    sent_chunks: int
-    sent_bytes: int
-    received_chunks: int
-    received_bytes: int
+    sent_chunks: int = 0
+    sent_bytes: int = 0
+    received_chunks: int = 0
+    received_bytes: int = 0
 
 
 class _Transfer(msgspec.Struct):
@@ -59,30 +60,24 @@ class _Transfer(msgspec.Struct):
         return min(self.requested_s + ACTIVE_S, self.progressed_s + STALLED_S)
 
 
+@dataclass(eq=False, repr=False)
 class SnapshotTransfers:
     """Handles a node's outgoing and incoming snapshot transfers."""
 
-    def __init__(
-        self,
-        store: SnapshotStore,
-        driver: Driver,
-        run_blocking: RunBlocking,
-        send: Callable[[Message], object],
-        missing: Callable[[Base, SnapshotMissing], None],
-    ) -> None:
-        """``missing`` is called when a snapshot cannot be read."""
-        self._store = store
-        self._driver = driver
-        self._run_blocking = run_blocking
-        self._send = send
-        self._missing = missing
+    _store: SnapshotStore
+    _driver: Driver
+    _run_blocking: RunBlocking
+    _send: Callable[[Message], object]
+    _missing: Callable[[Base, SnapshotMissing], None]  # called when a snapshot cannot be read
+
+    def __post_init__(self) -> None:
         self._wanted: dict[NodeId, SendChunk] = {}
         self._transfers: dict[NodeId, _Transfer] = {}  # only those whose snapshot is readable
         self._begun: dict[NodeId, tuple[Base, int]] = {}  # member -> last snapshot sent, byte offset
         self._send_wake = trio.Event()
         self._received: deque[StoreChunk] = deque()
         self._store_wake = trio.Event()
-        self._sent_chunks = self._sent_bytes = self._received_chunks = self._received_bytes = 0
+        self._counters = SnapshotTransferStatistics()
 
     # --- sending -----------------------------------------------------------------------------------------------------
 
@@ -124,8 +119,8 @@ class SnapshotTransfers:
                     continue
                 end = wanted.offset + len(data)
                 self._begun[wanted.target] = wanted.base, (end if end == total_bytes else wanted.offset)
-                self._sent_chunks += 1
-                self._sent_bytes += len(data)
+                self._counters.sent_chunks += 1
+                self._counters.sent_bytes += len(data)
                 self._send(self._message(wanted, data, total_bytes))
 
     def _begins(self, wanted: SendChunk) -> bool:
@@ -168,14 +163,9 @@ class SnapshotTransfers:
                 except DiskFull as error:
                     log.warning("no space for a snapshot chunk; the leader will resend it", error=str(error))
                     continue
-                self._received_chunks += 1
-                self._received_bytes += len(chunk.data)
+                self._counters.received_chunks += 1
+                self._counters.received_bytes += len(chunk.data)
                 self._driver.post(ChunkStored(chunk.base, progress.bytes, progress.complete))
 
     def statistics(self) -> SnapshotTransferStatistics:
-        return SnapshotTransferStatistics(
-            sent_chunks=self._sent_chunks,
-            sent_bytes=self._sent_bytes,
-            received_chunks=self._received_chunks,
-            received_bytes=self._received_bytes,
-        )
+        return msgspec.structs.replace(self._counters)

@@ -17,7 +17,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 from typing import Any
 
 import msgspec
@@ -32,6 +33,7 @@ from impl.node.snapshot_transfer import SnapshotTransfers
 from impl.node.state_machine import SnapshotAbandoned, SnapshotSource
 from impl.raft.events import Compact
 from impl.raft.messages import Base, Entry
+from impl.runtime.config import NodeConfig
 from impl.storage.errors import DiskFull, SnapshotMissing
 from impl.storage.snapshots import Snapshot, SnapshotStore
 
@@ -39,61 +41,49 @@ PAUSE_S = 10.0
 """Time before the next attempt after a snapshot could not be taken."""
 
 MAX_WRITE_AMPLIFICATION = 4
-"""Maximum write amplification: snapshot bytes per byte of entries. ``SnapshotPolicy.bytes`` still bounds the log."""
+"""Maximum snapshot bytes written per byte of entries. The option ``snapshot_bytes`` still bounds the log."""
 
 log = structlog.get_logger()
 
 
-class SnapshotPolicy(msgspec.Struct, frozen=True):
-    """The conditions for taking a snapshot, and the number of entries before it that stay in the log."""
-
-    entries: int  # applied since the last one
-    bytes: int  # of their payload
-    keep_entries: int
-
-
-class SnapshotStatistics(msgspec.Struct, frozen=True):
+class SnapshotStatistics(msgspec.Struct):
     """Counters since the start of the process."""
 
-    newest_index: int  # 0: there is none
-    newest_bytes: int
-    taken: int
-    failed: int  # abandoned attempts
-    lost: int  # times the newest was found damaged or missing
-    last_seconds: float  # duration of the last snapshot
-    entries_since: int  # applied since the newest
+    newest_index: int = 0  # 0: there is none
+    newest_bytes: int = 0
+    taken: int = 0
+    failed: int = 0  # abandoned attempts
+    lost: int = 0  # times the newest was found damaged or missing
+    last_seconds: float = 0.0  # duration of the last snapshot
+    entries_since: int = 0  # applied since the newest
 
 
+@dataclass(eq=False, repr=False)
 class Snapshotter:
     """Takes, retains and reads the snapshots of one node."""
 
-    def __init__(
-        self,
-        store: SnapshotStore,
-        policy: SnapshotPolicy,
-        driver: Driver,
-        applier: Applier[Any],
-        run_blocking: RunBlocking,
-        transfers: SnapshotTransfers,
-        newest: Snapshot | None,
-    ) -> None:
-        self._store = store
-        self._policy = policy
-        self._driver = driver
-        self._applier = applier
-        self._run_blocking = run_blocking
-        self._transfers = transfers
-        self.newest = newest
-        """The newest snapshot that is complete on this node."""
-        self._entries_since = applier.applied_index - (newest.base.index if newest is not None else 0)
+    _store: SnapshotStore
+    _config: NodeConfig
+    _driver: Driver
+    _applier: Applier[Any]
+    _run_blocking: RunBlocking
+    _transfers: SnapshotTransfers
+    newest: Snapshot | None
+    """The newest snapshot that is complete on this node."""
+
+    def __post_init__(self) -> None:
+        self._entries_since = self._applier.applied_index - self._newest_index
         self._bytes_since = 0
         self._due = trio.Event()
         self._taking = trio.Lock()
         self._is_lost = False  # the newest snapshot is lost, and not replaced yet
         self._readers: Counter[int] = Counter()  # active backup readers, by snapshot index
         self._reading = trio.Lock()  # held by one backup at a time, which leaves threads for other work
-        self._taken = self._failed = self._lost = 0
-        self._last_seconds = 0.0
+        self._counters = SnapshotStatistics()
+
+    @property
+    def _newest_index(self) -> int:
+        return self.newest.base.index if self.newest is not None else 0
 
     # --- taking ------------------------------------------------------------------------------------------------------
 
@@ -105,24 +95,21 @@ class Snapshotter:
             self._due.set()
 
     def _is_due(self) -> bool:
-        policy, newest_bytes = self._policy, self.newest.size_bytes if self.newest is not None else 0
-        is_worth_it = newest_bytes <= policy.bytes or self._bytes_since * MAX_WRITE_AMPLIFICATION >= newest_bytes
-        return (
-            self._is_lost
-            or self._bytes_since >= policy.bytes
-            or (self._entries_since >= policy.entries and is_worth_it)
-        )
+        limit_bytes, newest_bytes = self._config.snapshot_bytes, self.newest.size_bytes if self.newest else 0
+        is_worth_it = newest_bytes <= limit_bytes or self._bytes_since * MAX_WRITE_AMPLIFICATION >= newest_bytes
+        has_enough_entries = self._entries_since >= self._config.snapshot_entries
+        return self._is_lost or self._bytes_since >= limit_bytes or (has_enough_entries and is_worth_it)
 
     async def take_when_due(self) -> None:
-        """Background task: take snapshots as the policy requires. Raises ``StorageError``."""
+        """Background task: take snapshots as the configured limits require. Raises ``StorageError``."""
         while True:
             await self._due.wait()
             self._due = trio.Event()
             await self._wait_for_transfers()
-            taken = self._taken
+            taken = self._counters.taken
             if self._is_due():
                 await self.take()
-                if self._taken == taken:
+                if self._counters.taken == taken:
                     await trio.sleep(PAUSE_S)
             if self._is_due():
                 self._due.set()
@@ -150,17 +137,17 @@ class Snapshotter:
                     return self.newest
                 snapshot = await self._run_blocking(self._write, base, state)
             except (DiskFull, SnapshotAbandoned) as error:
-                self._failed += 1
+                self._counters.failed += 1
                 log.warning("snapshot failed; will retry", error=str(error))
                 return None
             finally:
                 state.close()
-            self._taken += 1
-            self._last_seconds = trio.current_time() - started
+            self._counters.taken += 1
+            seconds = self._counters.last_seconds = trio.current_time() - started
             self._set_newest(snapshot)
-            self._driver.post(Compact(base, self._compaction_limit(base.index - self._policy.keep_entries)))
+            self._driver.post(Compact(base, self._compaction_limit(base.index - self._config.keep_entries)))
             await self.remove_older()
-            log.info("snapshot taken", index=base.index, bytes=snapshot.size_bytes, seconds=self._last_seconds)
+            log.info("snapshot taken", index=base.index, bytes=snapshot.size_bytes, seconds=seconds)
             return self.newest
 
     async def cover(self, index: int) -> Snapshot | None:
@@ -178,19 +165,19 @@ class Snapshotter:
     def _compaction_limit(self, end: int) -> int:
         """Return the highest index up to ``end`` that can be compacted. Entries are kept for lagging members, but no
         more than would trigger a snapshot."""
-        core, policy = self._driver.core, self._policy
+        core, max_entries, max_bytes = self._driver.core, self._config.snapshot_entries, self._config.snapshot_bytes
         end = max(end, 0)
         served = [progress.match for progress in core.progress.values() if progress.replicating]
         return min(
             match
             for match in (end, *served)
-            if end - match <= policy.entries and core.log.bytes_between(match + 1, end) <= policy.bytes
+            if end - match <= max_entries and core.log.bytes_between(match + 1, end) <= max_bytes
         )
 
     def _base_at(self, index: int) -> Base | None:
         """Return the base for a snapshot at ``index``; None if one as new exists or this node has not joined yet."""
         core = self._driver.core
-        if index <= (self.newest.base.index if self.newest is not None else 0) or index < core.log.base.index:
+        if index <= self._newest_index or index < core.log.base.index:
             return None
         base = core.base_at(index)
         return base if base.configuration.voters else None
@@ -203,7 +190,7 @@ class Snapshotter:
 
     def _set_newest(self, snapshot: Snapshot) -> None:
         """Make a complete snapshot the newest, unless a newer one was received while it was taken."""
-        if self.newest is not None and snapshot.base.index < self.newest.base.index:
+        if snapshot.base.index < self._newest_index:
             return
         self.newest = snapshot
         self._is_lost = False
@@ -240,14 +227,10 @@ class Snapshotter:
         self._due.set()
 
     async def _verify(self, snapshot: Snapshot) -> bool:
-        with self.held(snapshot):
-            try:
-                async with self._reading:
-                    await self._run_blocking(self._store.read, snapshot.base, 0, 1, True)
-            except SnapshotMissing as error:
-                self.missing(snapshot.base, error)
-                return False
+        with self.held(snapshot), suppress(NotDone):
+            await self.read(snapshot, 0, 1, reverify=True)
             return True
+        return False
 
     @contextmanager
     def held(self, snapshot: Snapshot) -> Iterator[None]:
@@ -260,11 +243,11 @@ class Snapshotter:
             self._readers[index] -= 1
             self._readers += Counter()  # drops zero counts
 
-    async def read(self, snapshot: Snapshot, offset: int, limit_bytes: int) -> bytes:
+    async def read(self, snapshot: Snapshot, offset: int, limit_bytes: int, *, reverify: bool = False) -> bytes:
         """Return a chunk of a snapshot file. Raises ``NotDone`` if the snapshot is gone."""
         try:
             async with self._reading:
-                data, _ = await self._run_blocking(self._store.read, snapshot.base, offset, limit_bytes)
+                data, _ = await self._run_blocking(self._store.read, snapshot.base, offset, limit_bytes, reverify)
         except SnapshotMissing as error:
             self.missing(snapshot.base, error)
             raise NotDone("snapshot-gone", str(error)) from error
@@ -274,7 +257,7 @@ class Snapshotter:
         """Handle an unreadable snapshot: if it is the newest, schedule a replacement."""
         if self.newest is not None and self.newest.base == base:
             self.newest = None
-            self._lost += 1
+            self._counters.lost += 1
             self._schedule_snapshot()
             log.error("the newest snapshot is lost; taking another one", index=base.index, error=str(error))
 
@@ -286,13 +269,9 @@ class Snapshotter:
             await self.remove_older()
 
     def statistics(self) -> SnapshotStatistics:
-        newest = self.newest
-        return SnapshotStatistics(
-            newest_index=newest.base.index if newest is not None else 0,
-            newest_bytes=newest.size_bytes if newest is not None else 0,
-            taken=self._taken,
-            failed=self._failed,
-            lost=self._lost,
-            last_seconds=self._last_seconds,
+        return msgspec.structs.replace(
+            self._counters,
+            newest_index=self._newest_index,
+            newest_bytes=self.newest.size_bytes if self.newest else 0,
             entries_since=self._entries_since,
         )

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 import structlog
@@ -81,12 +82,12 @@ class Trace:
         data = b"".join(self._lines)
         self._lines.clear()
         if self._size + len(data) > self._limit_bytes:
-            self._end(f"the trace has reached its limit of {self._limit_bytes} bytes", self._size)
+            self._end(f"the trace has reached its limit of {self._limit_bytes} bytes")
             return
         try:
             self._put(data)
         except OSError as error:
-            self._end(f"the trace cannot be written: {error.strerror}", self._size)
+            self._end(f"the trace cannot be written: {error.strerror}")
             return
         self._before, self._size = self._size, self._size + len(data)
 
@@ -104,15 +105,13 @@ class Trace:
         while data:
             data = data[self._write(self._descriptor, data) :]
 
-    def _end(self, why: str, size: int) -> None:
+    def _end(self, why: str) -> None:
         """Truncate the file to a line boundary and write the end marker, dropping the last write if space is short."""
         log.warning("tracing stopped", file=str(self._path), why=why)
-        for kept in (size, self._before):
-            try:
+        for kept in (self._size, self._before):
+            with suppress(OSError):
                 os.ftruncate(self._descriptor, kept)
                 os.lseek(self._descriptor, kept, os.SEEK_SET)
                 self._put(self._encoder.end(why))
                 break
-            except OSError:
-                continue
         self._close_file()
