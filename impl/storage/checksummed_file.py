@@ -5,6 +5,7 @@ New content is written to a draft (a temporary file), synced and renamed, so a c
 
 from __future__ import annotations
 
+from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
 
@@ -12,8 +13,8 @@ import msgspec
 
 from impl.runtime.checksum import crc32c
 from impl.storage.disk import Disk
-from impl.storage.errors import FormatTooNew, FormatTooOld, LogDamaged, StorageFailed, disk_operation
-from impl.storage.segments import create_draft, remove_draft, rename_draft
+from impl.storage.errors import FormatTooNew, FormatTooOld, LogDamaged, disk_operation
+from impl.storage.segments import create_draft, remove_draft, rename_draft, sync_directory
 
 T = TypeVar("T", bound=msgspec.Struct)
 
@@ -46,12 +47,9 @@ def decode_line(file: Path, content: bytes, kind: type[T], what: str, *, oldest:
 
 def read_if_exists(disk: Disk, file: Path) -> bytes | None:
     """Return the content of a file, or None if it does not exist. Raises ``StorageFailed``."""
-    try:
+    with disk_operation("read", file), suppress(FileNotFoundError):
         return disk.read_file(file)
-    except FileNotFoundError:
-        return None
-    except OSError as error:
-        raise StorageFailed("read", file, error) from error
+    return None
 
 
 def replace_file(disk: Disk, file: Path, draft: Path, content: bytes) -> None:
@@ -59,8 +57,7 @@ def replace_file(disk: Disk, file: Path, draft: Path, content: bytes) -> None:
     remove_draft(disk, draft)
     create_draft(disk, draft, content, len(content)).close()
     rename_draft(disk, draft, file)
-    with disk_operation("sync", file.parent):
-        disk.sync_directory(file.parent)
+    sync_directory(disk, file.parent)
 
 
 def _checksum_line(line: bytes) -> bytes:

@@ -25,12 +25,13 @@ from __future__ import annotations
 import re
 import struct
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import NamedTuple
 
 import msgspec
 
 from impl.raft.messages import Base, Entry, HardState
-from impl.runtime.checksum import extend_crc32c
+from impl.runtime.checksum import crc32c, extend_crc32c
 from impl.storage.identity import Identity
 
 FORMAT_VERSION = 2
@@ -148,14 +149,6 @@ def first_sequence_of(name: str) -> int | None:
     return int(match[1]) if match else None
 
 
-def _checksum(data: bytes, seed: int = 0) -> int:
-    return extend_crc32c(seed, data)
-
-
-def _padding(size_bytes: int) -> bytes:
-    return bytes(-size_bytes % ALIGNMENT_BYTES)
-
-
 # Segment headers
 
 
@@ -163,8 +156,8 @@ def encode_segment_header(header: SegmentHeader, *, version: int = FORMAT_VERSIO
     """Return the encoded header and the CRC that the segment's first frame chains to."""
     body = _encoder.encode(header)
     preamble = _SEGMENT_PREAMBLE.pack(SEGMENT_MAGIC, version, len(body))
-    padded_body = body + _padding(len(body))
-    crc = _checksum(preamble + padded_body)
+    padded_body = body + bytes(-len(body) % ALIGNMENT_BYTES)
+    crc = crc32c(preamble + padded_body)
     return preamble + _SEGMENT_CHECKSUM.pack(crc, 0) + padded_body, crc
 
 
@@ -182,7 +175,7 @@ def decode_segment_header(data: bytes) -> tuple[SegmentHeader, int, int]:
     end = SEGMENT_PREAMBLE_BYTES + length + -length % ALIGNMENT_BYTES
     if len(data) < end:
         raise InvalidEncoding("the header is not complete")
-    if _checksum(data[: _SEGMENT_PREAMBLE.size] + data[SEGMENT_PREAMBLE_BYTES:end]) != crc:
+    if crc32c(data[: _SEGMENT_PREAMBLE.size] + data[SEGMENT_PREAMBLE_BYTES:end]) != crc:
         raise InvalidEncoding("the header does not match its checksum")
     if version != FORMAT_VERSION:
         raise UnsupportedFormat(version)
@@ -201,7 +194,7 @@ def decode_segment_header(data: bytes) -> tuple[SegmentHeader, int, int]:
 
 def frame_seed(identity: Identity) -> int:
     """Return the CRC seed for this log, which makes frames of other logs invalid in it."""
-    return _checksum(_encoder.encode((identity.cluster, identity.node_id, identity.group, identity.incarnation)))
+    return crc32c(_encoder.encode((identity.cluster, identity.node_id, identity.group, identity.incarnation)))
 
 
 def frame_bytes(body_bytes: int) -> int:
@@ -233,9 +226,9 @@ def decode_frame(seed: int, data: bytes, offset: int) -> Frame:
     if end > len(data):
         raise InvalidEncoding("a frame is truncated in its body")
     (crc,) = _CRC.unpack_from(data, offset + _FRAME_PREFIX.size)
-    prefix_crc = _checksum(data[offset : offset + _FRAME_PREFIX.size], seed)
+    prefix_crc = extend_crc32c(seed, data[offset : offset + _FRAME_PREFIX.size])
     padded_body = data[body_offset:end]  # the only copy; recovery passes every byte of the log through here
-    if _checksum(padded_body, prefix_crc) != crc:
+    if extend_crc32c(prefix_crc, padded_body) != crc:
         raise InvalidEncoding("a frame does not match its checksum")
     return Frame(kind, sequence, previous_crc, crc, offset, end, memoryview(padded_body)[:length])
 
@@ -253,10 +246,8 @@ def find_frame(seed: int, data: bytes, start: int, first_sequence: int) -> Frame
         if len(data) - offset >= FRAME_HEADER_BYTES:
             sequence = _FRAME_PREFIX.unpack_from(data, offset)[3]
             if first_sequence <= sequence <= last_sequence:
-                try:
+                with suppress(InvalidEncoding):
                     return decode_frame(seed, data, offset)
-                except InvalidEncoding:
-                    pass
         offset = data.find(FRAME_MAGIC, offset + 1)
     return None
 

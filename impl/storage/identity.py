@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import errno
 import secrets
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -117,6 +118,13 @@ def decode_identity(file: Path, content: bytes) -> IdentityFile:
         raise LogDamaged(file, 0, f"{what} cannot be read: {error}") from error
 
 
+def list_data_directory(disk: Disk, directory: Path) -> list[str]:
+    """Return the sorted names in the directory. Raises ``NotFormatted`` if it does not exist."""
+    with disk_operation("list", directory), suppress(FileNotFoundError):
+        return disk.list_directory(directory)
+    raise NotFormatted(directory)
+
+
 def lock_directory(disk: Disk, directory: Path, *, make: bool = False) -> DiskLock:
     """Lock the directory; with ``make``, first create it and its parents if needed.
 
@@ -125,11 +133,7 @@ def lock_directory(disk: Disk, directory: Path, *, make: bool = False) -> DiskLo
     if make:
         _make_with_parents(disk, directory)
     else:
-        with disk_operation("list", directory):
-            try:
-                disk.list_directory(directory)
-            except FileNotFoundError:
-                raise NotFormatted(directory) from None
+        list_data_directory(disk, directory)
     lock_path = directory / LOCK_FILE
     try:
         with disk_operation("lock", lock_path):

@@ -38,6 +38,7 @@ from impl.storage.identity import (
     IDENTITY_FILE,
     Identity,
     encode_identity,
+    list_data_directory,
     lock_directory,
     new_directory_id,
     read_identity,
@@ -46,7 +47,7 @@ from impl.storage.identity import (
 from impl.storage.peer_pins import PINS_FILE
 from impl.storage.record_validation import LogEnd
 from impl.storage.recovery import segment_header
-from impl.storage.segments import DRAFT_NAME, create_draft, remove_draft
+from impl.storage.segments import DRAFT_NAME, create_draft, remove_draft, sync_directory
 
 #: Small enough that creating a segment stalls the log for only milliseconds and space is freed in small steps; large
 #: enough that its two extra syncs are negligible.
@@ -100,16 +101,13 @@ def format_directory(
         create_draft(disk, draft, first, max(segment_bytes, len(first))).close()
         line = encode_identity(identity, directory_id or new_directory_id(), has_accounts=has_accounts)
         create_draft(disk, identity_draft, line, len(line)).close()
-        with disk_operation("sync", directory):
-            disk.sync_directory(directory)
+        sync_directory(disk, directory)
         with disk_operation("rename", draft):
             disk.rename(draft, directory / segment_name(FIRST_SEQUENCE))
-        with disk_operation("sync", directory):
-            disk.sync_directory(directory)
+        sync_directory(disk, directory)
         with disk_operation("rename", identity_draft):
             disk.rename(identity_draft, directory / IDENTITY_FILE)
-        with disk_operation("sync", directory):
-            disk.sync_directory(directory)
+        sync_directory(disk, directory)
     finally:
         lock.release()
 
@@ -120,11 +118,7 @@ def check_formatted(disk: Disk, directory: Path) -> list[str]:
     Raises ``NotFormatted`` or its subclass ``QuarantineInterrupted``; ``LogDamaged`` if the log or the identity file is
     missing and no crash explains it; ``OrphanedNodeFiles`` if both are missing although a node has run there.
     """
-    with disk_operation("list", directory):
-        try:
-            names = disk.list_directory(directory)
-        except FileNotFoundError:
-            raise NotFormatted(directory) from None
+    names = list_data_directory(disk, directory)
     segments = [name for name in names if first_sequence_of(name) is not None]
     if IDENTITY_FILE in names:
         if not segments:
@@ -148,11 +142,9 @@ def last_quarantine_number(names: list[str]) -> int:
 
 def _remove_partial_format(disk: Disk, directory: Path) -> None:
     """Remove the files of an interrupted formatting. The draft of the identity is last: it marks the interruption."""
-    first = directory / segment_name(FIRST_SEQUENCE)
-    for path in (directory / DRAFT_NAME, first):
-        remove_draft(disk, path)
-    with disk_operation("sync", directory):
-        disk.sync_directory(directory)
+    remove_draft(disk, directory / DRAFT_NAME)
+    remove_draft(disk, directory / segment_name(FIRST_SEQUENCE))
+    sync_directory(disk, directory)
     remove_draft(disk, directory / IDENTITY_DRAFT)
 
 

@@ -112,13 +112,8 @@ class Recovery:
             )
 
     def _damage(self, path: Path, offset: int, problem: str) -> LogDamaged:
-        return LogDamaged(
-            path,
-            offset,
-            problem,
-            good_frames=sum(segment.frames for segment in self.segments.files),
-            good_index=self.end.last_index,
-        )
+        frames = sum(segment.frames for segment in self.segments.files)
+        return LogDamaged(path, offset, problem, good_frames=frames, good_index=self.end.last_index)
 
     def _read_segment(self, name: str, successor: str | None, *, first: bool) -> None:
         path = self._directory / name
@@ -131,28 +126,23 @@ class Recovery:
         data = self._read(path)
         offset, previous_crc = self._read_header(path, data, first=first)
         self.segments.begin(Segment(name, self.next_sequence, len(data), offset, previous_crc))
-        frame: Frame | None = None
+        last_offset = offset  # of the last valid frame, if any
         problem = ""
         end_sequence = first_sequence_of(successor) if successor is not None else None
         while offset < len(data) and self.next_sequence != end_sequence:
             try:
-                found = decode_frame(self._seed, data, offset)
+                frame = decode_frame(self._seed, data, offset)
             except InvalidEncoding as error:
                 problem = str(error)
                 break
-            frame = found
             self._check_chain(path, frame)
             self._replay(path, frame)
             self.next_sequence += 1
             self.chain_crc = frame.crc
-            offset = frame.end
+            last_offset, offset = frame.offset, frame.end
         if successor is None:
             self._check_torn(path, data, offset, problem)
-            self.tail = (
-                Tail(name, offset, offset, b"")
-                if frame is None
-                else Tail(name, offset, frame.offset, data[frame.offset : frame.end])
-            )
+            self.tail = Tail(name, offset, last_offset, data[last_offset:offset])
         self._broken = (path, offset, problem) if problem and end_of_data(data, offset) > offset else None
 
     def _report_broken_segment(self) -> None:
@@ -173,7 +163,8 @@ class Recovery:
         if header.identity != self._identity:
             raise WrongIdentity(path, str(header.identity), str(self._identity))
         if first and self.next_sequence > 1:
-            self._start_from_header(header)
+            self.end = LogEnd(header.hard_state, header.base, header.last_index, header.last_term)
+            self.first_index = header.last_index + 1
         if len(data) < header.size_bytes:
             raise self._damage(
                 path,
@@ -190,10 +181,6 @@ class Recovery:
             )
         self.chain_crc = crc
         return header_end, header.previous_crc
-
-    def _start_from_header(self, header: SegmentHeader) -> None:
-        self.end = LogEnd(header.hard_state, header.base, header.last_index, header.last_term)
-        self.first_index = header.last_index + 1
 
     def _check_torn(self, path: Path, data: bytes, offset: int, problem: str) -> None:
         """Record the length of the torn tail. Raise ``LogDamaged`` if a torn last frame cannot explain it."""

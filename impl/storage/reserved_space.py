@@ -12,6 +12,7 @@ kept, so that the next process knows the reserve was used.
 from __future__ import annotations
 
 import os
+from contextlib import closing
 from pathlib import Path
 
 from impl.storage.disk import Disk
@@ -70,10 +71,6 @@ class Reserve:
         self.is_spent = True
         path = self._kept.pop()
         self._missing.append(path)
-        with disk_operation("truncate", path):
-            file = self._disk.open_file(path)
-            try:
-                file.truncate(0)  # on some full file systems, removing a nonempty file fails
-            finally:
-                file.close()
+        with disk_operation("truncate", path), closing(self._disk.open_file(path)) as file:
+            file.truncate(0)  # on some full file systems, removing a nonempty file fails
         return True

@@ -18,7 +18,7 @@ import msgspec
 
 from impl.raft.messages import Entry
 from impl.storage.disk import Disk, DiskFile
-from impl.storage.errors import DiskFull, StorageFailed, is_out_of_space
+from impl.storage.errors import DiskFull, StorageFailed, disk_operation, is_out_of_space
 
 DRAFT_NAME = "log.draft"
 
@@ -129,9 +129,11 @@ def rename_draft(disk: Disk, draft: Path, path: Path) -> None:
 
 def remove_draft(disk: Disk, path: Path) -> None:
     """Remove a draft that a crash or a full disk has left, if there is one. Raises ``StorageFailed``."""
-    try:
+    with disk_operation("remove", path), suppress(FileNotFoundError):
         disk.remove(path)
-    except FileNotFoundError:
-        pass
-    except OSError as error:
-        raise StorageFailed("remove", path, error) from error
+
+
+def sync_directory(disk: Disk, directory: Path) -> None:
+    """Make the names in a directory durable. Raises ``StorageFailed``."""
+    with disk_operation("sync", directory):
+        disk.sync_directory(directory)
