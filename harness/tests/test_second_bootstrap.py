@@ -158,7 +158,7 @@ def test_an_initial_member_that_is_bootstrapped_again_cannot_vote(script: Script
         assert "telegraft member remove 1" in refused["do"]
         status, words = script.answer(1, "/readyz")
         assert status == 503
-        assert "another data directory" in words
+        assert "Another data directory has superseded" in words
         assert script.cluster.call(1, "GET", "/v1/status")["membership"] == "superseded"
         assert 'telegraft_network_refused_streams_total{peer="1"}' in script.answer(3, "/metrics")[1]
         with node(script.folders[2]):

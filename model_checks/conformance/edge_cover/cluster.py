@@ -188,8 +188,8 @@ class Trial:
                         0, self.id, chunk.target, chunk.term, chunk.base, 0, SNAPSHOT, len(SNAPSHOT), chunk.round
                     )
                 )
-        for chunk in effects.store:
-            self.node = replace(self.node, incoming=chunk.base)
+        for stored in effects.store:
+            self.node = replace(self.node, incoming=stored.base)
 
     def _send(self, message: Message) -> None:
         sent = self.lockstep.to_spec_message(message)
