@@ -230,4 +230,6 @@ def test_a_cluster_with_certificates_of_its_own(tmp_path: Path) -> None:
         first = ssl.get_server_certificate(address)
         telegraft("certs", "local", "1", "--renew", "--dir", str(cluster.ca.parent))
         cluster.wait(lambda: ssl.get_server_certificate(address) != first)
-        assert "no TLS" not in "".join(file.read_text() for file in tmp_path.glob("cluster/node-*/node.log"))
+        logs = "".join(file.read_text() for file in tmp_path.glob("cluster/node-*/node.log"))
+        assert "TLS with a peer failed" not in logs
+        assert "TLS with a client failed" not in logs
