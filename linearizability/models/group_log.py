@@ -10,7 +10,7 @@
 Every entry has a unique ``id``. A refusal may omit the length: ``{"refused": null}``.
 
 Membership is a function of the log's length, so each reply about members is a predicate that holds in certain ranges of
-lengths (``log.length_predicates``). A reply with ``as_of`` fixes the length and needs no search. The fast check applies
+lengths (``log.solver``). A reply with ``as_of`` fixes the length and needs no search. The fast check applies
 if every entry's position is known; a write of unknown outcome leaves the history to the search.
 """
 

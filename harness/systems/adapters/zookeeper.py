@@ -23,7 +23,7 @@ CONNECT_TIMEOUT_S = 0.9
 TIMEOUT_S = 1.2
 STATUS_TIMEOUT_S = 0.5
 
-QUIET = logging.getLogger("harness.systems.zookeeper")
+QUIET = logging.getLogger(__name__)
 QUIET.addHandler(logging.NullHandler())
 QUIET.propagate = False
 """For the client library, which logs each connection that it loses."""
