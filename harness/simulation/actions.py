@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import random
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from itertools import product
 
@@ -189,23 +189,16 @@ class Actions(InvariantChecker):
         voters: Iterable[NodeId],
         learners: Iterable[NodeId] = (),
         expected_index: int | None = None,
-        *,
-        expected_term: int | None = None,
-        renew: Sequence[NodeId] = (),
     ) -> Token:
-        """Request a configuration. Existing members keep their configured incarnation; new ones and those in ``renew``
-        get their current one."""
+        """Request a configuration. Members keep their configured incarnation; new ones get their current one."""
         token, core = self._ask(node_id), self.core(node_id)
         voters = sorted(voters)
-        members = []
-        for i in sorted({*voters, *learners}):
-            known = core.configuration.member(i)
-            members.append(known if known and i not in renew else Named(i, self.members[i].incarnation))
+        ids = sorted({*voters, *learners})
+        members = tuple(core.configuration.member(i) or Named(i, self.members[i].incarnation) for i in ids)
         expected = core.configuration_index if expected_index is None else expected_index
         self.journal.append(("reconfigure", node_id, voters, sorted(learners), expected))
-        if expected_term is None:
-            expected_term = core.log.configuration_term if expected == core.configuration_index else ANY_COMMITTED
-        self._step(self.members[node_id], Reconfigure(token, expected, tuple(members), tuple(voters), expected_term))
+        expected_term = core.log.configuration_term if expected == core.configuration_index else ANY_COMMITTED
+        self._step(self.members[node_id], Reconfigure(token, expected, members, tuple(voters), expected_term))
         return token
 
     def add_learner(self, node_id: NodeId, who: NodeId) -> Token:
@@ -223,11 +216,6 @@ class Actions(InvariantChecker):
     def remove(self, node_id: NodeId, who: NodeId) -> Token:
         config = self.core(node_id).configuration
         return self.reconfigure(node_id, set(config.voters) - {who}, set(config.learners) - {who})
-
-    def replace(self, node_id: NodeId, old: NodeId, new: NodeId) -> Token:
-        """Replace a voter with a learner in a single change."""
-        config = self.core(node_id).configuration
-        return self.reconfigure(node_id, (set(config.voters) - {old}) | {new}, set(config.learners) - {new, old})
 
     def transfer(self, node_id: NodeId, target: NodeId = NOBODY) -> Token:
         token = self._ask(node_id)
@@ -444,14 +432,6 @@ class Actions(InvariantChecker):
 
     def drop_all(self, source: NodeId, target: NodeId) -> None:
         self.links[source, target].clear()
-
-    def take(self, source: NodeId, target: NodeId, kind: type[Message] | None = None) -> Message:
-        """Remove and return a link's newest message, optionally of one kind, for delayed delivery."""
-        link = self.links[source, target]
-        positions = [i for i, message in enumerate(link) if kind is None or isinstance(message, kind)]
-        if not positions:
-            raise Violation("scenario", f"a message from {source} to {target} is missing")
-        return link.pop(positions[-1])
 
     def receive(self, message: Message) -> None:
         """Deliver a message whether or not it is in flight. It is lost if the target is down."""

@@ -189,7 +189,6 @@ class Port:
 
     def send(self, message: WireMessage) -> bool:
         frame = encode(message)
-        self._network.frames.append(frame)
         if self._network.observe_send is not None:
             self._network.observe_send(self._node_id, message, frame)
         receiver = self._network.nodes.get(message.target)
@@ -220,8 +219,6 @@ class MemoryNetwork:
             if source != target
         }
         self.linger_s = LINGER_S
-        self.frames: list[bytes] = []
-        """All frames that were sent."""
         self.observe_send: Callable[[int, WireMessage, bytes], None] | None = None
         self._ports: dict[int, Port] = {}
 
