@@ -146,11 +146,8 @@ def _flaw(command: spec.Command, reply: spec.Reply, repeated: bool) -> Flaw | No
         return _page_flaw(command, reply)
     elif isinstance(reply, spec.Posted):
         if reply.seq < 2 or reply.as_of != reply.seq:
-            return Flaw(
-                "impossible-reply",
-                f"message {reply.seq} was acknowledged as of {reply.as_of}: a new message is always the last one, "
-                "and message 1 is the creation",
-            )
+            rule = "a new message is always the last one, and message 1 is the creation"
+            return Flaw("impossible-reply", f"message {reply.seq} was acknowledged as of {reply.as_of}: {rule}")
     elif isinstance(reply, spec.ChatCreated) and reply.as_of != 1:
         return Flaw("impossible-reply", f"a new chat has 1 message, not {reply.as_of}")
     elif isinstance(reply, spec.Unchanged | spec.UserCreated | spec.Members) and reply.as_of < 1:
@@ -180,10 +177,8 @@ def _page_flaw(command: spec.ReadMessages, reply: spec.Messages) -> Flaw | None:
     first = command.after + 1
     wanted = min(command.limit, max(reply.as_of - command.after, 0))
     if reply.as_of < 1 or len(seqs) > wanted:
-        return Flaw(
-            "impossible-reply",
-            f"{len(seqs)} messages after {command.after}, limit {command.limit}, as of {reply.as_of}: too many",
-        )
+        page = f"{len(seqs)} messages after {command.after}, limit {command.limit}, as of {reply.as_of}"
+        return Flaw("impossible-reply", f"{page}: too many")
     if seqs != list(range(first, first + wanted)):
         missing = next(s for s in range(first, first + wanted) if s not in seqs) if len(seqs) < wanted else 0
         what = f"message {missing} is missing" if missing else f"the order is {seqs}"

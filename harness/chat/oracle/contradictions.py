@@ -29,7 +29,7 @@ from __future__ import annotations
 
 import itertools
 from collections import defaultdict
-from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple, TypeAlias
 
@@ -91,26 +91,8 @@ def nogoods(observed: ObservedLog, scopes: Scopes) -> list[Nogood]:
     ]
 
 
-def statements_of(call: Call, log: int, claim: Claim, wanted: StatementIndex) -> frozenset[Statement]:
-    """Return the statements that an operation's claim makes, restricted to those in the index."""
-    if not wanted:
-        return frozenset()
-    made: set[Statement] = {s for s in (Occurred(call.index),) if s in wanted.statements}
-    for entry in claim.entries:
-        if entry.seq in wanted.positions:
-            stated: tuple[Statement, ...] = (Shows(log, entry), *memberships_of(entry))
-            made |= {s for s in stated if s in wanted.statements}
-            if entry.kind in CREATIONS:
-                made |= {f for f in wanted.facts.get(1, ()) if f.member == (f.user in spec.affected_members(entry))}
-    memberships, all_members = memberships_in(call, claim)
-    made |= set(memberships) & wanted.statements
-    if all_members is not None:
-        made |= {f for f in wanted.facts.get(claim.least, ()) if f.member == (f.user in all_members)}
-    return frozenset(made)
-
-
-class StatementIndex:
-    """The statements that occur in any nogood, indexed for ``statements_of``."""
+class _StatementIndex:
+    """The statements that occur in any nogood."""
 
     def __init__(self, found: Iterable[Nogood]) -> None:
         self.statements: set[Statement] = {s for nogood in found for s in nogood.statements}
@@ -123,17 +105,33 @@ class StatementIndex:
             elif isinstance(statement, Shows):
                 self.positions.add(statement.entry.seq)
 
-    def __bool__(self) -> bool:
-        return bool(self.statements)
+    def made_by(self, call: Call, log: int, claim: Claim) -> frozenset[Statement]:
+        """Return the statements in the index that an operation's claim makes."""
+        memberships, all_members = memberships_in(call, claim)
+        made: set[Statement] = {Occurred(call.index), *memberships}
+        for entry in claim.entries:
+            if entry.seq in self.positions:
+                made |= {Shows(log, entry), *memberships_of(entry)}
+                if entry.kind in CREATIONS:
+                    made |= {f for f in self.facts[1] if f.member == (f.user in spec.affected_members(entry))}
+        if all_members is not None:
+            made |= {f for f in self.facts[claim.least] if f.member == (f.user in all_members)}
+        return frozenset(made & self.statements)
 
 
 # --- the rules -------------------------------------------------------------------------------------------------
 
 
+def _nogood(observed: ObservedLog, anomaly: str, reason: str, *parts: spec.Message | Call) -> Nogood:
+    """Return the nogood that the log shows these entries and that these operations occurred."""
+    statements = (Occurred(part.index) if isinstance(part, Call) else Shows(observed.key, part) for part in parts)
+    return Nogood(frozenset(statements), anomaly, reason)
+
+
 def _flaws(observed: ObservedLog) -> Iterator[Nogood]:
     for call, claim in observed.claimed:
         if claim.flaw is not None:
-            yield Nogood(frozenset({Occurred(call.index)}), claim.flaw.anomaly, claim.flaw.reason)
+            yield _nogood(observed, *claim.flaw, call)
 
 
 def _conflicting_entries(observed: ObservedLog) -> Iterator[Nogood]:
@@ -143,68 +141,50 @@ def _conflicting_entries(observed: ObservedLog) -> Iterator[Nogood]:
     acknowledged = {e for call, claim in observed.claimed if not call.is_query for e in claim.entries}
     for position, entries in sorted(observed.variants.items()):
         for one, other in itertools.combinations(sorted(entries), 2):
-            lost = one in acknowledged or other in acknowledged
-            yield Nogood(
-                frozenset({Shows(observed.key, one), Shows(observed.key, other)}),
-                "lost-write" if lost else "diverged",
-                f"{_noun(observed)} {position} was shown with two contents ({_describe(one)} and {_describe(other)}): "
-                + ("an acknowledged one was lost or replaced" if lost else "the log diverged"),
-            )
+            both = f"{_noun(observed)} {position} was shown with two contents ({_describe(one)} and {_describe(other)})"
+            if one in acknowledged or other in acknowledged:
+                yield _nogood(observed, "lost-write", f"{both}: an acknowledged one was lost or replaced", one, other)
+            else:
+                yield _nogood(observed, "diverged", f"{both}: the log diverged", one, other)
 
 
 def _duplicates(observed: ObservedLog) -> Iterator[Nogood]:
     """Yield a nogood for each two entries of one transaction."""
-    by_transaction: dict[Hashable, list[spec.Message]] = defaultdict(list)
+    noun = _noun(observed)
+    by_transaction: dict[Scope, list[spec.Message]] = defaultdict(list)
     for entry in _entries(observed):
-        key = (entry.text, entry.txn_id) if observed.key == DIRECTORY else (entry.author, entry.txn_id)
         if entry.kind not in CREATIONS:
-            by_transaction[key].append(entry)
+            by_transaction[scope_of_entry(observed.key, entry)].append(entry)
     for entries in by_transaction.values():
         for one, other in itertools.combinations(sorted(entries), 2):
             is_old = observed.responses_expire and abs(other.message_id - one.message_id) > RETENTION
             if one.seq != other.seq and not is_old:
-                yield Nogood(
-                    frozenset({Shows(observed.key, one), Shows(observed.key, other)}),
-                    "duplicate",
-                    f"transaction {one.txn_id!r} was applied twice, as {_noun(observed)} {one.seq} "
-                    f"and as {_noun(observed)} {other.seq}",
-                )
+                reason = f"transaction {one.txn_id!r} was applied twice, as {noun} {one.seq} and as {noun} {other.seq}"
+                yield _nogood(observed, "duplicate", reason, one, other)
 
 
 def _id_order(observed: ObservedLog) -> Iterator[Nogood]:
     """Yield a nogood wherever ids do not increase by at least one per position."""
-    previous: list[spec.Message] = []
-    for position in sorted(observed.known):
-        here = sorted(observed.variants.get(position, {observed.known[position]}))
-        for one in previous:
-            for other in here:
-                if other.message_id - one.message_id < other.seq - one.seq:
-                    same = one.message_id == other.message_id
-                    yield Nogood(
-                        frozenset({Shows(observed.key, one), Shows(observed.key, other)}),
-                        "duplicate-id" if same else "ids-out-of-order",
-                        f"{_noun(observed)} {one.seq} has id {one.message_id} and {_noun(observed)} {other.seq} has id "
-                        f"{other.message_id}: ids must increase by at least one per entry",
-                    )
-        previous = here
+    noun = _noun(observed)
+    by_position = (sorted(observed.variants.get(seq, [entry])) for seq, entry in sorted(observed.known.items()))
+    for neighbors in itertools.pairwise(by_position):
+        for one, other in itertools.product(*neighbors):
+            if other.message_id - one.message_id < other.seq - one.seq:
+                anomaly = "duplicate-id" if one.message_id == other.message_id else "ids-out-of-order"
+                ids = f"{noun} {one.seq} has id {one.message_id} and {noun} {other.seq} has id {other.message_id}"
+                yield _nogood(observed, anomaly, f"{ids}: ids must increase by at least one per entry", one, other)
 
 
 def _phantoms(observed: ObservedLog, scopes: Scopes) -> Iterator[Nogood]:
     """Yield a nogood for each entry that no client requested, and for a first message without its chat's id."""
     for entry in _entries(observed):
         if entry.kind in CREATIONS and entry.message_id != observed.key:
-            yield Nogood(
-                frozenset({Shows(observed.key, entry)}),
-                "impossible-reply",
-                f"the first message has the id {entry.message_id}, but it must be the chat's, {observed.key}",
-            )
-        if not any(content(entry_of(c.command)) == content(entry) for c in _requests_for(observed, entry, scopes)):
-            yield Nogood(
-                frozenset({Shows(observed.key, entry)}),
-                "phantom-message",
-                f"{_noun(observed)} {entry.seq} ({_describe(entry)}) is visible, but no operation that can have taken "
-                "effect requested it",
-            )
+            reason = f"the first message has the id {entry.message_id}, but it must be the chat's, {observed.key}"
+            yield _nogood(observed, "impossible-reply", reason, entry)
+        if not _requests_for(observed, entry, scopes):
+            visible = f"{_noun(observed)} {entry.seq} ({_describe(entry)}) is visible"
+            reason = f"{visible}, but no operation that can have taken effect requested it"
+            yield _nogood(observed, "phantom-message", reason, entry)
 
 
 def _rejected_but_written(observed: ObservedLog, scopes: Scopes) -> Iterator[Nogood]:
@@ -212,17 +192,12 @@ def _rejected_but_written(observed: ObservedLog, scopes: Scopes) -> Iterator[Nog
     if observed.key == DIRECTORY:
         return
     for entry in _entries(observed):
-        if entry.kind in CREATIONS:
-            continue
-        calls = _requests_for(observed, entry, scopes)
-        if len(calls) == 1 and calls[0].is_no_op:
+        calls = scopes.get(scope_of_entry(observed.key, entry), ())
+        if entry.kind not in CREATIONS and len(calls) == 1 and calls[0].is_no_op:
             reply = calls[0].reply
             outcome = f"rejected ({reply.reason})" if isinstance(reply, spec.Rejected) else "reported as unchanged"
-            yield Nogood(
-                frozenset({Shows(observed.key, entry), Occurred(calls[0].index)}),
-                "refused-yet-done",
-                f"the transaction of message {entry.seq} was {outcome}, but the message is visible",
-            )
+            reason = f"the transaction of message {entry.seq} was {outcome}, but the message is visible"
+            yield _nogood(observed, "refused-yet-done", reason, entry, calls[0])
 
 
 def _changed_responses(observed: ObservedLog, scopes: Scopes) -> Iterator[Nogood]:
@@ -234,22 +209,15 @@ def _changed_responses(observed: ObservedLog, scopes: Scopes) -> Iterator[Nogood
         if len(calls) < 2:
             continue
         answered = [c for c in calls if c.reply is not None and c.index in here]
-        stored = [c for c in answered if c.reply is not None and not is_reuse(c.reply)]
-        for one, other in itertools.combinations(stored, 2):
+        for one, other in itertools.combinations([c for c in answered if not is_reuse(c.reply)], 2):
             if (type(one.reply), one.reply, one.command) != (type(other.reply), other.reply, other.command):
-                twice = type(one.reply) in NEW_ID
-                yield Nogood(
-                    frozenset({Occurred(one.index), Occurred(other.index)}),
-                    "duplicate" if twice and type(one.reply) is type(other.reply) else "answer-changed",
-                    "two requests with the same transaction id got different responses",
-                )
+                twice = type(one.reply) in NEW_ID and type(one.reply) is type(other.reply)
+                reason = "two requests with the same transaction id got different responses"
+                yield _nogood(observed, "duplicate" if twice else "answer-changed", reason, one, other)
         for call in answered:
-            if call.reply is not None and is_reuse(call.reply) and all(c.command == call.command for c in calls):
-                yield Nogood(
-                    frozenset({Occurred(call.index)}),
-                    "wrong-rejection",
-                    "it was rejected with transaction-reused, but all uses of this transaction id are the same request",
-                )
+            if is_reuse(call.reply) and all(c.command == call.command for c in calls):
+                flaw = "all uses of this transaction id are the same request"
+                yield _nogood(observed, "wrong-rejection", f"it was rejected with transaction-reused, but {flaw}", call)
 
 
 def _unfillable_holes(observed: ObservedLog) -> Iterator[Nogood]:
@@ -265,12 +233,11 @@ def _unfillable_holes(observed: ObservedLog) -> Iterator[Nogood]:
             reached = observed.reached(hole)
             if reached is None or (len(started) >= needed and started[needed - 1] <= reached[0]):
                 continue
-            yield Nogood(
-                frozenset({Occurred(reached[1].index)}),
-                "phantom-message",
+            reason = (
                 f"{_noun(observed)} {hole} existed by then, but fewer operations that could have added one had been "
-                "called: one of them was applied twice, or no client requested it",
+                "called: one of them was applied twice, or no client requested it"
             )
+            yield _nogood(observed, "phantom-message", reason, reached[1])
             break
 
 
@@ -280,22 +247,20 @@ def _written_before_requested(observed: ObservedLog, scopes: Scopes) -> Iterator
     The windows already cover an entry with a single, answered request.
     """
     for entry in _entries(observed):
-        requests = [c for c in _requests_for(observed, entry, scopes) if content(entry_of(c.command)) == content(entry)]
+        requests = _requests_for(observed, entry, scopes)
         reached = observed.reached(entry.seq)
         if not requests or reached is None or min(c.operation.call for c in requests) <= reached[0]:
             continue
         if len(requests) == 1 and requests[0].reply is not None:
             continue
-        yield Nogood(
-            frozenset({Shows(observed.key, entry), Occurred(reached[1].index), *(Occurred(c.index) for c in requests)}),
-            "read-from-the-future",
-            f"{_noun(observed)} {entry.seq} existed before any client requested it",
-        )
+        reason = f"{_noun(observed)} {entry.seq} existed before any client requested it"
+        yield _nogood(observed, "read-from-the-future", reason, entry, reached[1], *requests)
 
 
-def _requests_for(observed: ObservedLog, entry: spec.Message, scopes: Scopes) -> Sequence[Call]:
-    """Return the operations that use the transaction of an entry."""
-    return scopes.get(scope_of_entry(observed.key, entry), ())
+def _requests_for(observed: ObservedLog, entry: spec.Message, scopes: Scopes) -> list[Call]:
+    """Return the operations that have the transaction and the content of an entry."""
+    uses = scopes.get(scope_of_entry(observed.key, entry), ())
+    return [call for call in uses if content(entry_of(call.command)) == content(entry)]
 
 
 def _memberships(observed: ObservedLog) -> Iterator[Nogood]:
@@ -332,12 +297,9 @@ def _unexplained_changes(observed: ObservedLog, user: int, facts: Sequence[Membe
             continue
         shown = {Shows(observed.key, e) for e in between if e is not None}
         was, is_ = ("a member", "not a member") if before.member else ("not a member", "a member")
-        span = f"at length {before.length}" + (
-            f", and {is_} at length {after.length}, with no join, leave or removal in between"
-            if after.length > before.length
-            else f", and {is_} at the same length"
-        )
-        yield Nogood(frozenset({before, after, *shown}), "wrong-membership", f"user {user} was {was} {span}")
+        later = f"length {after.length}, with no join, leave or removal in between" if between else "the same length"
+        reason = f"user {user} was {was} at length {before.length}, and {is_} at {later}"
+        yield Nogood(frozenset({before, after, *shown}), "wrong-membership", reason)
 
 
 def _role_violations(observed: ObservedLog) -> Iterator[Nogood]:
@@ -357,11 +319,8 @@ def _role_violations(observed: ObservedLog) -> Iterator[Nogood]:
             user = int(entry.text)
             rank = spec.rank_of(chat, entry.author)
             if rank <= spec.rank_of(chat, user) or (entry.kind in spec.ROLES and rank < 2):
-                yield Nogood(
-                    frozenset(Shows(observed.key, observed.known[p]) for p in range(1, position + 1)),
-                    "beyond-rights",
-                    f"message {position} ({_describe(entry)}) requires a higher role than its author had",
-                )
+                reason = f"message {position} ({_describe(entry)}) requires a higher role than its author had"
+                yield _nogood(observed, "beyond-rights", reason, *(observed.known[p] for p in range(1, position + 1)))
                 return
             given = {user} if entry.kind == "moderator" else set()
             chat = chat._replace(
@@ -465,18 +424,13 @@ def find(log: int, claimed: Sequence[Claimed], found: Sequence[Nogood], subject:
     """Return the earliest detectable minimal contradiction among the claims and nogoods of one log, or None."""
     candidates: list[Contradiction] = []
     if found:
-        wanted = StatementIndex(found)
-        sources: dict[Statement, list[Assertion]] = defaultdict(list)
-        for call, claim in claimed:
-            statements = statements_of(call, log, claim, wanted)
-            if statements:
-                assertion = Assertion(call, claim, statements, found, subject)
-                for statement in statements:
-                    sources[statement].append(assertion)
-        for nogood in found:
-            covering = cover(nogood, sources)
-            if covering:
-                candidates.append(Contradiction(covering, nogood))
+        wanted = _StatementIndex(found)
+        sources = by_statement(
+            Assertion(call, claim, statements, found, subject)
+            for call, claim in claimed
+            if (statements := wanted.made_by(call, log, claim))
+        )
+        candidates = [Contradiction(covering, nogood) for nogood in found if (covering := cover(nogood, sources))]
     conflict = first_window_conflict(claimed)
     if conflict is not None and not _was_lost(log, conflict[0], candidates):
         pair = tuple(Assertion(c.call, c.claim, frozenset(), (), subject) for c in conflict)
@@ -500,19 +454,25 @@ def _was_lost(log: int, write: Claimed, found: Iterable[Contradiction]) -> bool:
     return not write.call.is_query and any(Shows(log, entry) in lost for entry in write.claim.entries)
 
 
+def by_statement(assertions: Iterable[Assertion]) -> dict[Statement, list[Assertion]]:
+    """Return the assertions that make each statement."""
+    sources = defaultdict(list)
+    for assertion in assertions:
+        for statement in assertion.statements:
+            sources[statement].append(assertion)
+    return sources
+
+
 def cover(nogood: Nogood, sources: dict[Statement, list[Assertion]]) -> tuple[Assertion, ...]:
     """Return few and early assertions that together make all statements of a nogood."""
-    earliest: dict[Statement, Assertion] = {}
-    for statement in nogood.statements:
-        if not sources[statement]:
-            return ()
-        earliest[statement] = min(sources[statement], key=_end_ns)
-    detected_ns = max(_end_ns(a) for a in earliest.values())
+    if not nogood.statements <= sources.keys():
+        return ()
+    detected_ns = max(min(map(_end_ns, sources[statement])) for statement in nogood.statements)
     chosen: list[Assertion] = []
     missing = set(nogood.statements)
     while missing:  # greedy set cover among the assertions that had returned by then
-        candidates = {id(a): a for s in missing for a in sources[s] if _end_ns(a) <= detected_ns}
-        best = min(candidates.values(), key=lambda a: (-len(a.statements & missing), _end_ns(a), a.call.index))
+        candidates = (a for s in missing for a in sources[s] if _end_ns(a) <= detected_ns)
+        best = min(candidates, key=lambda a: (-len(a.statements & missing), _end_ns(a), a.call.index))
         chosen.append(best)
         missing -= best.statements
     return tuple(chosen)

@@ -19,6 +19,7 @@ import bisect
 import itertools
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from operator import attrgetter
 from typing import NamedTuple
 
 from harness.chat.oracle.claims import Claim, Claimed, first_window_conflict
@@ -30,6 +31,7 @@ from harness.chat.oracle.contradictions import (
     Occurred,
     Shows,
     Statement,
+    by_statement,
     cover,
     irreducible,
 )
@@ -38,10 +40,11 @@ from harness.chat.oracle.history_records import Call
 from spec import chat as spec
 
 SUBJECT = "the service"
+_POSITION = attrgetter("entry.seq")
 
 
 class Bound(NamedTuple):
-    """One end of a window of ranks, and the entry that determines it."""
+    """One end of a window of ranks, and the entry that determines it. Ordered by rank."""
 
     rank: int
     log: int
@@ -75,46 +78,31 @@ class _Ranks:
     """All known entries in id order."""
 
     def __init__(self, logs: Mapping[int, ObservedLog]) -> None:
-        entries: list[tuple[int, int, int, spec.Message]]
-        entries = [(m.message_id, key, p, m) for key, e in logs.items() for p, m in e.known.items()]
+        entries = [(key, entry) for key, log in logs.items() for entry in log.known.values()]
         # The first message of a chat has the chat's id, even if no reply shows it.
-        entries += [
-            (key, key, 1, _unobserved_creation(key)) for key, e in logs.items() if key != DIRECTORY and e.is_hole(1)
-        ]
+        entries += [(key, _unobserved(key)) for key, log in logs.items() if key != DIRECTORY and log.is_hole(1)]
         # Each user whose creation no reply shows gets a log with one entry.
-        entries += [(user, _user_log(user), 1, _unobserved_user(user)) for user in logs[DIRECTORY].unplaced]
-        entries.sort(key=lambda x: x[:3])
-        self.entries = entries
-        self.rank = {(key, p): rank for rank, (_, key, p, _) in enumerate(entries, start=1)}
-        self.at = {(key, p): entry for _, key, p, entry in entries}
-        self.positions: dict[int, list[int]] = defaultdict(list)
-        for key, position in sorted(self.at):
-            self.positions[key].append(position)
+        entries += [(_user_log(user), _unobserved(user)) for user in logs[DIRECTORY].unplaced]
+        entries.sort(key=lambda pair: (pair[1].message_id, pair[0], pair[1].seq))
+        self.bounds = [Bound(rank, key, entry) for rank, (key, entry) in enumerate(entries, start=1)]
+        self._of_log: dict[int, list[Bound]] = defaultdict(list)
+        for bound in sorted(self.bounds, key=_POSITION):
+            self._of_log[bound.log].append(bound)
 
     def reached(self, log: int, length: int) -> Bound | None:
         """Return the last known entry at or below ``length``."""
-        positions = self.positions[log]
-        at = bisect.bisect_right(positions, length)
-        return self._bound(log, positions[at - 1]) if at > 0 else None
+        at = bisect.bisect_right(self._of_log[log], length, key=_POSITION)
+        return self._of_log[log][at - 1] if at > 0 else None
 
     def not_reached(self, log: int, length: int) -> Bound | None:
         """Return the first known entry above ``length``."""
-        positions = self.positions[log]
-        at = bisect.bisect_right(positions, length)
-        return self._bound(log, positions[at]) if at < len(positions) else None
-
-    def _bound(self, log: int, position: int) -> Bound:
-        return Bound(self.rank[log, position], log, self.at[log, position])
+        at = bisect.bisect_right(self._of_log[log], length, key=_POSITION)
+        return self._of_log[log][at] if at < len(self._of_log[log]) else None
 
 
-def _unobserved_creation(chat: int) -> spec.Message:
-    """Return a placeholder for the first message of a chat, of which only the id is known."""
-    return spec.Message(1, chat, "create", 0, "", "")
-
-
-def _unobserved_user(user: int) -> spec.Message:
-    """Return a placeholder for the creation of a user, of which only the id is known."""
-    return spec.Message(1, user, "user", 0, "", "")
+def _unobserved(new_id: int) -> spec.Message:
+    """Return a placeholder for the creation of a chat or a user, of which only the id is known."""
+    return spec.Message(1, new_id, "create", 0, "", "")
 
 
 def _user_log(user: int) -> int:
@@ -131,20 +119,16 @@ def find_cross_log_contradiction(evidence: Evidence) -> Contradiction | None:
     windows = [_window(evidence, ranks, call) for call in evidence.calls]
     windows += _first_uses(evidence, ranks)
     empty = next((_empty_window(w) for w in windows if w.is_empty), None)
-    nogoods = [n for n in (empty, _order_violation(windows)) if n is not None]
-    found = [c for c in (_contradiction_for(n, evidence) for n in nogoods) if c is not None]
-    return min(found, key=lambda c: (c.detected_ns, len(c.assertions)), default=None)
+    found = (_contradiction_for(nogood, evidence) for nogood in (empty, _order_violation(windows)) if nogood)
+    return min(filter(None, found), key=lambda c: (c.detected_ns, len(c.assertions)), default=None)
 
 
 def _duplicate_id(ranks: _Ranks) -> Nogood | None:
-    for (one_id, one_log, _, one), (other_id, other_log, _, other) in itertools.pairwise(ranks.entries):
-        if one_id == other_id:
-            return Nogood(
-                frozenset({Shows(one_log, one), Shows(other_log, other)}),
-                "duplicate-id",
-                f"id {one_id} was assigned twice: at {one.seq} in {log_name(one_log)} "
-                f"and at {other.seq} in {log_name(other_log)}",
-            )
+    for (_, one_log, one), (_, other_log, other) in itertools.pairwise(ranks.bounds):
+        if one.message_id == other.message_id:
+            places = f"at {one.seq} in {log_name(one_log)} and at {other.seq} in {log_name(other_log)}"
+            reason = f"id {one.message_id} was assigned twice: {places}"
+            return Nogood(frozenset({Shows(one_log, one), Shows(other_log, other)}), "duplicate-id", reason)
     return None
 
 
@@ -181,8 +165,7 @@ def _first_uses(evidence: Evidence, ranks: _Ranks) -> Iterator[_Window]:
         if len(same) < 2:
             continue
         for use in same:
-            reply = use.reply
-            if is_reuse(reply):
+            if is_reuse(use.reply):
                 continue
             lows: list[Bound | None] = []
             highs: list[Bound | None] = []
@@ -196,8 +179,8 @@ def _first_uses(evidence: Evidence, ranks: _Ranks) -> Iterator[_Window]:
                 log, position = evidence.bound[use]
                 highs.append(ranks.not_reached(log, position - 1))
             actor = actor_of(use.command)
-            if reply is not None and actor is not None:
-                (highs if is_rejected(reply, "unknown-user") else lows).append(_existence(evidence, ranks, actor))
+            if use.reply is not None and actor is not None:
+                (highs if is_rejected(use.reply, "unknown-user") else lows).append(_existence(evidence, ranks, actor))
             uses = tuple(c for c in same if c.command == use.command)
             yield _intersection(min(uses, key=lambda c: (c.operation.call, c.index)), lows, highs, uses)
     for log, observed in evidence.logs.items():
@@ -221,24 +204,16 @@ def _existence(evidence: Evidence, ranks: _Ranks, user: int) -> Bound | None:
 def _intersection(
     call: Call, lows: Sequence[Bound | None], highs: Sequence[Bound | None], uses: tuple[Call, ...] = ()
 ) -> _Window:
-    return _Window(
-        call,
-        max((b for b in lows if b is not None), key=lambda b: b.rank, default=None),
-        min((b for b in highs if b is not None), key=lambda b: b.rank, default=None),
-        uses,
-    )
+    return _Window(call, max(filter(None, lows), default=None), min(filter(None, highs), default=None), uses)
 
 
 def _empty_window(window: _Window) -> Nogood:
     call, low, high, uses = window
     assert low is not None
     assert high is not None
-    made = (Occurred(c.index) for c in (uses or (call,)))
-    return Nogood(
-        frozenset({*made, Shows(low.log, low.entry), Shows(high.log, high.entry)}),
-        "wrong-rejection" if isinstance(call.reply, spec.Rejected) else "torn-read",
-        f"operation {call.index} must take effect after {_describe(low)} but before the older {_describe(high)}",
-    )
+    anomaly = "wrong-rejection" if isinstance(call.reply, spec.Rejected) else "torn-read"
+    reason = f"operation {call.index} must take effect after {_describe(low)} but before the older {_describe(high)}"
+    return Nogood(_statements(low, high, *(uses or [call])), anomaly, reason)
 
 
 def _order_violation(windows: Sequence[_Window]) -> Nogood | None:
@@ -255,13 +230,15 @@ def _order_violation(windows: Sequence[_Window]) -> Nogood | None:
         anomaly = "wrong-rejection" if other.is_empty else "stale-read"  # stale: correct in an older state
     elif low.log == high.log:
         anomaly = "read-from-the-future"
-    made = (Occurred(c.index) for c in (one.call, other.call, *other.uses))
-    return Nogood(
-        frozenset({*made, Shows(low.log, low.entry), Shows(high.log, high.entry)}),
-        anomaly,
+    reason = (
         f"when operation {one.call.index} returned, {_describe(low)} existed; operation {other.call.index} was called "
-        f"later but must take effect before {_describe(high)}, which is not newer",
+        f"later but must take effect before {_describe(high)}, which is not newer"
     )
+    return Nogood(_statements(low, high, one.call, other.call, *other.uses), anomaly, reason)
+
+
+def _statements(low: Bound, high: Bound, *calls: Call) -> frozenset[Statement]:
+    return frozenset({Shows(low.log, low.entry), Shows(high.log, high.entry), *(Occurred(c.index) for c in calls)})
 
 
 def _describe(bound: Bound) -> str:
@@ -270,18 +247,16 @@ def _describe(bound: Bound) -> str:
 
 def _contradiction_for(nogood: Nogood, evidence: Evidence) -> Contradiction | None:
     """Return a minimal set of operations that together make all statements of a nogood."""
-    sources: dict[Statement, list[Assertion]] = defaultdict(list)
+    assertions = []
     wanted = [s for s in nogood.statements if isinstance(s, Shows)]
     for call in evidence.calls:
         made: set[Statement] = {s for s in (Occurred(call.index),) if s in nogood.statements}
         for log, claim in evidence.claims.get(call, {}).items():
-            shown = (*claim.entries, _unobserved_creation(log)) if claim.least else claim.entries
+            shown = (*claim.entries, _unobserved(log)) if claim.least else claim.entries
             made |= {s for s in wanted if s.log == log and s.entry in shown}
         user, exists = evidence.actors.get(call, (0, False))
         if exists:
             made |= {s for s in wanted if s.log == _user_log(user)}
         if made:
-            assertion = Assertion(call, Claim(), frozenset(made), (nogood,), SUBJECT)
-            for statement in made:
-                sources[statement].append(assertion)
-    return irreducible(cover(nogood, sources))
+            assertions.append(Assertion(call, Claim(), frozenset(made), (nogood,), SUBJECT))
+    return irreducible(cover(nogood, by_statement(assertions)))

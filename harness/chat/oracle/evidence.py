@@ -417,9 +417,8 @@ def collect_evidence(history: Sequence[Operation]) -> Evidence:
     """Return the evidence for the rules and the search: all operations decoded, and the search constraints derived."""
     operations = [_normalized(op) for op in history if op.outcome is not Outcome.FAIL]
     evidence = Evidence(interruptible_like(operations, history), getattr(history, "tick", lambda: None), raw=False)
-    logs = evidence.logs
-    named = logs.keys() | {log_of(call.command) for call in evidence.unanswered}
-    evidence.logs = logs = _Logs({key: logs[key] for key in sorted(named)})
+    named = evidence.logs.keys() | {log_of(call.command) for call in evidence.unanswered}
+    evidence.logs = logs = _Logs({key: evidence.logs[key] for key in sorted(named)})
     evidence.users = {entry.message_id: position for position, entry in logs[DIRECTORY].known.items()}
     evidence.responses_expire = _responses_expire(evidence)
     for log in logs.values():
@@ -508,8 +507,6 @@ def _add_omitted_chats(evidence: Evidence) -> None:
                 log.claimed.append(Claimed(call, claim))
     for log in evidence.logs.values():
         if log.leavers:  # keep those whose list may have been read after the log reached its known length
-            shorter = (
-                c.operation.call for c, claim in log.claimed if claim.most is not None and claim.most < log.length
-            )
-            earliest_ns = max(shorter, default=0)
+            shorter = (call for call, claim in log.claimed if claim.most is not None and claim.most < log.length)
+            earliest_ns = max((call.operation.call for call in shorter), default=0)
             log.leavers = {actor: ret for actor, ret in log.leavers.items() if ret >= earliest_ns}

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from harness.chat.oracle.commands import DIRECTORY, NEW_ID, name_of
+from harness.chat.oracle.commands import DIRECTORY, NEW_ID, actor_of, log_name, name_of
 from harness.chat.oracle.contradictions import Assertion, Contradiction, contradiction
 from harness.chat.oracle.history_records import Call, reply_record
 from harness.chat.oracle.spec_steps import Existence, Request
@@ -71,7 +71,8 @@ def reason(core: Sequence[Operation]) -> str | None:
             return None
         decimals = _distinguishing_decimals(*(at for op in core for at in (op.call, op.ret) if at is not None))
         named = "; ".join(describe(op, decimals) for op in core)
-        return f"no order of the operations in {_subject(core[0])} explains: {named}"
+        log = core[0].input.observed.key if isinstance(core[0].input, Request) else DIRECTORY
+        return f"no order of the operations in {log_name(log)} explains: {named}"
     subject = found.assertions[0].subject
     if found.nogood is not None:
         named = ", ".join(_name(op.input.call) for op in core[:MAX_NAMED_OPERATIONS])
@@ -87,7 +88,7 @@ def describe(operation: Operation, decimals: int = 3) -> str:
     op = call.operation
     began = _seconds(op.call, decimals)
     ended = "never answered" if op.ret is None else f"answered at {_seconds(op.ret, decimals)}"
-    actor = getattr(call.command, "actor", None)
+    actor = actor_of(call.command)
     who = f" of user {actor}" if actor is not None else ""
     transaction = getattr(call.command, "txn_id", None)
     if transaction is not None:
@@ -113,7 +114,7 @@ def _describe_reply(reply: spec.Reply | None) -> str:
     return f"{', '.join(parts) or 'nothing changed'} as of {as_of}"
 
 
-def _seconds(time_ns: int, decimals: int = 3) -> str:
+def _seconds(time_ns: int, decimals: int) -> str:
     return f"{time_ns / NS_PER_S:.{decimals}f} s"
 
 
@@ -126,12 +127,6 @@ def _distinguishing_decimals(*times_ns: int) -> int:
 def _contradiction(core: Sequence[Operation]) -> Contradiction | None:
     assertions = [op.input for op in core if isinstance(op.input, Assertion)]
     return contradiction(assertions) if assertions and len(assertions) == len(core) else None
-
-
-def _subject(operation: Operation) -> str:
-    if isinstance(operation.input, Request) and operation.input.observed.key != DIRECTORY:
-        return f"chat {operation.input.observed.key}"
-    return "the directory"
 
 
 def _is_append(call: Call) -> bool:

@@ -89,11 +89,8 @@ class GlobalLog:
         for uses in evidence.scopes.values():
             if len(uses) > 1 and not self._choose_first_use(uses, answered):
                 return False
-        self._fillers = [
-            call
-            for call in evidence.unanswered
-            if not (call in self.authors or call in self.retries or call in answered)
-        ]
+        settled = self.retries | answered
+        self._fillers = [call for call in evidence.unanswered if call not in self.authors and call not in settled]
         return True
 
     def _choose_first_use(self, uses: Sequence[Call], answered: set[Call]) -> bool:
@@ -113,8 +110,7 @@ class GlobalLog:
             return False
         for call in uses:
             self.authors.pop(call, None)
-            if call is not same[0]:
-                self.retries.add(call)
+        self.retries |= set(uses) - {same[0]}
         if written:
             self.authors[same[0]] = (written[0][0], written[0][1].seq)
         return set(stored) <= set(same)

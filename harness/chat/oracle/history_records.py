@@ -11,7 +11,7 @@ import re
 import typing
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, NamedTuple, TypeAlias
 
 from harness.chat.oracle.commands import BY_NAME, BY_TYPE, Scope, Target
@@ -127,21 +127,18 @@ class Codec:
 
 def _field(name: str, hint: Any, key: str) -> Field:
     """Return the converters for a field of type ``int``, ``str`` or variable-length tuple."""
+    field = partial(Field, name, key)
     if typing.get_origin(hint) is tuple:
         item = typing.get_args(hint)[0]
         if hasattr(item, "_fields"):
             codec = Codec(item)
-            return Field(
-                name, key, _list_of(codec.read), lambda items: [codec.write(i) for i in items], "a list", codec
-            )
-        return Field(name, key, _list_of(cached_id), lambda ids: [str(i) for i in ids], "a list of ids")
+            return field(_list_of(codec.read), lambda items: [codec.write(i) for i in items], "a list", codec)
+        return field(_list_of(cached_id), lambda ids: [str(i) for i in ids], "a list of ids")
     if name in ID_FIELDS:
-        return Field(
-            name, key, parse_id if name == "message_id" else cached_id, str, "an id (a string of decimal digits)"
-        )
+        return field(parse_id if name == "message_id" else cached_id, str, "an id (a string of decimal digits)")
     if name == "reason":
-        return Field(name, key, _reason, str, f"one of {', '.join(spec.REASONS)}")
-    return Field(name, key, *((_count, int, "a non-negative integer") if hint is int else (_text, str, "a string")))
+        return field(_reason, str, f"one of {', '.join(spec.REASONS)}")
+    return field(_count, int, "a non-negative integer") if hint is int else field(_text, str, "a string")
 
 
 REQUESTS: Mapping[str, Codec] = {name: Codec(info.command, is_request=True) for name, info in BY_NAME.items()}
@@ -247,16 +244,14 @@ def _diagnose(operation: Operation) -> tuple[str, str]:
     if f not in REQUESTS:
         known = f"The chat model supports {', '.join(REQUESTS)}; use another model for other systems"
         return f"unknown chat operation {f!r}", known
-    problem = REQUESTS[f].describe_error(request, f"the request of {f}")
-    if problem is None:
-        part = f"the reply to {f}"
-        if isinstance(reply, Mapping) and "type" not in reply:
-            reply = reply.get("reply", reply)
-        kind = reply.get("type") if isinstance(reply, Mapping) else None
-        if not isinstance(reply, Mapping):
-            problem = f"{part} must be an object, not {literal(reply)}"
-        elif not isinstance(kind, str) or kind not in REPLIES:
-            problem = f"{part}: unknown reply type {literal(kind)}"
-        else:
-            problem = REPLIES[kind].describe_error(reply, part)
-    return str(problem), ADVICE
+    if problem := REQUESTS[f].describe_error(request, f"the request of {f}"):
+        return problem, ADVICE
+    part = f"the reply to {f}"
+    if isinstance(reply, Mapping) and "type" not in reply:
+        reply = reply.get("reply", reply)
+    if not isinstance(reply, Mapping):
+        return f"{part} must be an object, not {literal(reply)}", ADVICE
+    kind = reply.get("type")
+    if not isinstance(kind, str) or kind not in REPLIES:
+        return f"{part}: unknown reply type {literal(kind)}", ADVICE
+    return str(REPLIES[kind].describe_error(reply, part)), ADVICE

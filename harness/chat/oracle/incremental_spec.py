@@ -34,11 +34,8 @@ class _LogView(list[Any]):
         entries = super().__getitem__(part)
         if self.observed is None or None not in entries:
             return tuple(entries)
-        first = part.indices(len(self))[0] + 1
-        observed = self.observed
-        return tuple(
-            (observed.entry(seq) or UNOBSERVED) if entry is None else entry for seq, entry in enumerate(entries, first)
-        )
+        numbered = enumerate(entries, part.indices(len(self))[0] + 1)
+        return tuple([entry or self.observed.entry(seq) or UNOBSERVED for seq, entry in numbered])
 
 
 class IncrementalSpec:
@@ -124,15 +121,14 @@ class IncrementalSpec:
             if not isinstance(chat.messages, tuple):
                 continue
             (message,) = chat.messages
-            kept = self._chats.get(chat.chat_id)
+            kept, observed = self._chats.get(chat.chat_id), self._observed.get(chat.chat_id)
             if kept is None:
-                log: Any = _LogView(self._observed.get(chat.chat_id))
+                log: Any = _LogView(observed)
                 kept = self._chats[chat.chat_id] = chat._replace(messages=log, members=set())  # type: ignore[arg-type]
             kept = self._update_chat(kept, chat)
             kept.messages.append(message)  # type: ignore[attr-defined]
             for user in kept.members ^ chat.members:
                 self._toggle_member(kept, user)
-            observed = self._observed.get(chat.chat_id)
             if observed is not None and observed.known.get(message.seq, message) != message:
                 self.matches_known_entries = False
 
@@ -143,11 +139,10 @@ class IncrementalSpec:
         changed = changed._replace(messages=chat.messages, members=chat.members, guests=guests)
         if changed == chat:
             return chat
-        chat = changed
-        self._chats[chat.chat_id] = chat
+        self._chats[chat.chat_id] = changed
         for user in chat.members:
-            self._chats_of[user][chat.chat_id] = chat
-        return chat
+            self._chats_of[user][chat.chat_id] = changed
+        return changed
 
     def _toggle_member(self, chat: spec.Chat, user: int) -> None:
         """Remove the user from the chat if it is a member, and add it otherwise."""

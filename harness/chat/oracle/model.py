@@ -7,7 +7,7 @@ empty open world.
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
@@ -16,7 +16,7 @@ from harness.chat.oracle.claims import Membership, window_conflicts
 from harness.chat.oracle.commands import QUERIES
 from harness.chat.oracle.contradictions import Assertion, Nogood, Occurred, OpenWorldState, Shows, nogoods
 from harness.chat.oracle.evidence import collect_evidence
-from harness.chat.oracle.projection import Label, assertion_operations, length_claims, partitions
+from harness.chat.oracle.projection import assertion_operations, contradiction_partition, length_claims, partitions
 from harness.chat.oracle.side_checks import all_side_contradictions, run_side_checks
 from harness.chat.oracle.spec_steps import START, Existence, LogState, Request, step
 from harness.chat.oracle.total_order import check_total_order
@@ -47,9 +47,7 @@ class ChatModel(Model[State]):
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         """Return one partition per log and one for a contradiction. Raise ``HistoryError`` if malformed."""
         violation, logged = run_side_checks(operations)
-        if violation is not None:
-            return {Label(violation.assertions[0].subject, True): assertion_operations(violation)}
-        return partitions(logged)
+        return partitions(logged) if violation is None else contradiction_partition(violation)
 
     def fast_whole(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         """Return a verdict from a side check, a total order or, in a long history, a single chat; else None."""
@@ -103,9 +101,8 @@ def _confirmed(assertions: Sequence[Operation]) -> FastResult | None:
     if result.verdict is not Verdict.INVALID:
         return None
     reason = explanation.reason(result.core) or result.reason
-    contradiction = Contradiction(
-        result.core, reason, explanation.anomaly(result.core), result.offending, result.core_is_minimal
-    )
+    anomaly = explanation.anomaly(result.core)
+    contradiction = Contradiction(result.core, reason, anomaly, result.offending, result.core_is_minimal)
     return FastResult(Verdict.INVALID, single_chat_check.METHOD, contradiction=contradiction)
 
 
@@ -134,7 +131,6 @@ def _count_violations(operations: Sequence[Operation]) -> Counter[str]:
     attributed to the last position, operation or membership that it names, and the largest of the three counts is used.
     Violations across chats and those that only the search finds are not counted.
     """
-    culprits: defaultdict[tuple[str, type], set[Hashable]] = defaultdict(set)
     violations, logged = all_side_contradictions(operations)
     found = [(0, contradiction.nogood) for contradiction in violations if contradiction.nogood is not None]
     evidence = collect_evidence(logged)
@@ -151,14 +147,11 @@ def _count_violations(operations: Sequence[Operation]) -> Counter[str]:
         certain = [one for one in observed.claimed if one.claim.least not in replaced]
         for earlier, later in window_conflicts(certain):
             order_anomalies.setdefault(later.call.index, explanation.order_anomaly(earlier.call, later.call))
-    for log, nogood in found:
-        kind, culprit = _culprit(log, nogood)
-        culprits[nogood.anomaly, kind].add(culprit)
-    for index, anomaly in order_anomalies.items():
-        culprits[anomaly, Occurred].add(index)
+    culprits = [(nogood.anomaly, *_culprit(log, nogood)) for log, nogood in found]
+    culprits += [(anomaly, Occurred, index) for index, anomaly in order_anomalies.items()]
     counts: Counter[str] = Counter()
-    for (anomaly, _), distinct in culprits.items():
-        counts[anomaly] = max(counts[anomaly], len(distinct))
+    for (anomaly, _), count in Counter(culprit[:2] for culprit in dict.fromkeys(culprits)).items():
+        counts[anomaly] = max(counts[anomaly], count)
     return counts
 
 

@@ -80,32 +80,23 @@ class Label(NamedTuple):
 
 
 def partitions(history: Sequence[Operation]) -> dict[Hashable, Sequence[Operation]]:
-    """Return one partition per log, preceded by a contradiction if the rules find one.
+    """Return one partition per log, preceded by the earliest contradiction in a log, or failing that across logs.
 
     The contradiction comes first because it is decided at once and explains best. Raise ``HistoryError`` for a
     malformed operation.
     """
     evidence = collect_evidence(history)
-    parts: dict[Hashable, Sequence[Operation]] = {}
-    found = find_contradiction(evidence)
-    if found is not None:
-        parts[Label(found.assertions[0].subject, True)] = assertion_operations(found)
-    for log in evidence.logs:
-        operations = project(evidence, log)
-        if operations:
-            parts[Label(log_name(log))] = operations
-    return parts
+    in_logs = filter(None, [contradiction_in(evidence, log) for log in evidence.logs])
+    found = min(in_logs, key=lambda c: c.detected_ns, default=None) or find_cross_log_contradiction(evidence)
+    parts = {} if found is None else contradiction_partition(found)
+    return parts | {Label(log_name(log)): part for log in evidence.logs if (part := project(evidence, log))}
 
 
 # --- contradictions ----------------------------------------------------------------------------------------------
 
 
-def find_contradiction(evidence: Evidence) -> Contradiction | None:
-    """Return the earliest detectable contradiction within a log, or failing that one across logs."""
-    found = [one for log in evidence.logs if (one := contradiction_in(evidence, log)) is not None]
-    if found:
-        return min(found, key=lambda c: c.detected_ns)
-    return find_cross_log_contradiction(evidence)
+def contradiction_partition(found: Contradiction) -> dict[Hashable, Sequence[Operation]]:
+    return {Label(found.assertions[0].subject, True): assertion_operations(found)}
 
 
 def contradiction_in(evidence: Evidence, log: int) -> Contradiction | None:
@@ -121,12 +112,12 @@ def assertion_operations(found: Contradiction) -> list[Operation]:
 
     The other operations prove that one of unknown outcome happened, so it gets the last of their return times.
     """
-    operations = [assertion.call.operation for assertion in found.assertions]
     last = found.detected_ns
-    projected = [
-        Operation(op.index, op.process, op.call, last if op.ret is None else op.ret, assertion, _output(assertion.call))
-        for op, assertion in zip(operations, found.assertions, strict=True)
-    ]
+    projected = []
+    for assertion in found.assertions:
+        op = assertion.call.operation
+        ret = last if op.ret is None else op.ret
+        projected.append(Operation(op.index, op.process, op.call, ret, assertion, _output(assertion.call)))
     return sorted(projected, key=lambda op: (op.call, op.index))
 
 
@@ -171,15 +162,8 @@ def _request_with_reply(
     evidence: Evidence, call: Call, log: int, claim: Claim, reply: spec.Reply, retain: Retain
 ) -> Request:
     made = acknowledged_entry(call.command, reply)
-    return Request(
-        call,
-        call.command,
-        evidence.logs[log],
-        claim,
-        ids=(0 if made is None else made.message_id,),
-        actor_exists=(not is_rejected(reply, "unknown-user"),),
-        retain=retain,
-    )
+    ids, exists = (0 if made is None else made.message_id,), (not is_rejected(reply, "unknown-user"),)
+    return Request(call, call.command, evidence.logs[log], claim, ids=ids, actor_exists=exists, retain=retain)
 
 
 def _projected(call: Call, input: Request | Existence, output: object) -> Operation:
@@ -224,9 +208,8 @@ def _single_use(evidence: Evidence, call: Call, log: int) -> Request | None:
         if not observed.unplaced and not observed.holes:
             return None
     else:
-        leave_until_ns = max(
-            (observed.leavers.get(user, -1) for user in spec.affected_members(entry_of(command))), default=-1
-        )
+        affected = spec.affected_members(entry_of(command))
+        leave_until_ns = max((observed.leavers.get(user, -1) for user in affected), default=-1)
         is_leaver = changes_member(command, False) and call.operation.call <= leave_until_ns
         if not is_leaver and not _may_fill(call, observed):
             return None

@@ -27,6 +27,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain
+from operator import is_not
 from typing import Any, TypeAlias
 
 from harness.chat.oracle.commands import COMMANDS, Target
@@ -56,23 +57,26 @@ def run_side_checks(operations: Sequence[Operation]) -> tuple[Contradiction | No
     return next(violations, None), operations
 
 
-def all_side_contradictions(
-    operations: Sequence[Operation],
-) -> tuple[Iterator[Contradiction], Sequence[Operation]]:
+def all_side_contradictions(history: Sequence[Operation]) -> tuple[Iterator[Contradiction], Sequence[Operation]]:
     """Return all contradictions that the side checks find, and the operations for the later stages."""
-    texts, operations = _without_deleted_texts(operations)
+    texts, operations = _without_deleted_texts(history)
     violations: Iterator[Contradiction] = iter(texts)
     lookups = [op for op in operations if isinstance(op.input, tuple) and op.input[0] in LOOKUPS]
     if lookups:
         operations = [op for op in operations if op.input[0] not in LOOKUPS]
         violations = chain(violations, _wrong_lookups(lookups, operations))
     rejected = opaque_rejections(operations)
-    found = {op.index: op for op in operations if type(op.output) is dict and op.output.get("type") == "chat_found"}
-    if not rejected and not found:
+    found = {op.index for op in operations if type(op.output) is dict and op.output.get("type") == "chat_found"}
+    hidden = rejected.keys() | found  # removed, except that those with a repeated transaction only lose their outcome
+    if not hidden:
         return violations, operations
     uses = Counter([op.input[1].get("txn_id") for op in operations if isinstance(op.input[1], dict)])
     violations = chain(violations, _stale_rejections(operations, rejected, uses), _duplicate_direct_chats(operations))
-    return violations, _without_hidden(operations, {**rejected, **found}, uses)
+    return violations, [
+        replace(op, ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN) if op.index in hidden else op
+        for op in operations
+        if op.index not in hidden or _is_repeated(op, uses)
+    ]
 
 
 # --- lookups -----------------------------------------------------------------------------------------------------
@@ -102,16 +106,8 @@ class _Directory:
         self.by_name: dict[str, tuple[spec.User, Call]] = {}
         for call in (*sorted(creations, key=_returned), *sorted(lookups, key=_returned)):
             for user in _users_shown(call):
-                self._learn(user, call)
-
-    def _learn(self, user: spec.User, call: Call) -> None:
-        """Record a user. The first record fixes its id and name; the earliest return fixes since when it exists."""
-        known, other = self.by_id.setdefault(user.user_id, (user, call))
-        if known == user and _returned(call) < _returned(other):
-            self.by_id[user.user_id] = (user, call)
-        known, other = self.by_name.setdefault(user.username, (user, call))
-        if known == user and _returned(call) < _returned(other):
-            self.by_name[user.username] = (user, call)
+                _learn(self.by_id, user.user_id, user, call)
+                _learn(self.by_name, user.username, user, call)
 
     def contradictions(self, call: Call) -> Iterator[Contradiction]:
         """Yield the contradictions between one lookup and the known users."""
@@ -144,12 +140,17 @@ class _Directory:
             if self.requested.get(user.username, _returned(call) + 1) > _returned(call):
                 reason = f"the lookup returned {user.username!r} before any client requested its creation"
                 yield contradiction_of("phantom-message", reason, SUBJECT, call)
-        for one in missing:
-            if one is not None and _returned(one[1]) < call.operation.call:
-                reason = (
-                    f"user {one[0].user_id}, {one[0].username!r}, existed before the lookup that omits it was called"
-                )
-                yield contradiction_of("stale-read", reason, SUBJECT, one[1], call)
+        for user, source in filter(None, missing):
+            if _returned(source) < call.operation.call:
+                reason = f"user {user.user_id}, {user.username!r}, existed before the lookup that omits it was called"
+                yield contradiction_of("stale-read", reason, SUBJECT, source, call)
+
+
+def _learn(users: dict[Any, tuple[spec.User, Call]], key: int | str, user: spec.User, call: Call) -> None:
+    """Record a user. The first record fixes its id and name; the earliest return fixes since when it exists."""
+    known, other = users.setdefault(key, (user, call))
+    if known == user and _returned(call) < _returned(other):
+        users[key] = (user, call)
 
 
 def _users_shown(call: Call) -> tuple[spec.User, ...]:
@@ -182,17 +183,15 @@ def _duplicate_direct_chats(operations: Sequence[Operation]) -> Iterator[Contrad
 
 def opaque_rejections(operations: Sequence[Operation]) -> Mapping[int, Operation]:
     """Return, by index, the operations on chats that changed nothing and whose replies hide the length."""
-    suspects = []
-    for op in operations:
-        output = op.output
-        if (
-            type(output) is dict
-            and (kind := output.get("type")) in NO_OP
-            and (kind == "rejected" or op.input[0] in LEAVES)
-            and output.get("reason") != "unknown-chat"  # really decided at length 0
-            and _caller(op)[0] is not None
-        ):
-            suspects.append(op)
+    suspects = [
+        op
+        for op in operations
+        if type(op.output) is dict
+        and (kind := op.output.get("type")) in NO_OP
+        and (kind == "rejected" or op.input[0] in LEAVES)
+        and op.output.get("reason") != "unknown-chat"  # really decided at length 0
+        and _caller(op)[0] is not None
+    ]
     if not suspects:
         return {}
     # Chat, user and position of each leave or removal; the position is None if the reply was lost.
@@ -212,19 +211,6 @@ def _leaves(operations: Sequence[Operation]) -> Iterator[tuple[Caller, Operation
             is_removal = request.get("kind") == "remove"
             if (is_removal or f in LEAVES) and _reply_type(op) not in NO_OP:
                 yield (request.get("chat"), request.get("user_id" if is_removal else "actor")), op
-
-
-def _without_hidden(
-    operations: Sequence[Operation], hidden: Mapping[int, Operation], uses: Counter[str | None]
-) -> Sequence[Operation]:
-    """Remove the hidden operations, except that those with a repeated transaction only lose their outcome."""
-    kept = []
-    for op in operations:
-        if op.index not in hidden:
-            kept.append(op)
-        elif _is_repeated(op, uses):
-            kept.append(replace(op, ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN))
-    return kept
 
 
 def _stale_rejections(
@@ -257,17 +243,18 @@ def _stale_rejections(
         if _is_repeated(op, uses):
             continue
         chat, user = _caller(op)
-        if _reply(op).get("reason") == "unknown-user":
+        if op.output.get("reason") == "unknown-user":
             shown = created.get(user)
             reason = f"user {user} was rejected as unknown after it had been created"
-        elif _reply(op).get("reason") in (None, "not-a-member"):
-            shown = _last_before(op, members[chat, user])
+        elif op.output.get("reason") in (None, "not-a-member"):
+            before = (other for other in members[chat, user] if other.precedes(op))
+            shown = max(before, key=lambda other: other.ret or 0, default=None)
             reason = f"user {user} was treated as a non-member, but had joined before and had not left"
-            if shown is not None and any(_may_lie_between(shown, leave, op) for leave in leaves[chat, user]):
-                continue
+            if shown and any(not (leave.precedes(shown) or op.precedes(leave)) for leave in leaves[chat, user]):
+                continue  # the user may have left in between
         else:
             continue
-        if shown is not None and shown.ret is not None and shown.ret < op.call:
+        if shown is not None and shown.precedes(op):
             yield contradiction_of("stale-read", reason, f"chat {chat}", decoder.call(shown), decoder.call(op))
 
 
@@ -285,18 +272,6 @@ def _is_repeated(op: Operation, uses: Counter[str | None]) -> bool:
     """Return whether the reply may be a stored response. Ignoring the scope of the id only skips some checks."""
     txn_id = op.input[1].get("txn_id") if type(op.input[1]) is dict else None
     return txn_id is not None and uses[txn_id] > 1
-
-
-def _last_before(op: Operation, others: Sequence[Operation]) -> Operation | None:
-    """Return the operation that returned last before ``op`` was called."""
-    before = [other for other in others if other.ret is not None and other.ret < op.call]
-    return max(before, key=lambda other: other.ret or 0, default=None)
-
-
-def _may_lie_between(earlier: Operation, op: Operation, later: Operation) -> bool:
-    """Return whether ``op`` can have taken effect after ``earlier`` and before ``later``."""
-    after_earlier = op.ret is None or op.ret >= earlier.call
-    return after_earlier and (later.ret is None or op.call <= later.ret)
 
 
 # --- deleted texts -------------------------------------------------------------------------------------------------
@@ -328,12 +303,8 @@ def _deletions(operations: Sequence[Operation]) -> Mapping[MessageKey, list[Oper
     found: defaultdict[MessageKey, list[Operation]] = defaultdict(list)
     for op in operations:
         f, request = op.input if type(op.input) is tuple else ("", None)
-        if (
-            f == "send_about"
-            and type(request) is dict
-            and request.get("kind") == "delete"
-            and _reply_type(op) != "rejected"
-        ):
+        is_deletion = f == "send_about" and type(request) is dict and request.get("kind") == "delete"
+        if is_deletion and _reply_type(op) != "rejected":
             found[request.get("chat"), request.get("seq")].append(op)
     return found
 
@@ -370,15 +341,8 @@ class _DeletedTexts:
                     yield replace(op, input=(f, request | without))
                     continue
             items = _messages_shown(op)
-            are_deleted = [self._key(request["chat"], item) in self._deletions for item in items]
-            if any(are_deleted):
-                shown = [
-                    self._without_text(item) if deleted else item
-                    for item, deleted in zip(items, are_deleted, strict=True)
-                ]
-                yield replace(op, output=op.output | {"items": shown})
-            else:
-                yield op
+            shown = [self._without_text(m) if self._key(request["chat"], m) in self._deletions else m for m in items]
+            yield replace(op, output=op.output | {"items": shown}) if any(map(is_not, shown, items)) else op
 
     @staticmethod
     def _edited(op: Operation) -> MessageKey:
@@ -404,28 +368,22 @@ class _DeletedTexts:
         for op in self._operations:
             for one in self._deletions.get(self._edited(op), ()) if _reply_type(op) == "posted" else ():
                 if _reply_type(one) == "posted" and one.output["seq"] < op.output["seq"]:
-                    yield _deleted_text_violation(
-                        f"message {one.input[1]['seq']} was edited after its deletion", op.output, one, op
-                    )
+                    reason = f"message {one.input[1]['seq']} was edited after its deletion"
+                    yield _deleted_text_violation(reason, op.output, one, op)
             for item in _messages_shown(op):
                 deletions = self._deletions.get(self._key(op.input[1]["chat"], item), ())
-                if item["text"] == spec.without_text(item["kind"], item["text"]):
-                    if deletions and all(op.ret is not None and op.ret < one.call for one in deletions):
-                        reason = (
-                            f"the text of message {item['seq']} was missing before any client requested its deletion"
-                        )
-                        yield _deleted_text_violation(reason, item, op, *deletions[:1])
-                    continue
-                for one in deletions:
-                    if _reply_type(one) == "posted" and item["seq"] < one.output["seq"] <= op.output["as_of"]:
-                        yield _deleted_text_violation(
-                            f"the text of message {item['seq']} is shown after its deletion", item, one, op
-                        )
+                if item["text"] != spec.without_text(item["kind"], item["text"]):
+                    for one in deletions:
+                        if _reply_type(one) == "posted" and item["seq"] < one.output["seq"] <= op.output["as_of"]:
+                            reason = f"the text of message {item['seq']} is shown after its deletion"
+                            yield _deleted_text_violation(reason, item, one, op)
+                elif deletions and all(op.precedes(one) for one in deletions):
+                    reason = f"the text of message {item['seq']} was missing before any client requested its deletion"
+                    yield _deleted_text_violation(reason, item, op, deletions[0])
 
 
 def _deleted_text_violation(reason: str, item: Any, *operations: Operation) -> Contradiction:
-    decoder = Decoder()
-    return contradiction_of("deleted-text", reason, f"message {item['message_id']}", *map(decoder.call, operations))
+    return contradiction_of("deleted-text", reason, f"message {item['message_id']}", *map(Decoder().call, operations))
 
 
 def _reply_type(op: Operation) -> Any:

@@ -35,64 +35,39 @@ LONG = 20_000
 """The number of operations from which this check runs. The full check of fewer takes at most a second or two."""
 
 
-class _ByChat:
-    """The operation numbers of a history, grouped by chat."""
-
-    def __init__(self, operations: Sequence[Operation], tick: Callable[[], None]) -> None:
-        """Raise one of ``DECODE_ERRORS`` for a malformed record."""
-        self._operations = operations
-        self._creations: list[int] = []
-        self._of_chat: dict[int, list[int]] = defaultdict(list)
-        self._first_id = self._last_id = 0
+def first_contradiction(operations: Sequence[Operation], tick: Callable[[], None]) -> Contradiction | None:
+    """Return the earliest detectable contradiction within one chat, or None. Requires call order."""
+    creations: list[int] = []  # operation numbers
+    of_chat: dict[int, list[int]] = defaultdict(list)
+    stamps_ms: set[int] = set()
+    try:
         for number, op in enumerate(ticking(operations, tick)):
             f, request = op.input
             if op.outcome is Outcome.FAIL:
                 continue
             if op.output is not UNKNOWN:
-                self._note_ids(op.output)
+                stamps_ms.update(_stamps_ms(op.output))
             target = BY_NAME[f].target
             if target is Target.CHAT:
-                self._of_chat[parse_id(request["chat"])].append(number)
+                of_chat[parse_id(request["chat"])].append(number)
             elif target is not Target.OWN_CHATS:
-                self._creations.append(number)
-
-    def _note_ids(self, reply: Any) -> None:
-        items = reply.get("items") if reply["type"] == "messages" else None
-        shown = (items[0], items[-1]) if items else (reply,)
-        for record in shown:
-            for field in NEW_ID.values():
-                if field in record:
-                    made = parse_id(record[field])
-                    self._first_id = min(self._first_id or made, made)
-                    self._last_id = max(self._last_id, made)
-
-    @property
-    def chats(self) -> list[int]:
-        return sorted(self._of_chat)
-
-    @property
-    def responses_may_expire(self) -> bool:
-        return (self._last_id >> spec.TIME_SHIFT) - (self._first_id >> spec.TIME_SHIFT) > spec.RETENTION_MS
-
-    def part(self, chat: int) -> list[Operation]:
-        """Return the operations on a chat and all creations of users and chats, in call order."""
-        return [self._operations[number] for number in sorted([*self._creations, *self._of_chat[chat]])]
-
-
-def first_contradiction(operations: Sequence[Operation], tick: Callable[[], None]) -> Contradiction | None:
-    """Return the earliest detectable contradiction within one chat, or None. Requires call order."""
-    try:
-        by_chat = _ByChat(operations, tick)
+                creations.append(number)
     except DECODE_ERRORS:
         return None  # the decoder reports the error
-    if len(by_chat.chats) < 2 or by_chat.responses_may_expire:
+    if len(of_chat) < 2 or max(stamps_ms, default=0) - min(stamps_ms, default=0) > spec.RETENTION_MS:
         return None
     found: list[Contradiction] = []
-    for chat in by_chat.chats:
-        part = interruptible_like(by_chat.part(chat), operations)
+    for chat, numbers in sorted(of_chat.items()):
+        part = interruptible_like([operations[number] for number in sorted(creations + numbers)], operations)
         if check_total_order(part, tick) is None:
             evidence = collect_evidence(part)
-            contradiction = contradiction_in(evidence, chat) if chat in evidence.logs else None
-            if contradiction is not None:
+            if chat in evidence.logs and (contradiction := contradiction_in(evidence, chat)):
                 found.append(contradiction)
     return min(found, key=lambda c: c.detected_ns, default=None)
+
+
+def _stamps_ms(reply: Any) -> list[int]:
+    """Return the timestamp of the id that a reply acknowledges, or those of the first and last message of a page."""
+    items = reply.get("items") if reply["type"] == "messages" else None
+    shown = (items[0], items[-1]) if items else (reply,)
+    return [parse_id(record[key]) >> spec.TIME_SHIFT for record in shown for key in NEW_ID.values() if key in record]

@@ -118,24 +118,21 @@ def step(request: Request, state: LogState, output: Any) -> Iterator[LogState]:
         return  # the reply reports a different length
     if request.bound_to is not None and state.length != request.bound_to - 1:
         return  # its entry is at another position
-    directory = request.observed.key == DIRECTORY
-    if (
-        request.must_append
-        and request.bound_to is None
-        and not directory
-        and state.length + 1 in request.observed.known
-    ):
+    command, observed = request.command, request.observed
+    directory = observed.key == DIRECTORY
+    if request.must_append and request.bound_to is None and not directory and state.length + 1 in observed.known:
         return  # an unbound write cannot append a known entry
     for exists in request.actor_exists:
         before = state.spec
         if directory and request.call.is_query:
             before = before._replace(chats=())  # the directory checks only the length of a chat list
         elif not directory:
-            actor = getattr(request.command, "actor", 0)
-            users = {actor, request.command.user_id} if isinstance(request.command, spec.OpenDirect) else {actor}
+            actor = getattr(command, "actor", 0)
+            users = {actor, command.user_id} if isinstance(command, spec.OpenDirect) else {actor}
             before = before._replace(users=tuple(spec.User(user, "") for user in sorted(users)) if exists else ())
         for start, proposed_id in _starting_points(request, before):
-            after, reply = spec.apply(start, _stamped(request.command, proposed_id))
+            stamped = command._replace(proposed_id=proposed_id) if isinstance(command, spec.Write) else command
+            after, reply = spec.apply(start, stamped)
             if output is not UNKNOWN and (type(reply) is not type(output) or reply != output):
                 continue
             if after is before:
@@ -146,8 +143,8 @@ def step(request: Request, state: LogState, output: Any) -> Iterator[LogState]:
             after = _drop_unused_response(request, state.spec, after)
             length = _length(after, directory)
             if length > _length(state.spec, directory):
-                if _fits_evidence(request, after, length) and _may_grow(request.observed, after, state.length):
-                    yield LogState(after, length) if directory else _chat_state(request.observed, state, after, length)
+                if _fits_evidence(request, after, length) and _may_grow(observed, after, state.length):
+                    yield LogState(after, length) if directory else _chat_state(observed, state, after, length)
             elif request.must_append:
                 continue
             elif after == state.spec:
@@ -203,11 +200,6 @@ def _drop_unused_response(request: Request, before: spec.State, after: spec.Stat
     return after._replace(responses=(*after.responses[:-1], used))
 
 
-def _stamped(command: spec.Command, proposed_id: int) -> spec.Command:
-    """Return a write with the id that the leader proposed, or a query unchanged."""
-    return command._replace(proposed_id=proposed_id) if isinstance(command, spec.Write) else command
-
-
 def _fits_evidence(request: Request, after: spec.State, position: int) -> bool:
     """Return whether the evidence allows the entry that was just appended at ``position``."""
     observed = request.observed
@@ -226,9 +218,7 @@ def _fits_evidence(request: Request, after: spec.State, position: int) -> bool:
         return True
     if observed.key == DIRECTORY:
         return entry.message_id in observed.unplaced
-    return changes_member(request.command, False) and not observed.leavers.keys().isdisjoint(
-        spec.affected_members(entry)
-    )
+    return changes_member(request.command, False) and any(u in observed.leavers for u in spec.affected_members(entry))
 
 
 def _may_grow(observed: ObservedLog, after: spec.State, length: int) -> bool:
