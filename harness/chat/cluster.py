@@ -10,6 +10,7 @@ import json
 import os
 import ssl
 import sys
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -31,28 +32,25 @@ SEGMENT_BYTES = 16 * 1024
 """Holds a second or two of messages, so a disk that stays full for longer cannot allocate the next segment."""
 
 
+@dataclass(eq=False)
 class Node(SupervisedNode):
     """The process, addresses and files of one Telegraft node."""
 
-    def __init__(
-        self,
-        node_id: int,
-        http: Address,
-        peer: Address,
-        config_path: Path,
-        log_path: Path,
-        data_dir: Path,
-        command: list[str],
-    ) -> None:
-        super().__init__(node_id, log_path, lambda: [self.command], is_ready_line=is_ready_line, graceful=True)
-        self.http = http
-        self.peer = peer
-        self.config_path = config_path
-        self.data_dir = data_dir
-        self.command = command
-        self.segment_bytes = 0  # the size of the first log segment; 0 selects the default
-        self.is_out_of_process = False  # whether the state machine runs in a child process
-        self.joins = False  # whether a new data directory joins an existing cluster
+    node_id: int
+    http: Address
+    peer: Address
+    config_path: Path
+    log_path: Path
+    data_dir: Path
+    command: list[str]
+    segment_bytes: int = 0  # the size of the first log segment; 0 selects the default
+    is_out_of_process: bool = False  # whether the state machine runs in a child process
+    joins: bool = False  # whether a new data directory joins an existing cluster
+
+    def __post_init__(self) -> None:
+        super().__init__(
+            self.node_id, self.log_path, lambda: [self.command], is_ready_line=is_ready_line, graceful=True
+        )
 
     @property
     def process(self) -> Process | None:
@@ -136,13 +134,10 @@ def prepare_direct(
     peer: dict[int, Address] = {i: (HOST, ports[2 * i - 1]) for i in ids}
     members: dict[int, Node] = {}
     for i in ids:
-        config = {
-            "cluster": name,
-            "peers": {str(j): format_address(peer[j]) for j in initial} if i in initial else {},
-            "peer_urls": {str(j): f"http://{format_address(http[j])}" for j in initial} if i in initial else {},
-            **(options or {}),
-        }
-        members[i] = prepare_node(home, i, http[i], peer[i], config)
+        known = initial if i in initial else ()
+        peers = {str(j): format_address(peer[j]) for j in known}
+        config = {"cluster": name, "peers": peers, "peer_urls": {str(j): url(http[j], None) for j in known}}
+        members[i] = prepare_node(home, i, http[i], peer[i], config | (options or {}))
     return Cluster(members)
 
 

@@ -108,9 +108,8 @@ class Digests:
         ``(digest, command)``."""
         known = self._known[node]
         known.update(digests)
-        self.note(
-            compare({other: {i: given[i] for i in digests if i in given} for other, given in self._known.items()})
-        )
+        common = {other: {i: given[i] for i in digests if i in given} for other, given in self._known.items()}
+        self.note(compare(common))
         while len(known) > MAX_DIGESTS:
             del known[next(iter(known))]
 

@@ -7,7 +7,7 @@ If two chats share a name, or the reply with an id was lost, the last digits of 
 from __future__ import annotations
 
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cached_property
 from typing import Any
@@ -23,7 +23,8 @@ TAIL_DIGITS = 6
 """The number of last digits that distinguish an id from others: ids of one run share their leading digits."""
 
 
-_Message = tuple[int, int, str, str, str, str, str]  # chat, seq, message_id, kind, author, txn_id, text
+_TEXT_FIELDS = ("message_id", "kind", "author", "txn_id", "text")
+_Message = tuple[int, int, str, str, str, str, str]  # chat, seq and the text fields
 
 _MENTIONED = re.compile(r"\b(chat|user) (\d+)\b")
 
@@ -222,15 +223,13 @@ def _transactions(core: Sequence[Operation]) -> dict[int, str]:
     transactions that other operations sent, or that appear more than once."""
     own = {op.index: str(request(op)["txn_id"]) for op in core if request(op).get("txn_id")}
     sent = {(str(request(op).get("actor")), own[op.index]) for op in core if op.index in own}
-    at: dict[int, dict[tuple[str, str], list[int]]] = {}
+    at: dict[int, dict[tuple[str, str], list[int]]] = defaultdict(lambda: defaultdict(list))
+    everywhere: dict[tuple[str, str], set[int]] = defaultdict(set)
     for op in core:
         for item in messages_of(op):
             transaction = str(item.get("author")), str(item.get("txn_id"))
-            at.setdefault(op.index, {}).setdefault(transaction, []).append(item.get("seq", 0))
-    everywhere: dict[tuple[str, str], set[int]] = {}
-    for positions in at.values():
-        for transaction, seqs in positions.items():
-            everywhere.setdefault(transaction, set()).update(seqs)
+            at[op.index][transaction].append(item.get("seq", 0))
+            everywhere[transaction].add(item.get("seq", 0))
     notes = {index: f"transaction {txn_id}" for index, txn_id in own.items()}
     for index, positions in at.items():
         notes[index] = "; ".join(
@@ -244,9 +243,7 @@ def _transactions(core: Sequence[Operation]) -> dict[int, str]:
 def _message(item: Any, chat: int) -> _Message:
     """Return a message as a hashable tuple, so that it is formatted once however many reads returned it."""
     seq = item["seq"] if isinstance(item.get("seq"), int) else 0
-    message_id, kind, author, txn_id, text = (
-        str(item.get(key, "")) for key in ("message_id", "kind", "author", "txn_id", "text")
-    )
+    message_id, kind, author, txn_id, text = (str(item.get(key, "")) for key in _TEXT_FIELDS)
     return chat, seq, message_id, kind, author, txn_id, text
 
 

@@ -130,6 +130,9 @@ class ChatRun(Run[Cluster]):
 
     async def prepare_cluster(self) -> Cluster:
         params = self.params
+        # The last node runs its state machine in a child process that the run can kill. An injected bug would patch
+        # only the node's own process, and disk-full faults do not reach the child's database.
+        has_child = not params.bug and params.model_name == "chat" and "kill" in params.faults
         return await prepare(
             self.folder.path,
             nodes=params.nodes,
@@ -137,18 +140,9 @@ class ChatRun(Run[Cluster]):
             bug=params.bug,
             options=self.node_options,
             secured=params.secured,
-            out_of_process_node=params.nodes if self._has_out_of_process_node else 0,
+            out_of_process_node=params.nodes if has_child else 0,
             **self.cluster_options,
         )
-
-    @property
-    def _has_out_of_process_node(self) -> bool:
-        """Whether the last node runs its state machine in a child process that the run can kill.
-
-        Never true with an injected bug, which patches only the node's own process. Disk-full faults do not reach the
-        child's database.
-        """
-        return not self.params.bug and self.params.model_name == "chat" and "kill" in self.params.faults
 
     def create_observer(self, cluster: Cluster) -> Observer:
         return Observer(cluster, self.recorder, self.time_scale)
@@ -159,14 +153,15 @@ class ChatRun(Run[Cluster]):
         return {"tick_ms": round(TICK_MS * self.time_scale)}
 
     async def run_clients(self, cluster: Cluster, params: RunParams) -> None:
-        async with self._service(cluster, params) as service:
+        credentials = user_header if self.accounts is None else self.accounts.headers
+        urls, timeout_s = cluster.client_urls(), ATTEMPT_TIMEOUT_S * self.time_scale
+        async with Service(urls, params.clients, timeout_s, tls=cluster.tls, credentials=credentials) as service:
             workload = ChatWorkload(params, self.recorder, partial(self._caller, service), self.machine.move_on_after)
             self.enter("setting up users and chats")
             await workload.set_up()
             if self.accounts is not None:
                 await self._require_login(workload, service, self.accounts)
-            urls = list(cluster.client_urls().values())
-            async with self._open_to_guests(workload, cluster), self._subscribing(workload, service, urls):
+            async with self._open_to_guests(workload, cluster), self._subscribing(workload, service, [*urls.values()]):
                 await self.work(workload, cluster)
                 self.enter("healed; waiting for progress")
                 self.liveness = await workload.wait_for_progress()
@@ -177,12 +172,6 @@ class ChatRun(Run[Cluster]):
                 self.enter("closing accounts")
                 await self._close_accounts(service, cluster, int(workload.people[0].user_id))
             await self.after_workload()
-
-    def _service(self, cluster: Cluster, params: RunParams) -> Service:
-        credentials = user_header if self.accounts is None else self.accounts.headers
-        attempt_timeout_s = ATTEMPT_TIMEOUT_S * self.time_scale
-        urls = cluster.client_urls()
-        return Service(urls, params.clients, attempt_timeout_s, tls=cluster.tls, credentials=credentials)
 
     async def _require_login(self, workload: ChatWorkload, service: Service, accounts: Accounts) -> None:
         self.enter("enabling authentication")
@@ -264,7 +253,6 @@ class ChatRun(Run[Cluster]):
     @asynccontextmanager
     async def _subscribing(self, workload: ChatWorkload, service: Service, urls: list[str]) -> AsyncIterator[None]:
         """Run subscribers during the block, then compare what they received with the chat logs."""
-
         clients, params = workload.people[:SUBSCRIBERS], self.params
         created = subscribers_of(clients, service, urls, params.seed, in_sessions=params.sessions)
         self.subscribers = subscribers = Subscribers(created, self.machine.move_on_after)

@@ -174,11 +174,6 @@ class Chat(System):
     async def ask(self, connection: Client, f: str, key: str, value: Any) -> Any:
         try:
             chat = await self._chat(connection, key)
-        except errors.OutcomeUnknown as error:
-            raise NotDone(f"the chat may not exist yet: {error}") from error
-        except errors.NotDone as error:
-            raise NotDone(f"{error.reason}: {error}") from error
-        try:
             if f != "read":
                 await connection.send(chat, str(value))
                 return None
@@ -192,7 +187,10 @@ class Chat(System):
     async def _chat(self, client: Client, key: str) -> int:
         """Return the chat for a key, creating it if needed. A shared transaction id makes concurrent creation safe."""
         if key not in self._chats:
-            self._chats[key] = (await client.create_chat(key, txn_id=f"chat-{key}")).chat_id
+            try:
+                self._chats[key] = (await client.create_chat(key, txn_id=f"chat-{key}")).chat_id
+            except errors.OutcomeUnknown as error:
+                raise NotDone(f"the chat may not exist yet: {error}") from error
         return self._chats[key]
 
     async def _all_values(self, client: Client, chat: int) -> list[int]:

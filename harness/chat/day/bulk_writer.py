@@ -46,11 +46,12 @@ class _Lane:
     user_id: int
     chat_id: int
     base: str
-    sent: int = 0  # messages acknowledged; also the number of the next message to send or retry
     acknowledged: dict[int, bytes] = field(default_factory=dict)  # seq -> hash of (transaction id, text)
 
-    def text(self, number: int) -> str:
-        return f"{self.number:04d}-{number:011d}"[:PREFIX_CHARACTERS] + self.base
+    def next_message(self) -> tuple[str, str]:
+        """Return the transaction id and text of the first message that is not acknowledged yet."""
+        number = len(self.acknowledged)
+        return f"fill-{number}", f"{self.number:04d}-{number:011d}"[:PREFIX_CHARACTERS] + self.base
 
 
 class BulkWriter:
@@ -77,9 +78,8 @@ class BulkWriter:
     async def _new_lane(self, number: int) -> _Lane:
         rng = substream(self._seed, "filling", number)
         base = "".join(rng.choices(CHARACTERS, k=TEXT_MAX_CHARACTERS - PREFIX_CHARACTERS))
-        user = await self._create(
-            "create_user", {"username": f"filler-{number}", "txn_id": f"fill-{number}"}, "user_id"
-        )
+        registration = {"username": f"filler-{number}", "txn_id": f"fill-{number}"}
+        user = await self._create("create_user", registration, "user_id")
         creation = {"actor": user, "txn_id": f"found-{number}", "name": f"filling-{number}"}
         chat = await self._create("create_chat", creation, "chat_id")
         return _Lane(number, int(user), int(chat), base)
@@ -97,7 +97,7 @@ class BulkWriter:
 
     async def _fill_lane(self, lane: _Lane, target_bytes: int) -> None:
         while self.bytes < target_bytes:
-            text, txn_id = lane.text(lane.sent), f"fill-{lane.sent}"
+            txn_id, text = lane.next_message()
             reply = await self._retry(commands.Send(lane.user_id, lane.chat_id, txn_id, text))
             if not isinstance(reply, commands.Posted):
                 raise BulkWriteFailed(f"unexpected response to a bulk message: {reply}")
@@ -106,7 +106,6 @@ class BulkWriter:
             lane.acknowledged[reply.seq] = fingerprint(txn_id, text)
             self.bytes += len(text.encode())
             self.messages += 1
-            lane.sent += 1
 
     async def _retry(self, command: commands.ChatCommand) -> commands.Reply:
         """Retry a command under the same transaction id until it gets a response. Raises ``BulkWriteFailed``."""
@@ -138,7 +137,7 @@ class BulkWriter:
                 if message.kind != "text":
                     continue
                 expected = missing.pop(message.seq, None)
-                if expected is None and message.txn_id == f"fill-{lane.sent}":
+                if expected is None and message.txn_id == lane.next_message()[0]:
                     continue  # in flight when filling was canceled, so it may or may not have committed
                 if expected is None:
                     return f"chat {lane.chat_id} has a message {message.seq} that was never acknowledged"

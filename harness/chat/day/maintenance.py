@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import tomllib
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -79,9 +80,8 @@ class DayCluster(Cluster):
 def prepare_day(directory: Path, name: str, options: dict[str, Any] | None = None) -> DayCluster:
     """Choose ports and write all config files, with the extra keys in ``options``, without starting the nodes."""
     options = OPTIONS | (options or {})
-    return DayCluster(
-        prepare_direct(directory, nodes=len(INITIAL_MEMBERS), spares=len(SPARES), name=name, options=options).nodes
-    )
+    cluster = prepare_direct(directory, nodes=len(INITIAL_MEMBERS), spares=len(SPARES), name=name, options=options)
+    return DayCluster(cluster.nodes)
 
 
 class Operator:
@@ -125,14 +125,14 @@ class Operator:
             await trio.sleep(PAUSE_S)
 
 
+@dataclass
 class Maintenance:
     """Performs maintenance tasks on one cluster."""
 
-    def __init__(self, cluster: DayCluster, operator: Operator, bulk_writer: BulkWriter, params: DayParams) -> None:
-        self.bulk_writer = bulk_writer
-        self.cluster = cluster
-        self.operator = operator
-        self.params = params
+    cluster: DayCluster
+    operator: Operator
+    bulk_writer: BulkWriter
+    params: DayParams
 
     async def pause(self) -> None:
         await trio.sleep(self.params.pause_s)

@@ -45,9 +45,6 @@ BULK_PROCESS = 1_000_000
 """Multiplied by the client count, a process number that clients never reach by renumbering after unknown outcomes."""
 
 
-NS_PER_S = 1_000_000_000
-
-
 class PhaseOutcome(msgspec.Struct):
     """The outcome of a phase. Times in seconds; ``begin_s`` since the start of the run."""
 
@@ -124,11 +121,8 @@ class DayRun(ChatRun):
     def verdict_extras(self) -> dict[str, Any]:
         filled = {"bytes": 0, "messages": 0, "audited": 0}
         if hasattr(self, "bulk_writer"):
-            filled = {
-                "bytes": self.bulk_writer.bytes,
-                "messages": self.bulk_writer.messages,
-                "audited": self.bulk_writer.audited,
-            }
+            writer = self.bulk_writer
+            filled = {"bytes": writer.bytes, "messages": writer.messages, "audited": writer.audited}
         complete = len(self.outcomes) == len(PHASES) and all(outcome.passed for outcome in self.outcomes)
         return {
             "phases": [msgspec.structs.asdict(outcome) for outcome in self.outcomes],
@@ -168,7 +162,7 @@ class DayRun(ChatRun):
 def successful_writes(history: Path) -> list[float]:
     """Return the sorted completion times of successful writes, in seconds since the start of the run."""
     return sorted(
-        op.ret / NS_PER_S
+        op.ret / 1e9
         for op in jsonl.read(history).operations
         if op.outcome is Outcome.OK and op.ret is not None
         if op.input[0] not in QUERIES and op.output["type"] != "rejected"

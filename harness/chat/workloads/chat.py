@@ -1,7 +1,7 @@
 """The chat workload: clients send, read, join and leave, and sometimes make requests that must be rejected.
 
 Each client is a user with two *home* chats that it never leaves; it joins and leaves the others at random. It runs
-operations from ``MIX`` sequentially, at a given rate:
+actions from a weighted mix sequentially, at a given rate:
 
 * Reads mostly fetch new messages, but also older ranges, to expose a stale or rewritten prefix.
 * *resend* retries an earlier send, even one with unknown outcome, as a separate operation on a random node. It must get
@@ -21,6 +21,7 @@ import random
 from collections import deque
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
+from itertools import product
 from typing import Any
 
 import trio
@@ -45,27 +46,6 @@ from spec.chat import ABOUT, DESCRIBE, MANAGE
 
 KINDS = tuple(BY_NAME)
 """All operation kinds in the workload; a run in which one never succeeded proves little."""
-
-MIX: tuple[tuple[str, int], ...] = (
-    ("send", 36),
-    ("read_new", 22),
-    ("read_back", 8),
-    ("read_all", 3),
-    ("resend", 5),
-    ("send_as_non_member", 2),
-    ("reuse_txn_id", 1),
-    ("manage", 3),
-    ("open_direct", 1),
-    ("list_members", 4),
-    ("list_chats", 4),
-    ("look_up", 3),
-    ("send_about", 3),
-    ("join", 4),
-    ("leave", 3),
-    ("create_user", 1),
-    ("create_chat", 1),
-)
-"""Client actions and their weights in percent. Action ``x`` is the method ``ChatWorkload._x``."""
 
 HOME_CHATS = 2
 """The number of chats that each client never leaves."""
@@ -146,7 +126,6 @@ class ChatWorkload:
     ) -> None:
         self._move_on_after = move_on_after
         self._params = params
-        self._timeout_s = params.operation_timeout_s
         self.people = [
             ClientState(lane, substream(params.seed, "workload", lane), RecordedCaller(caller_of(lane), recorder, lane))
             for lane in range(params.clients)
@@ -218,18 +197,40 @@ class ChatWorkload:
     def stop(self) -> None:
         self._stopping = True
 
+    def _mix(self) -> dict[Callable[[ClientState], Awaitable[None]], int]:
+        """Return the client actions and their relative weights. Their order determines what a seed draws."""
+        return {
+            self._send: 36,
+            self._read_new: 22,
+            self._read_back: 8,
+            self._read_all: 3,
+            self._resend: 5,
+            self._send_as_non_member: 2,
+            self._reuse_txn_id: 1,
+            self._manage: 3,
+            self._open_direct: 1,
+            self._list_members: 4,
+            self._list_chats: 4,
+            self._look_up: 3,
+            self._send_about: 3,
+            self._join: 4,
+            self._leave: 3,
+            self._create_user: 1,
+            self._create_chat: 1,
+        }
+
     async def _run_client(self, person: ClientState) -> None:
         mean_s = 1 / self._params.rate_per_client
-        names, weights = zip(*MIX, strict=True)
-        name = names[-1 - person.lane % len(names)]  # try the rarest kinds once before any fault
+        actions, weights = zip(*self._mix().items(), strict=True)
+        action = actions[-1 - person.lane % len(actions)]  # try the rarest kinds once before any fault
         next_at = trio.current_time() + person.rng.uniform(0, mean_s)
         while not self._stopping:
             await trio.sleep_until(next_at)
             if self._stopping:
                 return
             next_at = trio.current_time() + min(person.rng.expovariate(1 / mean_s), PAUSE_CAP * mean_s)
-            await getattr(self, f"_{name}")(person)
-            name = person.rng.choices(names, weights)[0]
+            await action(person)
+            action = person.rng.choices(actions, weights)[0]
 
     async def _send(self, person: ClientState) -> None:
         await self._post(person, person.rng.choice(sorted(person.member_of)))
@@ -264,9 +265,8 @@ class ChatWorkload:
         extra = self.chats[self._params.chats :] or self.chats
         others = [other for other in self.people if other is not person]
         joined = [chat for chat in extra if chat in person.member_of]
-        own = [
-            chat for chat in joined if self.owners[chat] is person and any(chat in each.member_of for each in others)
-        ]
+        shared = [chat for chat in joined if any(chat in other.member_of for other in others)]
+        own = [chat for chat in shared if self.owners[chat] is person]
         chat = person.rng.choice((person.rng.random() < 0.5 and own) or joined or extra)
         if person.rng.random() < 0.2:
             await self._describe(person, chat)
@@ -283,18 +283,15 @@ class ChatWorkload:
         await self._call(person, "describe", chat=chat, txn_id=txn_id, kind=kind, text=f"{kind} {txn_id}")
 
     async def _resend(self, person: ClientState) -> None:
-        if not person.recent:
-            return
-        request, _ = person.rng.choice(person.recent)
-        await self._call(person, "send", node=person.rng.randint(1, self._params.nodes), **request)
+        if person.recent:
+            request, _ = person.rng.choice(person.recent)
+            await self._call(person, "send", node=person.rng.randint(1, self._params.nodes), **request)
 
     async def _reuse_txn_id(self, person: ClientState) -> None:
-        acknowledged = [request for request, was_ok in person.recent if was_ok]
-        if not acknowledged:
-            return
-        person.written += 1
-        request = person.rng.choice(acknowledged)
-        await self._call(person, "send", **{**request, "text": f"other text {person.lane}-{person.written}"})
+        if acknowledged := [request for request, was_ok in person.recent if was_ok]:
+            person.written += 1
+            request = person.rng.choice(acknowledged)
+            await self._call(person, "send", **{**request, "text": f"other text {person.lane}-{person.written}"})
 
     async def _read_new(self, person: ClientState) -> None:
         chat = person.rng.choice(sorted(person.member_of))
@@ -335,15 +332,11 @@ class ChatWorkload:
             person.member_of.add(chat)
 
     async def _leave(self, person: ClientState) -> None:
-        leavable = sorted(person.member_of - set(person.homes)) or [
-            chat for chat in self.chats if chat not in person.homes
-        ]
-        if not leavable:
-            return
-        chat = person.rng.choice(leavable)
-        # The client may leave at any time after the call, even if the outcome is unknown.
-        person.member_of.discard(chat)
-        await self._call(person, "leave", chat=chat)
+        homes = set(person.homes)
+        if leavable := sorted(person.member_of - homes) or [chat for chat in self.chats if chat not in homes]:
+            chat = person.rng.choice(leavable)
+            person.member_of.discard(chat)  # it may leave at any time after the call, even if the outcome is unknown
+            await self._call(person, "leave", chat=chat)
 
     async def _create_user(self, person: ClientState) -> None:
         is_first = len(self._usernames) == len(self.people)
@@ -396,7 +389,8 @@ class ChatWorkload:
         await self._describe(person, chat)
 
     async def _call(self, person: ClientState, f: str, node: int | None = None, **fields: Any) -> Completion:
-        completion = await person.caller.call(f, person.request(f, **fields), node=node, timeout_s=self._timeout_s)
+        request = person.request(f, **fields)
+        completion = await person.caller.call(f, request, node=node, timeout_s=self._params.operation_timeout_s)
         if completion.reply.get("reason") == "not-a-member":  # removed by another client
             person.member_of.discard(fields["chat"])
         return completion
@@ -405,18 +399,13 @@ class ChatWorkload:
 
     async def wait_for_progress(self) -> str:
         """Retry a write and a read on each node until both succeed. Return an error message, or an empty string."""
-        missing = [f"{what} through node {node}" for node in self._nodes() for what in ("write", "read")]
-        person = self.people[0]
+        probes = {"write": self._probe_write, "read": self._probe_read}
         with self._move_on_after(PROGRESS_TIMEOUT_S):
-            for node in self._nodes():
-                for probe in (self._probe_write, self._probe_read):
-                    while not await probe(person, node):  # noqa: ASYNC110 - no event to wait on
-                        await trio.sleep(RETRY_PAUSE_S)
-                    del missing[0]
-        return f"no {missing[0]} succeeded within {PROGRESS_TIMEOUT_S:g} s after all faults healed" if missing else ""
-
-    def _nodes(self) -> range:
-        return range(1, self._params.nodes + 1)
+            for node, what in product(range(1, self._params.nodes + 1), probes):
+                while not await probes[what](self.people[0], node):  # noqa: ASYNC110 - no event to wait on
+                    await trio.sleep(RETRY_PAUSE_S)
+            return ""
+        return f"no {what} through node {node} succeeded within {PROGRESS_TIMEOUT_S:g} s after all faults healed"
 
     async def _probe_write(self, person: ClientState, node: int) -> bool:
         txn_id = person.next_txn()
@@ -434,8 +423,8 @@ class ChatWorkload:
 
         async def read_own(person: ClientState) -> None:
             for chat in self.chats:
-                if self.owners[chat] is person:
-                    failed.extend(filter(None, [await self._read_chat(person, chat)]))
+                if self.owners[chat] is person and (error := await self._read_chat(person, chat)):
+                    failed.append(error)
             completion = await self._final_call(person, "find_user", username=f"user-{person.lane}")
             if completion.reply_type != "users":
                 failed.append(f"the final look-up of user-{person.lane} failed: {completion.value}")

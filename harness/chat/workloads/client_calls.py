@@ -58,17 +58,9 @@ class Service:
     ) -> None:
         """``timeout_s`` is the default call timeout; ``tls`` and ``credentials`` apply to all clients."""
         self.tls = tls
-
-        def client(nodes: dict[int, str], *, follow_leader: bool = True) -> Client:
-            return Client(
-                nodes,
-                timeout_s=timeout_s,
-                attempt_timeout_s=attempt_timeout_s,
-                follow_leader=follow_leader,
-                credentials=credentials,
-                tls=tls,
-            )
-
+        client = partial(
+            Client, timeout_s=timeout_s, attempt_timeout_s=attempt_timeout_s, credentials=credentials, tls=tls
+        )
         self.through = {node: client({node: url}) for node, url in urls.items()}  # pinned to one node
         self._of_lane = [client(rotated(urls, lane), follow_leader=lane % 2 == 0) for lane in range(lanes)]
 
@@ -117,13 +109,12 @@ class ServiceCaller:
 
     async def register(self, request: Value, password: str, *, timeout_s: float) -> Completion:
         """Run ``create_user`` with a password. Registration needs no session."""
+        username, txn_id = request["username"], request["txn_id"]
 
         async def registered() -> Answer:
             try:
                 with trio.fail_after(timeout_s):
-                    user = await self._client.create_user(
-                        request["username"], password=password, txn_id=request["txn_id"]
-                    )
+                    user = await self._client.create_user(username, password=password, txn_id=txn_id)
             except RequestRejected as refused:
                 return Answer(refused.reply, refused.attempts, refused.node)
             except trio.TooSlowError:

@@ -11,10 +11,10 @@ probed first on resuming, before it learns of the deletion.
 from __future__ import annotations
 
 import random
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
+from collections.abc import Awaitable, Callable
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import TypeAlias
 
 import trio
 
@@ -30,13 +30,7 @@ PROBES = 4
 PROBE_S = 0.5
 """Probe timeout, so that a node that is down does not stall the client."""
 
-
-class Acknowledged(NamedTuple):
-    """An acknowledged deletion: what was deleted, when, and on which node."""
-
-    what: str
-    at_s: float
-    node: int
+Probe: TypeAlias = Callable[[Client], Awaitable[bool]]
 
 
 @dataclass
@@ -71,7 +65,6 @@ class Deletions:
         await client.read(chat)  # so that a node has it in its cache
         node, client = self._any(owner)
         await client.delete_chat(chat)
-        deletion = Acknowledged(f"chat {chat}", trio.current_time(), node)
 
         async def is_read(client: Client) -> bool:
             return bool((await client.as_user(owner).read(chat)).items)
@@ -83,7 +76,7 @@ class Deletions:
             missed = await client.execute(CatchUp(owner, 0, 0))
             return isinstance(missed, Missed) and any(event.chat_id == chat for event in missed.events)
 
-        await self._probe(deletion, (is_read, is_listed, is_delivered))
+        await self._probe(f"chat {chat}", is_read, is_listed, is_delivered, by=f" by node {node}")
 
     async def close_account(self, username: str, anywhere: Client, paused: SupervisedNode | None = None) -> None:
         """Register a user through the unpinned client ``anywhere``, close the account, and probe for it. Raises one of
@@ -92,14 +85,11 @@ class Deletions:
         user = (await anywhere.create_user(username, password=PASSWORD)).user_id
         session = await anywhere.log_in(username, PASSWORD)
         chat = (await session.create_chat("a chat of somebody who leaves")).chat_id
-        try:
+        with ExitStack() as stack:
             if paused is not None:
+                stack.callback(paused.resume)
                 paused.pause()
             await session.close_account(PASSWORD)
-            deletion = Acknowledged(f"user {user}", trio.current_time(), 0)
-        finally:
-            if paused is not None:
-                paused.resume()
 
         async def is_found(client: Client) -> bool:
             return await client.in_session(self._token).find_user(username) is not None
@@ -110,25 +100,23 @@ class Deletions:
         async def is_header_trusted(client: Client) -> bool:
             return bool((await client.as_user(user).read(chat)).items)
 
-        first = () if paused is None else (paused.node_id,)
-        await self._probe(deletion, (is_found, is_served, is_header_trusted), first)
+        await self._probe(f"user {user}", is_found, is_served, is_header_trusted, first=paused)
 
     def _any(self, user_id: int) -> tuple[int, Client]:
         node, client = self._caller.random_node(self._rng)
         return node, client.as_user(user_id)
 
-    async def _probe(
-        self, deletion: Acknowledged, probes: Sequence[Callable[[Client], Awaitable[bool]]], first: Sequence[int] = ()
-    ) -> None:
-        """Run the probes in ``probes`` in rotation, on the nodes in ``first`` and then on random nodes."""
+    async def _probe(self, what: str, *probes: Probe, by: str = "", first: SupervisedNode | None = None) -> None:
+        """Look for ``what``, whose deletion was just acknowledged: run the probes in rotation, each once on the node
+        ``first`` and then on random nodes."""
+        deleted_s = trio.current_time()
         for turn in range(PROBES):
             node, client = self._caller.random_node(self._rng)
-            if turn < len(first) * len(probes):
-                node, client = self._caller.pinned_to(first[turn // len(probes)])
-            began_s = trio.current_time()
+            if first is not None and turn < len(probes):
+                node, client = self._caller.pinned_to(first.node_id)
+            late_ms = (trio.current_time() - deleted_s) * 1000
             self._log.probes += 1
             with suppress(*CLIENT_ERRORS), trio.move_on_after(PROBE_S):
                 if await probes[turn % len(probes)](client) and not self._log.violation:
-                    after = f"{(began_s - deletion.at_s) * 1000:.0f} ms after its deletion was acknowledged"
-                    by = f" by node {deletion.node}" if deletion.node else ""
-                    self._log.violation = f"node {node} showed {deletion.what} {after}{by}"
+                    after = f"{late_ms:.0f} ms after its deletion was acknowledged{by}"
+                    self._log.violation = f"node {node} showed {what} {after}"

@@ -10,6 +10,7 @@ from __future__ import annotations
 import random
 from contextlib import suppress
 from dataclasses import dataclass, field
+from itertools import product
 
 import trio
 
@@ -53,20 +54,15 @@ class MarkerLog:
         self.moves += 1
         self.note(user_id, chat_id, max(before, seq), moved.read)
 
-    async def check_user(self, client: Client, user_id: int) -> None:
-        """Check all markers of a user. Client errors propagate."""
-        before = {chat: seq for (user, chat), seq in self.acknowledged.items() if user == user_id}
-        after = 0
-        while items := (await client.as_user(user_id).own_chats(after=after, limit=PAGE)).items:
-            for own in items:
-                self.note(user_id, own.chat_id, before.get(own.chat_id, 0), own.read)
-            after = items[-1].chat_id
-
     async def check_all_nodes(self, clients: dict[int, Client]) -> None:
         """Check all markers on every node. Client errors propagate."""
-        for client in clients.values():
-            for user_id in sorted({user for user, _ in self.acknowledged}):
-                await self.check_user(client, user_id)
+        for client, user_id in product(clients.values(), sorted({user for user, _ in self.acknowledged})):
+            before = dict(self.acknowledged)
+            after = 0
+            while items := (await client.as_user(user_id).own_chats(after=after, limit=PAGE)).items:
+                for own in items:
+                    self.note(user_id, own.chat_id, before.get((user_id, own.chat_id), 0), own.read)
+                after = items[-1].chat_id
 
 
 class MarkerCaller:

@@ -41,31 +41,30 @@ AFTER_END_S: Final = 1.5
 """How long a revoked session stays in use: long enough for clients to post some messages."""
 
 
+@dataclass
 class Sessions:
     """Opens and revokes one user's sessions. Client errors propagate."""
 
-    def __init__(self, client: Client, username: str, nodes: Sequence[Client], rng: random.Random) -> None:
-        """``client`` acts as the user without a session; ``nodes`` has a client pinned to each node."""
-        self._client = client
-        self._username = username
-        self._nodes = nodes
-        self._rng = rng
+    client: Client  # acts as the user without a session
+    username: str
+    nodes: Sequence[Client]  # pinned to each node
+    rng: random.Random
 
     async def log_in(self) -> Client:
-        return await self._client.log_in(self._username, PASSWORD, label="listener")
+        return await self.client.log_in(self.username, PASSWORD, label="listener")
 
     async def end(self, session: Client) -> None:
         """Log out on a random node, or revoke the session as if from another device."""
-        node = self._rng.choice(self._nodes)
-        if self._rng.randrange(2):
+        node = self.rng.choice(self.nodes)
+        if self.rng.randrange(2):
             await node.in_session(session.token).log_out()
         else:
-            assert self._client.user_id is not None
-            await node.as_user(self._client.user_id).end_session(session_of(session.token))
+            assert self.client.user_id is not None
+            await node.as_user(self.client.user_id).end_session(session_of(session.token))
 
     async def newest(self) -> int:
         """Return the highest message id so far."""
-        async with self._client.events() as events:
+        async with self.client.events() as events:
             return await events.begin()
 
 

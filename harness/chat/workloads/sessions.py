@@ -13,7 +13,7 @@ The rule depends only on real-time order, so it needs no search: ``SessionLog`` 
 from __future__ import annotations
 
 import random
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -55,21 +55,13 @@ CALL_TIMEOUT_S: Final = 10.0
 POLL_S: Final = 0.1
 
 
+@dataclass
 class Accounts:
     """The users and session tokens of a run in which every user has a password and the nodes trust only tokens."""
 
-    def __init__(self) -> None:
-        self.tokens: dict[int, str] = {}
-        """The newest session token, by user id."""
-        self.registered: set[int] = set()
-        """The ids of all users that were created."""
-        self.login_required = False
-        """Whether every node has confirmed that it requires a login. Until then a request without a token is legal."""
-
-    @property
-    def without_session(self) -> list[int]:
-        """The ids of users for whom the run holds no token."""
-        return sorted(self.registered - self.tokens.keys())
+    tokens: dict[int, str] = field(default_factory=dict)  # the newest session token, by user id
+    registered: set[int] = field(default_factory=set)  # the ids of all users that were created
+    login_required: bool = False  # whether every node has confirmed it; until then a request without a token is legal
 
     def headers(self, user_id: int) -> Mapping[str, str]:
         """Return the authentication headers for a user. Pass this method as a ``Client``'s ``credentials``."""
@@ -141,7 +133,7 @@ class SessionLog:
 
     def write(self, path: Path) -> None:
         """Write the events as JSON Lines."""
-        path.write_bytes(b"".join(msgspec.json.encode(event) + b"\n" for event in self.events))
+        path.write_bytes(msgspec.json.Encoder().encode_lines(self.events))
 
 
 class SessionCaller:
@@ -181,9 +173,11 @@ class SessionCaller:
                 if self._client is None:
                     await self._log_in(int(request.get("actor", 0)))
                 elif self._accounts is not None and self._accounts.login_required and not self._log.without_token:
-                    await self._act_without_token(self._accounts.without_session)  # even the shortest run has one
+                    await self._act_without_token(self._accounts)  # even the shortest run has one
                 elif self._rng.randrange(LOGGED_IN_ONE_IN) == 0:
-                    await self._change_session()
+                    old = self._client
+                    await self._open_session()
+                    await self._end(old)
                 elif self._rng.randrange(CHANGED_ONE_IN) == 0:
                     await self._use_api_token()
                 elif self._deletions and self._idle_users and self._rng.randrange(CHANGED_ONE_IN) == 0:
@@ -228,17 +222,11 @@ class SessionCaller:
             assert client.user_id is not None
             self._accounts.tokens[client.user_id] = client.token
 
-    async def _change_session(self) -> None:
-        old = self._client
-        assert old is not None
-        await self._open_session()
-        await self._end(old)
-
     async def _use_api_token(self) -> None:
         """Create an API token, use it on a random node, and revoke it."""
         assert self._client is not None
         if self._accounts is not None and self._accounts.login_required:
-            await self._act_without_token(self._accounts.without_session)
+            await self._act_without_token(self._accounts)
         _, pinned = self._caller.random_node(self._rng, self._client.token)
         token = await pinned.make_token("a program", scope=self._rng.choice(("read", "write")))
         node, api_client = self._caller.random_node(self._rng, token)
@@ -262,8 +250,9 @@ class SessionCaller:
                 await self._use(probe)
                 self._note("used", old, began_s, node)
 
-    async def _act_without_token(self, users: Sequence[int]) -> None:
-        """Try to read or write as one of these users with only the ``Telegraft-User`` header."""
+    async def _act_without_token(self, accounts: Accounts) -> None:
+        """Try to read or write with only the ``Telegraft-User`` header, as a user for whom the run holds no token."""
+        users = sorted(accounts.registered - accounts.tokens.keys())
         if not users:
             return
         user_id = self._rng.choice(users)

@@ -72,19 +72,13 @@ class Subscriber:
 
     client: Client
     rng: random.Random
-    urls: Sequence[str]
-    """The URLs of the nodes, for WebSockets."""
+    urls: Sequence[str]  # of the nodes, for WebSockets
     connect: Callable[[str], Awaitable[trio.abc.Stream]] = connect_to
-    """Opens a connection to the node at a URL."""
-    first_transport: int = 0
-    """The index in ``TRANSPORTS`` of the first transport to use."""
+    first_transport: int = 0  # an index in ``TRANSPORTS``
     received: list[Event] = field(default_factory=list)
-    received_by: Counter[str] = field(default_factory=Counter)
-    """The number of messages received, by transport."""
-    violation: str = ""
-    """Describes the first message that was delivered when it should not have been, such as without a credit."""
-    sessions_ended: int = 0
-    """The number of sessions that ended during a subscription."""
+    received_by: Counter[str] = field(default_factory=Counter)  # the number of messages, by transport
+    violation: str = ""  # the first message that was delivered when it should not have been, such as without a credit
+    sessions_ended: int = 0  # during a subscription
 
     @property
     def user_id(self) -> int:
@@ -151,8 +145,7 @@ class Subscriber:
         """Record the messages in a WebSocket frame and return their number."""
         events = missed_of(frame).events
         if len(events) > credits_left and not self.violation:
-            event = events[credits_left]
-            self.violation = f"{describe_delivery(self.user_id, event)} without a credit for it"
+            self.violation = f"{describe_delivery(self.user_id, events[credits_left])} without a credit for it"
         self.received += events
         return len(events)
 
@@ -169,10 +162,7 @@ class Subscribers:
     @property
     def received_by(self) -> dict[str, int]:
         """The total number of messages received, by transport."""
-        return {
-            transport: sum(subscriber.received_by[transport] for subscriber in self._subscribers)
-            for transport in TRANSPORTS
-        }
+        return {transport: sum(one.received_by[transport] for one in self._subscribers) for transport in TRANSPORTS}
 
     @property
     def sessions_ended(self) -> int:
@@ -204,14 +194,12 @@ class Subscribers:
 
     def write(self, path: Path) -> None:
         """Write the received messages as JSON Lines, each with its user and chat."""
-        lines = [
-            msgspec.json.encode(
-                {"user_id": str(subscriber.user_id), "chat_id": str(event.chat_id), "message": event.message}
-            )
+        records = [
+            {"user_id": str(subscriber.user_id), "chat_id": str(event.chat_id), "message": event.message}
             for subscriber in self._subscribers
             for event in subscriber.received
         ]
-        path.write_bytes(b"".join(line + b"\n" for line in lines))
+        path.write_bytes(msgspec.json.Encoder().encode_lines(records))
 
 
 async def log_of(chat_id: int, client: Client) -> list[Message]:
@@ -273,9 +261,7 @@ def delivery_error(received: Sequence[Event], user_id: int, logs: Logs) -> str:
             return f"{name}, which does not match the log"
         if message.message_id <= position:
             return f"{name} twice or out of order"
-        interval = next(
-            (interval for interval in intervals[chat_id] if interval.first <= message.seq <= interval.last), None
-        )
+        interval = next((one for one in intervals[chat_id] if one.first <= message.seq <= one.last), None)
         if interval is None:
             return f"{name}, which was posted while the user was not a member"
         before = newest.get(chat_id, 0)
