@@ -165,15 +165,13 @@ def _format_options(arguments: Arguments, *names: str) -> str:
 
 
 def _run(arguments: Arguments) -> _Outcome:
-    file = arguments.history
+    file, format = arguments.history, arguments.format or None
     try:
         model = _find_model(arguments)
         initial = _parse_initial(model, arguments)
-        recorded = None if arguments.follow else formats.read(file, arguments.format or None)
-    except CheckError as error:
+        recorded = None if arguments.follow else formats.read(file, format)
+    except (CheckError, OSError) as error:
         return _report_error(error, arguments)
-    except OSError as error:
-        return _report_error(_read_error(file, error), arguments)
 
     end: StopReason | None = None
     try:
@@ -181,7 +179,7 @@ def _run(arguments: Arguments) -> _Outcome:
             recorded, result, end = follow(
                 model,
                 file,
-                arguments.format or None,
+                format,
                 deadline_s=arguments.deadline_s,
                 initial=initial,
                 on_start=lambda: _print_stderr(f"following {file}; press Ctrl-C to stop and check what has been read"),
@@ -191,13 +189,14 @@ def _run(arguments: Arguments) -> _Outcome:
             # If every operation failed, check the failed ones: the result then says why there is nothing to check.
             operations = recorded.operations or recorded.failed
             result = check(model, operations, deadline_s=arguments.deadline_s, initial=initial)
-        recorded = _with_initial_operations(model, recorded, initial)
+        if before := initial_operations(model, initial, recorded.operations):  # a contradiction may name them
+            recorded = replace(recorded, operations=(*before, *recorded.operations))
         reported = _json_report(model, recorded, result, arguments, end)
         text = _text_report(model, recorded, result, arguments.explain, end)
     except HistoryError as error:
         return _report_error(_add_line_number(error, model, arguments), arguments)
     except OSError as error:
-        return _report_error(_read_error(file, error), arguments)
+        return _report_error(error, arguments)
     except MemoryError:
         raise
     except Exception as error:
@@ -231,12 +230,6 @@ def _parse_initial(model: Model[Any], arguments: Arguments) -> Any:
     if initial is not None:
         model.beginning(initial, ())  # reports an unusable value before the file is read
     return initial
-
-
-def _with_initial_operations(model: Model[Any], recorded: History, initial: Any) -> History:
-    """Prepend the operations that establish the initial value, since a contradiction may name them."""
-    before = initial_operations(model, initial, recorded.operations)
-    return replace(recorded, operations=(*before, *recorded.operations)) if before else recorded
 
 
 def _write_report(model: Model[Any], recorded: History, result: Result, arguments: Arguments) -> str:
@@ -365,10 +358,6 @@ def _format_operation(model: Model[Any], op: Operation) -> str:
     return f"operation {op.index}, process {op.process}, {span}: {model.describe_operation(op)}"
 
 
-def _read_error(file: Path, error: OSError) -> HistoryError:
-    return HistoryError(f"cannot be read: {error.strerror}", source=str(file))
-
-
 def _add_line_number(error: HistoryError, model: Model[Any], arguments: Arguments) -> HistoryError:
     """Add the file and line number to a model's error about an operation."""
     named = OPERATION_ERROR.match(error.fault)
@@ -390,8 +379,10 @@ def _add_line_number(error: HistoryError, model: Model[Any], arguments: Argument
     return HistoryError(error.fault, source=str(arguments.history), line=line, advice=error.advice)
 
 
-def _report_error(error: CheckError, arguments: Arguments) -> _Outcome:
+def _report_error(error: CheckError | OSError, arguments: Arguments) -> _Outcome:
     """Print an input error, and return the outcome for a usage error."""
+    if isinstance(error, OSError):
+        error = HistoryError(f"cannot be read: {error.strerror}", source=str(arguments.history))
     source, line = (error.source, error.line) if isinstance(error, HistoryError) else ("", 0)
     message = str(error)
     if isinstance(error, HistoryError) and not source:

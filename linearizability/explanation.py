@@ -2,21 +2,20 @@
 
 There are two kinds of explanation. The first that needs at most ``MAX_CORE_SIZE`` operations is used:
 
-- A *core*: operations that contradict each other whatever else happened. The state was produced by the model's fast
-  check or from ``search.minimal_core``.
+- A *core*: operations that contradict each other whatever else happened. It comes from the model's fast check or
+  from ``search.minimal_core``.
 - The *state before*: every order that explains the earlier replies leads to states in which the next reply is
   impossible (``search.state_before_violation``). The operations are that reply and the calls that produced the state.
   They contradict each other only given all other replies, like two holders of a lock, which any release would excuse.
 
-If the states are too hard to find, the model's monitor may supply the reason. The work is bounded by that of the check
-(``_budget``).
+If the states are too hard to find, the model's monitor may supply the reason. The work is bounded by that of the check.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from linearizability.fast_check import Contradiction
@@ -62,7 +61,7 @@ NO_ORDER = "no order of the operations explains all replies"
 
 
 class Finding(NamedTuple):
-    """The reason for a verdict, and the details of a violation; see ``Result``."""
+    """The reason for a verdict, and the details of a violation; all but ``before`` are fields of ``Result``."""
 
     reason: str
     core: tuple[Operation, ...] = ()
@@ -87,23 +86,11 @@ class Finding(NamedTuple):
         progress: str = "",
     ) -> Result:
         """Return the result of a check with this finding."""
-        order, states = ((), ()) if self.before is None else (self.before.order, self.before.states)
-        return Result(
-            verdict,
-            name_of(model),
-            operations,
-            seconds,
-            partitions,
-            core=self.core,
-            core_is_minimal=self.core_is_minimal,
-            core_is_of_state=self.core_is_of_state,
-            anomaly=self.anomaly,
-            clock_error=self.clock_error,
-            reason=self.reason,
-            progress=progress,
-            explained_order=order,
-            states=tuple(state.value if type(state) is HashableState else state for state in states),
-        )
+        details = self._asdict()
+        if (before := details.pop("before")) is not None:
+            details["explained_order"] = before.order
+            details["states"] = tuple(state.value if type(state) is HashableState else state for state in before.states)
+        return Result(verdict, name_of(model), operations, seconds, partitions, progress=progress, **details)
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,69 +117,56 @@ def explain_violation(model: Model[Any], violation: Violation, limits: Limits, *
     known = violation.contradiction
     if known is not None and not explain:
         return Finding(known.words, anomaly=known.anomaly, clock_error=known.clock_error)
-    fallback = (
-        NO_ORDER + violation.where
-        if violation.offending is None
-        else _unexplained_reply(model, violation.offending, violation.where)
-    )
     if not explain:
-        return Finding(fallback)
+        return Finding(_unexplained_reply(model, violation.offending, violation.where))
     try:
-        return _explain(model, violation, fallback, limits)
+        return _explain(model, violation, limits)
     except UnhashableState:
         raise
     except Exception as error:
         if known is not None:
             return Finding.of(known)
+        fallback = _unexplained_reply(model, violation.offending, violation.where)
         return Finding(f"{fallback} (the explanation failed: {type(error).__name__}: {error})")
 
 
-def _explain(model: Model[Any], violation: Violation, fallback: str, limits: Limits) -> Finding:
-    known, budget = violation.contradiction, _budget(violation)
+def _explain(model: Model[Any], violation: Violation, limits: Limits) -> Finding:
+    known, operations, offending = violation.contradiction, violation.operations, violation.offending
+    budget = violation.configurations + len(operations) + MIN_STATE_BUDGET  # for each step: about what the check took
     before: StateBefore | None = None
     found: Core | None = None
     is_sufficient = known is not None and (
         len(known.operations) <= MAX_CORE_SIZE or known.anomaly is not None or violation.is_indivisible
     )
     with suppress(Exhausted):
-        if not violation.is_indivisible and not (
-            is_sufficient and len(violation.operations) > MAX_OPERATIONS_FOR_STATES
-        ):
-            offending = violation.offending or (_last_return_of(known) if is_sufficient else None)
-            before = state_before(
-                model, fast_check_of(model), violation.operations, offending, limits, budget, is_brief=is_sufficient
-            )
+        if not violation.is_indivisible and not (is_sufficient and len(operations) > MAX_OPERATIONS_FOR_STATES):
+            last = offending or (_last_return_of(known) if is_sufficient else None)
+            before = state_before(model, fast_check_of(model), operations, last, limits, budget, is_brief=is_sufficient)
         if not is_sufficient:
             from_monitor = violation.run_monitor() if before is None else None
-            if from_monitor is None or len(violation.operations) <= MAX_OPERATIONS_FOR_CORE:
+            if from_monitor is None or len(operations) <= MAX_OPERATIONS_FOR_CORE:
                 found = _find_core(model, violation, before, limits)
             if from_monitor is not None and found is None:
-                return Finding(
-                    prefix_partition(from_monitor.words, violation.where),
-                    from_monitor.operations,
-                    from_monitor.is_minimal,
-                    from_monitor.anomaly,
-                )
-            if found is None and before is None and known is None and violation.offending is None:
-                offending = locate_violation(model, violation.operations, limits, MAX_LOCATING_CHECKS * budget)
-                violation = replace(violation, offending=offending)
-                if violation.offending is not None:
-                    fallback = _unexplained_reply(model, violation.offending, violation.where)
-                    before = state_before(
-                        model, fast_check_of(model), violation.operations, violation.offending, limits, budget
-                    )
+                text = prefix_partition(from_monitor.words, violation.where)
+                return Finding(text, from_monitor.operations, from_monitor.is_minimal, from_monitor.anomaly)
+            if found is None and before is None and known is None and offending is None:
+                offending = locate_violation(model, operations, limits, MAX_LOCATING_CHECKS * budget)
+                if offending is not None:
+                    before = state_before(model, fast_check_of(model), operations, offending, limits, budget)
     if known is not None and is_sufficient:
         return Finding.of(known, before)
     if found is not None:
         text = model.explain(found.operations) or _describe_core(model, found, violation.where)
         return Finding(text, found.operations, found.is_minimal, model.classify(found.operations), before=before)
-    if before is None and known is not None:
+    if before is not None:
+        return explain_by_state(model, before, violation)
+    if known is not None:
         return Finding.of(known)
-    if before is None:
-        last = violation.offending or _last_return(violation.operations)
-        past = tuple(op for op in violation.operations if op.call <= (last.ret or 0))
-        return Finding(fallback, past if len(past) <= MAX_CORE_SIZE else (last,) if last is violation.offending else ())
-    return explain_by_state(model, before, violation)
+    last = offending or _last_return(operations)
+    past = tuple(op for op in operations if op.call <= (last.ret or 0))
+    if len(past) > MAX_CORE_SIZE:
+        past = () if offending is None else (offending,)
+    return Finding(_unexplained_reply(model, offending, violation.where), past)
 
 
 def explain_by_state(model: Model[Any], before: StateBefore, violation: Violation) -> Finding:
@@ -218,18 +192,12 @@ def _find_core(model: Model[Any], violation: Violation, before: StateBefore | No
         return found if found is not None and found.is_minimal and len(found.operations) <= MAX_CORE_SIZE else None
     if before.since is None:
         return None
+    budget = None if is_read else violation.configurations
     # The reply was possible before ``since``, and all returns before it are explained: neither suffices alone.
     for guess in {op.index: op for op in (*before.causes[-1:], before.since)}.values():
-        if is_contradiction(
-            model, operations, (guess, offending), limits, None if is_read else violation.configurations
-        ):
+        if is_contradiction(model, operations, (guess, offending), limits, budget):
             return Core(tuple(sorted((guess, offending), key=by_call)), True, False)
     return None
-
-
-def _budget(violation: Violation) -> int:
-    """Return the configurations that one explanation step may visit: about as many as the check did."""
-    return violation.configurations + len(violation.operations) + MIN_STATE_BUDGET
 
 
 def _last_return(operations: Sequence[Operation]) -> Operation:
@@ -258,7 +226,9 @@ def _name_operation(model: Model[Any], op: Operation) -> str:
     return f"operation {op.index} of process {op.process}: {shorten(model.describe_operation(op))}"
 
 
-def _unexplained_reply(model: Model[Any], op: Operation, where: str) -> str:
+def _unexplained_reply(model: Model[Any], op: Operation | None, where: str) -> str:
+    if op is None:
+        return NO_ORDER + where
     return (
         f"no order of the operations explains the reply to operation {op.index} of process {op.process}{where}: "
         f"{shorten(model.describe_operation(op))}"

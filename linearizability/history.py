@@ -20,7 +20,7 @@ import enum
 import math
 from collections import Counter
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from operator import attrgetter
 from typing import Any, Final, TypeAlias
 
@@ -129,7 +129,7 @@ class History:
     faults: tuple[Record, ...] = ()
     observations: tuple[Record, ...] = ()
     records: int = 0
-    format: str = field(default="jsonl")
+    format: str = "jsonl"
     counts_lines: bool = False
 
 
@@ -165,20 +165,15 @@ def validated(operations: Iterable[Operation]) -> list[Operation]:
 
 def _reject_inconsistent(op: Operation) -> None:
     """Raise ``HistoryError`` if an operation's return contradicts its outcome or its call."""
-    if op.ret is None and op.outcome is not OK:
+    if op.ret is None and op.outcome is OK:
+        fault = "is ok but has no return"
+        advice = "Give the instant of its return, or the outcome unknown if there was none"
+    elif op.ret is not None and op.outcome is PENDING:
+        fault = "is pending but has a return"
+        advice = "Give a completed operation the outcome ok, fail or unknown"
+    elif op.ret is not None and op.ret < op.call:
+        fault = f"returns at {op.ret}, before its call at {op.call}"
+        advice = "Take both instants from one monotonic clock, in the task that makes the call"
+    else:
         return
-    name = f"operation {op.index} of process {op.process}"
-    if op.outcome is PENDING:
-        raise HistoryError(
-            f"{name} is pending but has a return", advice="Give a completed operation the outcome ok, fail or unknown"
-        )
-    if op.ret is None:
-        raise HistoryError(
-            f"{name} is ok but has no return",
-            advice="Give the instant of its return, or the outcome unknown if there was none",
-        )
-    if op.ret < op.call:
-        raise HistoryError(
-            f"{name} returns at {op.ret}, before its call at {op.call}",
-            advice="Take both instants from one monotonic clock, in the task that makes the call",
-        )
+    raise HistoryError(f"operation {op.index} of process {op.process} {fault}", advice=advice)

@@ -17,6 +17,7 @@ import os
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import dataclass
 from itertools import chain
 from typing import TypeVar
 
@@ -94,28 +95,22 @@ def interruptible_like(items: list[Item], given: Sequence[object]) -> list[Item]
     return _TickingList(items, given.tick) if isinstance(given, _TickingList) else items
 
 
+@dataclass(eq=False)
 class Limits:
     """Counts configurations and enforces the deadline and the memory cap, both measured from its creation."""
 
-    def __init__(
-        self,
-        clock: Callable[[], float],
-        deadline_s: float | None = None,
-        max_configurations: int = MAX_CONFIGURATIONS,
-        max_bytes: int | None = MAX_BYTES,
-        memory: Callable[[], int | None] = process_bytes,
-    ) -> None:
-        self.clock = clock
-        self.started_s = clock()
-        self.deadline_s = deadline_s
-        self.max_configurations = max_configurations
-        self.max_bytes = max_bytes
-        self.memory = memory
+    clock: Callable[[], float]
+    deadline_s: float | None = None
+    max_configurations: int = MAX_CONFIGURATIONS
+    max_bytes: int | None = MAX_BYTES
+    memory: Callable[[], int | None] = process_bytes
+
+    def __post_init__(self) -> None:
+        self.started_s = self.clock()
         self.configurations = 0
-        self._start_bytes = memory() if max_bytes is not None else None
+        self._start_bytes = self.memory() if self.max_bytes is not None else None
         self._growth = 0
-        self._stride = STEPS_PER_MEMORY_SAMPLE
-        self._until_sample = STEPS_PER_MEMORY_SAMPLE
+        self._stride = self._until_sample = STEPS_PER_MEMORY_SAMPLE
 
     def elapsed_s(self) -> float:
         return self.clock() - self.started_s
@@ -148,9 +143,8 @@ class Limits:
 
     def for_subtask(self, max_configurations: int) -> Limits:
         """Return limits for a subtask, with the same deadline and memory cap and its own configuration cap."""
-        part = Limits(self.clock, None, max_configurations, None, self.memory)
+        part = Limits(self.clock, self.deadline_s, max_configurations, None, self.memory)
         part.started_s = self.started_s
-        part.deadline_s = self.deadline_s
         part.max_bytes = self.max_bytes
         part._start_bytes = self._start_bytes
         return part

@@ -120,7 +120,7 @@ def _is_informative(name: str, op: Operation) -> bool:
     if type(reply) is bool:
         return reply and name == "set"
     if name in KEY_VALUE_MODELS:
-        key, written = key_and_value(f, sent, op.index)
+        key, written = key_and_value(op)
         if equal(reply, key if f == "delete" else written):
             return False
     word = reply.name if isinstance(reply, Keyword) else reply

@@ -26,14 +26,6 @@ def writing_to(stream: TextIO) -> Iterator[None]:
         yield
         stream.flush()
     except OSError as error:
-        _redirect_to_null(stream)
+        with suppress(OSError, ValueError), open(os.devnull, "wb") as nowhere:  # ValueError: closed, or no descriptor
+            os.dup2(nowhere.fileno(), stream.fileno())
         raise OutputLost(error.strerror or str(error)) from error
-
-
-def _redirect_to_null(stream: TextIO) -> None:
-    with suppress(OSError, ValueError):  # ValueError: closed, or without a descriptor
-        nowhere = os.open(os.devnull, os.O_WRONLY)
-        try:
-            os.dup2(nowhere, stream.fileno())
-        finally:
-            os.close(nowhere)

@@ -64,8 +64,7 @@ RECORDED: pytest.StashKey[Linearizable] = pytest.StashKey()
 @pytest.fixture
 def linearizable(request: pytest.FixtureRequest) -> Linearizable:
     """Record concurrent calls on any object, and fail the test if they are not linearizable."""
-    recorded = Linearizable()
-    request.node.stash[RECORDED] = recorded
+    recorded = request.node.stash[RECORDED] = Linearizable()
     return recorded
 
 
@@ -73,6 +72,5 @@ def linearizable(request: pytest.FixtureRequest) -> Linearizable:
 def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
     """Verify the recorded calls after a test that ended without an error."""
     yield
-    recorded = item.stash.get(RECORDED, None)
-    if recorded is not None:
-        recorded.verify()
+    if RECORDED in item.stash:
+        item.stash[RECORDED].verify()

@@ -107,7 +107,7 @@ class Recording:
 
         If ``has_reply`` is False, or the object returns itself, None is recorded as the reply.
         """
-        index = self._record_call((operation, copied(_request_value(*_normalize_arguments(call, args, named)))))
+        index = self._record_call((operation, copied(_request_value(call, args, named))))
         try:
             found = call(*args, **named)
         except BaseException as error:
@@ -160,8 +160,7 @@ class Recording:
         with self._lock:
             self._instant += 1
             ret = None if outcome is Outcome.UNKNOWN else self._instant
-            pending = self._operations[index]
-            self._operations[index] = replace(pending, ret=ret, output=output, outcome=outcome)
+            self._operations[index] = replace(self._operations[index], ret=ret, output=output, outcome=outcome)
 
 
 class Recorded:
@@ -178,11 +177,7 @@ class Recorded:
         operation = self._recording.operation_of(name) if callable(found) else None
         if operation is None:
             return found
-
-        def recorded(*args: Any, **named: Any) -> Any:
-            return self._recording.call(operation, found, args, named)
-
-        return recorded
+        return lambda *args, **named: self._recording.call(operation, found, args, named)
 
     def __setattr__(self, name: str, value: Any) -> None:
         setattr(self._subject, name, value)
@@ -255,18 +250,12 @@ def copied(value: Any) -> Any:
     return bytes(value) if kind is bytearray else value
 
 
-def _normalize_arguments(
-    call: Callable[..., Any], args: tuple[Any, ...], named: dict[str, Any]
-) -> tuple[tuple[Any, ...], dict[str, Any]]:
-    """Make as many arguments positional as possible, so that the input does not depend on call style."""
+def _request_value(call: Callable[..., Any], args: tuple[Any, ...], named: dict[str, Any]) -> Any:
+    """Return the value to record. Arguments become positional if possible, so it does not depend on call style."""
     if named:
         with suppress(TypeError, ValueError):  # wrong arguments, which the call itself reports, or no known signature
             bound = inspect.signature(call).bind(*args, **named)
-            return bound.args, bound.kwargs
-    return args, named
-
-
-def _request_value(args: tuple[Any, ...], named: dict[str, Any]) -> Any:
+            args, named = bound.args, bound.kwargs
     parts = (*args, named) if named else args
     return None if not parts else parts[0] if len(parts) == 1 else parts
 

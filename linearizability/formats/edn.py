@@ -70,7 +70,6 @@ ESCAPES = {"n": "\n", "r": "\r", "t": "\t", "f": "\f", "b": "\b", '"': '"', "\\"
 
 INTEGER = re.compile(r"([-+]?)(?:(0|[1-9][0-9]*)|0[xX]([0-9a-fA-F]+)|0([0-7]+)|([1-9][0-9]?)[rR]([0-9a-zA-Z]+))N?")
 REAL_NUMBER = re.compile(r"[-+]?[0-9]+(?:\.[0-9]*)?(?:[eE][-+]?[0-9]+)?")
-EXACT_NUMBER = re.compile(r"([-+]?[0-9]+(?:\.[0-9]*)?(?:[eE][-+]?[0-9]+)?)M")
 RATIO = re.compile(r"[-+]?[0-9]+/[0-9]+")
 ESCAPE = re.compile(r"\\(u[0-9a-fA-F]{4}|[0-3]?[0-7]{1,2}|.)", re.DOTALL)
 SURROGATE = re.compile("[\ud800-\udfff]")
@@ -123,7 +122,7 @@ class Scanner:
         self._emitted = 0
         self._rest = ""  # a string that continues in the next line
         self._rest_line = 0
-        self._simple = SimpleMapParser(self._simple_atom)
+        self._simple = SimpleMapParser()
 
     def take(self, line: int, text: str) -> list[Form]:
         """Return the forms that this piece completes. Raise ``HistoryError`` for invalid EDN."""
@@ -133,14 +132,6 @@ class Scanner:
                 self._emitted += 1
                 return [Form(line, found if begin[1] is None else Tagged(begin[1], found))]
         return self._scan(line, text, len(text))
-
-    def _simple_atom(self, word: str) -> Any:
-        """Parse a name, number or string. Raise ``ValueError`` for anything else."""
-        match = TOKEN.match(word)
-        if match is not None and match.end() == len(word) and match.lastgroup in ("name", "number", "text"):
-            with suppress(HistoryError):
-                return self._parse_atom(match.lastgroup, word, 0)
-        raise ValueError(word)
 
     def value(self, line: int, text: str, *, is_alone: bool) -> Any:
         """Parse the first value of ``text``, which must be the only one if ``is_alone``. May raise ``HistoryError``."""
@@ -167,21 +158,19 @@ class Scanner:
                     self._rest, self._rest_line = text[position:], line
                     break
                 raise self.error(line, f"not EDN: {text[position : position + SHOWN_CHARACTERS].strip()!r}")
-            kind, token = match.lastgroup, match[0]
-            self._process_token(kind or "", token, line, forms)
-            line += token.count("\n")
+            self._process_token(match.lastgroup or "", match[0], line, forms)
+            line += match[0].count("\n")
             position = match.end()
         return forms
 
     def finish(self) -> None:
         """Raise ``HistoryError`` if the text ends inside a value."""
-        opened = self._rest_line or (self._stack[0].line if self._stack else 0)
+        advice = "The file was truncated: record again"
         if self._rest or self._stack:
-            raise self.error(
-                opened, "the record that begins here is incomplete", "The file was truncated: record again"
-            )
+            opened = self._rest_line or (self._stack[0].line if self._stack else 0)
+            raise self.error(opened, "the record that begins here is incomplete", advice)
         if self._outer is not None and not self.is_closed:
-            raise self.error(0, "the vector of records is not closed", "The file was truncated: record again")
+            raise self.error(0, "the vector of records is not closed", advice)
 
     def error(self, line: int, fault: str, advice: str = "Fix the line, or record again") -> HistoryError:
         return HistoryError(fault, source=self.source, line=line, advice=advice)
@@ -203,13 +192,7 @@ class Scanner:
         elif kind in ("discard", "tag", "namespace"):
             self._stack.append(_Frame(token, line, []))
         else:
-            value = None
-            try:
-                value = self._parse_atom(kind, token, line)
-            except HistoryError:
-                if self._is_required():
-                    raise
-            self._complete(value, line, line, forms)
+            self._complete(lambda: _parse_atom(kind, token), line, forms)
 
     def _is_required(self) -> bool:
         """Return whether the current value is under one of the record's ``keys``."""
@@ -226,19 +209,18 @@ class Scanner:
             self.is_closed = True
             return
         frame = self._stack.pop()
-        expected = CLOSED_BY.get(frame.opened)
-        if expected != token:
+        if CLOSED_BY.get(frame.opened) != token:
             raise self.error(line, f"{token!r} does not match the {frame.opened!r} of line {frame.line}")
-        value = None
-        try:
-            value = self._build_frame(frame)
-        except HistoryError:
-            if self._is_required():
-                raise
-        self._complete(value, frame.line, line, forms)
+        self._complete(lambda: self._build_frame(frame), frame.line, forms)
 
-    def _complete(self, value: Any, first_line: int, line: int, forms: list[Form]) -> None:
-        """Add a complete value to the collection around it, or to ``forms``."""
+    def _complete(self, build: Callable[[], Any], first_line: int, forms: list[Form]) -> None:
+        """Build a value, and add it to the collection around it or to ``forms``."""
+        try:
+            value = build()
+        except ValueError as error:
+            if self._is_required():
+                raise self.error(first_line, str(error)) from None
+            value = None
         stack = self._stack
         while stack and stack[-1].opened not in CLOSED_BY:
             before = stack.pop()
@@ -254,87 +236,87 @@ class Scanner:
             forms.append(Form(first_line, value))
 
     def _build_frame(self, frame: _Frame) -> Any:
-        items, line = frame.items, frame.line
+        items = frame.items
         if frame.opened in "[(":
             return tuple(items)
         if frame.opened == "#{":
-            return frozenset(self._unique_keys(items, line, "a set holds an element twice"))
+            return frozenset(_unique_keys(items, "a set holds an element twice"))
         if len(items) % 2:
-            raise self.error(line, "a map has a key without a value")
+            raise ValueError("a map has a key without a value")
         enclosing = self._stack[-1].opened if self._stack else ""
         namespace = enclosing[2:] if enclosing.startswith("#:") else ""
         strings = {key for key in items[::2] if type(key) is str}
         keys = [_map_key(key, namespace, strings) for key in items[::2]]
-        return dict(zip(self._unique_keys(keys, line, "a map holds a key twice"), items[1::2], strict=True))
+        return dict(zip(_unique_keys(keys, "a map holds a key twice"), items[1::2], strict=True))
 
-    def _unique_keys(self, items: list[Any], line: int, fault: str) -> list[Hashable]:
-        """Return set elements or map keys in a form that Python can hash and distinguish. Reject duplicates."""
-        with suppress(TypeError):
-            if len(set(items)) == len(items):
-                return items
-        if len(set(map(value_key, items))) < len(items):
-            raise self.error(line, fault)
-        counts = Counter(frozen := list(map(_frozen, items)))
-        return [item if counts[item] == 1 else ByContent(item) for item in frozen]
 
-    def _parse_atom(self, kind: str, token: str, line: int) -> Any:
-        if kind == "text":
-            text = ESCAPE.sub(lambda match: self._unescape(match[1], line), token[1:-1])
-            if SURROGATE.search(text):  # join a surrogate pair
-                text = text.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
-            return text
-        if kind == "pattern":
-            return Tagged("pattern", token[2:-1])
-        if kind == "unreadable":
-            return Symbol(token)
-        if kind == "number":
-            return self._parse_number(token, line)
-        if kind == "character":
-            name = token[1:]
-            if len(name) == 1 or name in CHARACTERS:
-                return CHARACTERS.get(name, name)
-            if re.fullmatch(r"u[0-9a-fA-F]{4}", name):
-                return chr(int(name[1:], 16))
-            if re.fullmatch(r"o[0-3]?[0-7]{1,2}", name):
-                return chr(int(name[1:], 8))
-            raise self.error(line, f"unknown character {token!r}")
-        if token in CONSTANTS:
-            return CONSTANTS[token]
-        if not token.startswith(":"):
-            return Symbol(token)
-        if len(token) == 1 or token.startswith("::"):
-            raise self.error(line, f"not a keyword: {token!r}")
-        return Keyword(token[1:])
+def _unique_keys(items: list[Any], fault: str) -> list[Hashable]:
+    """Return set elements or map keys in a form that Python can hash and distinguish. Reject duplicates."""
+    with suppress(TypeError):
+        if len(set(items)) == len(items):
+            return items
+    if len(set(map(value_key, items))) < len(items):
+        raise ValueError(fault)
+    counts = Counter(frozen := list(map(_frozen, items)))
+    return [item if counts[item] == 1 else ByContent(item) for item in frozen]
 
-    def _unescape(self, name: str, line: int) -> str:
-        if name[0] in "01234567":
-            return chr(int(name, 8))
-        if len(name) > 1:
+
+def _parse_atom(kind: str, token: str) -> Any:
+    """Return the value of a token of ``TOKEN``. Raise ``ValueError`` if it is malformed."""
+    if kind == "text":
+        text = ESCAPE.sub(_unescape, token[1:-1])
+        if SURROGATE.search(text):  # join a surrogate pair
+            text = text.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
+        return text
+    if kind == "pattern":
+        return Tagged("pattern", token[2:-1])
+    if kind == "unreadable":
+        return Symbol(token)
+    if kind == "number":
+        return _parse_number(token)
+    if kind == "character":
+        name = token[1:]
+        if len(name) == 1 or name in CHARACTERS:
+            return CHARACTERS.get(name, name)
+        if re.fullmatch(r"u[0-9a-fA-F]{4}", name):
             return chr(int(name[1:], 16))
-        if name not in ESCAPES:
-            raise self.error(line, f"a string has the escape {name!r}")
-        return ESCAPES[name]
+        if re.fullmatch(r"o[0-3]?[0-7]{1,2}", name):
+            return chr(int(name[1:], 8))
+        raise ValueError(f"unknown character {token!r}")
+    if token in CONSTANTS:
+        return CONSTANTS[token]
+    if not token.startswith(":"):
+        return Symbol(token)
+    if len(token) == 1 or token.startswith("::"):
+        raise ValueError(f"not a keyword: {token!r}")
+    return Keyword(token[1:])
 
-    def _parse_number(self, token: str, line: int) -> Any:
-        try:
-            if token in NOT_FINITE:
-                return NOT_FINITE[token]
-            whole = INTEGER.fullmatch(token)
-            if whole is not None:
-                sign, decimal, hexadecimal, octal, radix, digits = whole.groups()
-                base = 10 if decimal else 16 if hexadecimal else 8 if octal else int(radix)
-                return int(sign + (decimal or hexadecimal or octal or digits), base)
-            if RATIO.fullmatch(token):
-                ratio = Fraction(token)
-                return ratio.numerator if ratio.denominator == 1 else ratio
-            exact = EXACT_NUMBER.fullmatch(token)
-            if exact is not None:
-                return Decimal(exact[1])
-            if REAL_NUMBER.fullmatch(token) and not (token.lstrip("+-").isdigit()):
-                return float(token)
-            raise ValueError
-        except (ValueError, ZeroDivisionError, InvalidOperation):
-            raise self.error(line, f"not a number: {token[:SHOWN_CHARACTERS]!r}") from None
+
+def _unescape(escape: re.Match[str]) -> str:
+    name = escape[1]
+    if name[0] in "01234567":
+        return chr(int(name, 8))
+    if len(name) > 1:
+        return chr(int(name[1:], 16))
+    if name not in ESCAPES:
+        raise ValueError(f"a string has the escape {name!r}")
+    return ESCAPES[name]
+
+
+def _parse_number(token: str) -> Any:
+    if token in NOT_FINITE:
+        return NOT_FINITE[token]
+    with suppress(ValueError, ZeroDivisionError, InvalidOperation):
+        if whole := INTEGER.fullmatch(token):
+            sign, decimal, hexadecimal, octal, radix, digits = whole.groups()
+            base = 10 if decimal else 16 if hexadecimal else 8 if octal else int(radix)
+            return int(sign + (decimal or hexadecimal or octal or digits), base)
+        if RATIO.fullmatch(token):
+            ratio = Fraction(token)
+            return ratio.numerator if ratio.denominator == 1 else ratio
+        if REAL_NUMBER.fullmatch(token.removesuffix("M")) and not token.lstrip("+-").isdigit():
+            return Decimal(token[:-1]) if token.endswith("M") else float(token)
+    raise ValueError(f"not a number: {token[:SHOWN_CHARACTERS]!r}")
 
 
 def _map_key(value: Any, namespace: str, strings: Collection[str]) -> Any:
@@ -378,11 +360,10 @@ NOT_CACHED = object()
 class SimpleMapParser:
     """The fast path for a line that is one complete map of simple values, as nearly all records are.
 
-    ``atom`` parses a token or raises ``ValueError``; its results are cached. ``Scanner`` handles all other lines.
+    It caches the values of its tokens. ``Scanner`` handles all other lines.
     """
 
-    def __init__(self, atom: Callable[[str], Any]) -> None:
-        self._parse_atom = atom
+    def __init__(self) -> None:
         self._atoms: dict[str, Any] = {}
 
     def parse(self, text: str) -> dict[Any, Any] | None:
@@ -416,9 +397,13 @@ class SimpleMapParser:
         return items[0] if not enclosing and len(items) == 1 and type(items[0]) is dict else None
 
     def _cache_atom(self, word: str) -> Any:
+        """Parse and cache a name, number or string. Raise ``ValueError`` for anything else."""
+        match = TOKEN.match(word)
+        if match is None or match.end() != len(word) or match.lastgroup not in ("name", "number", "text"):
+            raise ValueError(word)
         if len(self._atoms) >= MAX_CACHED_ATOMS:
             self._atoms.clear()
-        value = self._atoms[word] = self._parse_atom(word)
+        value = self._atoms[word] = _parse_atom(match.lastgroup, word)
         return value
 
 

@@ -117,10 +117,8 @@ class RecordReader(ABC):
             raise self.error(line, "a record comes after the end-of-run mark", advice)
         process, kind, f = self._parse_required(line, found)
         is_client = type(process) is int
-        index, time = (
-            self._parse_number(line, found, "index", is_client),
-            self._parse_number(line, found, "time", is_client),
-        )
+        index = self._parse_number(line, found, "index", is_client)
+        time = self._parse_number(line, found, "time", is_client)
         value = found.get("value")
         self._count += 1
         self._last = (index, time, process, kind, f, value, line, found.get("utc"))
@@ -143,18 +141,14 @@ class RecordReader(ABC):
         """Open a call and return it as a pending operation. Raise ``HistoryError`` if it overlaps the previous one."""
         if process in self._pending:
             other, other_line = self._pending[process]
-            raise self.error(
-                line,
-                f"process {process} starts {f!r} while its {other.input[0]!r} of line {other_line} is still open",
-                "A process makes one call at a time; after an unknown outcome the client takes a new number",
-            )
+            fault = f"process {process} starts {f!r} while its {other.input[0]!r} of line {other_line} is still open"
+            advice = "A process makes one call at a time; after an unknown outcome the client takes a new number"
+            raise self.error(line, fault, advice)
         last_line, last_time = self._last_completion.get(process, (0, time))
         if time < last_time:
-            raise self.error(
-                line,
-                f"process {process} starts {f!r} at {time}, before its last end at {last_time} (line {last_line})",
-                "A process makes one call at a time: take all instants from one monotonic clock",
-            )
+            fault = f"process {process} starts {f!r} at {time}, before its last end at {last_time} (line {last_line})"
+            advice = "A process makes one call at a time: take all instants from one monotonic clock"
+            raise self.error(line, fault, advice)
         operation = Operation(index, process, time, None, (f, value), UNKNOWN, Outcome.PENDING)
         self._pending[process] = operation, line
         return operation
@@ -176,17 +170,15 @@ class RecordReader(ABC):
         called, request = op.input
         if called != f:
             fault = f"process {process} ends {f!r}, but the call it has open since line {call_line} is {called!r}"
-            raise self.error(
-                line, fault, "Records of two clients may have been mixed: give each its own process number"
-            )
+            advice = "Records of two clients may have been mixed: give each its own process number"
+            raise self.error(line, fault, advice)
         if repeated is not NOT_REPEATED and repeated != request and not equal(repeated, request):  # == is faster
             fault = f"the reply is to a different request than process {process} made (record {op.index})"
             raise self.error(line, fault, "The recorder mixed up two calls: fix it and record again")
         if time < op.call:
             fault = f"process {process} ends {f!r} at {time}, before its start at {op.call} (line {call_line})"
-            raise self.error(
-                line, fault, "Take both instants from one monotonic clock, in the task that makes the call"
-            )
+            advice = "Take both instants from one monotonic clock, in the task that makes the call"
+            raise self.error(line, fault, advice)
         self._last_completion[process] = line, time
         ret = None if outcome is Outcome.UNKNOWN else time
         operation = Operation(op.index, process, op.call, ret, op.input, output, outcome)
@@ -203,18 +195,16 @@ class RecordReader(ABC):
         if kind not in TYPES:
             raise self._invalid_field(line, found, "type", f"Give one of {', '.join(TYPES)}")
         if type(f) is not str or not f:
-            raise self._invalid_field(
-                line, found, "f", f"Give the name of the operation, as in {self._notation.example}"
-            )
+            advice = f"Give the name of the operation, as in {self._notation.example}"
+            raise self._invalid_field(line, found, "f", advice)
         if type(process) is float:
             process = _as_int(process)
         if type(process) is int or process in (NEMESIS, CLUSTER):
             return process, kind, f
         # A client with a name must not be taken for a fault injector: its calls would not be checked.
         if type(process) is not str or not process or kind != "info" or process.strip().isdecimal():
-            raise self._invalid_field(
-                line, found, "process", "Give an integer for a client; a fault has a name and the type info"
-            )
+            advice = "Give an integer for a client; a fault has a name and the type info"
+            raise self._invalid_field(line, found, "process", advice)
         return process, kind, f
 
     def _parse_number(self, line: int, found: Mapping[Any, Any], key: str, is_client: bool) -> int:
@@ -239,11 +229,8 @@ class RecordReader(ABC):
         if type(value) is not int or value < 0:
             return self._previous.get(key, self._count)
         if key == "index" and value <= self._previous.get(key, -1):
-            raise self.error(
-                line,
-                f"index {value} comes after index {self._previous[key]}",
-                "Indices grow from record to record: lines were swapped, repeated, or joined from two recordings",
-            )
+            advice = "Indices grow from record to record: lines were swapped, repeated, or joined from two recordings"
+            raise self.error(line, f"index {value} comes after index {self._previous[key]}", advice)
         self._previous[key] = value
         return value
 
@@ -311,17 +298,11 @@ def open_history(path: Path) -> Iterator[IO[bytes]]:
                 file = BytesIO(file.read().replace(b"\r", b"\n"))
             yield file
     except (EOFError, zlib.error, gzip.BadGzipFile) as error:
-        raise HistoryError(
-            f"the compressed file is corrupt: {error}",
-            source=str(path),
-            advice="It may have been truncated: copy or record it again",
-        ) from None
+        advice = "It may have been truncated: copy or record it again"
+        raise HistoryError(f"the compressed file is corrupt: {error}", source=str(path), advice=advice) from None
     except UnicodeError as error:
-        raise HistoryError(
-            f"the file has a UTF-16 byte-order mark but is not valid UTF-16: {error}",
-            source=str(path),
-            advice="Write it as UTF-8",
-        ) from None
+        fault = f"the file has a UTF-16 byte-order mark but is not valid UTF-16: {error}"
+        raise HistoryError(fault, source=str(path), advice="Write it as UTF-8") from None
 
 
 def numbered_lines(file: IO[bytes], source: str) -> Iterator[tuple[int, str]]:

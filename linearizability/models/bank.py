@@ -16,7 +16,7 @@ from linearizability.fast_check import Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.model import WHOLE, Model, outcome_suffix, project_by_partition
 from linearizability.models.initial_values import require_initial
-from linearizability.models.operation_parsing import ACKNOWLEDGMENTS, is_acknowledgment, parse_request, reject_reply
+from linearizability.models.operation_parsing import invalid_value, parse_request, require_acknowledgment
 from linearizability.monitors.totals import Effect, Totals
 from linearizability.overrides import built_in
 from linearizability.values import as_integer, field_name, literal
@@ -126,16 +126,12 @@ def _normalize(op: Operation) -> Operation:
     else:
         fields = {"transfer": ("from", "to"), "deposit": (None, "account"), "withdraw": ("account", None)}[f]
         given = value if isinstance(value, dict) else {}
-        names = [None if field is None else given.get(field) for field in fields]
-        if not _is_amount(given.get("amount")) or any(
-            name is None for name, field in zip(names, fields, strict=True) if field is not None
-        ):
-            wanted = ", ".join(f'"{field}": ...' for field in (*fields, "amount") if field is not None)
-            raise HistoryError(f"operation {op.index}: {f} has the value {literal(value)}", advice=f"Give {{{wanted}}}")
+        if not _is_amount(given.get("amount")) or any(given.get(field) is None for field in fields if field):
+            wanted = ", ".join(f'"{field}": ...' for field in (*fields, "amount") if field)
+            raise invalid_value(op, f"Give {{{wanted}}}")
         if output is not False or f == "deposit":
-            if output is False or not is_acknowledgment(output, value):
-                reject_reply(op, f"{ACKNOWLEDGMENTS} for success, or false for insufficient funds")
+            require_acknowledgment(op, value, "for insufficient funds")
             output = None if op.outcome is Outcome.OK and output is not UNKNOWN else UNKNOWN
-        source, target = (None if name is None else field_name(name) for name in names)
+        source, target = (field and field_name(given[field]) for field in fields)
         value = (source, target, int(given["amount"]))
     return Operation(op.index, op.process, op.call, op.ret, (f, value), output, op.outcome)

@@ -14,8 +14,8 @@ from typing import Any, NamedTuple
 from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.fast_paths import bounded_queue, unique_queue
 from linearizability.history import OK, UNKNOWN, HistoryError, Operation, Outcome, by_call
-from linearizability.model import Model, ModelError, outcome_suffix
-from linearizability.models.initial_values import match_values
+from linearizability.model import outcome_suffix
+from linearizability.models.initial_values import match_values, require_initial
 from linearizability.models.queue import Collection, Queue
 from linearizability.monitors import run_monitor
 from linearizability.monitors.recent_values import RecentValues
@@ -50,10 +50,8 @@ class BoundedQueue(Collection[BoundedState]):
         if not isinstance(initial, dict):
             return super().beginning(initial, operations)
         capacity, values = as_integer(initial.get("capacity")), initial.get("values", [])
-        if set(initial) - {"capacity", "values"} or type(capacity) is not int or capacity < 1:
-            raise ModelError(
-                f'a {self.name} cannot start with {literal(initial)}. Give {{"capacity": 3, "values": []}}'
-            )
+        is_valid = set(initial) <= {"capacity", "values"} and type(capacity) is int and capacity >= 1
+        require_initial(is_valid, f"a {self.name}", initial, 'Give {"capacity": 3, "values": []}')
         return [(("capacity", None), capacity), *super().beginning(values, operations)]
 
     def _normalize(self, op: Operation) -> Operation:
@@ -74,7 +72,7 @@ class BoundedQueue(Collection[BoundedState]):
 
     def new_monitor(self) -> Monitor | None:
         is_plain = (self.puts, self.takes) == (Queue.puts, Queue.takes)
-        return BoundedQueueMonitor(Queue(), self.describe_operation) if is_plain else None
+        return BoundedQueueMonitor(self.describe_operation) if is_plain else None
 
     def step(self, state: BoundedState, input: Any, output: Any) -> Iterable[BoundedState]:
         f, value = input
@@ -138,15 +136,15 @@ LENGTH = "the queue length"
 
 
 class BoundedQueueMonitor:
-    """Monitors the values as a ``plain`` unbounded queue, and the length as a total.
+    """Monitors the values as an unbounded queue, and the length as a total.
 
     The capacity exceeds the minimum length at any accepted enqueue, and is at most the maximum length at any rejected
     one.
     """
 
-    def __init__(self, plain: Model[Any], describe: Callable[[Operation], str]) -> None:
+    def __init__(self, describe: Callable[[Operation], str]) -> None:
         self._describe = describe
-        self._values = RecentValues(plain)
+        self._values = RecentValues(Queue())
         self._length = Totals(self._effect_of, lambda op: (LENGTH,), describe, str)
         self._min_capacity: tuple[float, Operation | None] = 0, None  # the capacity, and the operation that shows it
         self._max_capacity: tuple[float, Operation | None] = math.inf, None

@@ -16,7 +16,7 @@ if every entry's position is known; a write of unknown outcome leaves the histor
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from linearizability.fast_check import FastResult, Monitor
@@ -109,9 +109,7 @@ class GroupLog(Model[State]):
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         tick()
         claims = _claims(operations)
-        if claims is None:
-            return None
-        found = solve(claims)
+        found = None if claims is None else solve(claims)
         if found is None:
             return None
         if not isinstance(found, Solution):
@@ -163,30 +161,19 @@ def _claims(operations: Sequence[Operation]) -> Claims | None:
             elif f == "size":
                 claims.observations.append(Observation(op, reported, reported))
             elif f == "is_member":
-                _add_claim(
-                    claims,
-                    op,
-                    as_of,
-                    members.ranges(value, reported),
-                    f"{value} is {'a' if reported else 'not a'} member",
-                )
+                text = f"{value} is {'a' if reported else 'not a'} member"
+                _add_claim(claims, op, as_of, members.ranges(value, reported), text)
             else:
-                listed = frozenset(reported)
-                ranges = (
-                    members.ranges_with_members(listed) if len(reported) == len(listed) else ()
-                )  # nobody is a member twice
-                _add_claim(claims, op, as_of, ranges, f"the members are {sorted(reported)}")
+                _add_claim(claims, op, as_of, members.ranges_with(reported), f"the members are {sorted(reported)}")
     return claims
 
 
 def _add_claim(claims: Claims, op: Operation, length: int | None, ranges: Sequence[Range], text: str) -> None:
     """Add a predicate to ``claims``, or an exact length if the reply names one at which the predicate holds."""
-    if length is None:
-        claims.predicates.append(Predicate(op, text, tuple(ranges)))
-    elif any(r.least <= length <= r.most for r in ranges):
+    if length is not None and any(r.least <= length <= r.most for r in ranges):
         claims.observations.append(Observation(op, length, length))
     else:
-        claims.predicates.append(Predicate(op, text, ()))
+        claims.predicates.append(Predicate(op, text, tuple(ranges) if length is None else ()))
 
 
 class _Members:
@@ -206,30 +193,20 @@ class _Members:
     @classmethod
     def of(cls, operations: Sequence[Operation]) -> _Members | None:
         """Build the membership history. Return None if an entry is uncertain, or positions are unknown or repeated."""
-        entries: dict[int, tuple[str, str]] = {}
-        ids: set[Any] = set()
-        length = 0
-        for op in operations:
-            f, value = op.input
-            if f not in WRITES:
-                continue
-            if value[1] in ids or op.outcome is not Outcome.OK:
-                return None
-            ids.add(value[1])
-            if type(op.output) is not int:
-                if not isinstance(op.output, dict):
-                    return None
-                continue
-            if op.output in entries:
-                return None
-            entries[op.output] = (f, value[0])
-            length = max(length, op.output)
-        return cls(entries) if len(entries) == length else None
+        writes = [op for op in operations if op.input[0] in WRITES]
+        if len({op.input[1][1] for op in writes}) < len(writes) or any(op.outcome is not Outcome.OK for op in writes):
+            return None
+        accepted = [op for op in writes if not isinstance(op.output, dict)]
+        entries = {op.output: (op.input[0], op.input[1][0]) for op in accepted if type(op.output) is int}
+        return cls(entries) if len(accepted) == len(entries) == max([0, *entries]) else None
 
     def ranges(self, user: str, wanted: bool) -> tuple[Range, ...]:
         return ranges_where(self._changes.get(user, ()), wanted)
 
-    def ranges_with_members(self, wanted: frozenset[str]) -> tuple[Range, ...]:
+    def ranges_with(self, listed: Collection[str]) -> tuple[Range, ...]:
+        wanted = frozenset(listed)
+        if len(wanted) < len(listed):  # nobody is a member twice
+            return ()
         ends = [position for position, _ in self._sets[1:]] + [NO_BOUND + 1]
         pairs = zip(self._sets, ends, strict=True)
         return tuple(Range(since, until - 1) for (since, members), until in pairs if members == wanted)

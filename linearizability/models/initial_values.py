@@ -42,9 +42,9 @@ def match_values(given: Any, operations: Sequence[Operation]) -> Any:
 
     def match(value: Any) -> Any:
         found = candidates[_json_key(value)]
-        return (
-            value if value_key(value) in found else next((v for v in found.values() if _is_json_form(value, v)), value)
-        )
+        if value_key(value) in found:
+            return value
+        return next((recorded for recorded in found.values() if _is_json_form(value, recorded)), value)
 
     return [match(value) for value in given]
 

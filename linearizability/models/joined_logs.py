@@ -19,7 +19,7 @@ from linearizability.log.multi_log import Chain, Statement, order_of
 from linearizability.log.operations import claims_of, messages_read, validate, window_of
 from linearizability.log.solver import Solution, solve
 from linearizability.model import Model
-from linearizability.models.log import EMPTY, Entries, Log, Logs, describe, initial_appends
+from linearizability.models.log import EMPTY, Entries, Log, Logs
 from linearizability.monitors.log_lengths import LengthBounds, LogLengths
 from linearizability.overrides import built_in
 from linearizability.values import literal, sorted_for_display
@@ -32,14 +32,13 @@ State: TypeAlias = frozenset[tuple[Hashable, Entries]]
 
 MAX_NAMED_OPERATIONS = 6
 
+SINGLE_LOG = Log()
+
 
 @built_in
 class JoinedLogs(Model[State]):
     name = "joined-logs"
     is_monitored_as_recorded = True
-
-    def __init__(self) -> None:
-        self._log = Log()
 
     def init(self) -> State:
         return frozenset()
@@ -48,7 +47,7 @@ class JoinedLogs(Model[State]):
         return Logs().match_initial(initial, operations)
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        return initial_appends(initial)
+        return Logs().beginning(initial, operations)
 
     def step(self, state: State, input: Any, output: Any) -> Iterable[State]:
         f, value = input
@@ -58,7 +57,7 @@ class JoinedLogs(Model[State]):
                 yield state
             return
         name, inner = value
-        for after in self._log.step(logs.get(name, EMPTY), (f, inner), output):
+        for after in SINGLE_LOG.step(logs.get(name, EMPTY), (f, inner), output):
             yield frozenset({**logs, name: after}.items()) if after.length else state
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
@@ -67,13 +66,13 @@ class JoinedLogs(Model[State]):
         return super().partition(operations)
 
     def is_read_only(self, input: Any) -> bool:
-        return input[0] == "sizes" or self._log.is_read_only(input)
+        return input[0] == "sizes" or SINGLE_LOG.is_read_only(input)
 
     def describe_operation(self, operation: Operation) -> str:
         f, value = operation.input
         if f == "sizes":
             return "sizes, reply unknown" if operation.output is UNKNOWN else f"sizes {literal(operation.output)}"
-        return f"{value[0]}: {describe(replace(operation, input=(f, value[1])))}"
+        return f"{value[0]}: {SINGLE_LOG.describe_operation(replace(operation, input=(f, value[1])))}"
 
     def describe_state(self, state: State) -> str:
         return ", ".join(f"{name}: {entries!r}" for name, entries in sorted_for_display(state)) or "all logs empty"
@@ -105,11 +104,8 @@ class JoinedLogs(Model[State]):
         return LogLengths(_length_bounds, self.describe_operation)
 
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
-        found = {
-            f"log {literal(name)}": claims_of(reported, lambda: None)
-            for name, reported in _projections(operations).items()
-        }
-        return {name: claims for name, claims in found.items() if claims is not None}
+        found = {name: claims_of(own, lambda: None) for name, own in _projections(operations).items()}
+        return {f"log {literal(name)}": claims for name, claims in found.items() if claims is not None}
 
 
 def _length_bounds(op: Operation) -> Mapping[Hashable, LengthBounds]:
@@ -168,14 +164,7 @@ def _single_log_violation(
 
 def _contradiction(chain: Chain, recorded: Mapping[int, Operation]) -> Contradiction:
     operations = [recorded[op.index] for op in chain.operations]
-    core = [
-        op
-        for n, op in enumerate(operations)
-        if n in (0, len(operations) - 1)
-        or op.input[0] == "sizes"
-        or chain.is_cycle
-        or not _is_inner_append(operations, n)
-    ]
+    core = [op for n, op in enumerate(operations) if chain.is_cycle or not _is_inner_append(operations, n)]
     numbers = ", ".join(str(op.index) for op in core[:MAX_NAMED_OPERATIONS])
     if chain.is_cycle:
         text = f"operations {numbers} must each precede the next, and the last before the first"
@@ -186,6 +175,8 @@ def _contradiction(chain: Chain, recorded: Mapping[int, Operation]) -> Contradic
 
 def _is_inner_append(operations: Sequence[Operation], n: int) -> bool:
     """Return whether operation ``n`` of a chain is an append between two appends to the same log."""
+    if n in (0, len(operations) - 1):
+        return False
     before, here, after = (op.input for op in operations[n - 1 : n + 2])
     return all(f == "append" for f, _ in (before, here, after)) and before[1][0] == here[1][0] == after[1][0]
 

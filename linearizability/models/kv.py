@@ -19,7 +19,7 @@ from typing import Any, TypeAlias
 
 from linearizability.fast_check import Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation
-from linearizability.model import OUTCOME_UNKNOWN, WHOLE, Model, outcome_suffix, project_by_partition
+from linearizability.model import OUTCOME_UNKNOWN, WHOLE, Model, State, outcome_suffix, project_by_partition
 from linearizability.models.initial_values import match_keys, match_values, require_initial
 from linearizability.models.operation_parsing import (
     is_acknowledgment,
@@ -43,11 +43,8 @@ MAX_VALUE_CHARACTERS = 40
 
 
 @built_in
-class KeyValue(Model[str]):
-    name = "kv"
-
-    def init(self) -> str:
-        return ""
+class _StringStore(Model[State]):
+    """The methods that do not depend on whether a state is one key or the whole store."""
 
     def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
         return match_keys(initial, keys_in(operations, KV_OPERATIONS))
@@ -56,6 +53,23 @@ class KeyValue(Model[str]):
         is_valid = isinstance(initial, dict)
         require_initial(is_valid, "a key-value store", initial, "Give an object: a value for each key")
         return [(("put", (key, value)), UNKNOWN) for key, value in initial.items()]
+
+    def is_read_only(self, input: Any) -> bool:
+        return bool(input[0] == "get")
+
+    def only_reads(self, input: Any, output: Any) -> bool:
+        return bool(input[0] == "get" or (input[0] == "cas" and is_mismatch(output)))
+
+    def may_rescue(self, input: Any) -> bool:
+        return input[0] in OVERWRITES
+
+
+@built_in
+class KeyValue(_StringStore[str]):
+    name = "kv"
+
+    def init(self) -> str:
+        return ""
 
     def step(self, state: str, input: Any, output: Any) -> Iterable[str]:
         f, value = input
@@ -78,12 +92,6 @@ class KeyValue(Model[str]):
 
     projections = project_by_partition
 
-    def is_read_only(self, input: Any) -> bool:
-        return bool(input[0] == "get")
-
-    def only_reads(self, input: Any, output: Any) -> bool:
-        return bool(input[0] == "get" or (input[0] == "cas" and is_mismatch(output)))
-
     def new_monitor(self) -> Monitor:
         return StringAppends(lambda op: (WHOLE, _kv_access(op)), self.describe_operation)
 
@@ -93,9 +101,6 @@ class KeyValue(Model[str]):
     def rescues(self, other: Operation, read: Operation) -> bool:
         f, value = other.input
         return f in OVERWRITES and self.leads_to(value[1] if f == "cas" else value, read)
-
-    def may_rescue(self, input: Any) -> bool:
-        return input[0] in OVERWRITES
 
     def describe_operation(self, operation: Operation) -> str:
         f, value = operation.input
@@ -128,23 +133,23 @@ def _kv_access(op: Operation) -> Access | str:
 def _parse_kv(op: Operation) -> tuple[Hashable, tuple[str, Any]]:
     """Return an operation's key, and its input without the key. Raise ``HistoryError`` if it is invalid."""
     f, value = parse_request(op.input, KV_OPERATIONS, op.index)
-    key, written = key_and_value(f, value, op.index)
+    key, written = key_and_value(op)
     if f == "get":
-        written = None
-    elif f == "cas":
+        if op.output is not UNKNOWN and not isinstance(op.output, str):
+            raise HistoryError(
+                f"operation {op.index} got {literal(op.output)}", advice="Values are strings, empty for a missing key"
+            )
+        return as_key(key), (f, None)
+    if f == "cas":
         written = parse_cas(written, op.index)
-    if f != "get" and not all(isinstance(one, str) for one in (written if f == "cas" else (written,))):
+    if not all(isinstance(one, str) for one in (written if f == "cas" else (written,))):
         raise HistoryError(
             f"operation {op.index}: {f} of key {literal(key)} writes {literal(written)}",
             advice="Values are strings; the model map takes any value",
         )
-    if f == "get" and op.output is not UNKNOWN and not isinstance(op.output, str):
-        raise HistoryError(
-            f"operation {op.index} got {literal(op.output)}", advice="Values are strings, empty for a missing key"
-        )
     if f == "cas":
         require_cas_reply(op, written)
-    elif f != "get" and op.output is not None and not is_acknowledgment(op.output, written):
+    elif op.output is not None and not is_acknowledgment(op.output, written):
         require_acknowledgment(op, value)
     return as_key(key), (f, written)
 
@@ -159,17 +164,11 @@ Contents: TypeAlias = tuple[tuple[Hashable, str], ...]
 
 
 @built_in
-class WholeKeyValue(Model[Contents]):
+class WholeKeyValue(_StringStore[Contents]):
     name = "kv-whole"
 
     def init(self) -> Contents:
         return ()
-
-    def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
-        return SINGLE_KEY.match_initial(initial, operations)
-
-    def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        return SINGLE_KEY.beginning(initial, operations)
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         whole: list[Operation] = []
@@ -196,21 +195,12 @@ class WholeKeyValue(Model[Contents]):
             )
         return (_with_value(state, key, value_of(state, key) + value if f == "append" else value),)
 
-    def only_reads(self, input: Any, output: Any) -> bool:
-        return SINGLE_KEY.only_reads(input, output)
-
-    def is_read_only(self, input: Any) -> bool:
-        return bool(input[0] == "get")
-
     def leads_to(self, state: Contents, read: Operation) -> bool:
         return read.output is UNKNOWN or bool(read.output.startswith(value_of(state, read.input[1])))
 
     def rescues(self, other: Operation, read: Operation) -> bool:
         f, key, value = other.input
         return key == read.input[1] and f in OVERWRITES and SINGLE_KEY.leads_to(value[1] if f == "cas" else value, read)
-
-    def may_rescue(self, input: Any) -> bool:
-        return input[0] in OVERWRITES
 
     def describe_operation(self, operation: Operation) -> str:
         f, key, value = operation.input
@@ -285,20 +275,19 @@ class Map(CasRegister):
 
 def _parse_map(op: Operation) -> tuple[Any, Operation]:
     """Return an operation's key, and the operation on that key's register. May raise ``HistoryError``."""
-    f, value = parse_request(op.input, MAP_OPERATIONS, op.index)
+    f, _ = parse_request(op.input, MAP_OPERATIONS, op.index)
     output = op.output
-    key, written = key_and_value(f, value, op.index)
+    key, written = key_and_value(op)
     if f == "get":
         input: tuple[str, Any] = ("read", None)
     elif f == "put":
         require_acknowledgment(op, written)
         input, output = ("write", written), None
+    elif f == "delete" and output is False:
+        input, output = ("read", None), None
     elif f == "delete":
-        if output is False:
-            input, output = ("read", None), None
-        else:
-            require_acknowledgment(op, key)
-            input, output = (DELETE_EXISTING if output is True else ("write", None)), None
+        require_acknowledgment(op, key)
+        input, output = (DELETE_EXISTING if output is True else ("write", None)), None
     else:
         change = (None, written) if f == "put_if_absent" else parse_cas(written, op.index)
         require_cas_reply(op, written)

@@ -19,17 +19,17 @@ from typing import Any, NamedTuple
 
 from linearizability.fast_check import FastResult
 from linearizability.fast_paths import owned_mutex
-from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
+from linearizability.history import UNKNOWN, Operation, Outcome
 from linearizability.model import OUTCOME_UNKNOWN, WHOLE, Model, outcome_suffix, project_by_partition
 from linearizability.models.initial_values import require_initial
-from linearizability.models.operation_parsing import ACKNOWLEDGMENTS, is_acknowledgment, parse_request, reject_reply
+from linearizability.models.operation_parsing import invalid_value, parse_request, reject_reply, require_acknowledgment
 from linearizability.overrides import built_in
-from linearizability.values import as_integer, literal
+from linearizability.values import as_integer
 
 MUTEX_OPERATIONS = ("acquire", "release")
 
-REFUSED = False
-"""The output of an acquire that found the mutex held, or of a release by a client that did not hold it."""
+REFUSALS = {"refused": "acquire, refused", "not released": "release, refused"}
+"""The rewritten names of operations that returned false, with their descriptions."""
 
 
 @built_in
@@ -61,17 +61,15 @@ class Mutex(Model[bool]):
         return (True,) if output is UNKNOWN or not state else ()
 
     def is_read_only(self, input: Any) -> bool:
-        return input[0] in ("refused", "not released")
+        return input[0] in REFUSALS
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         return owned_mutex.check(operations, tick)
 
     def describe_operation(self, operation: Operation) -> str:
         f, _ = operation.input
-        if f == "refused":
-            return "acquire, refused"
-        if f == "not released":
-            return "release, refused"
+        if f in REFUSALS:
+            return REFUSALS[f]
         return str(f) + (OUTCOME_UNKNOWN if operation.outcome is not Outcome.OK or operation.output is UNKNOWN else "")
 
     def describe_state(self, state: bool) -> str:
@@ -81,11 +79,10 @@ class Mutex(Model[bool]):
 def _normalize_mutex(op: Operation) -> Operation:
     f, value = parse_request(op.input, MUTEX_OPERATIONS, op.index)
     output = op.output
-    if output is REFUSED:
+    if output is False:
         f, output = "refused" if f == "acquire" else "not released", None
     else:
-        if not is_acknowledgment(output, value):
-            reject_reply(op, f"{ACKNOWLEDGMENTS} for success, or false for a refusal")
+        require_acknowledgment(op, value, "for a refusal")
         if output is not UNKNOWN or f == "release":
             output = None
     return Operation(op.index, op.process, op.call, op.ret, (f, None), output, op.outcome)
@@ -190,9 +187,7 @@ def _normalize_lease(op: Operation) -> Operation:
             reject_reply(op, "the token, an integer, or false if another client holds the lock")
             output = UNKNOWN
     elif type(token) is not int:
-        raise HistoryError(
-            f"operation {op.index}: {f} has the value {literal(token)}", advice="Give the token, an integer"
-        )
+        raise invalid_value(op, "Give the token, an integer")
     elif output is not UNKNOWN and type(output) is not bool:
         if output is not None and output != token:
             reject_reply(op, "true, null or the token for success, or false")

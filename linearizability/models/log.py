@@ -8,16 +8,18 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import islice
 from typing import Any
 
 from linearizability.fast_check import FastResult, Monitor
-from linearizability.history import UNKNOWN, HistoryError, Operation
+from linearizability.history import UNKNOWN, Operation
 from linearizability.log.check import check_log
 from linearizability.log.claims import NO_BOUND, Claims, key_of, keys_of
 from linearizability.log.online import Following, FollowingEach
 from linearizability.log.operations import claims_of, is_read_only, messages_read, validate, window_of
 from linearizability.model import WHOLE, Model, outcome_suffix
 from linearizability.models.initial_values import match_keys, match_values, require_initial
+from linearizability.models.operation_parsing import invalid_value
 from linearizability.overrides import built_in
 from linearizability.values import as_key, literal
 
@@ -75,9 +77,7 @@ class Entries:
         """Return at most ``limit`` messages from position ``start`` on."""
         end = self.up_to(start - 1 + limit)
         count = max(0, end.length - start + 1)
-        found = [message for message, _ in zip(end.backwards(), range(count), strict=False)]
-        found.reverse()
-        return found
+        return [*islice(end.backwards(), count)][::-1]
 
     def __repr__(self) -> str:
         return _format_messages([*self.backwards()][::-1])
@@ -94,7 +94,8 @@ class Log(Model[Entries]):
         return match_values(initial, operations)
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        return [(("append", message), position) for position, message in enumerate(_initial_messages(initial), 1)]
+        require_initial(isinstance(initial, list | tuple), "a log", initial, "Give the list of its messages")
+        return [(("append", message), position) for position, message in enumerate(initial, 1)]
 
     def init(self) -> Entries:
         return EMPTY
@@ -130,18 +131,34 @@ class Log(Model[Entries]):
         return Following()
 
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
-        found: dict[str, Claims] = {}
-        for label, projected in self.partition(operations).items():
-            claims = claims_of(projected, lambda: None)
-            if claims is not None:
-                found[self.describe_partition(label)] = claims
-        return found
+        found = {label: claims_of(own, lambda: None) for label, own in self.partition(operations).items()}
+        return {self.describe_partition(label): claims for label, claims in found.items() if claims is not None}
 
     def is_read_only(self, input: Any) -> bool:
         return is_read_only(input)
 
     def describe_operation(self, operation: Operation) -> str:
-        return describe(operation)
+        f, value = operation.input
+        output = operation.output
+        suffix = outcome_suffix(operation)
+        if f == "append":
+            return f"append {literal(value)}" + (f" at {output}" if type(output) is int else "") + suffix
+        if f == "append_if":
+            request = f"append {literal(value[1])} if the length is {value[0]}"
+            if isinstance(output, dict):
+                refused = output["refused"]
+                return request + (": refused" if refused is None else f": refused at length {refused}")
+            return request + (", reply unknown" if output is UNKNOWN else f": at {value[0] + 1}") + suffix
+        if output is UNKNOWN:
+            return f"{f}, reply unknown"
+        if f == "size":
+            return f"size {output}"
+        if f == "contains":
+            return f"{'contains' if output else 'does not contain'} {literal(value)}"
+        start, limit = window_of(value)
+        messages, as_of = messages_read(output)
+        window = f" from {start}" + (f", at most {limit}" if limit != NO_BOUND else "")
+        return f"read{window}: {_format_messages(messages)}" + (f" as of {as_of}" if as_of is not None else "")
 
     def describe_state(self, state: Entries) -> str:
         return f"a log of {state.length}: {literal(state)}"
@@ -161,20 +178,22 @@ class Logs(Log):
         return match_keys({name: match_values(log, operations) for name, log in initial.items()}, names)
 
     def beginning(self, initial: Any, operations: Sequence[Operation]) -> Sequence[tuple[Any, Any]]:
-        return initial_appends(initial)
+        is_valid = isinstance(initial, dict)
+        require_initial(is_valid, "several logs", initial, "Give an object: a list of messages for each name")
+        return [
+            ((f, [name, message]), position)
+            for name, messages in initial.items()
+            for (f, message), position in Log().beginning(messages, ())
+        ]
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         parts: dict[Hashable, list[Operation]] = {}
         for op in operations:
-            given = op.input
-            if not isinstance(given, tuple) or len(given) != 2:
+            if not isinstance(op.input, tuple) or len(op.input) != 2:
                 validate(op)
-            f, value = given
+            f, value = op.input
             if not isinstance(value, list | tuple) or len(value) != 2:
-                raise HistoryError(
-                    f"operation {op.index}: {f} has the value {literal(value)}",
-                    advice="In a history of several logs each value is [name of the log, value]",
-                )
+                raise invalid_value(op, "In a history of several logs each value is [name of the log, value]")
             projected = replace(op, input=(f, value[1]))
             validate(projected)
             parts.setdefault(as_key(value[0]), []).append(projected)
@@ -187,23 +206,6 @@ class Logs(Log):
         return f"log {literal(label)}"
 
 
-def _initial_messages(initial: Any) -> Sequence[Any]:
-    """Return the initial messages of a log. Raise ``ModelError`` unless they are a list."""
-    require_initial(isinstance(initial, list | tuple), "a log", initial, "Give the list of its messages")
-    return list(initial)
-
-
-def initial_appends(initial: Any) -> Sequence[tuple[Any, Any]]:
-    """Return the appends that establish the initial messages of several logs. May raise ``ModelError``."""
-    is_valid = isinstance(initial, dict)
-    require_initial(is_valid, "several logs", initial, "Give an object: a list of messages for each name")
-    return [
-        (("append", [name, message]), position)
-        for name, messages in initial.items()
-        for position, message in enumerate(_initial_messages(messages), 1)
-    ]
-
-
 def _append_if(state: Entries, expected: int, message: Any, output: Any) -> Iterable[Entries]:
     if isinstance(output, dict):
         return (state,) if state.length != expected and output["refused"] in (None, state.length) else ()
@@ -212,31 +214,6 @@ def _append_if(state: Entries, expected: int, message: Any, output: Any) -> Iter
     if type(output) is int and output != expected + 1:
         return ()
     return (Entries(state, key_of(message)),)
-
-
-def describe(operation: Operation) -> str:
-    """Describe an operation on one log."""
-    f, value = operation.input
-    output = operation.output
-    suffix = outcome_suffix(operation)
-    if f == "append":
-        return f"append {literal(value)}" + (f" at {output}" if type(output) is int else "") + suffix
-    if f == "append_if":
-        request = f"append {literal(value[1])} if the length is {value[0]}"
-        if isinstance(output, dict):
-            refused = output["refused"]
-            return request + (": refused" if refused is None else f": refused at length {refused}")
-        return request + (", reply unknown" if output is UNKNOWN else f": at {value[0] + 1}") + suffix
-    if output is UNKNOWN:
-        return f"{f}, reply unknown"
-    if f == "size":
-        return f"size {output}"
-    if f == "contains":
-        return f"{'contains' if output else 'does not contain'} {literal(value)}"
-    start, limit = window_of(value)
-    messages, as_of = messages_read(output)
-    window = f" from {start}" + (f", at most {limit}" if limit != NO_BOUND else "")
-    return f"read{window}: {_format_messages(messages)}" + (f" as of {as_of}" if as_of is not None else "")
 
 
 def _format_messages(messages: Sequence[Any]) -> str:

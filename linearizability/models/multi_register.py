@@ -11,10 +11,10 @@ from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
 from linearizability.fast_check import Monitor
-from linearizability.history import UNKNOWN, HistoryError, Operation
+from linearizability.history import UNKNOWN, Operation
 from linearizability.model import WHOLE, Model, outcome_suffix
 from linearizability.models.initial_values import match_keys, match_values, require_initial
-from linearizability.models.operation_parsing import is_word, parse_request, reject_reply
+from linearizability.models.operation_parsing import invalid_value, is_word, parse_request, reject_reply
 from linearizability.monitors.last_writes import Access, LastWrites
 from linearizability.overrides import built_in
 from linearizability.values import as_key, as_value, literal, sorted_for_display
@@ -104,10 +104,8 @@ class MultiRegister(Model[Values]):
         return ", ".join(text) + outcome_suffix(operation)
 
     def describe_state(self, state: Values) -> str:
-        return (
-            ", ".join(f"{literal(key)}: {literal(value)}" for key, value in sorted_for_display(state))
-            or "null in all registers"
-        )
+        text = ", ".join(f"{literal(key)}: {literal(value)}" for key, value in sorted_for_display(state))
+        return text or "null in all registers"
 
     def describe_partition(self, label: Hashable) -> str:
         return f"the registers connected to {literal(label)}"
@@ -161,7 +159,7 @@ def _normalize(op: Operation) -> Operation:
     f, value = parse_request(op.input, ("txn",), op.index)
     steps = _steps(value)
     if steps is None:
-        raise HistoryError(f"operation {op.index}: txn has the value {literal(value)}", advice=ADVICE)
+        raise invalid_value(op, ADVICE)
     output: Any = UNKNOWN
     reported = _steps(op.output) if op.output is not None and op.output is not UNKNOWN else None
     if reported is not None and _is_reply(reported, steps) and all(len(step) == 3 for step in op.output):

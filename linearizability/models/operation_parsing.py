@@ -64,6 +64,12 @@ def is_acknowledgment(output: Any, sent: Any) -> bool:
     return type(output) in (int, float) and output > 0
 
 
+def invalid_value(op: Operation, advice: str, problem: str = "") -> HistoryError:
+    """Return the error for an operation whose request has a malformed value."""
+    f, value = op.input
+    return HistoryError(f"operation {op.index}: {f} has the value {literal(value)}{problem}", advice=advice)
+
+
 def reject_reply(op: Operation, expected: str) -> None:
     """Raise ``HistoryError`` for an unrecognized reply, if the operation is ok. ``expected`` lists valid ones."""
     if op.outcome is not Outcome.OK:
@@ -75,10 +81,10 @@ def reject_reply(op: Operation, expected: str) -> None:
     )
 
 
-def require_acknowledgment(op: Operation, sent: Any) -> None:
-    """Raise ``HistoryError`` unless the reply acknowledges the update."""
+def require_acknowledgment(op: Operation, sent: Any, false_means: str = "") -> None:
+    """Raise ``HistoryError`` unless the reply acknowledges the update. ``false_means`` is only for the message."""
     if not is_acknowledgment(op.output, sent):
-        reject_reply(op, f"{ACKNOWLEDGMENTS} for success")
+        reject_reply(op, f"{ACKNOWLEDGMENTS} for success" + (f", or false {false_means}" if false_means else ""))
 
 
 def parse_request(input: Any, known: tuple[str, ...], index: int | None = None) -> tuple[str, Any]:
@@ -100,8 +106,9 @@ AMBIGUOUS = {type(None): "null", list: "list", tuple: "list", dict: "object"}
 """The types of keys that may really be a malformed request."""
 
 
-def key_and_value(f: str, value: Any, index: int) -> tuple[Any, Any]:
+def key_and_value(op: Operation) -> tuple[Any, Any]:
     """Return a request's key and the value that it writes. Raise ``HistoryError`` if it is malformed."""
+    f, value = op.input
     if isinstance(value, dict) and "key" in value and (f in KEY_ONLY or "value" in value):
         return value["key"], value.get("value")
     if f in KEY_ONLY:
@@ -109,17 +116,15 @@ def key_and_value(f: str, value: Any, index: int) -> tuple[Any, Any]:
     if isinstance(value, list | tuple) and len(value) == 2:
         return value[0], value[1]
     written = "[old, new]" if f == "cas" else "value"
-    raise HistoryError(
-        f"operation {index}: {f} has the value {literal(value)}",
-        advice=f'Give [key, {written}] or {{"key": key, "value": {written}}}',
-    )
+    raise invalid_value(op, f'Give [key, {written}] or {{"key": key, "value": {written}}}')
 
 
 def keys_in(operations: Sequence[Operation], known: tuple[str, ...]) -> Iterator[Any]:
     """Yield the key of each operation that did not fail. May raise ``HistoryError``."""
     for op in operations:
         if op.outcome is not FAIL:
-            yield key_and_value(*parse_request(op.input, known, op.index), op.index)[0]
+            parse_request(op.input, known, op.index)
+            yield key_and_value(op)[0]
 
 
 def reject_misread_keys(operations: Sequence[Operation], known: tuple[str, ...]) -> None:
@@ -132,11 +137,9 @@ def reject_misread_keys(operations: Sequence[Operation], known: tuple[str, ...])
     keys = list(keys_in([op for op in operations if op.input[0] not in KEY_ONLY], known))
     written, kinds = set(map(as_key, keys)), {AMBIGUOUS.get(type(key)) for key in keys}
     for op in suspects:
-        f, key = op.input
+        key = op.input[1]
         kind = AMBIGUOUS[type(key)]
         is_pair = kind == "list" and len(key) == 2 and key[1] is None
         if as_key(key) not in written and (is_pair or (kinds and kind not in kinds)):
-            raise HistoryError(
-                f"operation {op.index}: {f} has the value {literal(key)}, which is unlike every key that was written",
-                advice='Give the key alone, or {"key": key}; use the second form if this value is the key',
-            )
+            advice = 'Give the key alone, or {"key": key}; use the second form if this value is the key'
+            raise invalid_value(op, advice, ", which is unlike every key that was written")

@@ -92,7 +92,7 @@ class Collection(Model[State]):
             value = as_value(value)
         else:
             value = None
-            output = op.output if op.output is UNKNOWN else as_value(op.output)
+            output = as_value(op.output)
             if output is None:
                 f = "empty"
         return Operation(op.index, op.process, op.call, op.ret, (f, value), output, op.outcome)

@@ -83,13 +83,12 @@ class Register(Model[Hashable]):
 
     def _required_value(self, op: Operation) -> Hashable:
         """Return the only value that allows this reply, or ``UNKNOWN`` if several do."""
-        return UNKNOWN if op.output is UNKNOWN or op.input[0] != "read" else as_value(op.output)
+        return as_value(op.output) if op.input[0] == "read" else UNKNOWN
 
     def describe_operation(self, operation: Operation) -> str:
         f, value = parse_request(operation.input, self.operations())
-        unknown = operation.output is UNKNOWN
         if f == "read":
-            return "read, reply unknown" if unknown else f"read {literal(operation.output)}"
+            return "read, reply unknown" if operation.output is UNKNOWN else f"read {literal(operation.output)}"
         return f"write {literal(value)}" + outcome_suffix(operation)
 
 
@@ -183,5 +182,4 @@ def parse_cas(value: Any, index: int | None = None) -> tuple[Any, Any]:
     if not isinstance(value, (tuple, list)) or len(value) != 2:
         where = "" if index is None else f"operation {index}: "
         raise HistoryError(f"{where}a cas has the value {literal(value)}", advice="Give it the pair [old, new]")
-    old, new = value
-    return old, new
+    return value[0], value[1]

@@ -17,10 +17,10 @@ from typing import Any, TypeAlias
 
 from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome, by_call
-from linearizability.log.claims import NO_BOUND, NO_POSITION, Append, Claims, Flaw, key_of
+from linearizability.log.claims import NO_POSITION, Append, Claims, Flaw, key_of
 from linearizability.log.content import ContentConflict, by_return
 from linearizability.log.contradictions import ANOMALIES, explain_bounds_conflict
-from linearizability.log.operations import is_window
+from linearizability.log.operations import is_window, messages_read, window_of
 from linearizability.log.solver import BoundsConflict, Solution, order_of, solve
 from linearizability.log.sparse import PLACEHOLDER, Gap, Window, by_rank
 from linearizability.model import WHOLE, Model
@@ -67,17 +67,17 @@ class SparseLog(Model[State]):
         if output is UNKNOWN:
             yield state
             return
-        window = window_of(value, output)
+        (start, limit), (pairs, as_of) = window_of(value), messages_read(output)
+        shown = [(position, key_of(message)) for position, message in pairs]
         entries: Iterator[Any] = messages.backwards()
-        inside = [*takewhile(lambda entry: entry[0] >= window.start, entries)]
-        if inside[::-1][: window.limit] == list(window.shown) and (window.as_of is None or window.as_of >= index):
-            yield (max(index, window.as_of or 0), messages)  # entries that are not messages advance the index, too
+        inside = [*takewhile(lambda entry: entry[0] >= start, entries)]
+        if inside[::-1][:limit] == shown and (as_of is None or as_of >= index):
+            yield (max(index, as_of or 0), messages)  # entries that are not messages advance the index, too
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
-        highest = 0
         for op in operations:
             _validate(op)
-            highest = max(highest, _highest_position(op))
+        highest = max(map(_highest_position, operations), default=0)
         return {WHOLE: [replace(op, input=(*op.input, highest + len(operations))) for op in operations]}
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
@@ -87,8 +87,6 @@ class SparseLog(Model[State]):
         appends, windows = reported
         tick()
         claims = by_rank(appends, windows)
-        if claims is None:
-            return None
         found = solve(claims) if isinstance(claims, Claims) else claims
         if found is None:
             return None
@@ -119,7 +117,7 @@ def _length_bounds(op: Operation) -> Mapping[Hashable, LengthBounds]:
     _validate(replace(op, input=op.input[:2]))
     if op.input[0] == "append":
         return {WHOLE: LengthBounds(op.output - 1, op.output)} if type(op.output) is int else {}
-    window = window_of(op.input[1], op.output)
+    window = _read_window(op)
     last = window.shown[-1][0] if window.shown else 0
     is_truncated = len(window.shown) >= window.limit
     return {WHOLE: LengthBounds(at_least=last) if is_truncated else LengthBounds(max(last, window.start - 1), last)}
@@ -136,10 +134,7 @@ def _parse_operations(operations: Sequence[Operation]) -> tuple[list[Append], li
                 return None
             appends.append(Append(op, key_of(value), op.output if type(op.output) is int else NO_POSITION))
         elif op.outcome is Outcome.OK:
-            if op.output is UNKNOWN:
-                windows.append(Window(op, 1, 0, ()))
-            else:
-                windows.append(window_of(value, op.output)._replace(op=op))
+            windows.append(Window(op, 1, 0, ()) if op.output is UNKNOWN else _read_window(op))
     return appends, windows
 
 
@@ -188,16 +183,10 @@ def _contradiction(found: Any, appends: Sequence[Append], windows: Sequence[Wind
     return None
 
 
-def window_of(value: Any, output: Any) -> Window:
-    """Return the window of a read's request and reply. The caller fills in ``op``."""
-    start, limit = 1, NO_BOUND
-    if isinstance(value, dict):
-        start = value.get("from", 1)
-        limit = NO_BOUND if value.get("limit") is None else value["limit"]
-    pairs, as_of = (output["messages"], output.get("as_of")) if isinstance(output, dict) else (output, None)
-    shown = [(position, key_of(message)) for position, message in pairs]
-    placeholder = Operation(0, 0, 0, 0, None)
-    return Window(placeholder, start, limit, shown, as_of)
+def _read_window(op: Operation) -> Window:
+    """Return what a read with a known reply requested and saw."""
+    pairs, as_of = messages_read(op.output)
+    return Window(op, *window_of(op.input[1]), [(position, key_of(message)) for position, message in pairs], as_of)
 
 
 def _highest_position(op: Operation) -> int:
@@ -206,7 +195,7 @@ def _highest_position(op: Operation) -> int:
         return op.output if type(op.output) is int else 0
     if op.output is UNKNOWN:
         return 0
-    window = window_of(op.input[1], op.output)
+    window = _read_window(op)
     return max(window.start, window.as_of or 0, *(position for position, _ in window.shown), 0)
 
 

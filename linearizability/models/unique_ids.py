@@ -9,8 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
-from linearizability.fast_check import OPERATIONS_PER_TICK, Contradiction, FastResult
+from linearizability.fast_check import Contradiction, FastResult
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
+from linearizability.limits import ticking
 from linearizability.model import WHOLE, Model
 from linearizability.models.initial_values import match_values, require_initial
 from linearizability.models.operation_parsing import parse_request
@@ -51,9 +52,7 @@ class UniqueIds(Model[Issued]):
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         first: dict[Hashable, Operation] = {}
-        for done, op in enumerate(operations):
-            if done % OPERATIONS_PER_TICK == 0:
-                tick()
+        for op in ticking(operations, tick):
             if op.outcome is not Outcome.OK or op.output is UNKNOWN:
                 continue
             before = first.setdefault(op.output, op)
@@ -69,8 +68,6 @@ class UniqueIds(Model[Issued]):
 
 def _normalize(op: Operation) -> Operation:
     f, _ = parse_request(op.input, ("generate",), op.index)
-    output = op.output
-    if (output is None or output is False) and op.outcome is Outcome.OK:
+    if (op.output is None or op.output is False) and op.outcome is Outcome.OK:
         raise HistoryError(f"operation {op.index} got no identifier", advice="Record the type fail if there was none")
-    output = UNKNOWN if output is UNKNOWN else as_value(output)
-    return Operation(op.index, op.process, op.call, op.ret, (f, None), output, op.outcome)
+    return Operation(op.index, op.process, op.call, op.ret, (f, None), as_value(op.output), op.outcome)

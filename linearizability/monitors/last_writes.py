@@ -12,7 +12,7 @@ of its value is pending, since that may yet fail.
 from __future__ import annotations
 
 import math
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeAlias
@@ -103,9 +103,8 @@ class LastWrites:
     def _apply(self, op: Operation, key: Hashable, access: Access, before: Latest) -> None:
         found, wrote, is_certain = access
         if op.outcome is OK and found is not UNKNOWN:
-            self._check_read(
-                self._value_state(key, found), op, next((other for other, left in before if left != found), None)
-            )
+            between = next((other for other, left in before if left != found), None)
+            self._check_read(self._value_state(key, found), op, between)
         if wrote is not UNKNOWN:
             value = self._value_state(key, wrote)
             if op.ret is None:
@@ -173,14 +172,14 @@ class StringAppends:
         self._parts = parts
         self._describe = describe
         self._values = LastWrites(self._accesses, "", describe)
-        self._keys: dict[Hashable, _Key] = {}
+        self._keys: dict[Hashable, _Key] = defaultdict(_Key)
         self._open: dict[int, tuple[_Key, Any, LastByKind]] = {}
         self._found: Contradiction | None = None
 
     def called(self, operation: Operation) -> None:
         self._values.called(operation)
         name, access = self._parts(operation)
-        key = self._keys.get(name) or self._keys.setdefault(name, _Key())
+        key = self._keys[name]
         put: Any = UNKNOWN if isinstance(access, str) else access.wrote
         self._open[operation.index] = key, put, dict(key.last)
         if put is not UNKNOWN:
@@ -203,9 +202,8 @@ class StringAppends:
             self._check_read(key, operation, found, before)
             self._record_last(key, "read", operation, found)
         if isinstance(wrote, str):
-            key.until[wrote] = max(
-                key.until.get(wrote, -math.inf), math.inf if operation.ret is None else operation.ret
-            )
+            until = math.inf if operation.ret is None else operation.ret
+            key.until[wrote] = max(key.until.get(wrote, until), until)
             if is_certain:
                 self._record_last(key, "put", operation, wrote)
 

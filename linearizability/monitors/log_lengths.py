@@ -8,6 +8,7 @@ from __future__ import annotations
 import math
 from bisect import bisect_left
 from collections.abc import Callable, Hashable, Mapping
+from dataclasses import dataclass
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -23,15 +24,14 @@ class LengthBounds(NamedTuple):
     at_least: int = 0
 
 
+@dataclass(eq=False)
 class LogLengths:
     """Monitors log lengths. ``length_bounds`` returns the bounds that a known reply puts on each log."""
 
-    def __init__(
-        self,
-        length_bounds: Callable[[Operation], Mapping[Hashable, LengthBounds]],
-        describe: Callable[[Operation], str],
-    ) -> None:
-        self._length_bounds, self._describe = length_bounds, describe
+    length_bounds: Callable[[Operation], Mapping[Hashable, LengthBounds]]
+    describe: Callable[[Operation], str]
+
+    def __post_init__(self) -> None:
         self._reached: dict[Hashable, list[tuple[int, int, Operation]]] = {}  # (return, length, operation)
         self._found: Contradiction | None = None
 
@@ -41,7 +41,7 @@ class LogLengths:
     def ended(self, operation: Operation) -> None:
         if operation.outcome is not OK or operation.ret is None or operation.output is UNKNOWN:
             return
-        for name, extent in self._length_bounds(operation).items():
+        for name, extent in self.length_bounds(operation).items():
             reached = self._reached.setdefault(name, [])
             earlier = bisect_left(reached, operation.call, key=itemgetter(0))
             if earlier and reached[earlier - 1][1] > extent.at_most and self._found is None:
@@ -53,6 +53,6 @@ class LogLengths:
         return self._found
 
     def _shrunk_log(self, position: int, first: Operation, later: Operation) -> Contradiction:
-        one, other = name_operation(first, self._describe), name_operation(later, self._describe)
+        one, other = name_operation(first, self.describe), name_operation(later, self.describe)
         text = f"{one} shows that the log had reached position {position}, but the later {other} found it shorter"
         return Contradiction((first, later), text)

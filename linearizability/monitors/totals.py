@@ -9,6 +9,7 @@ impossible.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -57,6 +58,7 @@ class _Flow:
         self.used = max(self.used, amount - self.done - self.open)
 
 
+@dataclass(eq=False)
 class Totals:
     """Monitors named totals that start at 0.
 
@@ -65,38 +67,31 @@ class Totals:
     ``name`` a total.
     """
 
-    def __init__(
-        self,
-        effect_of: Callable[[Operation], Effect],
-        looks_at: Callable[[Operation], Iterable[Hashable] | None],
-        describe: Callable[[Operation], str],
-        name: Callable[[Hashable], str],
-    ) -> None:
-        self._effect_of = effect_of
-        self._looks_at = looks_at
-        self._describe = describe
-        self._name = name
-        self._flows: dict[Hashable, tuple[_Flow, _Flow]] = {}  # (added, subtracted)
+    effect_of: Callable[[Operation], Effect]
+    looks_at: Callable[[Operation], Iterable[Hashable] | None]
+    describe: Callable[[Operation], str]
+    name: Callable[[Hashable], str]
+
+    def __post_init__(self) -> None:
+        self._flows = defaultdict[Hashable, tuple[_Flow, _Flow]](lambda: (_Flow(), _Flow()))  # (added, subtracted)
         self._open: dict[int, tuple[Effect, dict[Hashable, tuple[LowerBound, LowerBound]]]] = {}
         self._found: Contradiction | None = None
 
     def called(self, operation: Operation) -> None:
-        effect, names = self._effect_of(operation), self._looks_at(operation)
-        flows = self._flows if names is None else {name: self._flows_of(name) for name in names}
-        self._open[operation.index] = (
-            effect,
-            {name: (up.lower_bound(), down.lower_bound()) for name, (up, down) in flows.items()},
-        )
+        effect, names = self.effect_of(operation), self.looks_at(operation)
+        flows = self._flows if names is None else {name: self._flows[name] for name in names}
+        lower_bounds = {name: (up.lower_bound(), down.lower_bound()) for name, (up, down) in flows.items()}
+        self._open[operation.index] = effect, lower_bounds
         for name, amount in effect.changes:
-            flow = self._flows_of(name)[amount < 0]
+            flow = self._flows[name][amount < 0]
             flow.requested += abs(amount)
             flow.open += abs(amount)
 
     def ended(self, operation: Operation) -> None:
         at_call, lower_bounds = self._open.pop(operation.index)
-        effect = Effect() if operation.outcome is Outcome.FAIL else self._effect_of(operation)
+        effect = Effect() if operation.outcome is Outcome.FAIL else self.effect_of(operation)
         for name, amount in at_call.changes:
-            flow = self._flows_of(name)[amount < 0]
+            flow = self._flows[name][amount < 0]
             flow.requested -= abs(amount)
             flow.open -= abs(amount)
         is_done = operation.outcome is OK and effect.is_certain
@@ -105,7 +100,7 @@ class Totals:
             for name, (least, most) in {**others, **effect.found}.items():
                 self._check_reply(operation, name, least, most, lower_bounds.get(name, (LowerBound(), LowerBound())))
         for name, amount in effect.changes:
-            flow = self._flows_of(name)[amount < 0]
+            flow = self._flows[name][amount < 0]
             flow.requested += abs(amount)
             flow.done += abs(amount) if is_done else 0
 
@@ -115,27 +110,22 @@ class Totals:
     def range_of(self, operation: Operation, name: Hashable) -> tuple[float, float]:
         """Return the bounds of a total since a pending operation was called, excluding that operation's own changes."""
         at_call, lower_bounds = self._open[operation.index]
-        (up, down), (added, taken) = self._flows_of(name), lower_bounds[name]
+        (up, down), (added, taken) = self._flows[name], lower_bounds[name]
         own = [amount for other, amount in at_call.changes if other == name]
         own_up, own_down = sum(max(amount, 0) for amount in own), sum(max(-amount, 0) for amount in own)
         return added.amount - (down.requested - own_down), up.requested - own_up - taken.amount
 
-    def _flows_of(self, name: Hashable) -> tuple[_Flow, _Flow]:
-        if name not in self._flows:
-            self._flows[name] = _Flow(), _Flow()
-        return self._flows[name]
-
     def _check_reply(
         self, op: Operation, name: Hashable, least: float, most: float, lower_bounds: tuple[LowerBound, LowerBound]
     ) -> None:
-        (up, down), (added, taken) = self._flows_of(name), lower_bounds
+        (up, down), (added, taken) = self._flows[name], lower_bounds
         highest, lowest = up.requested - taken.amount, added.amount - down.requested
         if least > highest:
             reported = f"{least}" if least == most else f"at least {least}"
-            self._record_violation(op, f"{self._name(name)} was {reported}", f"at most {highest}", taken.reply)
+            self._record_violation(op, f"{self.name(name)} was {reported}", f"at most {highest}", taken.reply)
         elif most < lowest:
             reported = f"{most}" if least == most else f"at most {most}"
-            self._record_violation(op, f"{self._name(name)} was {reported}", f"at least {lowest}", added.reply)
+            self._record_violation(op, f"{self.name(name)} was {reported}", f"at least {lowest}", added.reply)
         else:
             up.raise_bound(least + taken.amount, op)
             down.raise_bound(added.amount - most, op)
@@ -143,14 +133,11 @@ class Totals:
     def _record_violation(self, op: Operation, reported: str, bound: str, earlier: Operation | None) -> None:
         if self._found is not None:
             return
-        since = (
-            "the calls so far"
-            if earlier is None
-            else f"{name_operation(earlier, self._describe)} and the other calls so far"
-        )
+        since, operations = "the calls so far", [op]
+        if earlier is not None:
+            since, operations = f"{name_operation(earlier, self.describe)} and the other calls so far", [earlier, op]
         text = (
-            f"{name_operation(op, self._describe)} reports that {reported}, but according to {since} it was {bound}, "
+            f"{name_operation(op, self.describe)} reports that {reported}, but according to {since} it was {bound}, "
             "whatever the outcome of the pending calls and of those without a reply"
         )
-        operations = sorted([op] if earlier is None else [earlier, op], key=by_call)
-        self._found = Contradiction(tuple(operations), text)
+        self._found = Contradiction(tuple(sorted(operations, key=by_call)), text)
