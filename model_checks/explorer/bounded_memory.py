@@ -15,16 +15,11 @@ from __future__ import annotations
 import os
 from array import array
 
-from model_checks.explorer.path_reconstruction import path_through_orbits
+from model_checks.explorer.path_reconstruction import path_through_orbits, smallest
+from model_checks.explorer.property_checker import Finding
 from model_checks.explorer.result import Path
 from model_checks.explorer.search import BaseSearch
-from model_checks.explorer.transition_system import (
-    FINGERPRINT_BYTES,
-    ExplorerError,
-    Key,
-    canonical_bytes,
-    name_of,
-)
+from model_checks.explorer.transition_system import FINGERPRINT_BYTES, ExplorerError, Key, name_of
 
 BYTES_PER_SLOT = FINGERPRINT_BYTES + 4
 
@@ -103,7 +98,7 @@ class BoundedMemory(BaseSearch):
         self.distinct = len(level)
         while level:
             self.depth += 1
-            if self._check(level):
+            if self._check([key for key, _ in level]):
                 break
             self.stopped = self.stopped or self._depth_limit(self.depth)
             if self.stopped is not None:
@@ -144,23 +139,8 @@ class BoundedMemory(BaseSearch):
         self.stopped = self._state_limit()
         return found
 
-    def _check(self, level: list[tuple[Key, int]]) -> bool:
-        keys = [key for key, _ in level]
-        known = set(self.checker.reached)
-        violations = list(self.checker.states(keys))
-        if not violations and self.checker.checks_steps:
-            violations += self.checker.steps(keys)
-        for index in self.checker.reached.keys() - known:
-            self.witnesses[index] = self._path(*self.checker.reached[index], index)
-        violation = self.checker.first_violation(violations)
-        if violation is None:
-            return False
-        self.violated = violation.property_index
-        self.path = self._path(violation.key, violation.action, violation.property_index)
-        return True
-
-    def _path(self, key: Key, action: object, property_index: int) -> Path:
-        slot, _ = self._find_slot(self._fingerprint(key))
+    def path_to(self, finding: Finding) -> Path:
+        slot, _ = self._find_slot(self._fingerprint(finding.key))
         trail = [self._fingerprints[slot]]
         while self._parents[slot] != slot:
             slot = self._parents[slot]
@@ -171,10 +151,8 @@ class BoundedMemory(BaseSearch):
         for fingerprint in trail[1:]:
             after = {step.key for step in self.system.steps(chain[-1]) if step.key is not None}
             chain.append(self._with_fingerprint(self.system.canonical(after), fingerprint))
-        return path_through_orbits(self.system, chain, action, self.checker.step_predicate(property_index))
+        shows = self.checker.step_predicate(finding.property_index)
+        return path_through_orbits(self.system, chain, finding.action, shows)
 
     def _with_fingerprint(self, keys: set[Key], fingerprint: int) -> Key:
-        return min(
-            (key for key in keys if self._fingerprint(key) == fingerprint),
-            key=lambda key: canonical_bytes(self.system.decode(key)),
-        )
+        return smallest(self.system, [key for key in keys if self._fingerprint(key) == fingerprint])

@@ -17,8 +17,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from model_checks.explorer.limits import OutOfTime
-from model_checks.explorer.path_reconstruction import StepPredicate, path_to
-from model_checks.explorer.property_checker import Occurrence, Violation
+from model_checks.explorer.path_reconstruction import chain_to, path_through_orbits
+from model_checks.explorer.property_checker import Finding
 from model_checks.explorer.result import Path
 from model_checks.explorer.search import BaseSearch
 from model_checks.explorer.transition_system import Key, no_deadline
@@ -30,8 +30,8 @@ class Level:
 
     new: int = 0
     timed_out: bool = False  # the time limit was reached during this level
-    violations: list[Violation] = field(default_factory=list)
-    reached: dict[int, Occurrence] = field(default_factory=dict)
+    violations: list[Finding] = field(default_factory=list)
+    reached: list[Finding] = field(default_factory=list)
     by_action: Counter[str] = field(default_factory=Counter)
 
 
@@ -61,48 +61,45 @@ class BreadthFirst(BaseSearch):
     levels: list[list[Key]] = field(default_factory=list)
     seen: set[Key] = field(default_factory=set)
     frontier: list[Key] = field(default_factory=list)
-    queue: int = 0  # size of the last level, over all workers
-    violations: list[Violation] = field(default_factory=list)
-    expanded: int = -1  # index of the last expanded level
-    _timed_out: bool = False
+    last: Level = field(default_factory=Level)  # summed over all workers
 
-    def shortest_path(self, key: Key, action: object = None, shows: StepPredicate | None = None) -> Path:
-        """Return a shortest path to a visited state, extended by ``action`` if given."""
-        depth = next(n for n, level in enumerate(self.levels) if key in level)
-        return path_to(self.system, self.levels[: depth + 1], key, action, shows)
+    def shortest_path(self, key: Key) -> Path:
+        """Return a shortest path to a visited state."""
+        return path_through_orbits(self.system, chain_to(self.system, self.levels, key))
 
-    def run(self, fork: Callable[[BreadthFirst], Communicator | None] | None = None) -> None:
+    def path_to(self, finding: Finding) -> Path:
+        shows = self.checker.step_predicate(finding.property_index)
+        return path_through_orbits(self.system, chain_to(self.system, self.levels, finding.key), finding.action, shows)
+
+    def run(self, fork: Callable[[BreadthFirst], None] | None = None) -> None:
         """Run the search, or continue it in a forked worker. ``fork`` is called before each level until it forks."""
         if not self.levels:
             self._start()
-        while self.stopped is None and not self.violations:
+        while not self.last.violations:
             if fork is not None and self.communicator.size == 1:
-                communicator = fork(self)
-                if communicator is not None:
-                    self.communicator, fork = communicator, None
+                fork(self)
             if not self._expand_level():
                 break
-            self._report_progress(self.queue)
+            self._report_progress(self.last.new)
 
     def _start(self) -> None:
         self.frontier = list(self.system.canonical(set(self.system.initial())))
         self.seen = set(self.frontier)
         self.starts = len(self.frontier)
-        level = Level(new=len(self.frontier))
-        self._check_states(level)
-        self._record_level(level)
+        self._record_level(Level(new=self.starts, violations=list(self.checker.states(self.frontier))))
 
     def _expand_level(self) -> bool:
         """Expand the frontier and check the new states. Return False if the search is over."""
-        timeout = self.clock.stop_reason if self._timed_out else None
+        timeout = self.clock.stop_reason if self.last.timed_out else None
         self.stopped = self._depth_limit(self.depth) or self._state_limit() or timeout
         if self.stopped is not None:
             return False
         # Workers wait for each other, so with several of them the clock is only checked between levels.
         check = self.clock.check if self.communicator.size == 1 else no_deadline
+        known = set(self.checker.reached)
+        level = Level()
         try:
             reached = self.system.expand(self.frontier, self.communicator.agree, check)
-            level = Level()
             if self.checker.checks_steps:
                 level.violations += self.checker.steps(self.frontier)
         except OutOfTime:
@@ -110,16 +107,11 @@ class BreadthFirst(BaseSearch):
             return False
         self.frontier = self._new_states(reached, level)
         level.new = len(self.frontier)
-        self._check_states(level)
+        level.violations += self.checker.states(self.frontier)
+        level.reached = [each for index, each in self.checker.reached.items() if index not in known]
         level.timed_out = self.clock.is_over
-        level = self.communicator.add_up(level)
-        self.expanded = len(self.levels) - 1
-        if not level.new:
-            self.violations = level.violations
-            self.checker.reached.update(level.reached)
-            return False
-        self._record_level(level)
-        return True
+        self._record_level(self.communicator.add_up(level))
+        return self.last.new > 0
 
     def _new_states(self, reached: dict[str, set[Key]], level: Level) -> list[Key]:
         """Return the states that were not seen before, and mark them as seen."""
@@ -136,17 +128,11 @@ class BreadthFirst(BaseSearch):
             level.by_action[name] = len(keys)
         return new
 
-    def _check_states(self, level: Level) -> None:
-        level.violations += self.checker.states(self.frontier)
-        level.reached = dict(self.checker.reached)
-
     def _record_level(self, level: Level) -> None:
+        self.last = level
         self.levels.append(self.frontier)
         self.distinct += level.new
-        self.queue = level.new
         self.by_action += level.by_action
         if level.new:
             self.depth += 1
-        self._timed_out = level.timed_out
-        self.checker.reached.update(level.reached)
-        self.violations = level.violations
+        self.checker.record_reached(level.reached)

@@ -96,31 +96,24 @@ class MoveTable:
         self.moves: dict[int, tuple[Move, ...]] = {}
 
 
-class Pass:
+class Pass(NamedTuple):
     """Groups that share one pass over a level. The first group covers the parts of all others."""
 
-    __slots__ = ("entries", "mask", "tables")
-
-    def __init__(self, tables: Sequence[MoveTable]) -> None:
-        self.tables = tables
-        self.mask = tables[0].mask
-        self.entries: dict[int, CachedMoves] = {}
+    mask: int
+    tables: list[MoveTable]
+    entries: dict[int, CachedMoves]
 
 
 def plan_passes(tables: Sequence[MoveTable]) -> list[Pass]:
-    """Assign each group to one pass, creating a pass for each group that no other group contains."""
-    by_host: dict[int, list[MoveTable]] = {}
-    for k, table in enumerate(tables):
-        within = set(table.group.parts)
-        hosts = [
-            j
-            for j, other in enumerate(tables)
-            if within < set(other.group.parts) or (within == set(other.group.parts) and j <= k)
-        ]
-        host = max(hosts, key=lambda j: (len(tables[j].group.parts), -j))
-        by_host.setdefault(host, []).append(table)
-    # The widest containing group was chosen as host, so a host is never contained in another group.
-    return [Pass([tables[host], *(t for t in found if t is not tables[host])]) for host, found in by_host.items()]
+    """Assign each group to the pass of the first widest group that contains it."""
+    by_host: dict[MoveTable, Pass] = {}
+    for table in tables:
+        hosts = (other for other in tables if other.mask & table.mask == table.mask)
+        host = max(hosts, key=lambda other: len(other.shifts))
+        one_pass = by_host.setdefault(host, Pass(host.mask, [host], {}))
+        if table is not host:
+            one_pass.tables.append(table)
+    return list(by_host.values())
 
 
 class GroupedSystem:
@@ -142,20 +135,14 @@ class GroupedSystem:
         self._fingerprints: list[list[int]] = [[] for _ in positions]  # by id; -1 until computed
         self._tables = [MoveTable(group) for group in specification.groups(constants)] if states else []
         self._passes = plan_passes(self._tables)
-        self._orbits = (
-            Orbits(specification, constants, self.positions, WIDTH, self._assign_id, self._id) if symmetry else None
-        )
-        self.servers = self._count_servers()
+        self._orbits = Orbits(specification, constants, WIDTH, self._ids, self._assign_id) if symmetry else None
+        self.servers = self._count_servers(states[0]) if states else 0
 
-    def _count_servers(self) -> int:
+    def _count_servers(self, state: State) -> int:
         """Return how many leading parts are the state's ``servers``, which can be checked separately, or 0."""
-        for state in self._initial_states[:1]:
-            servers = getattr(state, "servers", None)
-            if (
-                isinstance(servers, tuple)
-                and self.specification.split(self.constants, state)[: len(servers)] == servers
-            ):
-                return len(servers)
+        servers = getattr(state, "servers", None)
+        if isinstance(servers, tuple) and self.specification.split(self.constants, state)[: len(servers)] == servers:
+            return len(servers)
         return 0
 
     # Part ids
@@ -171,9 +158,6 @@ class GroupedSystem:
         self._bounds[position].append(self.specification.part_within(self.constants, position, part))
         self._fingerprints[position].append(-1)
         return number
-
-    def _id(self, position: int, part: Part) -> int | None:
-        return self._ids[position].get(part)
 
     def _intern(self, position: int, part: Part) -> None:
         if part not in self._ids[position]:
@@ -282,13 +266,11 @@ class GroupedSystem:
         tally = Tally(cut=self._cut_at_start.copy())
         for one_pass in self._passes:
             for entry in one_pass.entries.values():
-                uses = entry.uses
-                if uses:
-                    for name, count in entry.generated:
-                        tally.generated[name] += count * uses
-                    for bound, count in entry.cut:
-                        tally.cut[bound] += count * uses
-        return tally
+                for name, count in entry.generated:
+                    tally.generated[name] += count * entry.uses
+                for bound, count in entry.cut:
+                    tally.cut[bound] += count * entry.uses
+        return Tally(+tally.generated, +tally.cut)  # without zero counts, which a deadline can leave
 
     def canonical(self, keys: set[int]) -> set[int]:
         return keys if self._orbits is None else self._orbits.canonical(keys)

@@ -8,7 +8,7 @@ not exhaustive.
 from __future__ import annotations
 
 from model_checks.explorer.search import PathSearch
-from model_checks.explorer.transition_system import Key, Successor, name_of
+from model_checks.explorer.transition_system import Successor, name_of
 
 STEPS_PER_CLOCK_CHECK = 4096
 """Steps between clock checks and progress reports."""
@@ -17,59 +17,33 @@ STEPS_PER_CLOCK_CHECK = 4096
 class DepthFirst(PathSearch):
     """A search that follows one path to its end and then backtracks."""
 
-    _visits = 0
-    _depth_cut: str | None = None  # set if ``max_depth`` left some successors unvisited
-
     def run(self) -> None:
         starts = self.system.initial()
         self.starts = len(starts)
-        for key in starts:
-            if self._is_new(key):
-                self._search_from(key)
-            if self.stopped is not None or self.violated is not None:
-                break
-        self.stopped = self.stopped or self._depth_cut
-
-    def _search_from(self, start: Key) -> None:
-        keys: list[Key] = [start]
-        actions: list[object] = []
-        pending: list[list[Successor]] = []
-        if self._visit(keys, actions, pending):
-            return
-        while keys:
-            if not pending[-1]:
+        depth_cut = None  # set if ``max_depth`` left some successors unvisited
+        # The steps still to try: into the initial states, and from each state of the current path.
+        pending = [iter([Successor(None, key, None) for key in starts])]
+        while pending:
+            step = next(pending[-1], None)
+            if step is None:
                 pending.pop()
-                keys.pop()
-                if actions:
-                    actions.pop()
-                continue
-            step = pending[-1].pop()
-            if step.key is None or not self._is_new(step.key):
-                continue
-            self.by_action[name_of(step.action)] += 1
-            keys.append(step.key)
-            actions.append(step.action)
-            if self._visit(keys, actions, pending):
-                return
-
-    def _visit(self, keys: list[Key], actions: list[object], pending: list[list[Successor]]) -> bool:
-        """Check the last state of the path and push its successors. Return True if the search is over."""
-        self.depth = max(self.depth, len(keys))
-        steps = self.system.steps(keys[-1])
-        for step in steps:
-            self.tally.count(name_of(step.action), step.bound)
-        pending.append(steps[::-1])
-        if self._check(keys, actions) or self._is_over():
-            return True
-        if steps and (limit := self._depth_limit(len(keys))):
-            self._depth_cut = limit
-            pending[-1] = []
-        return False
+                del self._trail[-1:]
+            elif step.key is not None and self._is_new(step.key):
+                if self._trail:
+                    self.by_action[name_of(step.action)] += 1
+                steps = self.system.steps(step.key)
+                for each in steps:
+                    self.tally.count(name_of(each.action), each.bound)
+                if self._enter(step) or self._is_over():
+                    break
+                if steps and (limit := self._depth_limit(len(self._trail))):
+                    depth_cut, steps = limit, []
+                pending.append(iter(steps))
+        self.stopped = self.stopped or depth_cut
 
     def _is_over(self) -> bool:
         self.stopped = self._state_limit()
-        self._visits += 1
-        if self._visits % STEPS_PER_CLOCK_CHECK == 0:
+        if self.distinct % STEPS_PER_CLOCK_CHECK == 0:
             self._report_progress(0)
             if self.clock.is_over:
                 self.stopped = self.clock.stop_reason

@@ -27,18 +27,14 @@ class Limits:
     memory_bytes: int | None = None  # selects the bounded-memory search and sizes its table
     interrupted: Callable[[], bool] = never_interrupted  # polled; True ends the search
 
-    def clock(self) -> Clock:
-        return Clock(self.deadline_s, self.interrupted)
-
 
 class Clock:
     """Tracks the elapsed time of a search, its deadline and interrupts."""
 
-    def __init__(self, deadline_s: float | None, interrupted: Callable[[], bool] = never_interrupted) -> None:
-        self._deadline_s = deadline_s
-        self._interrupted = interrupted
+    def __init__(self, limits: Limits) -> None:
+        self._deadline_s = limits.deadline_s
+        self._interrupted = limits.interrupted
         self._began = time.perf_counter()
-        self._ends = None if deadline_s is None else self._began + deadline_s
 
     @property
     def seconds(self) -> float:
@@ -46,7 +42,7 @@ class Clock:
 
     @property
     def is_over(self) -> bool:
-        return self._interrupted() or (self._ends is not None and time.perf_counter() >= self._ends)
+        return self._interrupted() or (self._deadline_s is not None and self.seconds >= self._deadline_s)
 
     @property
     def stop_reason(self) -> str:

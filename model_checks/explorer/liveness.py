@@ -52,7 +52,6 @@ class Graph:
     def __init__(self, system: System, property_: Eventually, keys: Collection[Key], clock: Clock) -> None:
         self.nodes: list[Node] = []
         self._system = system
-        self._property = property_
         constants, decode = system.constants, system.decode
         visited = set(keys)
         number: dict[Key, int] = {}
@@ -65,12 +64,9 @@ class Graph:
                 self.nodes.append(Node(key))
         self.starts = list(range(len(self.nodes)))
         is_pending: dict[Key, bool] = dict.fromkeys(number, True)
-        at = 0
-        while at < len(self.nodes):
+        for at, node in enumerate(self.nodes):  # grows while it is read
             if at % 1024 == 0:
                 clock.check()
-            node = self.nodes[at]
-            at += 1
             for action, after, _ in system.steps(node.key):
                 fair = property_.fair(constants, action)
                 if after == node.key:
@@ -91,9 +87,7 @@ class Graph:
     def fair_component(self) -> list[int] | None:
         """Return a fair component, if any. Ties go to the one whose state has the smallest encoding."""
         found = [component for component in components(self.nodes) if self._is_fair(component)]
-        if not found:
-            return None
-        return min(found, key=lambda component: min(self._encoding(n) for n in component))
+        return min(found, key=lambda component: min(map(self._encoding, component)), default=None)
 
     def _is_fair(self, component: Sequence[int]) -> bool:
         inside = set(component)
@@ -104,49 +98,44 @@ class Graph:
     def _encoding(self, n: int) -> bytes:
         return canonical_bytes(self._system.decode(self.nodes[n].key))
 
-    def lasso(self, component: Sequence[int]) -> tuple[Key, list[tuple[Action, int]], list[tuple[Action, int]]]:
+    def lasso(self, component: Sequence[int]) -> tuple[Key, list[Edge], list[Edge]]:
         """Return a start state, the steps from it into the component, and a fair cycle (empty for stuttering)."""
         inside = set(component)
         start, steps = self._shortest_path(sorted(self.starts, key=self._encoding), inside, None)
-        entry = steps[-1][1] if steps else start
-        cycle: list[tuple[Action, int]] = []
+        entry = steps[-1].target if steps else start
+        cycle: list[Edge] = []
         at = entry
         for fair in sorted(set.union(*(self.nodes[n].enabled for n in component)), key=canonical_bytes):
             disabled_in = {n for n in component if fair not in self.nodes[n].enabled}
-            if disabled_in & {entry, *(n for _, n in cycle)} or any(self._in_class(step, fair) for step in cycle):
+            if disabled_in & {entry, *(e.target for e in cycle)} or any(e.fair == fair for e in cycle):
                 continue
             class_edges = {
                 n: e for n in component for e in self.nodes[n].edges[::-1] if e.fair == fair and e.target in inside
             }
             cycle += self._shortest_path([at], disabled_in or set(class_edges), inside)[1]
-            at = cycle[-1][1] if cycle else entry
+            at = cycle[-1].target if cycle else entry
             if not disabled_in:
-                cycle.append((class_edges[at].action, class_edges[at].target))
+                cycle.append(class_edges[at])
                 at = class_edges[at].target
         if at != entry:
             cycle += self._shortest_path([at], {entry}, inside)[1]
         return self.nodes[start].key, steps, cycle
 
-    def _in_class(self, step: tuple[Action, int], fair: Hashable) -> bool:
-        return self._property.fair(self._system.constants, step[0]) == fair
-
-    def _shortest_path(
-        self, starts: Sequence[int], goals: set[int], inside: set[int] | None
-    ) -> tuple[int, list[tuple[Action, int]]]:
+    def _shortest_path(self, starts: Sequence[int], goals: set[int], inside: set[int] | None) -> tuple[int, list[Edge]]:
         """Return the start and the steps of a shortest path from any of ``starts`` to any of ``goals``."""
-        parents: dict[int, tuple[int, Action] | None] = dict.fromkeys(starts, None)
+        parents: dict[int, tuple[int, Edge] | None] = dict.fromkeys(starts, None)
         queue = deque(starts)
         while queue:
             n = queue.popleft()
             if n in goals:
-                steps: list[tuple[Action, int]] = []
+                steps: list[Edge] = []
                 while (step := parents[n]) is not None:
-                    steps.append((step[1], n))
-                    n = step[0]
+                    n, edge = step
+                    steps.append(edge)
                 return n, steps[::-1]
             for edge in self.nodes[n].edges:
                 if edge.target not in parents and (inside is None or edge.target in inside):
-                    parents[edge.target] = (n, edge.action)
+                    parents[edge.target] = (n, edge)
                     queue.append(edge.target)
         raise AssertionError("the component is unreachable or not strongly connected")
 
@@ -155,26 +144,23 @@ def components(nodes: Sequence[Node]) -> Iterator[list[int]]:
     """Yield the strongly connected components, including single states (Tarjan 1972, without recursion)."""
     index: dict[int, int] = {}
     low: dict[int, int] = {}
-    stack: list[int] = []
-    on_stack: set[int] = set()
+    stack: dict[int, None] = {}  # a dict, for fast membership tests
     for root in range(len(nodes)):
         if root in index:
             continue
         work: list[tuple[int, Iterator[Edge]]] = [(root, iter(nodes[root].edges))]
         index[root] = low[root] = len(index)
-        stack.append(root)
-        on_stack.add(root)
+        stack[root] = None
         while work:
             n, edges = work[-1]
             for edge in edges:
                 target = edge.target
                 if target not in index:
                     index[target] = low[target] = len(index)
-                    stack.append(target)
-                    on_stack.add(target)
+                    stack[target] = None
                     work.append((target, iter(nodes[target].edges)))
                     break
-                if target in on_stack:
+                if target in stack:
                     low[n] = min(low[n], index[target])
             else:
                 work.pop()
@@ -183,12 +169,8 @@ def components(nodes: Sequence[Node]) -> Iterator[list[int]]:
                     low[parent] = min(low[parent], low[n])
                 if low[n] == index[n]:
                     component = []
-                    while True:
-                        member = stack.pop()
-                        on_stack.discard(member)
-                        component.append(member)
-                        if member == n:
-                            break
+                    while n in stack:
+                        component.append(stack.popitem()[0])
                     yield component
 
 
@@ -202,11 +184,6 @@ def violating_lasso(
         return None
     start, steps, cycle = graph.lasso(component)
     prefix = path_to(start)
-    states = [*prefix.states, *(system.decode(graph.nodes[n].key) for _, n in steps)]
-    actions = [*prefix.actions, *(action for action, _ in steps)]
-    loop = len(states) - 1
-    if not cycle:
-        return Path(tuple(states), (*actions, None), loop)
-    states += [system.decode(graph.nodes[n].key) for _, n in cycle[:-1]]
-    actions += [action for action, _ in cycle]
-    return Path(tuple(states), tuple(actions), loop)
+    states = (*prefix.states, *(system.decode(graph.nodes[edge.target].key) for edge in steps + cycle[:-1]))
+    actions = (*prefix.actions, *(edge.action for edge in steps + cycle))
+    return Path(states, actions if cycle else (*actions, None), loop=len(prefix.actions) + len(steps))

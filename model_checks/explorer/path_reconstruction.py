@@ -10,7 +10,7 @@ states.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from model_checks.explorer.result import Path
@@ -21,18 +21,13 @@ StepPredicate = Callable[[Any, Any, Any], bool]
 """Tests whether a step (state, action, next state) demonstrates the violation or witness."""
 
 
-def path_to(
-    system: System,
-    levels: Sequence[Collection[Key]],
-    target: Key,
-    action: Action | None = None,
-    shows: StepPredicate | None = None,
-) -> Path:
-    """Return a path to ``target``, a state of the last level, extended by ``action`` if given."""
+def chain_to(system: System, levels: Sequence[list[Key]], target: Key) -> list[Key]:
+    """Return one state per level, each with a step into the orbit of the next, ending with ``target``."""
+    depth = next(n for n, level in enumerate(levels) if target in level)
     chain = [target]
-    for level in reversed(levels[:-1]):
-        chain.append(_smallest(system, _predecessors(system, list(level), chain[-1])))
-    return path_through_orbits(system, chain[::-1], action, shows)
+    for level in reversed(levels[:depth]):
+        chain.append(smallest(system, _predecessors(system, level, chain[-1])))
+    return chain[::-1]
 
 
 def _predecessors(system: System, level: list[Key], target: Key) -> list[Key]:
@@ -47,7 +42,8 @@ def _predecessors(system: System, level: list[Key], target: Key) -> list[Key]:
     return _predecessors(system, level[:half], target) + _predecessors(system, level[half:], target)
 
 
-def _smallest(system: System, keys: Sequence[Key]) -> Key:
+def smallest(system: System, keys: Sequence[Key]) -> Key:
+    """Return the key whose state has the smallest encoding."""
     if not keys:
         raise AssertionError("a visited state has no predecessor in the previous level")
     return min(keys, key=lambda key: canonical_bytes(system.decode(key)))
@@ -68,7 +64,7 @@ def path_through_orbits(
     end of ``chain``, preferring one that satisfies ``shows``.
     """
     start = [key for key in system.initial() if chain[0] in system.canonical({key})]
-    key = _smallest(system, start)
+    key = smallest(system, start)
     states, actions = [system.decode(key)], []
     for orbit in chain[1:]:
         step = _steps_into(system, key, orbit)[0]

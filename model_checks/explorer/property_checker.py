@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import combinations
+from types import UnionType
 from typing import Any, NamedTuple
 
 from model_checks.explorer.compiled_steps import ID_MASK, WIDTH, GroupedSystem
@@ -21,17 +22,10 @@ from model_checks.explorer.transition_system import Key, System, canonical_bytes
 from spec.language import Always, EachPair, EachServer, EachServerStep, EachStep, Sometimes, SometimesStep
 
 
-class Violation(NamedTuple):
-    """The index of a violated property, and the state (or step from that state) that violates it."""
+class Finding(NamedTuple):
+    """A state, or a step from it, that violates a property or reaches a ``Sometimes`` or ``SometimesStep``."""
 
     property_index: int
-    key: Key
-    action: Action | None = None
-
-
-class Occurrence(NamedTuple):
-    """The state, or step from that state, that satisfied a ``Sometimes`` or ``SometimesStep``."""
-
     key: Key
     action: Action | None = None
 
@@ -41,57 +35,48 @@ class PropertyChecker:
 
     def __init__(self, system: System, properties: Sequence[Property]) -> None:
         self.properties = properties
-        self.reached: dict[int, Occurrence] = {}  # by property index
+        self.reached: dict[int, Finding] = {}  # by property index
         self._system = system
         self._grouped = system if isinstance(system, GroupedSystem) and system.servers else None
         self._checked: dict[int, set[int]] = {}
         self._checked_steps: dict[int, set[int]] = {}
-        self._state_invariants: list[tuple[int, Property]] = []
-        self._part_invariants: list[tuple[int, EachServer | EachPair]] = []
-        self._step_invariants: list[tuple[int, EachStep | EachServerStep]] = []
-        self._server_step_invariants: list[tuple[int, EachServerStep]] = []
-        for index, each in enumerate(properties):
-            if isinstance(each, EachServer | EachPair) and self._grouped is not None:
-                self._part_invariants.append((index, each))
-            elif isinstance(each, EachServer | EachPair | Always):
-                self._state_invariants.append((index, each))
-            elif isinstance(each, EachServerStep) and self._grouped is not None:
-                self._server_step_invariants.append((index, each))
-            elif isinstance(each, EachStep | EachServerStep):
-                self._step_invariants.append((index, each))
-        self._step_goals = [(index, each) for index, each in enumerate(properties) if isinstance(each, SometimesStep)]
-        self._state_goals = [(index, each) for index, each in enumerate(properties) if isinstance(each, Sometimes)]
+        by_part = self._grouped is not None
+        self._state_invariants = self._select(Always if by_part else Always | EachServer | EachPair)
+        self._part_invariants = {1: self._select(EachServer), 2: self._select(EachPair)}  # by number of servers
+        self._step_invariants = self._select(EachStep if by_part else EachStep | EachServerStep)
+        self._server_step_invariants = self._select(EachServerStep)
+        self._state_goals = self._select(Sometimes)
+        self._step_goals = self._select(SometimesStep)
+        self.checks_steps = bool(self._step_invariants or self._server_step_invariants or self._step_goals)
 
-    @property
-    def checks_steps(self) -> bool:
-        return bool(self._step_invariants or self._server_step_invariants or self._step_goals)
+    def _select(self, kind: type | UnionType) -> list[tuple[int, Any]]:
+        """Return the properties of a kind, each with its index."""
+        return [(index, each) for index, each in enumerate(self.properties) if isinstance(each, kind)]
 
-    def states(self, keys: Collection[Key]) -> Iterator[Violation]:
+    def states(self, keys: Collection[Key]) -> Iterator[Finding]:
         """Check newly found states and yield their violations."""
         yield from self._parts(keys)
         state_goals = [(index, each) for index, each in self._state_goals if index not in self.reached]
         if not self._state_invariants and not state_goals:
             return
         decode, constants = self._system.decode, self._system.constants
-        held: dict[int, list[Key]] = {}
+        held: list[Finding] = []
         for key in keys:
             state = decode(key)
             for index, each in self._state_invariants:
                 if not holds(each, constants, state):
-                    yield Violation(index, key)
+                    yield Finding(index, key)
             for index, goal in state_goals:
                 if goal.holds(constants, state):
-                    held.setdefault(index, []).append(key)
-        for index, candidates in held.items():
-            self.reached[index] = self.first_witness(Occurrence(key) for key in candidates)
+                    held.append(Finding(index, key))
+        self.record_reached(held)
 
-    def _parts(self, keys: Collection[int]) -> Iterator[Violation]:
+    def _parts(self, keys: Collection[int]) -> Iterator[Finding]:
         system = self._grouped
         if system is None:
             return
         constants = system.constants
-        for arity, kind in ((1, EachServer), (2, EachPair)):
-            selected = [(index, each) for index, each in self._part_invariants if isinstance(each, kind)]
+        for arity, selected in self._part_invariants.items():
             for chosen in combinations(range(system.servers), arity) if selected else ():
                 mask = sum(ID_MASK << position * WIDTH for position in chosen)
                 checked = self._checked.setdefault(mask, set())
@@ -103,17 +88,16 @@ class PropertyChecker:
                         arguments += [position + 1, system.part(position, bits)]
                     for index, each in selected:
                         if not each.holds(constants, *arguments):
-                            yield from (Violation(index, key) for key in keys if key & mask == bits)
+                            yield from (Finding(index, key) for key in keys if key & mask == bits)
 
-    def steps(self, frontier: Collection[Key]) -> Iterator[Violation]:
+    def steps(self, frontier: Collection[Key]) -> Iterator[Finding]:
         """Check every in-bounds step from these already expanded states and yield the violations."""
-        taken: dict[int, list[Occurrence]] = {}
+        taken: list[Finding] = []
         yield from self._server_steps(frontier, taken)
         yield from self._full_steps(frontier, taken)
-        for index, candidates in taken.items():
-            self.reached[index] = self.first_witness(candidates)
+        self.record_reached(taken)
 
-    def _full_steps(self, frontier: Collection[Key], taken: dict[int, list[Occurrence]]) -> Iterator[Violation]:
+    def _full_steps(self, frontier: Collection[Key], taken: list[Finding]) -> Iterator[Finding]:
         step_goals = self._step_goals if self._grouped is None else []
         if not self._step_invariants and not step_goals:
             return
@@ -126,12 +110,12 @@ class PropertyChecker:
                 after = decode(after_key)
                 for index, each in self._step_invariants:
                     if not step_holds(each, constants, before, action, after):
-                        yield Violation(index, key, action)
+                        yield Finding(index, key, action)
                 for index, goal in step_goals:
                     if index not in self.reached and is_taken(goal, constants, before, action, after):
-                        taken.setdefault(index, []).append(Occurrence(key, action))
+                        taken.append(Finding(index, key, action))
 
-    def _server_steps(self, frontier: Collection[int], taken: dict[int, list[Occurrence]]) -> Iterator[Violation]:
+    def _server_steps(self, frontier: Collection[int], taken: list[Finding]) -> Iterator[Finding]:
         system = self._grouped
         if system is None or not (self._server_step_invariants or self._step_goals):
             return
@@ -142,17 +126,13 @@ class PropertyChecker:
                 if position >= system.servers:
                     continue
                 before, after = system.part(position, bits), system.part(position, bits + move.difference)
+                arguments = system.constants, position + 1, before, move.action, after
                 for index, each in self._server_step_invariants:
-                    if not each.holds(system.constants, position + 1, before, move.action, after):
-                        for key in frontier:
-                            if key & table.mask == bits:
-                                yield Violation(index, key, move.action)
+                    if not each.holds(*arguments):
+                        yield from (Finding(index, key, move.action) for key in frontier if key & table.mask == bits)
                 for index, goal in self._step_goals:
-                    if index in self.reached:
-                        continue
-                    if goal.holds(system.constants, position + 1, before, move.action, after):
-                        found = [Occurrence(key, move.action) for key in frontier if key & table.mask == bits]
-                        taken.setdefault(index, []).append(self.first_witness(found))
+                    if index not in self.reached and goal.holds(*arguments):
+                        taken += [Finding(index, key, move.action) for key in frontier if key & table.mask == bits]
 
     def step_predicate(self, index: int) -> StepPredicate:
         """Return a predicate for steps that violate this property, or that reach it if it is a ``SometimesStep``."""
@@ -161,20 +141,17 @@ class PropertyChecker:
             return lambda before, action, after: is_taken(each, constants, before, action, after)
         return lambda before, action, after: not step_holds(each, constants, before, action, after)
 
-    def first_witness(self, seen: Iterable[Occurrence]) -> Occurrence:
-        """Return the witness to report: the one with the smallest encoding."""
-        return min(
-            seen, key=lambda each: (canonical_bytes(self._system.decode(each.key)), canonical_bytes(each.action))
-        )
+    def record_reached(self, findings: Sequence[Finding]) -> None:
+        """Record the first of these findings for each ``Sometimes`` and ``SometimesStep`` among them."""
+        for index in dict.fromkeys(each.property_index for each in findings):
+            self.reached[index] = min((each for each in findings if each.property_index == index), key=self._order)
 
-    def first_violation(self, violations: Iterable[Violation]) -> Violation | None:
-        """Return the violation to report: that of the first property, with the smallest encoding."""
-        decode = self._system.decode
-        return min(
-            violations,
-            key=lambda v: (v.property_index, canonical_bytes(decode(v.key)), canonical_bytes(v.action)),
-            default=None,
-        )
+    def first_violation(self, violations: Iterable[Finding]) -> Finding | None:
+        """Return the violation to report, if any."""
+        return min(violations, key=self._order, default=None)
+
+    def _order(self, each: Finding) -> tuple[int, bytes, bytes]:
+        return each.property_index, canonical_bytes(self._system.decode(each.key)), canonical_bytes(each.action)
 
 
 def holds(each: Property, constants: Any, state: Any) -> bool:

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections import Counter
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from model_checks.explorer.limits import Clock, Limits, Progress, ProgressCallback
-from model_checks.explorer.property_checker import PropertyChecker
+from model_checks.explorer.property_checker import Finding, PropertyChecker
 from model_checks.explorer.result import Path
-from model_checks.explorer.transition_system import Key, System, Tally
+from model_checks.explorer.transition_system import Key, Successor, System, Tally
 
 
 @dataclass(eq=False)
-class BaseSearch:
+class BaseSearch(ABC):
     """The inputs and results of a search."""
 
     system: System
@@ -33,6 +35,27 @@ class BaseSearch:
     collision_probability: float = 0.0
     worker_peaks_bytes: list[int] = field(default_factory=list)  # peak RSS of each forked worker
 
+    @abstractmethod
+    def path_to(self, finding: Finding) -> Path:
+        """Return a path to the finding's state, extended by its action if it has one."""
+
+    def report_first(self, violations: Iterable[Finding]) -> bool:
+        """Record the first violation with its path. Return False if there is none."""
+        violation = self.checker.first_violation(violations)
+        if violation is not None:
+            self.violated, self.path = violation.property_index, self.path_to(violation)
+        return violation is not None
+
+    def _check(self, keys: list[Key]) -> bool:
+        """Check these states and the steps from them. Return True if a property is violated."""
+        checker = self.checker
+        violations = list(checker.states(keys))
+        if not violations and checker.checks_steps:
+            violations += checker.steps(keys)
+        for index in checker.reached.keys() - self.witnesses.keys():
+            self.witnesses[index] = self.path_to(checker.reached[index])
+        return self.report_first(violations)
+
     def _report_progress(self, queue: int) -> None:
         self.on_progress(Progress(self.distinct, queue, self.depth, self.clock.seconds))
 
@@ -52,6 +75,7 @@ class PathSearch(BaseSearch):
     """Base class of depth-first search and simulation, which know the path to the current state."""
 
     _seen: set[Key] = field(default_factory=set)
+    _trail: list[Successor] = field(default_factory=list)  # the current path; its first step has no action
 
     def _is_new(self, key: Key) -> bool:
         """Count a state, and return whether it (under symmetry, its orbit) is seen for the first time."""
@@ -62,23 +86,14 @@ class PathSearch(BaseSearch):
         self.distinct += 1
         return True
 
-    def _check(self, keys: list[Key], actions: list[object]) -> bool:
-        """Check the last state of the path and the steps from it. Return True if a property is violated."""
-        known = set(self.checker.reached)
-        violation = self.checker.first_violation(self.checker.states(keys[-1:]))
-        if violation is None and self.checker.checks_steps:
-            violation = self.checker.first_violation(self.checker.steps(keys[-1:]))
-        for index in self.checker.reached.keys() - known:
-            self.witnesses[index] = self._path(keys, actions, self.checker.reached[index].action)
-        if violation is None:
-            return False
-        self.violated = violation.property_index
-        self.path = self._path(keys, actions, violation.action)
-        return True
+    def _enter(self, step: Successor) -> bool:
+        """Extend the current path by a step and check its state. Return True if a property is violated."""
+        self._trail.append(step)
+        self.depth = max(self.depth, len(self._trail))
+        return self._check([step.key])
 
-    def _path(self, keys: list[Key], actions: list[object], last: object | None) -> Path:
-        """Return the current path, extended by the action ``last`` if there is one."""
-        if last is not None:
-            (after,) = {step.key for step in self.system.steps(keys[-1]) if step.action == last}
-            keys, actions = [*keys, after], [*actions, last]
-        return Path(tuple(map(self.system.decode, keys)), tuple(actions))
+    def path_to(self, finding: Finding) -> Path:
+        trail = self._trail
+        if finding.action is not None:
+            trail = [*trail, next(step for step in self.system.steps(finding.key) if step.action == finding.action)]
+        return Path(tuple(self.system.decode(step.key) for step in trail), tuple(step.action for step in trail[1:]))

@@ -51,19 +51,16 @@ class Simulation(PathSearch):
                 raise ExplorerError(f"invalid weight {weight:g} for {name}; expected 0 to {WEIGHT_MAX:,}")
 
     def _run_once(self, key: Key) -> None:
-        keys: list[Key] = [key]
-        actions: list[object] = []
+        self._trail = []
         self._is_new(key)
-        self.depth = max(self.depth, 1)
-        while not self._check(keys, actions) and len(keys) < (self.limits.max_depth or STATES_PER_RUN):
-            step = self._draw(self.system.steps(keys[-1]))
-            if step is None:
+        step = Successor(None, key, None)
+        while not self._enter(step) and len(self._trail) < (self.limits.max_depth or STATES_PER_RUN):
+            drawn = self._draw(self.system.steps(step.key))
+            if drawn is None:
                 return
-            keys.append(step.key)
-            actions.append(step.action)
+            step = drawn
             if self._is_new(step.key):
                 self.by_action[name_of(step.action)] += 1
-            self.depth = max(self.depth, len(keys))
 
     def _draw(self, steps: list[Successor]) -> Successor | None:
         """Draw a step by weight, or return None if none can be taken."""

@@ -15,7 +15,8 @@ orbit. Both selections and the permuted part ids are cached.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
 from operator import getitem, itemgetter
 from typing import Any
 
@@ -47,30 +48,29 @@ class Orbits:
         self,
         specification: Any,
         constants: Any,
-        positions: int,
         width: int,
+        ids: Sequence[Mapping[Part, int]],
         number: Callable[[int, Part], int],
-        id_of: Callable[[int, Part], int | None],
     ) -> None:
-        """Use ``number`` to assign an id to a new part, and ``id_of`` to look one up."""
+        """``ids`` holds the ids of the parts by position, and ``number`` adds a new part to it."""
         if not hasattr(specification, "permute_part"):
             raise ExplorerError("this specification does not define permute_part; run without symmetry")
         self._spec = specification
         self._constants = constants
         self._width = width
         self._number = number
-        self._id_of = id_of
+        self._ids = ids
+        positions = self._positions = len(ids)
         self._permutations: list[Any] = all_permutations(specification, constants)
         self._parts: list[dict[int, Part]] = [{} for _ in range(positions)]  # by bits
         self._ranks: list[dict[int, int]] = [{} for _ in range(positions)]  # by bits; shifted to their position
         self._plain: list[bool] = []  # by rank: the part refers to no server, so its orbit has one part per position
         self._tables = [
-            [Memo(self._permuter(permutation, position)) for position in range(positions)]
+            [Memo(partial(self._permute, permutation, position)) for position in range(positions)]
             for permutation in self._permutations
         ]
         self._masks = [((1 << width) - 1) << position * width for position in range(positions)]
-        self._positions = positions
-        self._moving: list[int] | None = None  # positions; set on first use
+        self._moving: list[int] = []  # positions; set on first use
         self._fixed: list[int] = []
         self._fixed_mask = 0
         self._arrangements: list[Callable[[tuple[int, ...]], tuple[int, ...]]] = []
@@ -90,36 +90,28 @@ class Orbits:
             self._ranks[where][bits] = rank << where * self._width
         self._plain.append(len({where for where, _ in images}) == len(images))
 
-    def _permuter(self, permutation: Any, position: int) -> Callable[[int], int]:
-        def look_up(bits: int) -> int:
-            where: int
-            where, image = self._spec.permute_part(self._constants, permutation, position, self._parts[position][bits])
-            number = self._id_of(where, image)
-            assert number is not None, "a part is numbered together with all its permutations"
-            return number << where * self._width
+    def _permute(self, permutation: Any, position: int, bits: int) -> int:
+        where: int
+        where, image = self._spec.permute_part(self._constants, permutation, position, self._parts[position][bits])
+        return self._ids[where][image] << where * self._width
 
-        return look_up
-
-    def _find_moving_positions(self, key: int) -> list[int]:
-        """Derive from any one state how each permutation moves positions, and return those that move."""
+    def _classify_positions(self, key: int) -> None:
+        """Derive from any one state which positions are fixed, and how each permutation moves the others."""
         mappings = []
         for permutation in self._permutations:
             parts = [(k, self._parts[k][key & self._masks[k]]) for k in range(self._positions)]
             mappings.append([self._spec.permute_part(self._constants, permutation, k, part)[0] for k, part in parts])
         self._fixed = [k for k in range(self._positions) if all(targets[k] == k for targets in mappings)]
-        moving = [k for k in range(self._positions) if k not in self._fixed]
+        moving = self._moving = [k for k in range(self._positions) if k not in self._fixed]
         self._fixed_mask = sum(self._masks[k] for k in self._fixed)
         for targets in mappings:
             comes_from = [moving.index(targets.index(k)) for k in moving]
             self._arrangements.append(itemgetter(*comes_from) if moving else tuple)
-        return moving
 
     def canonical(self, keys: Collection[int]) -> set[int]:
         """Return the representatives of these states' orbits."""
-        if self._moving is None:
-            if not keys:
-                return set()
-            self._moving = self._find_moving_positions(next(iter(keys)))
+        if keys and not self._arrangements:
+            self._classify_positions(next(iter(keys)))
         sorting, least = self._sorting, self._least
         fixed_mask = self._fixed_mask
         moving_masks = [self._masks[k] for k in self._moving]
@@ -147,7 +139,7 @@ class Orbits:
         known = self._by_pattern.get(pattern)
         if known is None:
             ordered = min(arranged(pattern) for arranged in self._arrangements)  # not every order may be allowed
-            positions = [*self._moving_positions(), *self._fixed]
+            positions = [*self._moving, *self._fixed]
             known = self._by_pattern[pattern] = tuple(
                 tuple(tables[k] for k in positions)
                 for arranged, tables in zip(self._arrangements, self._tables, strict=True)
@@ -166,8 +158,4 @@ class Orbits:
         return left[:1] if all(self._plain[rank] for rank in ranks) else left
 
     def _unpack_ranks(self, ranked: int) -> tuple[int, ...]:
-        return tuple((ranked & self._masks[k]) >> k * self._width for k in self._moving_positions())
-
-    def _moving_positions(self) -> list[int]:
-        assert self._moving is not None, "set by the first call of canonical"
-        return self._moving
+        return tuple((ranked & self._masks[k]) >> k * self._width for k in self._moving)

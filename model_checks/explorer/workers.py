@@ -21,21 +21,24 @@ import os
 import pickle
 import sys
 import threading
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from itertools import combinations
 from multiprocessing.connection import Connection
 from typing import Any, NoReturn
 
 from impl.runtime.shutdown import end_with_parent
 from model_checks.explorer.breadth_first import BreadthFirst, Communicator, Level
 from model_checks.explorer.limits import ignore_progress
-from model_checks.explorer.property_checker import Occurrence
-from model_checks.explorer.transition_system import ExplorerError, Key, System, Tally, WorkerLost, canonical_bytes
+from model_checks.explorer.transition_system import ExplorerError, Key, System, Tally, WorkerLost
 
 FORK_THRESHOLD = 50_000
 """States seen before forking. With fewer, synchronization costs more than it saves."""
 
 MAX_WORKERS = 64
 """Each pair of workers has a pipe."""
+
+Pipes = dict[int, Connection]
+"""One worker's ends of its pipes, by the other worker, in ascending order."""
 
 
 def peak_bytes() -> int:
@@ -56,30 +59,34 @@ def can_fork() -> bool:
     return hasattr(os, "fork") and threads == 1
 
 
+@contextlib.contextmanager
+def _detecting_lost_workers() -> Iterator[None]:
+    try:
+        yield
+    except (EOFError, OSError):
+        raise WorkerLost from None
+
+
 class PipeCommunicator(Communicator):
     """One worker's pipes to all other workers."""
 
-    def __init__(self, worker: int, pipes: Sequence[Connection | None], system: System) -> None:
+    def __init__(self, worker: int, pipes: Pipes, system: System) -> None:
         self.worker = worker
-        self.size = len(pipes)
+        self.size = len(pipes) + 1
         self._pipes = pipes
         self._system = system
 
     def _exchange(self, messages: Sequence[bytes]) -> list[bytes]:
         """Send each other worker its message, and return one message per worker, including this one."""
         received = list(messages)
-        for other, pipe in enumerate(self._pipes):
-            if pipe is None:
-                continue
-            try:
+        with _detecting_lost_workers():
+            for other, pipe in self._pipes.items():
                 if self.worker < other:
                     pipe.send_bytes(messages[other])
                     received[other] = pipe.recv_bytes()
                 else:
                     received[other] = pipe.recv_bytes()
                     pipe.send_bytes(messages[other])
-            except (EOFError, OSError):
-                raise WorkerLost from None
         return received
 
     def _all_gather(self, value: Any) -> list[Any]:
@@ -92,14 +99,13 @@ class PipeCommunicator(Communicator):
     def share(self, reached: dict[str, set[Key]]) -> dict[str, set[Key]]:
         for_others: list[dict[str, list[Key]]] = [{} for _ in range(self.size)]
         for name, keys in reached.items():
-            for other in range(self.size):
-                if other != self.worker:
-                    theirs = for_others[other][name] = self._system.owned(keys, other, self.size)
-                    keys.difference_update(theirs)
-        for other, message in enumerate(self._exchange([pack(theirs) for theirs in for_others])):
-            if other != self.worker:
-                for name, given in unpack(message).items():
-                    reached.setdefault(name, set()).update(given)
+            for other in self._pipes:
+                theirs = for_others[other][name] = self._system.owned(keys, other, self.size)
+                keys.difference_update(theirs)
+        received = self._exchange([pack(theirs) for theirs in for_others])
+        for other in self._pipes:
+            for name, given in unpack(received[other]).items():
+                reached.setdefault(name, set()).update(given)
         return reached
 
     def add_up(self, level: Level) -> Level:
@@ -109,30 +115,28 @@ class PipeCommunicator(Communicator):
             total.timed_out = total.timed_out or each.timed_out
             total.violations += each.violations
             total.by_action += each.by_action
-            for index, seen in each.reached.items():
-                known = total.reached.get(index)
-                if known is None or self._encoding(seen) < self._encoding(known):
-                    total.reached[index] = seen
+            total.reached += each.reached
         return total
-
-    def _encoding(self, seen: Occurrence) -> tuple[bytes, bytes]:
-        return canonical_bytes(self._system.decode(seen.key)), canonical_bytes(seen.action)
 
     def gather(self, search: BreadthFirst, with_levels: bool) -> None:
         """In worker 0, add the other workers' step counts, peak memory and optionally levels to ``search``."""
-        for pipe in self._pipes:
-            if pipe is None:
-                continue
-            try:
+        for pipe in self._pipes.values():
+            with _detecting_lost_workers():
                 pipe.send_bytes(pickle.dumps(with_levels))
                 generated, cut, levels, peak = pickle.loads(pipe.recv_bytes())
-            except (EOFError, OSError):
-                raise WorkerLost from None
             search.tally.generated += generated
             search.tally.cut += cut
             search.worker_peaks_bytes.append(peak)
             for mine, theirs in zip(search.levels, levels, strict=False):
                 mine += theirs
+
+    def send_results(self, search: BreadthFirst, before: Tally) -> None:
+        """In the other workers, answer ``gather``. ``before`` holds the steps that were counted before the fork."""
+        with _detecting_lost_workers():
+            levels = search.levels if pickle.loads(self._pipes[0].recv_bytes()) else []
+            tally = search.system.tally()
+            generated, cut = tally.generated - before.generated, tally.cut - before.cut
+            self._pipes[0].send_bytes(pickle.dumps((generated, cut, levels, peak_bytes())))
 
 
 def pack(by_name: dict[str, list[Key]]) -> bytes:
@@ -168,37 +172,33 @@ class WorkerPool:
                 process.terminate()
             process.join()
 
-    def __call__(self, search: BreadthFirst) -> PipeCommunicator | None:
+    def fork(self, search: BreadthFirst) -> None:
         if self._workers == 1 or search.distinct < self._fork_threshold or not can_fork():
-            return None
-        count = self._workers
+            return
         context = multiprocessing.get_context("fork")
-        ends: list[list[Connection | None]] = [[None] * count for _ in range(count)]
-        for one in range(count):
-            for other in range(one + 1, count):
-                ends[one][other], ends[other][one] = context.Pipe()
-        for worker in range(1, count):
+        ends: list[Pipes] = [{} for _ in range(self._workers)]
+        for one, other in combinations(range(self._workers), 2):
+            ends[one][other], ends[other][one] = context.Pipe()
+        for worker in range(1, self._workers):
             process = context.Process(target=_work, args=(os.getpid(), worker, ends, search), daemon=True)
             process.start()
             self._processes.append(process)
         self.communicator = _join(0, ends, search)
-        return self.communicator
 
 
-def _join(worker: int, ends: Sequence[Sequence[Connection | None]], search: BreadthFirst) -> PipeCommunicator:
-    """Close the other workers' pipes, drop their states and return this worker's communicator."""
+def _join(worker: int, ends: Sequence[Pipes], search: BreadthFirst) -> PipeCommunicator:
+    """Close the other workers' pipes, drop their states, and give the search this worker's communicator."""
     for one, pipes in enumerate(ends):
         if one != worker:
-            for pipe in pipes:
-                if pipe is not None:
-                    pipe.close()
-    communicator = PipeCommunicator(worker, ends[worker], search.system)
+            for pipe in pipes.values():
+                pipe.close()
+    communicator = search.communicator = PipeCommunicator(worker, ends[worker], search.system)
     search.seen = set(search.system.owned(search.seen, worker, communicator.size))
     search.frontier = search.system.owned(search.frontier, worker, communicator.size)
     return communicator
 
 
-def _work(parent_id: int, worker: int, ends: Sequence[Sequence[Connection | None]], search: BreadthFirst) -> NoReturn:
+def _work(parent_id: int, worker: int, ends: Sequence[Pipes], search: BreadthFirst) -> NoReturn:
     """Run a forked worker. Exits with ``os._exit`` so that none of the parent's cleanup runs."""
     end_with_parent(parent_id)  # a level may take minutes, and closed pipes are only noticed at its end
     status = 1
@@ -207,21 +207,7 @@ def _work(parent_id: int, worker: int, ends: Sequence[Sequence[Connection | None
         search.levels = [[] for _ in search.levels]  # worker 0 keeps the earlier levels
         communicator = _join(worker, ends, search)
         search.on_progress = ignore_progress
-        search.communicator = communicator
         search.run()
-        _send_results(communicator, search, before)
+        communicator.send_results(search, before)
         status = 0
     os._exit(status)
-
-
-def _send_results(communicator: PipeCommunicator, search: BreadthFirst, before: Tally) -> None:
-    pipe = communicator._pipes[0]
-    assert pipe is not None
-    try:
-        with_levels = pickle.loads(pipe.recv_bytes())
-        tally = search.system.tally()
-        generated, cut = tally.generated - before.generated, tally.cut - before.cut
-        levels = search.levels if with_levels else []
-        pipe.send_bytes(pickle.dumps((generated, cut, levels, peak_bytes())))
-    except (EOFError, OSError):
-        raise ExplorerError("the search was aborted") from None
