@@ -131,9 +131,7 @@ def check_command(
     typer.echo("\n".join(lines), err=as_json)
     for problem in problems:
         typer.echo(f"telegraft: {problem}", err=True)
-    if problems:
-        raise typer.Exit(ExitCode.USAGE)
-    raise typer.Exit(EXIT_CODES[result.verdict])
+    raise typer.Exit(ExitCode.USAGE if problems else EXIT_CODES[result.verdict])
 
 
 def free_cores() -> int:

@@ -63,13 +63,10 @@ def explore_command(
         shutdown = trio.Event()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(set_on_signal, shutdown)
-            try:
-                await serve_browser(browser, port, started=started, shutdown=shutdown)
-            except PortInUse as error:
-                failures.append(str(error))
+            await serve_browser(browser, port, started=started, shutdown=shutdown)
             nursery.cancel_scope.cancel()
 
-    failures: list[str] = []
-    trio.run(run)
-    if failures:
-        raise CommandError(failures[0])
+    try:
+        trio.run(run)
+    except* PortInUse as errors:
+        raise CommandError(str(errors.exceptions[0])) from None

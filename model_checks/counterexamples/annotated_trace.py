@@ -94,7 +94,7 @@ Story, tell = Trace, build_trace  # the names in earlier releases
 
 
 def _step(narration: Narration, path: Behavior, number: int, moved: Traffic, statuses: tuple[Status, ...]) -> Step:
-    before, action, after = path.states[number - 1], path.actions[number - 1], path.states[number]
+    before, action, after = path.step_to(number)
     subject = narration.message_of(action, narration.in_flight(before))
     actor = narration.actor(action, subject)
     return Step(
@@ -144,15 +144,12 @@ def arrows(narration: Narration, moved: Traffic) -> list[Arrow]:
 
 
 def arrow(narration: Narration, what: str, message: Any) -> Arrow:
-    ends = narration.ends(message)
-    source, dest = ends if ends is not None else (None, None)
+    source, dest = narration.ends(message) or (None, None)
     return Arrow(what, narration.server_name(source), narration.server_name(dest), narration.content(message))
 
 
 def _lanes(narration: Narration, steps: tuple[Step, ...], lifetimes: list[Flight]) -> list[Any]:
     """Return the participants: servers first, then all others in order of appearance."""
-    seen = list(narration.servers())
-    for flight in lifetimes:
-        seen.extend(end for end in narration.ends(flight.message) or () if end not in seen)
-    seen.extend(step.actor_id for step in steps if step.actor_id is not None and step.actor_id not in seen)
-    return list(dict.fromkeys(seen))
+    ends = [end for flight in lifetimes for end in narration.ends(flight.message) or ()]
+    actors = [step.actor_id for step in steps if step.actor_id is not None]
+    return list(dict.fromkeys([*narration.servers(), *ends, *actors]))

@@ -61,13 +61,8 @@ def vocabulary_of(model: ModelInstance, states: Iterable[Any], actions: Iterable
     """Return a vocabulary with example actions from this path and from near the initial states."""
     specification, constants = model.specification, model.constants
     names = Narration(specification, constants).action_names()
-    vocabulary = Vocabulary(specification, actions, names)
-    for state in states:
-        for action in specification.actions(constants, state):
-            vocabulary.learn(action)
-    for action in actions_near_start(model):
-        vocabulary.learn(action)
-    return vocabulary
+    enabled = [action for state in states for action in specification.actions(constants, state)]
+    return Vocabulary(specification, [*actions, *enabled, *actions_near_start(model)], names)
 
 
 def actions_near_start(model: ModelInstance) -> list[Any]:

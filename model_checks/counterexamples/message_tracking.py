@@ -37,7 +37,6 @@ class Flight:
     readings: list[int] = field(default_factory=list)  # steps that received it and left it in flight
     arrived_at: int | None = None
     lost_at: int | None = None
-    ended: bool = False  # consumed or lost
 
 
 def traffic(narration: Narration, before: Any, action: Any, after: Any) -> Traffic:
@@ -46,20 +45,13 @@ def traffic(narration: Narration, before: Any, action: Any, after: Any) -> Traff
     sent, gone = new - old, old - new
     subject = narration.message_of(action, old)
     fate = narration.fate(action)
-    received: Counter[Any] = Counter()
-    read: Counter[Any] = Counter()
-    lost: Counter[Any] = Counter()
-    duplicated: Counter[Any] = Counter()
     if subject is not None and fate is Fate.DUPLICATED:
-        duplicated[subject] = max(sent.pop(subject, 0), 1)
-        lost = gone
-    elif fate is Fate.LOST:
-        lost = gone
-    else:
-        received = gone
-        if subject is not None and not gone[subject]:
-            read[subject] = 1
-    return Traffic(*(_in_order(counted) for counted in (sent, received, read, lost, duplicated)))
+        copies = max(sent.pop(subject, 0), 1)
+        return Traffic(_in_order(sent), lost=_in_order(gone), duplicated=(subject,) * copies)
+    if fate is Fate.LOST:
+        return Traffic(_in_order(sent), lost=_in_order(gone))
+    read = (subject,) if subject is not None and not gone[subject] else ()
+    return Traffic(_in_order(sent), received=_in_order(gone), read=read)
 
 
 def _in_order(counted: Counter[Any]) -> tuple[Any, ...]:
@@ -69,20 +61,17 @@ def _in_order(counted: Counter[Any]) -> tuple[Any, ...]:
 def flights(narration: Narration, path: Behavior) -> tuple[list[Traffic], list[Flight]]:
     """Return the traffic of each step, and the lifetime of every message in the order sent."""
     found = [Flight(message, 0) for message in _in_order(narration.in_flight(path.states[0]))]
-    by_step = [
-        traffic(narration, before, action, after)
-        for before, action, after in zip(path.states, path.actions, path.states[1:], strict=False)
-    ]
+    by_step = [traffic(narration, *path.step_to(number)) for number in range(1, len(path.states))]
     for number, step in enumerate(by_step, 1):
         for message in step.read:
             if flight := _oldest(found, message):
                 flight.readings.append(number)
         for message in step.received:
             if flight := _oldest(found, message):
-                flight.arrived_at, flight.ended = number, True
+                flight.arrived_at = number
         for message in step.lost:
             if flight := _oldest(found, message):
-                flight.lost_at, flight.ended = number, True
+                flight.lost_at = number
         for message in step.duplicated:
             position = next((at for at, flight in enumerate(found) if flight.message == message), None)
             found.append(Flight(message, number, copy_of=position))
@@ -91,4 +80,5 @@ def flights(narration: Narration, path: Behavior) -> tuple[list[Traffic], list[F
 
 
 def _oldest(found: list[Flight], message: Any) -> Flight | None:
-    return next((flight for flight in found if not flight.ended and flight.message == message), None)
+    in_flight = (flight for flight in found if flight.arrived_at is None and flight.lost_at is None)
+    return next((flight for flight in in_flight if flight.message == message), None)

@@ -148,11 +148,12 @@ def action_parameters(action: Any) -> dict[str, Any]:
         values = action[1:] if isinstance(action, tuple) and action and isinstance(action[0], str) else ()
         return {str(position): value for position, value in enumerate(values, 1)}
     held = _positional_field(fields)
+    defaults = _defaults_of(type(action)) if "name" in fields else {}
     found: dict[str, Any] = {}
     for name, value in fields.items():
         if name == held:
             found.update({str(position): inner for position, inner in enumerate(value, len(found) + 1)})
-        elif name != "name" and not _is_default_field(action, name, value):
+        elif name != "name" and (name not in defaults or defaults[name] != value):
             found[name] = value
     return found
 
@@ -167,12 +168,6 @@ def _positional_field(fields: Mapping[str, Any]) -> str | None:
         if (field == ARGUMENTS or len(others) == 1) and isinstance(value, tuple) and fields_of(value) is None:
             return field
     return None
-
-
-def _is_default_field(action: Any, field: str, value: Any) -> bool:
-    """Return whether a field of a shared action class has its default, and so is not a parameter."""
-    defaults = _defaults_of(type(action))
-    return "name" in (fields_of(action) or {}) and field in defaults and bool(defaults[field] == value)
 
 
 def action_text(action: Any, *, elided: Any = None) -> str:
@@ -204,12 +199,8 @@ class Vocabulary:
         for kind in [*found, *(kind for name in sorted(siblings) for kind in _classes_in(sys.modules[name]))]:
             self._classes.setdefault(kind.__name__, kind)
         for action in actions:
-            self.learn(action)
-
-    def learn(self, action: Any) -> None:
-        """Register an example action and the classes of its values."""
-        self._actions.setdefault(action_name(action), action)
-        self.learn_classes(action)
+            self._actions.setdefault(action_name(action), action)
+            self.learn_classes(action)
 
     def learn_classes(self, value: Any) -> None:
         """Register the classes of a value and of everything in it."""

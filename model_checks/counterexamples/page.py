@@ -137,22 +137,19 @@ def arrow_list(arrows: Iterable[Arrow]) -> str:
 
 
 def change_list(changes: Iterable[Change]) -> str:
-    rows = "".join(
-        f'<tr><th scope="row"><code>{escaped(change.location())}</code></th><td>{_change(change)}</td></tr>'
-        for change in changes
-    )
+    rows = "".join(_row(change.location(), _cell(_change(change), False)) for change in changes)
     return f'<table class="changes"><tbody>{rows}</tbody></table>' if rows else ""
 
 
 def _change(change: Change) -> str:
     match change.kind:
         case ChangeKind.BECOMES:
-            before, after = (f"<code>{escaped(brief_text(value))}</code>" for value in (change.before, change.after))
+            before, after = _code(change.before), _code(change.after)
             return f'<span class="before">{before}</span> {ARROW} <span class="after">{after}</span>'
         case ChangeKind.JOINS | ChangeKind.INSERTED:
-            return f'<span class="after">+ <code>{escaped(brief_text(change.after))}</code></span>'
+            return f'<span class="after">+ {_code(change.after)}</span>'
         case _:
-            return f'<span class="before">− <code>{escaped(brief_text(change.before))}</code></span>'
+            return f'<span class="before">− {_code(change.before)}</span>'
 
 
 def property_badges(violated: Iterable[str], reached: Iterable[str]) -> str:
@@ -172,15 +169,15 @@ def state_tables(narration: Narration, state: Any, changes: Sequence[Change] = (
     touched = {change.where[:depth] for change in changes for depth in range(1, len(change.where) + 1)}
     fields = fields_of(state)
     if fields is None:
-        return f'<p class="whole"><code>{escaped(brief_text(state))}</code></p>'
+        return f'<p class="whole">{_code(state)}</p>'
     tables, rest = "", ""
     for field, value in fields.items():
         if field in narration.message_fields() and narration.in_flight(state):
-            rest += _field_row(field, _messages(narration, state), False)
+            rest += _row(field, _cell(_messages(narration, state), False))
         elif _is_table(value):
             tables += _table(narration, field, value, touched)
         else:
-            rest += _field_row(field, f"<code>{escaped(brief_text(value))}</code>", (field,) in touched)
+            rest += _row(field, _cell(_code(value), (field,) in touched))
     return tables + (f'<table class="fields"><tbody>{rest}</tbody></table>' if rest else "")
 
 
@@ -200,23 +197,24 @@ def _table(narration: Narration, field: str, records: tuple[Any, ...], touched: 
     heads = "".join(f'<th scope="col">{escaped(name)}</th>' for name in names)
     rows = ""
     for name in fields_of(records[0]) or {}:
-        cells = "".join(
-            _cell(getattr(record, name), (field, number, name) in touched) for number, record in enumerate(records, 1)
-        )
+        values = enumerate((getattr(record, name) for record in records), 1)
+        cells = "".join(_cell(_code(value), (field, number, name) in touched) for number, value in values)
         quiet = "" if any(name in (non_default_fields(record) or {}) for record in records) else ' class="quiet"'
-        rows += f'<tr{quiet}><th scope="row"><code>{escaped(name)}</code></th>{cells}</tr>'
+        rows += _row(name, cells, quiet)
     head = f"<thead><tr><th><code>{escaped(field)}</code></th>{heads}</tr></thead>"
     return f'<div class="scroll"><table class="records">{head}<tbody>{rows}</tbody></table></div>'
 
 
-def _cell(value: Any, touched: bool) -> str:
-    kind = ' class="touched"' if touched else ""
-    return f"<td{kind}><code>{escaped(brief_text(value))}</code></td>"
+def _cell(shown: str, touched: bool) -> str:
+    return f'<td class="touched">{shown}</td>' if touched else f"<td>{shown}</td>"
 
 
-def _field_row(field: str, shown: str, touched: bool) -> str:
-    kind = ' class="touched"' if touched else ""
-    return f'<tr><th scope="row"><code>{escaped(field)}</code></th><td{kind}>{shown}</td></tr>'
+def _row(name: str, cells: str, attributes: str = "") -> str:
+    return f'<tr{attributes}><th scope="row"><code>{escaped(name)}</code></th>{cells}</tr>'
+
+
+def _code(value: Any) -> str:
+    return f"<code>{escaped(brief_text(value))}</code>"
 
 
 def _messages(narration: Narration, state: Any) -> str:

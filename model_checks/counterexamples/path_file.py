@@ -14,6 +14,7 @@ import dataclasses
 import json
 from collections.abc import Callable
 from pathlib import Path as File
+from types import NoneType
 from typing import Any
 
 import msgspec
@@ -104,11 +105,7 @@ def _encode_constants(constants: Any) -> dict[str, int | bool | str | None]:
     fields = fields_of(constants)
     if fields is None:
         fields = {} if constants is None else {"constants": constants}
-    return {name: value if _is_json(value) else text_of(value) for name, value in fields.items()}
-
-
-def _is_json(value: Any) -> bool:
-    return value is None or type(value) in (bool, int)
+    return {name: value if type(value) in (NoneType, bool, int) else text_of(value) for name, value in fields.items()}
 
 
 def _header_digest(record: PathRecord) -> str:

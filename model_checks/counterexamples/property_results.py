@@ -93,25 +93,16 @@ def _liveness(specification: Any, constants: Any, checked: Eventually, path: Beh
             required_since = number
     if required_since is None:
         return Status(checked, Outcome.HOLDS)
-    if path.loop is None:
+    if path.loop is None or any(checked.holds(constants, state) for state in path.states[path.loop :]):
         return Status(checked, Outcome.OPEN, required_since)
-    satisfied = any(checked.holds(constants, state) for state in path.states[path.loop :])
-    if satisfied or not is_fair(specification, constants, checked, path):
-        return Status(checked, Outcome.OPEN, required_since)
-    return Status(checked, Outcome.VIOLATED, required_since)
-
-
-def is_fair(specification: Any, constants: Any, checked: Eventually, path: Behavior) -> bool:
-    """Return whether a lasso's loop is weakly fair: each fairness class is taken or somewhere disabled in it."""
-    loop = path.loop
-    assert loop is not None, "only a lasso has a loop"
-    taken = {checked.fair(constants, action) for action in path.actions[loop:]}
+    # The loop is weakly fair if each fairness class is taken or somewhere disabled in it.
+    taken = {checked.fair(constants, action) for action in path.actions[path.loop :]}
     enabled = [
         {checked.fair(constants, action) for action in specification.actions(constants, state)}
-        for state in path.states[loop:]
+        for state in path.states[path.loop :]
     ]
-    always_enabled = set.intersection(*enabled) if enabled else set()
-    return always_enabled - {None} <= taken
+    is_fair = set.intersection(*enabled) - {None} <= taken
+    return Status(checked, Outcome.VIOLATED if is_fair else Outcome.OPEN, required_since)
 
 
 def violations(statuses: Sequence[Status]) -> list[Status]:
@@ -127,11 +118,8 @@ def describe_violation(specification: Any, constants: Any, checked: Property, pa
     number = last if isinstance(checked, Eventually) or since is None else since
     before, action, state = path.step_to(number)
     custom = getattr(specification, "missed", None)
-    if callable(custom):
-        text = str(custom(constants, checked.name, before, state))
-        if text:
-            return text
-    return describe_failure(constants, checked, before, action, state)
+    text = str(custom(constants, checked.name, before, state)) if callable(custom) else ""
+    return text or describe_failure(constants, checked, before, action, state)
 
 
 def holds(constants: Any, checked: Property, before: Any, action: Any, state: Any) -> bool:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from itertools import count
 from typing import Any
 
 from linearizability.report.formatting import escaped, shortened, visible
@@ -96,22 +97,19 @@ class Diagram:
         to_itself = any(trace.narration.ends(flight.message) == (last, last) for flight in trace.flights)
         right = WIDE_RIGHT_MARGIN if to_itself else RIGHT_MARGIN
         self.width = LEFT + max(len(trace.lanes) - 1, 0) * LANE_GAP + right
-        self.height = (self._rows[-1].top + self._rows[-1].height if self._rows else 0) + BOTTOM_MARGIN
+        self.height = self._rows[-1].top + self._rows[-1].height + BOTTOM_MARGIN
 
     def _layout(self) -> Iterator[_Row]:
         top, shown = 0.0, dict[int, Log]()
         last = len(self._trace.steps)
-        for number in range(len(self._trace.steps) + 1):
-            arrivals, departures, line = {}, {}, 0
-            for position, flight in enumerate(self._trace.flights):
-                if number and number in (flight.arrived_at, flight.lost_at, *flight.readings):
-                    arrivals[position] = top + ROW_PADDING + line * LINE
-                    line += 1
-            for position, flight in enumerate(self._trace.flights):
-                if flight.sent_at == number:
-                    departures[position] = top + ROW_PADDING + line * LINE
-                    line += 1
-            height = ROW_PADDING * 2 + max(line - 1, 0) * LINE
+        flights = list(enumerate(self._trace.flights))
+        for number in range(last + 1):
+            arriving = [at for at, each in flights if number in (each.arrived_at, each.lost_at, *each.readings)]
+            departing = [at for at, each in flights if each.sent_at == number]
+            lines = count(top + ROW_PADDING, LINE)
+            arrivals = {position: next(lines) for position in arriving}
+            departures = {position: next(lines) for position in departing}
+            height = ROW_PADDING * 2 + max(len(arriving) + len(departing) - 1, 0) * LINE
             logs = self._trace.narration.logs(self._trace.path.states[number])
             changed = {i: log for i, log in logs.items() if shown.get(i, NO_LOG) != log or number == last}
             shown = logs
@@ -121,18 +119,13 @@ class Diagram:
 
     def svg(self) -> str:
         """Return the lane headings followed by the rows."""
-        return self.heads() + self.rows()
-
-    def heads(self) -> str:
         names = "".join(
             f'<text x="{_n(self._lanes[id_])}" y="21" text-anchor="middle">{_truncate(name, NAME_COLUMNS)}</text>'
             for id_, name in self._trace.lanes
         )
-        return f"{self._open('heads', HEADING_HEIGHT, '')}{names}</svg>"
-
-    def rows(self) -> str:
         what = f"sequence diagram of {len(self._trace.steps)} steps"
-        parts = [self._open("rows", self.height, f' role="img" aria-label="{what}"')]
+        parts = [self._open("heads", HEADING_HEIGHT, ""), names, "</svg>"]
+        parts += [self._open("rows", self.height, f' role="img" aria-label="{what}"')]
         parts += [self._row(number, row) for number, row in enumerate(self._rows)]
         parts += [
             f'<line class="lane" x1="{_n(x)}" y1="0" x2="{_n(x)}" y2="{_n(self.height)}"/>'
@@ -193,7 +186,7 @@ class Diagram:
 
     def _loop(self) -> str:
         path = self._trace.path
-        if path.loop is None or not self._rows:
+        if path.loop is None:
             return ""
         top, bottom = self._rows[path.loop].middle, self._rows[-1].middle
         if path.stutters:

@@ -14,7 +14,7 @@ from model_checks.counterexamples.notation import brief_text, fields_of, non_def
 from model_checks.counterexamples.property_results import Outcome, Status
 from spec.language import Eventually
 
-INDENT = 6
+INDENT = " " * 6
 
 
 def as_text(story: Trace) -> str:
@@ -24,10 +24,10 @@ def as_text(story: Trace) -> str:
         f"{story.name} with {constants_text(story.constants)}",
         "",
         "  0  initial state",
-        *(" " * INDENT + line for line in state_lines(story.path.states[0])),
+        *(INDENT + line for line in state_lines(story.path.states[0])),
     ]
     for step in story.steps:
-        lines += ["", *_step_lines(story, step)]
+        lines += ["", f"{step.number:>3}  {step.headline()}", *(INDENT + line for line in _step_lines(step))]
     if ending(story):
         lines += ["", f"     {ending(story)}"]
     lines += ["", *(status_text(status) for status in story.statuses)]
@@ -81,19 +81,13 @@ def ending(story: Trace) -> str:
     return f"... and from there back to {where}, forever."
 
 
-def _step_lines(story: Trace, step: Step) -> Iterator[str]:
-    yield f"{step.number:>3}  {step.headline()}"
-    margin = " " * INDENT
-    for arrow in step.arrows:
-        yield margin + arrow.text()
-    for change in step.changes:
-        yield margin + change.text()
+def _step_lines(step: Step) -> Iterator[str]:
+    yield from (arrow.text() for arrow in step.arrows)
+    yield from (change.text() for change in step.changes)
     if not step.arrows and not step.changes:
-        yield margin + "(nothing changes)"
-    for name in step.violated:
-        yield f"{margin}violates {name}"
-    for name in step.reached:
-        yield f"{margin}reaches {name}"
+        yield "(nothing changes)"
+    yield from (f"violates {name}" for name in step.violated)
+    yield from (f"reaches {name}" for name in step.reached)
 
 
 def status_text(status: Status) -> str:

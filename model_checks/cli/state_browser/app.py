@@ -27,7 +27,6 @@ from model_checks.cli.state_browser import page
 from model_checks.cli.state_browser.navigation import InvalidPath, StateBrowser, parse_choices, state_digest
 from model_checks.counterexamples import page as trace_page
 from model_checks.counterexamples.annotated_trace import build_trace
-from model_checks.counterexamples.disabled_actions import Explanation
 from model_checks.counterexamples.path_file import dumps
 from model_checks.explorer.result import Path
 
@@ -60,7 +59,7 @@ def create_app(browser: StateBrowser) -> Starlette:
             return html(page.render_initial_states(browser))
         choices, path = requested_path(request)
         text = request.query_params.get("why", "").strip()
-        return html(page.render(browser, choices, answer(path, text) if text else None))
+        return html(page.render(browser, choices, browser.query(path, text) if text else None))
 
     def requested_path(request: Request) -> tuple[list[int], Path]:
         choices = parse_choices(request.query_params.get("path", "") or "0")
@@ -71,12 +70,6 @@ def create_app(browser: StateBrowser) -> Starlette:
                 "the specification has changed since this link was made, and the path leads elsewhere now"
             )
         return choices, path
-
-    def answer(path: Path, text: str) -> Explanation | str:
-        try:
-            return browser.query(path, text)
-        except InvalidPath as error:
-            return str(error)
 
     async def as_trace(request: Request) -> Response:
         _, path = requested_path(request)

@@ -31,7 +31,7 @@ _CHOICES = re.compile(r"[0-9]{1,6}(\.[0-9]{1,6})*")
 
 
 class InvalidPath(Exception):
-    """The choices do not describe a path, or a queried action cannot be parsed."""
+    """The choices do not describe a path."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,12 +107,12 @@ class StateBrowser:
         explanations = (explain_action(self.model, path.states[-1], action) for action in self._known)
         return [answer for answer in explanations if answer.enablement is Enablement.DISABLED]
 
-    def query(self, path: Path, text: str) -> Explanation:
-        """Return whether the action with this text is enabled, and why not. Raises ``InvalidPath`` if it is invalid."""
+    def query(self, path: Path, text: str) -> Explanation | str:
+        """Return whether the action with this text is enabled and why not, or an error message if it is invalid."""
         try:
             action = vocabulary_of(self.model, path.states, path.actions).action(text)
         except NotationError as error:
-            raise InvalidPath(str(error)) from None
+            return str(error)
         return explain_action(self.model, path.states[-1], action)
 
 

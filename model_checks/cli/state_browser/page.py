@@ -129,12 +129,11 @@ def _answer(query: Explanation | str | None, next_steps: Sequence[NextStep], cho
         return ""
     if isinstance(query, str):
         return f'<p class="answer wrong" role="status">{escaped(query)}</p>'
+    take = ""
     if query.enablement is Enablement.ENABLED:
-        texts = [one.step.text for one in next_steps]
-        number = next_steps[texts.index(action_text(query.action))].number
+        number = next(one.number for one in next_steps if one.step.text == action_text(query.action))
         take = f' <a href="{escaped(url_for([*choices, number]))}">Take it</a>'
-        return f'<p class="answer" role="status">{escaped(query.text())}.{take}</p>'
-    return f'<p class="answer" role="status">{escaped(query.text())}.</p>'
+    return f'<p class="answer" role="status">{escaped(query.text())}.{take}</p>'
 
 
 def _example(disabled: Sequence[Explanation], next_steps: Sequence[NextStep]) -> str:
