@@ -10,6 +10,7 @@ schedules. Ties are allowed, because intervals are closed.
 from __future__ import annotations
 
 from collections.abc import Hashable, Mapping
+from copy import copy
 from itertools import accumulate
 from operator import gt
 
@@ -27,10 +28,8 @@ class Bounds:
         self.latest: list[int] = []
 
     def copy(self) -> Bounds:
-        other = Bounds(0)
-        other.size = self.size
+        other = copy(self)  # ``earliest`` and ``latest`` are never changed in place
         other.not_before, other.not_after = self.not_before[:], self.not_after[:]
-        other.earliest, other.latest = self.earliest[:], self.latest[:]
         return other
 
     def written_after(self, position: int, instant: int) -> None:

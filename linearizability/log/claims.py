@@ -118,6 +118,11 @@ Presence.look = Presence.observation  # type: ignore[attr-defined]
 Claims.looks = vars(Claims)["observations"]  # type: ignore[attr-defined]
 
 
+def deadline(op: Operation) -> int:
+    """Return the latest instant at which an operation can have happened."""
+    return NO_BOUND if op.ret is None else op.ret
+
+
 def key_of(message: Any) -> Hashable:
     """Return the hashable key of a message."""
     return message if type(message) in PLAIN else as_key(message)

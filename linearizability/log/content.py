@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Sequence
+from itertools import starmap
 from typing import NamedTuple
 
 from linearizability.history import Operation
@@ -79,7 +80,7 @@ def bind(claims: Claims, binding: Binding) -> ContentConflict | None:
     """Add all messages that the claims show to an empty binding. Return the first conflict, if any."""
     at, position_of, append_at = binding.at, binding.position_of, binding.append_at
     if isinstance(binding, SparseBinding):
-        return next((f for f in (binding.add(*what) for what in shown_messages(claims)) if f is not None), None)
+        return next(filter(None, starmap(binding.add, shown_messages(claims))), None)
     for append in claims.appends:
         op, message, position = append
         if position != NO_POSITION:

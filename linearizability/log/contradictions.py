@@ -88,7 +88,11 @@ def _explain(operations: Sequence[Operation], prefix: Prefix, claims_of: ClaimsO
     if isinstance(violation, BoundsConflict):
         return explain_bounds_conflict(violation)
     later = _explain_later_append(operations, prefix, claims_of) if isinstance(violation, TooLong | Unplaced) else None
-    return later or _explain_count(prefix, claims_of)
+    if later is not None:
+        return later
+    involved, anomaly, reason = _explain_count(violation, claims)
+    core = minimal_core(prefix.operations, claims_of)
+    return tuple(core or involved), anomaly, reason, core is not None
 
 
 def _explain_content(operations: Sequence[Operation], claims: Claims, fault: ContentConflict) -> _Explanation:
@@ -177,47 +181,35 @@ def _explain_later_append(operations: Sequence[Operation], prefix: Prefix, claim
     for append in claims.appends:
         position = position_of.get(append.message)
         if position is not None and position <= counted.least and append.op.call > end:
-            return _explain_pair(
-                claims, BoundSource(append, position, append.op.call), BoundSource(counted, counted.least, end)
-            )
+            return _explain_pair(claims, BoundSource(append, position), BoundSource(counted, counted.least))
     return None
 
 
-def _explain_count(prefix: Prefix, claims_of: ClaimsOf) -> _Explanation:
-    """Explain a violation that involves the number of appends or a predicate."""
-    violation = prefix.violation
-    core = minimal_core(prefix.operations, claims_of)
-    is_minimal = core is not None
+def _explain_count(violation: TooLong | Predicate | Unplaced, claims: Claims) -> tuple[Sequence[Operation], str, str]:
+    """Return the operations involved, the class and the reason, if the number of appends or a predicate is at fault."""
     if isinstance(violation, TooLong):
-        called = len(prefix.claims.appends)
-        reason = (
-            f"{_name(violation.op)} saw at least {violation.length} entries when only {called} appends had been called"
-        )
-        return tuple(core or [violation.op]), "phantom", reason, is_minimal
+        op, length = violation
+        reason = f"{_name(op)} saw at least {length} entries when only {len(claims.appends)} appends had been called"
+        return [op], "phantom", reason
     if isinstance(violation, Predicate):
-        reason = (
-            f"{_name(violation.op)} reported that {violation.words}, which is false at every length it can have seen"
-        )
-        return tuple(core or [violation.op]), "wrong-predicate", reason, is_minimal
-    assert isinstance(violation, Unplaced)
-    position, lost = violation.reason
+        op, words, _ = violation
+        reason = f"{_name(op)} reported that {words}, which is false at every length it can have seen"
+        return [op], "wrong-predicate", reason
+    position, lost, claims, position_of = violation
     if lost is not None:
-        before = lower_bound_source(violation.claims, violation.position_of, position)
+        acknowledged = f"{_name(lost.op)} was acknowledged, but"
+        before = lower_bound_source(claims, position_of, position)
         if before is not None and isinstance(before.claim, Append):
-            reason = (
-                f"{_name(lost.op)} was acknowledged, but no position is free for its message before that of "
-                f"{_name(before.op)}, which was called later"
-            )
-            return tuple(core or _core(lost.op, before.op)), "order-inverted", reason, is_minimal
-        reason = f"{_name(lost.op)} was acknowledged, but its message fits none of the free positions"
-        return tuple(core or [lost.op]), "lost-write", reason, is_minimal
-    forced = upper_bound_source(violation.claims, violation.position_of, position)
+            reason = f"no position is free for its message before that of {_name(before.op)}, which was called later"
+            return _core(lost.op, before.op), "order-inverted", f"{acknowledged} {reason}"
+        return [lost.op], "lost-write", f"{acknowledged} its message fits none of the free positions"
+    forced = upper_bound_source(claims, position_of, position)
     assert forced is not None
     reason = (
         f"{_name(forced.op)} shows that the log had at least {forced.position} entries when it returned, but no "
         f"remaining append can have written position {position} by then"
     )
-    return tuple(core or [forced.op]), "phantom", reason, is_minimal
+    return [forced.op], "phantom", reason
 
 
 def _core(*operations: Operation | None) -> tuple[Operation, ...]:

@@ -7,8 +7,10 @@ for the few positions involved.
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable, Hashable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
+from functools import cache
+from itertools import chain
 from typing import NamedTuple, TypeAlias
 
 from linearizability.history import UNKNOWN, Operation, Outcome, by_call
@@ -59,48 +61,46 @@ def shortest_invalid_prefix(
     places = {op.index: n for n, op in enumerate(operations)}
     returns = [op for op in operations if op.ret is not None and op.outcome is Outcome.OK]
     returns.sort(key=lambda op: (op.ret or 0, places[op.index]))
-    known: dict[int, Prefix | None] = {}
 
-    def is_invalid(number: int) -> bool:
+    @cache
+    def invalid_prefix(number: int) -> Prefix | None:
         prefix = prefix_through(operations, returns[number])
-        claimed = claims_of(prefix)
-        found = None if claimed is None else solve(claimed)
-        if claimed is None or found is None:
-            raise _UndecidableError
-        known[number] = None if isinstance(found, Solution) else Prefix(returns[number], prefix, claimed, found)
-        return known[number] is not None
+        claimed, found = _solve(prefix, claims_of)
+        return None if isinstance(found, Solution) else Prefix(returns[number], prefix, claimed, found)
 
     least, most = 0, len(returns) - 1  # inclusive bounds on the index of the offending return
     guess = {op.index: n for n, op in enumerate(returns)}.get(_guess_offending(claims, violation).index, most)
     try:
         for number in (guess, guess - 1):
-            if least <= number <= most and number not in known:
-                if is_invalid(number):
-                    most = number
-                else:
-                    least = number + 1
+            if least <= number <= most:
+                least, most = (least, number) if invalid_prefix(number) else (number + 1, most)
         if least < most:
-            most = bisect_left(range(most), True, least, key=is_invalid)
-        if most not in known:
-            is_invalid(most)
+            most = bisect_left(range(most), True, least, key=lambda number: invalid_prefix(number) is not None)
+        return invalid_prefix(most)
     except _UndecidableError:
         return None
-    return known[most]
 
 
 class _UndecidableError(Exception):
     """The log check does not apply to a modified history."""
 
 
+def _solve(operations: Sequence[Operation], claims_of: ClaimsOf) -> tuple[Claims, Solution | Violation]:
+    """Return the claims of a modified history and the solver's result, or raise ``_UndecidableError``."""
+    claims = claims_of(operations)
+    if claims is None or (found := solve(claims)) is None:
+        raise _UndecidableError
+    return claims, found
+
+
 # --- the operations behind a bound ---------------------------------------------------------------------------------
 
 
 class BoundSource(NamedTuple):
-    """The claim from which it follows that ``position`` was written not before, or not after, ``instant``."""
+    """A claim whose call or return bounds the instant at which ``position`` was written."""
 
     claim: Append | Observation
     position: int
-    instant: int
 
     @property
     def op(self) -> Operation:
@@ -109,29 +109,20 @@ class BoundSource(NamedTuple):
 
 def lower_bound_source(claims: Claims, position_of: Mapping[Hashable, int], position: int) -> BoundSource | None:
     """Return the claim that determines ``earliest[position]``."""
-    best: BoundSource | None = None
-    for append in claims.appends:
-        at = position_of.get(append.message, NO_BOUND)
-        if at <= position and (best is None or append.op.call > best.instant):
-            best = BoundSource(append, at, append.op.call)
-    for observation in claims.observations:
-        if observation.most < position and (best is None or observation.op.call > best.instant):
-            best = BoundSource(observation, observation.most + 1, observation.op.call)
-    return best
+    located = ((a, position_of.get(a.message, NO_BOUND)) for a in claims.appends)
+    seen = ((observation, observation.most + 1) for observation in claims.observations)
+    sources: Iterable[tuple[Append | Observation, int]] = chain(located, seen)
+    best = max((each for each in sources if each[1] <= position), key=lambda each: each[0].op.call, default=None)
+    return best and BoundSource(*best)
 
 
 def upper_bound_source(claims: Claims, position_of: Mapping[Hashable, int], position: int) -> BoundSource | None:
     """Return the claim that determines ``latest[position]``."""
-    best: BoundSource | None = None
-    for append in claims.appends:
-        at, ret = position_of.get(append.message, NO_POSITION), append.op.ret
-        if at >= position and ret is not None and (best is None or ret < best.instant):
-            best = BoundSource(append, at, ret)
-    for observation in claims.observations:
-        ret = observation.op.ret
-        if observation.least >= position and ret is not None and (best is None or ret < best.instant):
-            best = BoundSource(observation, observation.least, ret)
-    return best
+    located = ((a, position_of.get(a.message, NO_POSITION)) for a in claims.appends if a.op.ret is not None)
+    seen = ((observation, observation.least) for observation in claims.observations if observation.op.ret is not None)
+    sources: Iterable[tuple[Append | Observation, int]] = chain(located, seen)
+    best = min((each for each in sources if each[1] >= position), key=lambda each: each[0].op.ret or 0, default=None)
+    return best and BoundSource(*best)
 
 
 def position_source(claims: Claims, source: BoundSource, other: BoundSource) -> Operation | None:
@@ -159,10 +150,9 @@ def _guess_offending(claims: Claims, violation: Violation) -> Operation:
         return violation.append.op
     if isinstance(violation, BoundsConflict):
         return _first_conflict(violation)
-    lost = violation.reason.lost
-    if lost is not None:
-        return lost.op
-    forced = upper_bound_source(violation.claims, violation.position_of, violation.reason.position)
+    if violation.lost is not None:
+        return violation.lost.op
+    forced = upper_bound_source(violation.claims, violation.position_of, violation.position)
     return claims.appends[0].op if forced is None else forced.op
 
 
@@ -231,10 +221,7 @@ def minimal_core(operations: Sequence[Operation], claims_of: ClaimsOf) -> list[O
     def is_invalid(held: Sequence[Operation]) -> bool:
         kept = {op.index for op in held}
         trial = [op if op.index in kept else _relaxed(op) for op in operations]
-        claims = claims_of([op for op in trial if op.outcome is Outcome.OK or not is_read_only(op.input)])
-        found = None if claims is None else solve(claims)
-        if found is None:
-            raise _UndecidableError
+        _, found = _solve([op for op in trial if op.outcome is Outcome.OK or not is_read_only(op.input)], claims_of)
         return not isinstance(found, Solution)
 
     # Try the latest returns first, because they are needed most often.

@@ -20,7 +20,7 @@ from itertools import pairwise
 from typing import NamedTuple, TypeAlias
 
 from linearizability.history import Operation
-from linearizability.log.claims import NO_BOUND, Observation
+from linearizability.log.claims import Observation, deadline
 
 Log: TypeAlias = Hashable
 """The name of a log."""
@@ -101,9 +101,9 @@ class _Graph:
                     ready.append(other)
         if len(sorted_nodes) < len(self.operations):
             return Chain(self._cycle(waiting_for), True)
-        late = [n for n in sorted_nodes if earliest[n] > _ret(self.operations[n])]
+        late = [n for n in sorted_nodes if earliest[n] > deadline(self.operations[n])]
         if late:
-            return Chain(self._chain(min(late, key=lambda n: _ret(self.operations[n])), predecessor), False)
+            return Chain(self._chain(min(late, key=lambda n: deadline(self.operations[n])), predecessor), False)
         sorted_nodes.sort(key=earliest.__getitem__)  # stable: keeps the topological order at one instant
         return [self.operations[n] for n in sorted_nodes]
 
@@ -115,14 +115,8 @@ class _Graph:
 
     def _cycle(self, waiting_for: Sequence[int]) -> list[Operation]:
         node = next(n for n, count in enumerate(waiting_for) if count)
-        seen: dict[int, int] = {}
-        path: list[int] = []
-        while node not in seen:
-            seen[node] = len(path)
-            path.append(node)
+        path: dict[int, int] = {}  # the nodes visited, each with its place
+        while node not in path:
+            path[node] = len(path)
             node = next(n for n in self.before[node] if waiting_for[n])
-        return [self.operations[n] for n in reversed(path[seen[node] :])]
-
-
-def _ret(op: Operation) -> int:
-    return NO_BOUND if op.ret is None else op.ret
+        return [self.operations[n] for n in reversed(list(path)[path[node] :])]

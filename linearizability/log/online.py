@@ -16,10 +16,12 @@ arrives, or at ``settle``.
 
 from __future__ import annotations
 
+import math
+from collections import defaultdict
 from collections.abc import Callable, Hashable, Mapping, Sequence
 
 from linearizability.fast_check import Contradiction, FastResult
-from linearizability.history import HistoryError, Operation, Outcome
+from linearizability.history import HistoryError, Operation, Outcome, by_call
 from linearizability.log.check import check_log
 from linearizability.log.claims import NO_BOUND, NO_POSITION, Append, Observation, Presence
 from linearizability.log.content import SparseBinding
@@ -38,7 +40,7 @@ class Following:
         self._bounds = _RunningBounds()
         self._unlocated: dict[Hashable, list[Presence]] = {}  # claims about messages of unknown position
         self._length = 0  # claimed
-        self._now: int | None = None
+        self._now = -math.inf
         self._waiting: list[Operation] = []
         self._is_covered = True
 
@@ -89,15 +91,14 @@ class Following:
     def finish(self) -> FastResult | None:
         """Return the verdict of the full check, or None if it does not apply (see ``check_log``)."""
         self.settle()
-        return check_log(self._in_order(), _no_tick)
+        return self._check_all()
 
     def _advance(self, now: int) -> None:
-        if self._now is not None and now < self._now:
+        if now < self._now:
             raise HistoryError(
-                f"time goes backwards, from {self._now} to {now}",
-                advice="Report calls and returns in time order",
+                f"time goes backwards, from {self._now} to {now}", advice="Report calls and returns in time order"
             )
-        if self._now is not None and now > self._now:
+        if now > self._now:
             self.settle()
         self._now = now
 
@@ -122,9 +123,7 @@ class Following:
                 self._unlocated.setdefault(presence.message, []).append(presence)
             elif presence.holds:
                 return False
-        return all(
-            self._is_observation_possible(observation) for observation in claims.observations
-        ) and self._length <= len(self._appends)
+        return all(map(self._is_observation_possible, claims.observations)) and self._length <= len(self._appends)
 
     def _is_append_possible(self, append: Append) -> bool:
         position = append.position
@@ -162,14 +161,14 @@ class Following:
         return observation.most == NO_BOUND or self._bounds.not_yet(observation.most + 1, observation.op.call)
 
     def _stop(self) -> None:
-        found = check_log(self._in_order(), _no_tick)
+        found = self._check_all()
         if found is None:
             return
         assert found.verdict is Verdict.INVALID, "false alarm in the online check"
         self.contradiction = found.contradiction or Contradiction((), "the log is not linearizable")
 
-    def _in_order(self) -> list[Operation]:
-        return sorted(self._operations.values(), key=lambda op: (op.call, op.index))
+    def _check_all(self) -> FastResult | None:
+        return check_log(sorted(self._operations.values(), key=by_call), _no_tick)
 
 
 class FollowingEach:
@@ -178,7 +177,7 @@ class FollowingEach:
     def __init__(self, split: Callable[[Sequence[Operation]], Mapping[Hashable, Sequence[Operation]]]) -> None:
         self.contradiction: Contradiction | None = None
         self._split = split
-        self._logs: dict[Hashable, Following] = {}
+        self._logs: dict[Hashable, Following] = defaultdict(Following)
         self._now: int | None = None
         self._touched: dict[Hashable, Following] = {}  # the logs with a call or an end at this instant
 
@@ -197,9 +196,8 @@ class FollowingEach:
             self._touched.clear()
             self._now = now
         for label, (projected,) in self._split([operation]).items():
-            log = self._logs.setdefault(label, Following())
+            log = self._touched[label] = self._logs[label]
             method(log, projected)
-            self._touched[label] = log
             self.contradiction = self.contradiction or log.contradiction
 
 

@@ -24,14 +24,24 @@ from __future__ import annotations
 
 import heapq
 from bisect import bisect_left, bisect_right
-from collections.abc import Hashable, Iterable, Mapping, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
 from typing import NamedTuple, TypeAlias
 
 from linearizability.history import Operation, Outcome
 from linearizability.log.bounds import Bounds
-from linearizability.log.claims import NO_BOUND, NO_POSITION, Append, Claims, Flaw, Observation, Predicate, Range
+from linearizability.log.claims import (
+    NO_BOUND,
+    NO_POSITION,
+    Append,
+    Claims,
+    Flaw,
+    Observation,
+    Predicate,
+    Range,
+    deadline,
+)
 from linearizability.log.content import (
     Binding,
     ContentConflict,
@@ -40,6 +50,9 @@ from linearizability.log.content import (
     bind,
     length_claimed,
 )
+
+MAX_TRIALS = 64
+"""The number of choices to try before the general search takes over. Each takes linear time."""
 
 
 class Solution(NamedTuple):
@@ -83,19 +96,15 @@ class BoundsConflict(NamedTuple):
     position_of: Mapping[Hashable, int]
 
 
-class Unmatched(NamedTuple):
-    """A failed matching: ``position`` has no candidate (``lost`` is None), or the append ``lost`` has no position."""
+class Unplaced(NamedTuple):
+    """A violation: the hole ``position`` has no candidate (``lost`` is None), or the append ``lost`` has no position.
+
+    ``claims`` is as in ``BoundsConflict``.
+    """
 
     position: int
     lost: Append | None
-
-
-class Unplaced(NamedTuple):
-    """A violation: the candidates cannot be matched to the holes. ``claims`` is as in ``BoundsConflict``."""
-
     claims: Claims
-    reason: Unmatched
-    bounds: Bounds
     position_of: Mapping[Hashable, int]
 
 
@@ -107,10 +116,10 @@ def solve(claims: Claims) -> Solution | Violation | None:
 
     It cannot if messages are not unique, or if predicates are too many or depend on messages that no reply shows.
     """
-    return _decide(claims, [MAX_TRIALS])
+    return _decide(claims, iter(range(MAX_TRIALS)))
 
 
-def _decide(claims: Claims, trials_left: list[int]) -> Solution | Violation | None:
+def _decide(claims: Claims, trials_left: Iterator[int]) -> Solution | Violation | None:
     by_message = appends_by_message(claims.appends)
     if by_message is None:
         return None
@@ -123,7 +132,8 @@ def _decide(claims: Claims, trials_left: list[int]) -> Solution | Violation | No
     if fault is not None:
         return fault
     if not fits:
-        return TooLong(_operation_reporting(claims, length), length)
+        readers = (observation.op for observation in claims.observations if observation.least == length)
+        return TooLong(next(readers, None) or next(a.op for a in claims.appends if a.position == length), length)
 
     position_of = binding.position_of
     candidates = [a for a in claims.appends if a.position == NO_POSITION and a.message not in position_of]
@@ -153,14 +163,13 @@ def _decide(claims: Claims, trials_left: list[int]) -> Solution | Violation | No
 
 
 def _try_conditional_append(
-    claims: Claims, conditional: Append, position: int, trials_left: list[int]
+    claims: Claims, conditional: Append, position: int, trials_left: Iterator[int]
 ) -> Solution | Violation | None:
     """Solve with a conditional append of unknown outcome in its only possible hole, and then without it."""
     found: Solution | Violation | None = None
     others = [c for c in claims.conditional if c[0] is not conditional]
     for placed in ([conditional._replace(position=position)], []):
-        trials_left[0] -= 1
-        if trials_left[0] < 0:
+        if next(trials_left, None) is None:
             return None
         appends = [a for a in claims.appends if a is not conditional]
         appends = sorted([*appends, *placed], key=lambda a: a.op.call)
@@ -168,12 +177,6 @@ def _try_conditional_append(
         if found is None or isinstance(found, Solution):
             break
     return found
-
-
-def _operation_reporting(claims: Claims, length: int) -> Operation:
-    """Return an operation that reports this length."""
-    readers = (observation.op for observation in claims.observations if observation.least == length)
-    return next(readers, None) or next(a.op for a in claims.appends if a.position == length)
 
 
 def _resolve_presences(
@@ -202,23 +205,35 @@ class _Assignment:
     claims: Claims
     binding: Binding
     by_message: Mapping[Hashable, Append]
-    candidates: Sequence[Append]
+    candidates: Sequence[Append]  # in call order
     length: int
-    trials_left: list[int]
+    trials_left: Iterator[int]
 
     def complete(
         self, bounds: Bounds, observations: list[Observation], undecided: Sequence[OpenPredicate]
     ) -> Solution | Violation | None:
-        """Solve, given observations for the decided predicates, and the undecided ones."""
-        if undecided:
-            narrowed = narrow(undecided, bounds, self.length)
-            if narrowed.violated is not None:
-                return narrowed.violated
-            if narrowed.beyond is not None:
-                return self._try_longer(narrowed.beyond)
-            observations = [*observations, *narrowed.observations]
-            if narrowed.undecided:
-                return self._try_ranges(bounds, observations, narrowed.undecided)
+        """Solve, given propagated bounds, observations for the decided predicates, and the undecided ones.
+
+        Each predicate that has one possible range is decided and adds its bounds, until nothing changes.
+        """
+        while undecided:
+            decided: list[OpenPredicate] = []
+            still: list[OpenPredicate] = []
+            for pending in undecided:
+                narrowed = pending.narrowed(bounds)
+                if not narrowed.ranges:
+                    return pending.predicate
+                if narrowed.ranges[-1].least > self.length:
+                    return self._try_longer(narrowed)
+                (decided if len(narrowed.ranges) == 1 else still).append(narrowed)
+            if not decided:
+                return self._try_ranges(bounds, observations, still)
+            added = [Observation(predicate.op, *ranges[0]) for predicate, ranges in decided]
+            for observation in added:
+                bounds.observe(observation)
+            if not bounds.propagate():
+                return decided[0].predicate
+            observations, undecided = [*observations, *added], still
         return self._fill(bounds, observations)
 
     def _try_ranges(
@@ -226,8 +241,7 @@ class _Assignment:
     ) -> Solution | Violation | None:
         first, *rest = undecided
         for chosen in first.ranges:
-            self.trials_left[0] -= 1
-            if self.trials_left[0] < 0:
+            if next(self.trials_left, None) is None:
                 return None
             observation = Observation(first.predicate.op, *chosen)
             trial = bounds.copy()
@@ -243,8 +257,7 @@ class _Assignment:
         """Solve from the start for each range of a predicate that may hold beyond the claimed length."""
         others = [p for p in self.claims.predicates if p is not pending.predicate]
         for chosen in pending.ranges:
-            self.trials_left[0] -= 1
-            if self.trials_left[0] < 0:
+            if next(self.trials_left, None) is None:
                 return None
             observations = _by_call([*self.claims.observations, Observation(pending.predicate.op, *chosen)])
             found = _decide(replace(self.claims, observations=observations, predicates=others), self.trials_left)
@@ -254,12 +267,10 @@ class _Assignment:
 
     def _fill(self, bounds: Bounds, observations: list[Observation]) -> Solution | Violation:
         at = self.binding.at
-        holes = [p for p in range(1, self.length + 1) if at[p] is None] if self.candidates else []
-        if not self.candidates and len(self.binding.position_of) < self.length:
-            holes = [next(p for p in range(1, self.length + 1) if at[p] is None)]
-        placed = _fill_holes(holes, self.candidates, bounds, self.length)
-        if isinstance(placed, Unmatched):
-            return Unplaced(self.claims, placed, bounds, self.binding.position_of)
+        has_holes = len(self.binding.position_of) < self.length
+        placed = self._match([p for p in range(1, self.length + 1) if at[p] is None] if has_holes else [], bounds)
+        if isinstance(placed, Unplaced):
+            return placed
         by_message = self.by_message
         order = [
             a if a is not None else placed[p] if (m := at[p]) is None else by_message[m]
@@ -269,66 +280,51 @@ class _Assignment:
         for position, append in placed.items():
             bounds.place(position, append)
         fits = bounds.propagate()
-        assert fits, "placed appends contradict each other: the argument in _fill_holes is wrong"
+        assert fits, "placed appends contradict each other: the argument in _match is wrong"
         claimed = self.claims.observations
         return Solution(order, bounds.earliest, _by_call([*claimed, *observations]) if observations else claimed)
+
+    def _match(self, holes: Sequence[int], bounds: Bounds) -> dict[int, Append] | Unplaced:
+        """Assign a candidate to every hole, and the remaining acknowledged ones to positions after the claimed length.
+
+        ``holes`` must be ascending. ``bounds`` must be propagated, and cover one position per acknowledged candidate
+        beyond that length.
+
+        Candidate u fits hole p if ``u.call <= latest[p]`` and ``earliest[p] <= u.ret``. Neither bound decreases with p,
+        so each candidate fits a run of adjacent holes, and it is optimal to give each hole in turn the available
+        candidate with the earliest deadline (Glover 1967). Candidates of unknown outcome have no deadline and come
+        last. This also respects real time: if u' returned before u was called, u' is available wherever u is, has the
+        earlier deadline, and is placed first.
+        """
+        candidates, position_of = self.candidates, self.binding.position_of
+        placed: dict[int, Append] = {}
+        available: list[tuple[int, int]] = []  # (deadline, number of the candidate)
+        called = 0
+        for hole in holes:
+            latest, earliest = bounds.latest[hole], bounds.earliest[hole]
+            while called < len(candidates) and candidates[called].op.call <= latest:
+                heapq.heappush(available, (deadline(candidates[called].op), called))
+                called += 1
+            if not available:
+                return Unplaced(hole, None, self.claims, position_of)
+            due, number = heapq.heappop(available)
+            if due < earliest:
+                return Unplaced(hole, candidates[number], self.claims, position_of)
+            placed[hole] = candidates[number]
+        rest = [(due, number) for due, number in available if due < NO_BOUND]
+        rest += [(deadline(c.op), n) for n, c in enumerate(candidates[called:], called) if c.op.outcome is Outcome.OK]
+        for position, (due, number) in enumerate(sorted(rest), self.length + 1):
+            if due < bounds.earliest[position]:
+                return Unplaced(position, candidates[number], self.claims, position_of)
+            placed[position] = candidates[number]
+        return placed
 
 
 def _by_call(observations: Iterable[Observation]) -> list[Observation]:
     return sorted(observations, key=lambda observation: observation.op.call)
 
 
-# --- holes ---------------------------------------------------------------------------------------------------------
-
-
-def _deadline(append: Append) -> int:
-    """Return the latest instant at which an append can have happened."""
-    return NO_BOUND if append.op.ret is None else append.op.ret
-
-
-def _fill_holes(
-    holes: Sequence[int], candidates: Sequence[Append], bounds: Bounds, length: int
-) -> dict[int, Append] | Unmatched:
-    """Assign a candidate to every hole, and the remaining acknowledged ones to positions after ``length``.
-
-    ``holes`` must be ascending and ``candidates`` in call order. ``bounds`` must be propagated, and cover ``length``
-    plus one position per acknowledged candidate.
-
-    Candidate u fits hole p if ``u.call <= latest[p]`` and ``earliest[p] <= u.ret``. Neither bound decreases with p, so
-    each candidate fits a run of adjacent holes, and it is optimal to give each hole in turn the available candidate
-    with the earliest deadline (Glover 1967). Candidates of unknown outcome have no deadline and come last. This also
-    respects real time: if u' returned before u was called, u' is available wherever u is, has the earlier deadline, and
-    is placed first.
-    """
-    placed: dict[int, Append] = {}
-    available: list[tuple[int, int]] = []  # (deadline, number of the candidate)
-    called = 0
-    for hole in holes:
-        latest, earliest = bounds.latest[hole], bounds.earliest[hole]
-        while called < len(candidates) and candidates[called].op.call <= latest:
-            heapq.heappush(available, (_deadline(candidates[called]), called))
-            called += 1
-        if not available:
-            return Unmatched(hole, None)
-        due, number = heapq.heappop(available)
-        if due < earliest:
-            return Unmatched(hole, candidates[number])
-        placed[hole] = candidates[number]
-    rest = [(due, number) for due, number in available if due < NO_BOUND]
-    rest += [
-        (_deadline(c), number) for number, c in enumerate(candidates[called:], called) if c.op.outcome is Outcome.OK
-    ]
-    for position, (due, number) in enumerate(sorted(rest), length + 1):
-        if due < bounds.earliest[position]:
-            return Unmatched(position, candidates[number])
-        placed[position] = candidates[number]
-    return placed
-
-
 # --- predicates ----------------------------------------------------------------------------------------------------
-
-MAX_TRIALS = 64
-"""The number of predicate choices to try before the general search takes over. Each takes linear time."""
 
 
 class Change(NamedTuple):
@@ -358,64 +354,15 @@ class OpenPredicate(NamedTuple):
     predicate: Predicate
     ranges: tuple[Range, ...]
 
-
-def feasible_ranges(pending: OpenPredicate, bounds: Bounds) -> tuple[Range, ...]:
-    """Return the ranges of a predicate that the time bounds allow."""
-    op = pending.predicate.op
-    assert op.ret is not None
-    highest = bisect_right(bounds.earliest, op.ret) - 1  # the greatest length that may have been reached by the return
-    lowest = bisect_left(bounds.latest, op.call, lo=1) - 1  # the smallest length that is possible at the call
-    if highest == bounds.size:
-        highest = NO_BOUND  # there may be more entries than the bounds cover
-    return tuple(r for r in pending.ranges if r.least <= highest and r.most >= lowest)
-
-
-class Narrowed(NamedTuple):
-    """The result of ``narrow``: observations for the decided predicates, and those still undecided.
-
-    ``violated`` is a predicate with no range left. ``beyond`` is one that may hold only if the log grew longer than
-    claimed.
-    """
-
-    observations: list[Observation]
-    undecided: list[OpenPredicate]
-    violated: Predicate | None = None
-    beyond: OpenPredicate | None = None
-
-
-def narrow(undecided: Sequence[OpenPredicate], bounds: Bounds, length: int) -> Narrowed:
-    """Decide each predicate that has one possible range and add its bounds, until nothing changes.
-
-    ``bounds`` must be propagated, and are so again afterwards unless a predicate is violated.
-    """
-    observations: list[Observation] = []
-    left = list(undecided)
-    while True:
-        still: list[OpenPredicate] = []
-        before = len(observations)
-        for pending in left:
-            ranges = feasible_ranges(pending, bounds)
-            if not ranges:
-                return Narrowed(observations, left, violated=pending.predicate)
-            if ranges[-1].least > length:
-                return Narrowed(observations, left, beyond=OpenPredicate(pending.predicate, ranges))
-            if len(ranges) == 1:
-                observations.append(Observation(pending.predicate.op, *ranges[0]))
-            else:
-                still.append(OpenPredicate(pending.predicate, ranges))
-        for observation in observations[before:]:
-            bounds.observe(observation)
-        if len(observations) > before and not bounds.propagate():
-            return Narrowed(observations, left, violated=_one_decided(left, still))
-        left = still
-        if len(observations) == before:
-            return Narrowed(observations, left)
-
-
-def _one_decided(before: Sequence[OpenPredicate], after: Sequence[OpenPredicate]) -> Predicate:
-    """Return one of the predicates that were decided between ``before`` and ``after``."""
-    undecided = {pending.predicate.op.index for pending in after}
-    return next(pending.predicate for pending in before if pending.predicate.op.index not in undecided)
+    def narrowed(self, bounds: Bounds) -> OpenPredicate:
+        """Return the predicate with only the ranges that the time bounds allow."""
+        op = self.predicate.op
+        assert op.ret is not None
+        highest = bisect_right(bounds.earliest, op.ret) - 1  # the greatest length that is possible at the return
+        lowest = bisect_left(bounds.latest, op.call, lo=1) - 1  # the smallest length that is possible at the call
+        if highest == bounds.size:
+            highest = NO_BOUND  # there may be more entries than the bounds cover
+        return OpenPredicate(self.predicate, tuple(r for r in self.ranges if r.least <= highest and r.most >= lowest))
 
 
 # --- the order -----------------------------------------------------------------------------------------------------
@@ -433,8 +380,9 @@ def order_of(solution: Solution) -> list[Operation]:
     stride = len(observations) + 1
     for number, observation in enumerate(observations):
         length = observation.least
-        if observation.most > length:
-            length = _observed_length(observation, earliest, count)
+        if observation.most > length:  # take the greatest possible length that was reached before its call
+            reached = bisect_left(earliest, observation.op.call, 1, count + 1) - 1
+            length = max(length, min(observation.most, reached))
         keys.append(length * stride + number)
     keys.sort()
     result: list[Operation] = []
@@ -447,9 +395,3 @@ def order_of(solution: Solution) -> list[Operation]:
         result.append(observations[number].op)
     result.extend(append.op for append in order[done:])
     return result
-
-
-def _observed_length(observation: Observation, earliest: Sequence[int], count: int) -> int:
-    """Return the greatest length within an observation's window that was reached before its call."""
-    reached = bisect_left(earliest, observation.op.call, 1, count + 1) - 1
-    return max(observation.least, min(observation.most, reached))

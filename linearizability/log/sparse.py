@@ -82,9 +82,8 @@ def by_rank(appends: Sequence[Append], windows: Sequence[Window]) -> Claims | Co
 
 def _placeholder(point: int, rank: int) -> Append:
     """Return the placeholder append for a point without a message."""
-    return Append(
-        Operation(PLACEHOLDER, PLACEHOLDER, -NO_BOUND, None, None, outcome=Outcome.UNKNOWN), ("no message", point), rank
-    )
+    op = Operation(PLACEHOLDER, PLACEHOLDER, -NO_BOUND, None, None, outcome=Outcome.UNKNOWN)
+    return Append(op, ("no message", point), rank)
 
 
 def _observation(
@@ -93,9 +92,15 @@ def _observation(
     """Return the observation of a read in terms of ranks, or its violation."""
     op, start, limit, shown, as_of = window
     positions = [position for position, _ in shown]
-    flaw = _flaw(window, positions)
-    if flaw is not None:
-        return flaw
+    if any(b <= a for a, b in pairwise(positions)):
+        return Flaw(op, "positions are not ascending")
+    if positions and positions[0] < start:
+        return Flaw(op, f"position {positions[0]} was shown but the read started at {start}")
+    if len(positions) > limit:
+        return Flaw(op, f"{len(positions)} messages were shown but the limit was {limit}")
+    if as_of is not None and positions and positions[-1] > as_of:
+        return Flaw(op, f"position {positions[-1]} was shown as of {as_of}")
+
     is_full = len(shown) == limit
     end = positions[-1] if positions else start - 1
     if as_of is not None and not is_full:
@@ -108,22 +113,7 @@ def _observation(
         rank = rank_of.get(as_of, 0)
         return Observation(op, rank, rank)
     least = rank_of[positions[-1]] if positions else 0
-    if is_full:
-        return Observation(op, least, NO_BOUND)
     following = bisect_right(known, end)
-    if following == len(known):
+    if is_full or following == len(known):
         return Observation(op, least, NO_BOUND)
     return Observation(op, least, rank_of[known[following]] - 1, about=message_at[known[following]])
-
-
-def _flaw(window: Window, positions: Sequence[int]) -> Flaw | None:
-    op, start, limit, _, as_of = window
-    if any(b <= a for a, b in pairwise(positions)):
-        return Flaw(op, "positions are not ascending")
-    if positions and positions[0] < start:
-        return Flaw(op, f"position {positions[0]} was shown but the read started at {start}")
-    if len(positions) > limit:
-        return Flaw(op, f"{len(positions)} messages were shown but the limit was {limit}")
-    if as_of is not None and positions and positions[-1] > as_of:
-        return Flaw(op, f"position {positions[-1]} was shown as of {as_of}")
-    return None
