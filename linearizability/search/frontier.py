@@ -87,9 +87,7 @@ class Frontier:
         self._unknown: list[Operation] = []  # the one at index i has the bit 1 << i
         self._unknown_by_class: dict[int, int] = {}  # the bits of the unknown operations by class
         self._unknown_steps_cache: dict[int, dict[int, tuple[int, list[int]]]] = {}  # see ``_unknown_steps``
-        self._difference_cache: dict[
-            tuple[int, int], tuple[int, int]
-        ] = {}  # see ``_affects_next_step``, for one return
+        self._difference_cache: dict[tuple[int, int], tuple[int, int]] = {}  # of ``_affects_next_step``, per return
         self._current: Configurations = {(0, self.steps.initial()): [(0, None)]}
 
     def copy(self, *, is_lazy: bool = True) -> Frontier:
@@ -109,9 +107,7 @@ class Frontier:
         states = self.steps.states
         steps = self.steps = Steps(self.steps.model, self.steps.tick)
         steps.initial()
-        self._current = {
-            (mask, steps.number(states[state])): variants for (mask, state), variants in self._current.items()
-        }
+        self._current = {(mask, steps.number(states[state])): each for (mask, state), each in self._current.items()}
         for opened in (self._updates, self._reads):
             opened.update({index: (bit, steps.class_of(op), op) for index, (bit, _, op) in opened.items()})
         self._unknown_by_class = {}
@@ -218,11 +214,9 @@ class Frontier:
         for op, is_return in events:
             if not is_return:
                 other.called(op)
-                continue
-            for opened in (other._updates, other._reads):
-                if op.index in opened:
-                    other._free |= opened.pop(op.index)[0]
-        bits = {index: bit for opened in (other._updates, other._reads) for index, (bit, _, _) in opened.items()}
+            elif closed := other._updates.pop(op.index, None) or other._reads.pop(op.index, None):
+                other._free |= closed[0]
+        bits = {op.index: bit for bit, _, op in (*other._updates.values(), *other._reads.values())}
         unknown = {op.index: 1 << position for position, op in enumerate(other._unknown)}
         other._current = {}
         for state, taken, used in found:

@@ -29,6 +29,7 @@ from __future__ import annotations
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
 from operator import itemgetter
 from typing import Any, TypeAlias
 
@@ -118,9 +119,9 @@ class Timeline:
         self._branching: dict[int, Move] = {}  # the open operations by place, in the order of their calls
         self._eager: dict[int, Move] = {}
 
-    def complete(self) -> None:
-        """Prepare all remaining returns."""
-        while len(self.returns) < len(self.returning):
+    def prepare(self, count: int) -> None:
+        """Prepare at least the first ``count`` returns."""
+        while len(self.returns) < count:
             self.advance()
 
     def advance(self) -> None:
@@ -234,8 +235,7 @@ class Search:
             while invalid - valid > 1:
                 middle = min(valid + stride, (valid + invalid) // 2) if stride else (valid + invalid) // 2
                 self._restart(middle)
-                while not self.run(UNLIMITED_MOVES):
-                    pass
+                self.run(UNLIMITED_MOVES)
                 if self.verdict is Verdict.VALID:
                     valid, stride = middle, stride * 2
                 else:
@@ -277,12 +277,8 @@ class Search:
 
     def _enter(self, position: int, mask: int, state: int, used: int, trail: Trail | None) -> bool:
         """Settle a configuration and push it. Return whether it is new or ends the search."""
-        returns, lookahead, table, compute = (
-            self.timeline.returns,
-            self._lookahead,
-            self.steps.table,
-            self.steps.compute,
-        )
+        returns, lookahead = self.timeline.returns, self._lookahead
+        table, compute = self.steps.table, self.steps.compute
         while True:
             if position == self._until:
                 return self._on_complete(mask, state, used, trail)
@@ -333,12 +329,10 @@ class Search:
         if not spare:
             return moves
         is_useful = {state: False}  # by the state that an operation leads to
-        unknown = [
-            (number, spare & same_class)
-            for number, same_class in timeline.unknown_by_class.items()
-            if spare & same_class
-        ]
-        for class_number, unused in unknown:
+        for class_number, same_class in list(timeline.unknown_by_class.items()):  # ``_enter`` may add classes
+            unused = spare & same_class
+            if not unused:
+                continue
             moves += 1
             for changed in self.steps.after(class_number, state):
                 if changed not in is_useful:
@@ -362,11 +356,7 @@ class Search:
             if mask & slot_bit:
                 continue
             is_certain = place not in timeline.expiring
-            if (
-                is_certain
-                and steps.can_replace(unknown, class_number)
-                and changed in self.steps.after(class_number, state)
-            ):
+            if is_certain and steps.can_replace(unknown, class_number) and changed in steps.after(class_number, state):
                 return False
             is_needed = is_needed or steps.prepares(unknown, class_number)
         return (
@@ -420,17 +410,15 @@ MAX_RESCUERS = 1_000
 """A read is not watched if that requires asking the model about more updates than this."""
 
 
+@dataclass(slots=True)
 class WatchedRead:
     """An ok read that the lookahead watches from return number ``first`` on."""
 
-    __slots__ = ("first", "is_reachable", "operation", "rescuers", "unknown")
-
-    def __init__(self, operation: Operation, first: int, rescuers: list[tuple[int, int]], unknown: int) -> None:
-        self.operation = operation
-        self.first = first
-        self.rescuers = rescuers  # updates that may make it legal: the return number and slot bit of each
-        self.unknown = unknown  # the mask of unknown updates that may
-        self.is_reachable: dict[int, bool] = {}  # caches ``leads_to`` by state
+    operation: Operation
+    first: int
+    rescuers: list[tuple[int, int]]  # updates that may make it legal: the return number and slot bit of each
+    unknown: int  # the mask of unknown updates that may
+    is_reachable: dict[int, bool] = field(default_factory=dict)  # caches ``leads_to`` by state
 
 
 Watched: TypeAlias = tuple[tuple[int, int, WatchedRead], ...]
@@ -457,7 +445,7 @@ class Lookahead:
     """
 
     def __init__(self, model: Model[Any], timeline: Timeline, steps: Steps, until: int) -> None:
-        timeline.complete()
+        timeline.prepare(len(timeline.returning))
         self._model = model
         self._timeline = timeline
         self._tick = steps.tick
@@ -467,7 +455,8 @@ class Lookahead:
         self._ends = [operations[place].ret or 0 for place in returning]
         self._return_number = {place: n for n, place in enumerate(returning)}
         # Reads that need not have happened are not in the timeline.
-        self._read_returns = [n for n in range(until) if self._is_expected(operations[returning[n]])]
+        returned = enumerate(operations[place] for place in returning[:until])
+        self._read_returns = [n for n, op in returned if op.outcome is OK and model.is_expected(op.input)]
         self._reads: list[WatchedRead | None] = []  # filled on demand, in the order of ``_read_returns``
         self._watched: list[Watched | None] = [None] * (until + 1)
         unknown_bits = {place: 1 << n for n, place in enumerate(timeline.unknown)}
@@ -475,9 +464,6 @@ class Lookahead:
         self._unknown_updates = [(place, unknown_bits[place]) for place in updates if place in unknown_bits]
         self._returning_updates = [place for place in updates if place in self._return_number]
         self._returning_update_calls = [operations[place].call for place in self._returning_updates]
-
-    def _is_expected(self, op: Operation) -> bool:
-        return op.outcome is OK and self._model.is_expected(op.input)
 
     def is_dead(self, position: int, mask: int, state: int, used: int) -> bool:
         """Return whether no continuation of a configuration explains all reads. May raise ``Exhausted``."""

@@ -22,10 +22,10 @@ possible, its operations need no trials, and the prefixes tried grow from its en
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Exhausted, Limits
@@ -47,8 +47,6 @@ CONFIGURATIONS_PER_QUICK_TRIAL = 100
 SMALL_CORE = 2
 """A core of this size is not worth a search in the other direction."""
 
-Relaxation: TypeAlias = Callable[[Operation], Operation | None]
-
 
 @dataclass(frozen=True, slots=True)
 class Core:
@@ -63,30 +61,19 @@ class Core:
     is_open_world: bool
 
 
-def irreducible_core(
-    model: Model[Any],
-    operations: Sequence[Operation],
-    offending: Operation,
-    limits: Limits,
-) -> Core:
+def irreducible_core(model: Model[Any], operations: Sequence[Operation], offending: Operation, limits: Limits) -> Core:
     """Return the core of a partition that is invalid up to the return of ``offending``.
 
     When ``limits`` are reached, return the best core so far instead of raising, at worst the whole prefix.
     """
-    prefix = until(operations, offending)
-
-    def core_for(checked: Model[Any], relax: Relaxation, *, proved: bool) -> Core | None:
-        new_trials = partial(_Trials, checked, relax, limits)
-        found = _best_of_both_directions(new_trials(prefix), proved)
-        return found and Core(*_finish(operations, offending, *found, new_trials), checked is not model)
-
     variant = model.explanation_model()
-    found = core_for(variant, lambda op: None, proved=False) if variant is not None else None
-    return (
-        found
-        or core_for(model, _relaxation(model), proved=True)
-        or Core(_as_recorded(operations, prefix), False, False)
-    )
+    if variant is not None:
+        trials = _Trials(variant, operations, offending, limits, is_open_world=True)
+        with suppress(Exhausted):
+            if trials.is_invalid(trials.prefix):
+                return _finish(trials, _best_of_both_directions(trials))
+    trials = _Trials(model, operations, offending, limits)
+    return _finish(trials, _best_of_both_directions(trials))
 
 
 def quick_core(
@@ -104,47 +91,36 @@ def quick_core(
     ``budget`` is the work budget: a configuration costs 2 and an operation of a trial 1. Raise ``Exhausted`` only at
     the deadline or memory cap.
     """
-    new_trials = partial(_Trials, model, _relaxation(model), limits, budget=budget)
-    trials = new_trials(until(operations, offending), steps=before and before.steps)
+    trials = _Trials(model, operations, offending, limits, budget, before and before.steps)
     # The history is valid without the first unexplained return, so that operation is in every core, unless another
     # returns at the same instant.
     last_returns = [op for op in trials.prefix if op.ret == offending.ret and op.outcome is Outcome.OK]
     known = last_returns if is_first and [op.index for op in last_returns] == [offending.index] else []
-    if not is_first:
-        trials.trial_limit = (
-            CONFIGURATIONS_PER_QUICK_TRIAL // 2
-        )  # the prefix may be too hard, and more trials are needed
+    if not is_first:  # the prefix may be too hard, and more trials are needed
+        trials.trial_limit = CONFIGURATIONS_PER_QUICK_TRIAL // 2
     if before is not None and before.since is not None:
         trials.record_consistent([*before.order[: before.order.index(before.since)], offending])
         trials.is_invalid([offending, before.since])  # the most likely core; if even this is too hard, so is the rest
         if trials.gave_up:
             return None
         trials.remaining = budget
-    found = _best_of_both_directions(trials, True, known)
+    found = _best_of_both_directions(trials, known)
     limits.tick()
-    return found and Core(*_finish(operations, offending, *found, new_trials), False)
+    return _finish(trials, found)
 
 
-def _finish(
-    operations: Sequence[Operation],
-    offending: Operation,
-    core: Sequence[Operation],
-    is_minimal: bool,
-    new_trials: Callable[[Sequence[Operation]], _Trials],
-) -> tuple[tuple[Operation, ...], bool]:
-    """Return a core as recorded and whether it is minimal. Minimize it again if it ends after ``offending``."""
-    core = _as_recorded(operations, core)
-    last = max(core, key=lambda op: op.ret or 0)
-    if is_minimal and last.outcome is Outcome.OK and (last.ret or 0) > (offending.ret or 0):
-        again, is_minimal = _shrink(new_trials(until(operations, last)), list(core), proved=True)
-        core = _as_recorded(operations, again or core)
-    return core, is_minimal
+def _finish(trials: _Trials, core: Core) -> Core:
+    """Return a core with its operations as recorded. Minimize it again if it ends after the prefix of the trials."""
+    recorded = {op.index: op for op in trials.operations}
 
+    def as_recorded(found: Core) -> Core:
+        return replace(found, operations=tuple(recorded[op.index] for op in sorted(found.operations, key=by_call)))
 
-def _as_recorded(operations: Sequence[Operation], subset: Sequence[Operation]) -> tuple[Operation, ...]:
-    """Return the original form of some relaxed operations, in call order."""
-    recorded = {op.index: op for op in operations}
-    return tuple(recorded[op.index] for op in sorted(subset, key=by_call))
+    core = as_recorded(core)
+    last = max(core.operations, key=lambda op: op.ret or 0)
+    if core.is_minimal and last.outcome is Outcome.OK and (last.ret or 0) > (trials.last.ret or 0):
+        return as_recorded(_shrink(replace(trials, last=last, steps=None), core.operations))
+    return core
 
 
 def is_contradiction(
@@ -160,15 +136,10 @@ def is_contradiction(
     memory cap.
     """
     last = max(suspects, key=lambda op: op.ret or 0)
-    trials = _Trials(model, _relaxation(model), limits, until(operations, last), len(operations))
+    trials = _Trials(model, operations, last, limits, len(operations))
     if most is not None:
         trials.trial_limit = min(trials.trial_limit, CONFIGURATIONS_PER_QUICK_TRIAL + most)
     return trials.is_invalid(suspects)
-
-
-def _relaxation(model: Model[Any]) -> Relaxation:
-    """Return the function that relaxes an operation of a model without an open-world variant."""
-    return lambda op: None if model.only_reads(op.input, op.output) else optional(op)
 
 
 def until(operations: Sequence[Operation], offending: Operation) -> list[Operation]:
@@ -184,30 +155,32 @@ def optional(op: Operation) -> Operation:
     return Operation(op.index, op.process, op.call, op.ret, op.input, UNKNOWN, Outcome.UNKNOWN)
 
 
+@dataclass
 class _Trials:
-    """Tests whether subsets of a partition's operations suffice for a contradiction."""
+    """Tests whether subsets of a partition's operations, as of the return of ``last``, suffice for a contradiction."""
 
-    def __init__(
-        self,
-        model: Model[Any],
-        relaxed: Relaxation,
-        limits: Limits,
-        prefix: Sequence[Operation],
-        budget: int | None = None,
-        steps: Steps | None = None,
-    ) -> None:
-        """``budget`` is the budget of ``quick_core``; ``steps`` can be reused from an earlier search."""
-        self.model = model
+    model: Model[Any]
+    operations: Sequence[Operation]
+    last: Operation
+    limits: Limits
+    budget: int | None = None  # that of ``quick_core``
+    steps: Steps | None = None  # reused from an earlier search
+    is_open_world: bool = False
+
+    def __post_init__(self) -> None:
+        prefix, budget = until(self.operations, self.last), self.budget
         self.prefix = prefix
-        self.limits = limits
         self.gave_up = False
         self.remaining = CONFIGURATIONS_PER_CORE if budget is None else budget
         self.trial_limit = CONFIGURATIONS_PER_TRIAL if budget is None else CONFIGURATIONS_PER_QUICK_TRIAL + len(prefix)
         self._weight = 0 if budget is None else 1
         self._invalid: list[frozenset[int]] = []  # the operations held in earlier trials, by their verdict
         self._valid: list[frozenset[int]] = []
-        self._steps = steps or CachingSteps(model, limits.tick)
-        self._relaxed = {op.index: relaxed(op) for op in prefix}
+        self._steps = self.steps or CachingSteps(self.model, self.limits.tick)
+        self._relaxed = {
+            op.index: None if self.is_open_world or self.model.only_reads(op.input, op.output) else optional(op)
+            for op in prefix
+        }
 
     def record_consistent(self, order: Sequence[Operation]) -> None:
         """Record that the operations of a known order, with all uncertain ones, are consistent."""
@@ -249,52 +222,33 @@ class _Trials:
         return search.verdict is Verdict.INVALID
 
 
-def _best_of_both_directions(
-    trials: _Trials, proved: bool, known: Sequence[Operation] = ()
-) -> tuple[tuple[Operation, ...], bool] | None:
-    """Run ``_shrink`` forward and backward in time, and return the smaller core and whether it is minimal.
-
-    Return None if the relaxed history is valid or time runs out.
-    """
-    best: tuple[tuple[Operation, ...], bool] | None = None
+def _best_of_both_directions(trials: _Trials, known: Sequence[Operation] = ()) -> Core:
+    """Run ``_shrink`` forward and backward in time, and return the smaller core."""
     # Uncertain operations come last: a core of operations that did happen is easier to understand.
     forwards = sorted(trials.prefix, key=lambda op: (op.outcome is not Outcome.OK, op.ret or 0, op.call, op.index))
     forwards = [op for op in forwards if all(op is not other for other in known)]
     certain = [op for op in forwards if op.outcome is Outcome.OK]
     backwards = [*reversed(certain), *forwards[len(certain) :]]
-    for candidates in (forwards, backwards):
-        found, is_minimal = _shrink(trials, candidates, proved, known, best and len(best[0]))
-        if found is not None and (best is None or len(found) < len(best[0])):
-            best = tuple(found), is_minimal
-        if best is None or len(best[0]) <= SMALL_CORE:
-            break
-        proved = True
-    return best
+    first = _shrink(trials, forwards, known)
+    if len(first.operations) <= SMALL_CORE:
+        return first
+    second = _shrink(trials, backwards, known, below=len(first.operations))
+    return min(first, second, key=lambda core: len(core.operations))
 
 
 def _shrink(
-    trials: _Trials,
-    candidates: list[Operation],
-    proved: bool,
-    known: Sequence[Operation] = (),
-    below: int | None = None,
-) -> tuple[list[Operation] | None, bool]:
-    """Return a core, or None if the candidates are not contradictory, and whether the core is minimal.
+    trials: _Trials, pool: Sequence[Operation], known: Sequence[Operation] = (), below: int | None = None
+) -> Core:
+    """Return a core of ``known``, which belong to every core, and ``pool``. Together they must be contradictory.
 
-    ``proved`` states that all candidates together are contradictory. ``known`` belong to every core. Give up and return
-    None if the core would reach the size ``below``.
+    At a limit, or if the core would reach the size ``below``, return it with the rest of the pool, as not minimal.
     """
     trials.gave_up = False
     core = list(known)
-    pool = candidates
-    try:
-        if not proved and not trials.is_invalid([*core, *pool]):
-            return None, False
-        proved = True
-        # From here on the core and the pool together are a proved contradiction.
-        while pool and not trials.is_invalid(core):
+    with suppress(Exhausted):
+        while pool and not trials.is_invalid(core):  # the core and the pool together stay a proved contradiction
             if below is not None and len(core) + 1 >= below:
-                return None, False
+                break
             valid_length = trials.consistent_prefix(core, pool)
             stride = 1 if valid_length and len(core) == len(known) else len(pool)
             while len(pool) - valid_length > 1:
@@ -306,6 +260,6 @@ def _shrink(
                     valid_length = middle
             core.append(pool[-1])
             pool = pool[:-1]
-    except Exhausted:
-        return ([*core, *pool] if proved else None), False
-    return core, not trials.gave_up
+        else:
+            return Core(tuple(core), not trials.gave_up, trials.is_open_world)
+    return Core((*core, *pool), False, trials.is_open_world)

@@ -17,7 +17,7 @@ from typing import TypeAlias
 from linearizability.history import Operation
 from linearizability.limits import Limits
 from linearizability.search.frontier import Frontier
-from linearizability.search.just_in_time import UNLIMITED_MOVES, Search, Trail
+from linearizability.search.just_in_time import UNLIMITED_MOVES, Move, Search, Trail
 from linearizability.verdict import Verdict
 
 MAX_DIFFERENCE = 3
@@ -51,9 +51,8 @@ class ResumedSearch(Search):
             self.verdict = Verdict.VALID
             return
         timeline.advance()
-        _, moves, eager, _ = timeline.returns[0]
         index_of = [op.index for op in timeline.operations]
-        bits = {index_of[place]: bit for bit, _, place, _ in (*moves, *eager)}
+        bits = {index_of[place]: bit for bit, _, place, _ in self._open_at(0)}
         unknown = {index_of[place]: 1 << number for number, place in enumerate(timeline.unknown)}
         for state, taken, used in self._frontier.configurations():
             mask = sum(bits[index] for index in taken)
@@ -79,6 +78,14 @@ class ResumedSearch(Search):
             if count <= max(NARROW, self._checkpoint[2]) or (count <= WIDE and position >= self._checkpoint[0] + GAP):
                 self._checkpoint = position + 1, self._arrived, count
         return True
+
+    def _open_at(self, position: int) -> tuple[Move, ...]:
+        """Return the operations that are open at a return; none after the last one."""
+        if position == self.events:
+            return ()
+        self.timeline.prepare(position + 1)
+        _, moves, eager, _ = self.timeline.returns[position]
+        return (*moves, *eager)
 
     def _return_time(self, position: int) -> int | None:
         """Return the instant of a return."""
@@ -130,13 +137,9 @@ class ResumedSearch(Search):
 
     def _drop_dominated(self) -> None:
         """Drop each configuration that another one reaches by a few operations."""
-        timeline = self.timeline
-        if self._until == len(timeline.returns) < self.events:
-            timeline.advance()
         if self._until == self.events:
             return
-        _, moves, eager, _ = timeline.returns[self._until]
-        open_classes = {bit: number for bit, number, _, _ in (*moves, *eager)}
+        open_classes = {bit: number for bit, number, _, _ in self._open_at(self._until)}
         kept: Arrived = {}
         for mask in sorted(self._arrived, key=int.bit_count):
             taken = [bit for bit in open_classes if mask & bit]
@@ -170,11 +173,9 @@ class ResumedSearch(Search):
             if any(self._reaches(after, state, rest, unknown) for after in self.steps.after(number, before)):
                 return True
         for number, group in self.timeline.unknown_by_class.items():
-            if unknown & group:
-                rest_unknown = unknown & ~(unknown & group & -(unknown & group))
-                if any(
-                    self._reaches(after, state, classes, rest_unknown) for after in self.steps.after(number, before)
-                ):
+            if spare := unknown & group:
+                fewer = unknown ^ (spare & -spare)
+                if any(self._reaches(after, state, classes, fewer) for after in self.steps.after(number, before)):
                     return True
         return False
 
@@ -185,13 +186,8 @@ class ResumedSearch(Search):
         """
         timeline = self.timeline
         returns, arrived, _ = self._checkpoint
-        if returns == len(timeline.returns) < self.events:
-            timeline.advance()
         index_of = [op.index for op in timeline.operations]
-        bits: list[tuple[int, int]] = []
-        if returns < self.events:
-            _, moves, eager, _ = timeline.returns[returns]
-            bits = [(bit, index_of[place]) for bit, _, place, _ in (*moves, *eager)]
+        bits = [(bit, index_of[place]) for bit, _, place, _ in self._open_at(returns)]
         unknown = [index_of[place] for place in timeline.unknown]
         return returns, [
             (

@@ -261,9 +261,6 @@ class _Replay:
                 possible.append(op)
         return states, possible
 
-    def is_update(self, op: Operation) -> bool:
-        return not self.steps.read_only[self.steps.class_of(op)]
-
 
 def _causes(
     replay: _Replay,
@@ -273,16 +270,14 @@ def _causes(
     since: Operation | None,
 ) -> list[Operation]:
     """Return at most ``MAX_CAUSES`` calls that produced the last state of the path."""
-    updates = [op for op in order if replay.is_update(op)]
+    updates = [op for op in order if not replay.steps.read_only[replay.steps.class_of(op)]]
     if not updates or path[-1] == replay.initial:
         return [since] if since is not None else []
     suffix = _suffix(replay, updates, path[-1])
     if suffix is not None and len(suffix) <= MAX_CAUSES:
         return suffix
-    if suffix is not None:
-        needed = _blocking_calls(replay, suffix, offending)
-        if needed:
-            return needed
+    if suffix is not None and (needed := _blocking_calls(replay, suffix, offending)):
+        return needed
     if since is not None:
         return [since]
     return [next(order[place] for place in reversed(range(len(order))) if path[place] != path[place + 1])]
