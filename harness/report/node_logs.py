@@ -116,11 +116,11 @@ def read_lines(path: Path, growth: Growth, span: tuple[int, int]) -> Iterator[Li
 
 def format_line(line: str) -> str:
     """Format a JSON log line as its message and its other fields except the time. Return other lines unchanged."""
-    try:
-        record = json.loads(line) if line.startswith("{") else None
-    except ValueError:
+    if not line.startswith("{"):
         return line
-    if not isinstance(record, dict):
+    try:
+        record = json.loads(line)
+    except ValueError:
         return line
     message = next((as_text(record.pop(name)) for name in MESSAGE_KEYS if name in record), "")
     fields = (f"{name}={as_text(value)}" for name, value in record.items() if name not in TIME_KEYS)

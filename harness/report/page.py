@@ -54,10 +54,9 @@ def headline(run: RecordedRun) -> str:
         case "valid":
             despite = f", despite {plural(len(run.faults), 'fault')}" if run.faults else ""
             return f"Valid: the history is linearizable{despite}."
-        case "invalid" if run.verdict.history_verdict == "valid":
-            return f"Violation: {violation.title(_verdict_record(run))}. The client history is linearizable."
         case "invalid":
-            return f"Violation: {violation.title(_verdict_record(run))}."
+            history = " The client history is linearizable." if run.verdict.history_verdict == "valid" else ""
+            return f"Violation: {violation.title(_verdict_record(run))}.{history}"
         case _:
             return "Unknown: the run was inconclusive."
 

@@ -257,11 +257,10 @@ def read_run(run_dir: Path) -> RecordedRun:
     try:
         with open_history(run_dir / "history.jsonl") as file:
             for line, text in numbered_lines(file, reader.source):
-                for op in reader.take(line, text):
-                    if reader.record is not None and op.outcome is not Outcome.PENDING:
-                        ends[op.index] = reader.record
-                if reader.record is not None:
-                    wall_clock.add(reader.record.time, reader.record.utc)
+                operations = reader.take(line, text)
+                if (record := reader.record) is not None:
+                    ends |= {op.index: record for op in operations if op.outcome is not Outcome.PENDING}
+                    wall_clock.add(record.time, record.utc)
         reader.finish()
     except HistoryError as error:
         raise ReportError(f"{error}. If the file cannot be restored, run again with the seed of the run.") from error

@@ -10,6 +10,7 @@ from __future__ import annotations
 import enum
 import time
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -58,7 +59,7 @@ def follow(
     propagates. ``on_wait`` gets a message whenever a verdict must wait for more records. Errors are those of
     ``formats.read`` and ``check``.
     """
-    with Tail(path, format) as tail:
+    with closing(Tail(path, format)) as tail:
         watcher = Watcher(model, deadline_s, clock, initial)
         try:
             on_start()
@@ -81,9 +82,9 @@ def follow(
 
 
 class _Stop(BaseException):
-    """Aborts a search past the handlers for model errors. If ``end`` is None, its cause is a read error."""
+    """Aborts a search past the handlers for model errors, with the reason to stop or with a read error."""
 
-    def __init__(self, end: StopReason | None) -> None:
+    def __init__(self, end: StopReason | Exception) -> None:
         self.end = end
 
 
@@ -93,7 +94,7 @@ def _poll(tail: Tail, watcher: Watcher, sleep: Callable[[float], None], on_wait:
             tail.read()
             end = _read_lines(tail, watcher, on_wait)
         except Exception as error:
-            raise _Stop(None) from error
+            raise _Stop(error) from error
         if end is not None:
             raise _Stop(end)
 
@@ -107,8 +108,8 @@ def _poll(tail: Tail, watcher: Watcher, sleep: Callable[[float], None], on_wait:
             if watcher.is_due() and watcher.is_violated(tail.history):
                 return StopReason.VIOLATION
         except _Stop as ended:
-            if ended.end is None:
-                raise ended.__cause__ or ended from None
+            if isinstance(ended.end, Exception):
+                raise ended.end from None
             return ended.end
         if idle_polls == IDLE_POLLS:
             for reason in filter(None, (watcher.check_while_idle(tail.history), tail.incomplete_reason())):
@@ -141,7 +142,7 @@ def _read_lines(tail: Tail, watcher: Watcher, on_wait: Callable[[str], None]) ->
 
 def _reread(path: Path, format: str | None, size_bytes: int) -> History | None:
     """Read the first ``size_bytes`` of the file again, because an interrupt may have come in the middle of a line."""
-    with Tail(path, format) as tail:
+    with closing(Tail(path, format)) as tail:
         while tail.offset < size_bytes and tail.read():
             for _ in tail.lines():
                 pass
@@ -165,10 +166,7 @@ class Tail:
         self.offset = 0  # bytes
         self._line = 0
 
-    def __enter__(self) -> Tail:
-        return self
-
-    def __exit__(self, *error: object) -> None:
+    def close(self) -> None:
         self._file.close()
 
     @property

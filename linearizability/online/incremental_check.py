@@ -12,6 +12,7 @@ many values of undecided order, ``Exhausted`` is raised.
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Callable, Hashable, Sequence
 from contextlib import suppress
 from typing import Any, TypeAlias
@@ -139,9 +140,9 @@ class IncrementalCheck:
             self._checkpoints.pop()
         end = self._first + len(self._events)
         settled = max(next(iter(self._open.values()), end), end - MAX_CHECKPOINT_DELAY)
-        is_valid = self._finds_order_quickly(self._checkpoints[-1], end)
+        is_valid = self._finds_order_quickly(self._checkpoints[-1])
         if not is_valid and len(self._checkpoints) > 1:  # an earlier start may find another order
-            is_valid = self._finds_order_quickly(self._checkpoints[0], end)
+            is_valid = self._finds_order_quickly(self._checkpoints[0])
         if not is_valid and not self._finds_any_order(settled, end):
             return True
         self._credit = min(self._credit + CREDIT_PER_RETURN * (end - self._processed) // 2, MAX_CHECKPOINT_CREDIT)
@@ -155,10 +156,9 @@ class IncrementalCheck:
             self._limits = NO_BUDGET  # there may be very many partitions of a few operations
         return False
 
-    def _finds_order_quickly(self, checkpoint: tuple[int, Frontier | None], end: int) -> bool:
-        """Return whether a short search finds an order from this checkpoint to the event ``end``."""
-        start, frontier = self._frontier_at(checkpoint)
-        since = _calls_in(self._events_between(start, end))
+    def _finds_order_quickly(self, checkpoint: tuple[int, Frontier | None]) -> bool:
+        """Return whether a short search finds an order from this checkpoint to the present."""
+        frontier, since = self._resume_at(checkpoint)
         self._limits.remaining = QUICK_BUDGET + QUICK_BUDGET_PER_CALL * len(since)
         with suppress(Exhausted):
             search = ResumedSearch(frontier, since, self._limits)
@@ -169,16 +169,19 @@ class IncrementalCheck:
     def _finds_any_order(self, settled: int, end: int) -> bool:
         """Return whether any order explains all events. Raise ``Exhausted`` if there are too many to try."""
         with suppress(Exhausted):
-            return self._has_order(end)
-        return self._advance(settled, end, EXHAUSTIVE_BUDGET) and self._has_order(end)
+            return self._has_order()
+        return self._advance(settled, end, EXHAUSTIVE_BUDGET) and self._has_order()
 
-    def _has_order(self, end: int) -> bool:
-        """Return whether any order leads from the last checkpoint to the event ``end``. May raise ``Exhausted``."""
-        start, frontier = self._frontier_at(self._checkpoints[-1])
+    def _has_order(self) -> bool:
+        """Return whether any order leads from the last checkpoint to the present. May raise ``Exhausted``."""
+        frontier, since = self._resume_at(self._checkpoints[-1])
         self._limits.remaining = EXHAUSTIVE_BUDGET
-        return ResumedSearch(
-            frontier, _calls_in(self._events_between(start, end)), self._limits, UNLIMITED_MOVES
-        ).run_up_to()
+        return ResumedSearch(frontier, since, self._limits, UNLIMITED_MOVES).run_up_to()
+
+    def _resume_at(self, checkpoint: tuple[int, Frontier | None]) -> tuple[Frontier, list[Operation]]:
+        """Return a copy of a checkpoint's frontier, and the operations called since."""
+        events = self._events_between(checkpoint[0], self._first + len(self._events))
+        return self._frontier_at(checkpoint), [op for op, is_return in events if not is_return]
 
     def _events_between(self, start: int, end: int) -> list[tuple[Operation, bool]]:
         """Return the events in this range with the latest form of their operations, without failed ones."""
@@ -190,14 +193,13 @@ class IncrementalCheck:
         """Make checkpoints up to the event ``settled`` within a budget. Return False if that reveals a violation."""
         self._limits.remaining = allowed
         while settled - self._checkpoints[-1][0] >= STRIDE and self._limits.remaining > 0:
-            start, frontier = self._frontier_at(self._checkpoints[-1])
+            start = self._checkpoints[-1][0]
+            frontier, since = self._resume_at(self._checkpoints[-1])
             returns = [position for position in range(start, settled) if self._events[position - self._first][1]]
-            search = ResumedSearch(frontier, _calls_in(self._events_between(start, end)), self._limits, len(returns))
-            try:
+            search = ResumedSearch(frontier, since, self._limits, len(returns))
+            with suppress(Exhausted):
                 if not search.run_up_to():
                     return False
-            except Exhausted:
-                pass
             count, found = search.checkpoint()
             if not count:
                 if end - start > MAX_CHECKPOINT_LAG:
@@ -207,11 +209,10 @@ class IncrementalCheck:
             self._checkpoints.append((position, frontier.advanced(self._events_between(start, position), found)))
         return True
 
-    def _frontier_at(self, checkpoint: tuple[int, Frontier | None], *, is_lazy: bool = True) -> tuple[int, Frontier]:
-        """Return the position of a checkpoint and a copy of its frontier. The first one is built on demand."""
-        start, kept = checkpoint
-        if kept is not None:
-            return start, kept.copy(is_lazy=is_lazy)
+    def _frontier_at(self, checkpoint: tuple[int, Frontier | None], *, is_lazy: bool = True) -> Frontier:
+        """Return a copy of a checkpoint's frontier. The first one is built on demand."""
+        if checkpoint[1] is not None:
+            return checkpoint[1].copy(is_lazy=is_lazy)
         if self._limits is NO_BUDGET:
             self._limits = WorkBudget(self._on_work)
         try:
@@ -221,7 +222,7 @@ class IncrementalCheck:
         for op in self._initial:
             frontier.called(op)
             frontier.returned(op)
-        return start, frontier
+        return frontier
 
     def _rejects(self, frontier: Frontier, event: tuple[int, bool]) -> bool:
         """Feed an event to the frontier, and return whether no order explains it."""
@@ -239,9 +240,7 @@ class IncrementalCheck:
         while self._open and end - next(iter(self._open.values())) > MAX_PENDING_EVENTS:
             del self._open[next(iter(self._open))]
         needed = min(next(iter(self._open.values()), end), end - RETAINED_EVENTS)
-        passed = 0
-        while passed + 1 < len(self._checkpoints) and self._checkpoints[passed + 1][0] <= needed:
-            passed += 1
+        passed = bisect_right(self._checkpoints, needed, 1, key=lambda checkpoint: checkpoint[0]) - 1
         if not passed:
             return
         del self._checkpoints[:passed]
@@ -258,20 +257,18 @@ class IncrementalCheck:
             for is_lazy in (False, True):  # all states, if they are not too many
                 self._limits.remaining = EXPLANATION_BUDGET
                 with suppress(Exhausted):
-                    found = self._counterexample_from(checkpoint, is_lazy)
-                    if found is not None:
+                    if found := self._counterexample_from(checkpoint, is_lazy):
                         return found
-        start, frontier = self._frontier_at(self._checkpoints[-1])
-        operations = _calls_in(self._events_between(start, self._first + len(self._events)))
+        frontier, operations = self._resume_at(self._checkpoints[-1])
         self._limits.remaining = UNLIMITED_MOVES
         order, offending = ResumedSearch(frontier, operations, self._limits).longest_order(QUICK_BUDGET)
         return explain_order(frontier.steps.model, order, (), offending, NO_LIMITS, frontier.states()), operations
 
     def _counterexample_from(self, checkpoint: tuple[int, Frontier | None], is_lazy: bool) -> Counterexample | None:
         """Replay from a checkpoint up to the violation. Return None if a lazy frontier misses it."""
-        start, frontier = self._frontier_at(checkpoint, is_lazy=is_lazy)
+        frontier = self._frontier_at(checkpoint, is_lazy=is_lazy)
         start_states = frontier.states()
-        events = self._events[start - self._first :]
+        events = self._events[checkpoint[0] - self._first :]
         taken = next((position for position, event in enumerate(events) if self._rejects(frontier, event)), None)
         if taken is None:
             return None
@@ -280,10 +277,6 @@ class IncrementalCheck:
         states: tuple[Hashable, ...] = () if is_lazy else tuple(frontier.states())
         order = list({op.index: op for op in frontier.order()}.values())  # a lazy frontier may use an operation twice
         return explain_order(frontier.steps.model, order, states, offending, NO_LIMITS, start_states), operations
-
-
-def _calls_in(events: Sequence[tuple[Operation, bool]]) -> list[Operation]:
-    return [op for op, is_return in events if not is_return]
 
 
 def _has_return(operation: Operation) -> bool:
