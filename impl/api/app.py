@@ -63,7 +63,7 @@ def create_app(
     whose ``X-Forwarded-For`` header is trusted.
     """
     subscriptions = getattr(service, "subscriptions", None)
-    context = Context(request_timeout_s, make_id, writes or user_write_limiter(0), cluster, metrics, subscriptions)
+    context = Context(request_timeout_s, writes or user_write_limiter(0), cluster, metrics, subscriptions)
     authenticator = authenticator or Authenticator(service, request_timeout_s=request_timeout_s)
     by_path: dict[str, dict[str, Endpoint]] = {}
     for group in openapi.ENDPOINT_GROUPS:
@@ -73,7 +73,7 @@ def create_app(
 
     app = Starlette(
         routes=[
-            *(ExactRoute(path, _by_method(methods), methods=list(methods)) for path, methods in by_path.items()),
+            *(ExactRoute(path, methods) for path, methods in by_path.items()),
             *static_files.routes(lambda: urls_of(service)),
         ],
         middleware=[Middleware(ApiMiddleware, service=service, make_id=make_id, allowed_origins=allowed_origins)],
@@ -85,6 +85,7 @@ def create_app(
             Exception: _handle_middleware_error,
         },
     )
+    app.state.make_id = make_id
     app.state.proxies = frozenset(proxies)
     app.router.redirect_slashes = False  # many clients drop the body of a redirected write
     return app
@@ -94,17 +95,12 @@ class ExactRoute(Route):
     """A route that must match the entire path. Starlette ignores a trailing newline and ends a multi-segment parameter
     at a newline, so ``/messages/t%0A`` would name the transaction ``t``."""
 
-    def __init__(self, path: str, endpoint: Endpoint, *, methods: list[str]) -> None:
-        super().__init__(path, endpoint, methods=methods)
+    def __init__(self, path: str, by_method: dict[str, Endpoint]) -> None:
+        async def dispatch(request: Request) -> Response:
+            return await by_method["GET" if request.method == "HEAD" else request.method](request)
+
+        super().__init__(path, dispatch, methods=list(by_method))
         self.path_regex = re.compile(self.path_regex.pattern.removesuffix("$") + r"\Z", re.DOTALL)
-
-
-def _by_method(methods: dict[str, Endpoint]) -> Endpoint:
-    async def dispatch(request: Request) -> Response:
-        method = "GET" if request.method == "HEAD" else request.method
-        return await methods[method](request)
-
-    return dispatch
 
 
 def _endpoint(

@@ -19,10 +19,10 @@ import re
 from collections.abc import Awaitable, Callable
 from functools import lru_cache
 from itertools import count
-from typing import Annotated, TypeAlias, TypeVar
+from typing import Annotated, TypeAlias
 
 import msgspec
-from pydantic import BaseModel, ValidationError
+from pydantic import ValidationError
 
 from impl.api import error_mapping, schemas
 from impl.api.auth.loopback_guard import is_forwarded
@@ -49,8 +49,6 @@ from impl.http.parser import Fields, Head
 from impl.http.problems import Problem
 from impl.http.responses import CompleteResponse, encoded, header_lines
 from impl.node.service import NotDone, OutcomeUnknown
-
-Model = TypeVar("Model", bound=BaseModel)
 
 RequestParser: TypeAlias = Callable[[ChatService, int, bytes, bytes], commands.Send | Awaitable[bytes] | None]
 """Parses a request, given the caller's service and id, the target and the body. Returns the command for a single
@@ -129,7 +127,7 @@ class FastPath:
         """Take the same arguments as ``create_app``, except that ``make_id`` generates only request ids."""
         self._authenticator = authenticator or Authenticator(service, request_timeout_s=request_timeout_s)
         self._writes = writes or user_write_limiter(0)
-        self._context = Context(request_timeout_s, make_id, self._writes)
+        self._context = Context(request_timeout_s, self._writes)
         self._endpoints = ChatEndpoints(service, self._context)
         self._timeout_s = request_timeout_s
         self._common = CommonHeaders(service, make_id)
@@ -196,8 +194,7 @@ class FastPath:
         own = encoded([("Content-Type", wire.PROBLEM_MEDIA_TYPE), *problem.headers.items()])
         return CompleteResponse(problem.kind.status, header_lines(own) + self._common.lines(request_id), problem.body())
 
-    # --- the three operations: see ``RequestParser``
-    # -------------------------------------------------------------------------
+    # --- the three operations: see ``RequestParser`` ----------------------------------------------------------------
 
     def _send(self, _service: ChatService, actor: int, target: bytes, content: bytes) -> commands.Send | None:
         found = _SEND_TARGET.fullmatch(target)
@@ -215,8 +212,11 @@ class FastPath:
         error = overload(self._service, content.count(b'"txn_id"'))
         if error is not None:
             return _raise(error)
-        body = _parse_body(content, schemas.NewMessages)
-        if body is None or _count_strings(content) != 1 + 6 * len(body.messages):
+        try:
+            body = schemas.NewMessages.__pydantic_validator__.validate_json(content)  # twice as fast as the public API
+        except ValidationError:
+            return None
+        if _count_strings(content) != 1 + 6 * len(body.messages):
             return None
         return self._endpoints_of(service).send_many(actor, body)
 
@@ -239,15 +239,6 @@ def _id(text: bytes) -> int | None:
 
 async def _raise(error: NotDone) -> bytes:
     raise error
-
-
-def _parse_body(body: bytes, model: type[Model]) -> Model | None:
-    """Parse the body with the model, or return None if it is invalid."""
-    try:
-        parsed: Model = model.__pydantic_validator__.validate_json(body)  # half the time of ``model_validate_json``
-    except ValidationError:
-        return None
-    return parsed
 
 
 def _count_strings(body: bytes) -> int:

@@ -8,7 +8,7 @@ where the platform supports them.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
+from itertools import accumulate
 from typing import Any
 
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
@@ -33,159 +33,143 @@ GROUP = "0"
 """The ``group`` label. Each process runs one Raft group."""
 
 
-@dataclass(eq=False)
-class NodeCollector(Collector):
-    """The Prometheus collector for one node. Each field returns a component's current statistics."""
+def _node(node: ChatStatistics, status: NodeStatus) -> Iterator[Metric]:
+    raft = node.raft
+    driver, applier, snapshots, persistence = node.driver, node.applier, node.snapshots, node.persistence
+    counters = {
+        "telegraft_server_leader_changes_seen": ("Leader changes seen by this node.", driver.leader_changes),
+        "telegraft_server_proposals_committed": ("The commit index.", raft.commit_index),
+        "telegraft_server_proposals_applied": ("The applied index.", status.applied_index),
+        "telegraft_server_proposals_failed": ("Requests that ended as not done or unknown.", node.requests.failed),
+        "telegraft_server_requests_repeated": ("Request retries.", node.requests.repeated),
+        "telegraft_server_read_indexes": ("Read indexes confirmed for queries.", node.reads.confirmed),
+        "telegraft_server_read_indexes_failed": ("Reads that could not be confirmed.", node.reads.refused),
+        "telegraft_server_stale_reads": ("Stale reads, served without a read index.", node.reads.stale),
+        "telegraft_server_writes_applied": ("Writes proposed here and applied.", node.writes.applied),
+        "telegraft_server_writes_refused": ("Writes refused before they were in the log.", node.writes.refused),
+        "telegraft_server_writes_lost": ("Writes replaced in the log by another leader's.", node.writes.lost),
+        "telegraft_server_writes_overtaken": ("Writes in the log when leadership was lost.", node.writes.overtaken),
+        "telegraft_server_changes_completed": ("Member or leader changes completed.", node.membership.completed),
+        "telegraft_server_changes_refused": ("Member or leader changes rejected.", node.membership.refused),
+        "telegraft_server_changes_overtaken": ("Changes with an unknown outcome.", node.membership.overtaken),
+        "telegraft_server_reads": ("Queries answered from this node's state.", applier.queries),
+        "telegraft_server_forwarded_requests": ("Requests forwarded to the leader.", node.requests.forwarded),
+        "telegraft_server_snapshots_taken": ("Snapshots taken here.", snapshots.taken),
+        "telegraft_server_snapshots_failed": ("Snapshots that failed.", snapshots.failed),
+        "telegraft_server_snapshots_lost": ("Latest snapshots found corrupt or missing.", snapshots.lost),
+        "telegraft_server_snapshots_restored": ("States replaced by a received snapshot.", applier.restored),
+        "telegraft_server_snapshot_sent_bytes": ("Snapshot bytes sent.", node.transfers.sent_bytes),
+        "telegraft_server_snapshot_received_bytes": ("Snapshot bytes received.", node.transfers.received_bytes),
+        "telegraft_server_messages_told": ("Messages queued for subscribers.", node.subscriptions.delivered),
+        "telegraft_server_listeners_behind": ("Times a subscriber fell behind.", node.subscriptions.fallen_behind),
+        "telegraft_disk_wal_write_bytes": ("Payload of entries written to the log.", persistence.written_bytes),
+    }  # fmt: skip
+    gauges = {
+        "telegraft_server_has_leader": ("1 if this node knows a leader.", int(raft.leader_id != 0)),
+        "telegraft_server_is_leader": ("1 if this node is the leader.", int(raft.role == "leader")),
+        "telegraft_server_is_learner": ("1 if this node is a learner.", int(status.membership == "learner")),
+        "telegraft_server_is_superseded": (
+            "1 if another data directory has superseded this node: replace it.",
+            int(status.membership == "superseded"),
+        ),
+        "telegraft_server_certificate_days": (
+            "Days until the earliest certificate expiry; infinite without certificates.",
+            float("inf") if status.certificate_days is None else status.certificate_days,
+        ),
+        "telegraft_disk_full": ("1 while writes are blocked by a full disk.", int(node.disk_full)),
+        "telegraft_server_term": ("The term of this node.", raft.term),
+        "telegraft_server_proposals_pending": ("Entries in the log and not committed.", raft.uncommitted_entries),
+        "telegraft_server_apply_backlog": ("Committed entries to be applied.", applier.backlog),
+        "telegraft_server_open_requests": ("Requests in progress.", node.requests.open),
+        "telegraft_server_listeners": ("Current subscribers.", node.subscriptions.subscribers),
+        "telegraft_server_snapshot_index": ("Last index in the newest snapshot.", snapshots.newest_index),
+        "telegraft_server_snapshot_bytes": ("Size of the newest snapshot.", snapshots.newest_bytes),
+        "telegraft_server_snapshot_seconds": ("Duration of the last snapshot.", snapshots.last_seconds),
+        "telegraft_server_configuration_index": ("Index of the current configuration.", raft.configuration_index),
+        "telegraft_disk_wal_bytes": ("Bytes in the segments of the log.", persistence.log.bytes),
+        "telegraft_disk_state_bytes": ("Bytes of the state machine's file.", node.machine.database_bytes),
+    }  # fmt: skip
+    for family, values in ((CounterMetricFamily, counters), (GaugeMetricFamily, gauges)):
+        grouped = {name: (help_text, {GROUP: value}) for name, (help_text, value) in values.items()}
+        yield from labeled(family, "group", grouped)
+    yield _syncs(node)
+    writes = SummaryMetricFamily(
+        "telegraft_server_write_duration_seconds",
+        "Write latency at the leader, from arrival until applied; sampled a few times per second.",
+        labels=("group",),
+    )
+    writes.add_metric((GROUP,), driver.measured_writes, driver.measured_writes_seconds)
+    yield writes
 
-    node: Callable[[], ChatStatistics]
-    network: Callable[[], NetworkStatistics]
-    status: Callable[[], NodeStatus]
-    http: Callable[[], HttpCounters]
 
-    def collect(self) -> Iterator[Metric]:
-        node, status = self.node(), self.status()
-        raft = node.raft
-        driver, applier, snapshots, persistence = node.driver, node.applier, node.snapshots, node.persistence
-        counters = {
-            "telegraft_server_leader_changes_seen": ("Leader changes seen by this node.", driver.leader_changes),
-            "telegraft_server_proposals_committed": ("The commit index.", raft.commit_index),
-            "telegraft_server_proposals_applied": ("The applied index.", status.applied_index),
-            "telegraft_server_proposals_failed": ("Requests that ended as not done or unknown.", node.requests.failed),
-            "telegraft_server_requests_repeated": ("Request retries.", node.requests.repeated),
-            "telegraft_server_read_indexes": ("Read indexes confirmed for queries.", node.reads.confirmed),
-            "telegraft_server_read_indexes_failed": ("Reads that could not be confirmed.", node.reads.refused),
-            "telegraft_server_stale_reads": ("Stale reads, served without a read index.", node.reads.stale),
-            "telegraft_server_writes_applied": ("Writes proposed here and applied.", node.writes.applied),
-            "telegraft_server_writes_refused": ("Writes refused before they were in the log.", node.writes.refused),
-            "telegraft_server_writes_lost": ("Writes replaced in the log by another leader's.", node.writes.lost),
-            "telegraft_server_writes_overtaken": ("Writes in the log when leadership was lost.", node.writes.overtaken),
-            "telegraft_server_changes_completed": ("Member or leader changes completed.", node.membership.completed),
-            "telegraft_server_changes_refused": ("Member or leader changes rejected.", node.membership.refused),
-            "telegraft_server_changes_overtaken": ("Changes with an unknown outcome.", node.membership.overtaken),
-            "telegraft_server_reads": ("Queries answered from this node's state.", applier.queries),
-            "telegraft_server_forwarded_requests": ("Requests forwarded to the leader.", node.requests.forwarded),
-            "telegraft_server_snapshots_taken": ("Snapshots taken here.", snapshots.taken),
-            "telegraft_server_snapshots_failed": ("Snapshots that failed.", snapshots.failed),
-            "telegraft_server_snapshots_lost": ("Latest snapshots found corrupt or missing.", snapshots.lost),
-            "telegraft_server_snapshots_restored": ("States replaced by a received snapshot.", applier.restored),
-            "telegraft_server_snapshot_sent_bytes": ("Snapshot bytes sent.", node.transfers.sent_bytes),
-            "telegraft_server_snapshot_received_bytes": ("Snapshot bytes received.", node.transfers.received_bytes),
-            "telegraft_server_messages_told": ("Messages queued for subscribers.", node.subscriptions.delivered),
-            "telegraft_server_listeners_behind": ("Times a subscriber fell behind.", node.subscriptions.fallen_behind),
-            "telegraft_disk_wal_write_bytes": ("Payload of entries written to the log.", persistence.written_bytes),
-        }  # fmt: skip
-        gauges = {
-            "telegraft_server_has_leader": ("1 if this node knows a leader.", int(raft.leader_id != 0)),
-            "telegraft_server_is_leader": ("1 if this node is the leader.", int(raft.role == "leader")),
-            "telegraft_server_is_learner": ("1 if this node is a learner.", int(status.membership == "learner")),
-            "telegraft_server_is_superseded": (
-                "1 if another data directory has superseded this node: replace it.",
-                int(status.membership == "superseded"),
-            ),
-            "telegraft_server_certificate_days": (
-                "Days until the earliest certificate expiry; infinite without certificates.",
-                float("inf") if status.certificate_days is None else status.certificate_days,
-            ),
-            "telegraft_disk_full": ("1 while writes are blocked by a full disk.", int(node.disk_full)),
-            "telegraft_server_term": ("The term of this node.", raft.term),
-            "telegraft_server_proposals_pending": ("Entries in the log and not committed.", raft.uncommitted_entries),
-            "telegraft_server_apply_backlog": ("Committed entries to be applied.", applier.backlog),
-            "telegraft_server_open_requests": ("Requests in progress.", node.requests.open),
-            "telegraft_server_listeners": ("Current subscribers.", node.subscriptions.subscribers),
-            "telegraft_server_snapshot_index": ("Last index in the newest snapshot.", snapshots.newest_index),
-            "telegraft_server_snapshot_bytes": ("Size of the newest snapshot.", snapshots.newest_bytes),
-            "telegraft_server_snapshot_seconds": ("Duration of the last snapshot.", snapshots.last_seconds),
-            "telegraft_server_configuration_index": ("Index of the current configuration.", raft.configuration_index),
-            "telegraft_disk_wal_bytes": ("Bytes in the segments of the log.", persistence.log.bytes),
-            "telegraft_disk_state_bytes": ("Bytes of the state machine's file.", node.machine.database_bytes),
-        }  # fmt: skip
-        for family, values in ((CounterMetricFamily, counters), (GaugeMetricFamily, gauges)):
-            yield from labeled(
-                family, "group", {name: (help_text, {GROUP: value}) for name, (help_text, value) in values.items()}
-            )
-        yield self._syncs(node)
-        writes = SummaryMetricFamily(
-            "telegraft_server_write_duration_seconds",
-            "Write latency at the leader, from arrival until applied; sampled a few times per second.",
-            labels=("group",),
-        )
-        writes.add_metric((GROUP,), driver.measured_writes, driver.measured_writes_seconds)
-        yield writes
-        yield from self._peers(node)
-        yield from self._clients()
+def _syncs(node: ChatStatistics) -> Metric:
+    histogram = HistogramMetricFamily(
+        "telegraft_disk_wal_fsync_duration_seconds", "Time to write and sync a log frame.", labels=("group",)
+    )
+    bounds = (*map(str, SYNC_BUCKETS_S), "+Inf")
+    buckets = list(zip(bounds, accumulate(node.persistence.sync_counts), strict=True))
+    histogram.add_metric((GROUP,), buckets, node.persistence.sync_seconds)
+    return histogram
 
-    def _syncs(self, node: ChatStatistics) -> Metric:
-        histogram = HistogramMetricFamily(
-            "telegraft_disk_wal_fsync_duration_seconds", "Time to write and sync a log frame.", labels=("group",)
-        )
-        cumulative = 0
-        buckets = []
-        for bound, count in zip((*SYNC_BUCKETS_S, None), node.persistence.sync_counts, strict=True):
-            cumulative += count
-            buckets.append(("+Inf" if bound is None else str(bound), float(cumulative)))
-        histogram.add_metric((GROUP,), buckets, node.persistence.sync_seconds)
-        return histogram
 
-    def _peers(self, node: ChatStatistics) -> Iterator[Metric]:
-        network, members = self.network(), node.raft.peers.items()
-        links = network.links.items()
-        sent = {peer: link.sent_bytes for peer, link in links}
-        dropped = {peer: link.dropped_messages for peer, link in links}
-        lost = {peer: int(progress.has_lost) for peer, progress in members}
-        counters = {
-            "telegraft_network_refused_streams": (
-                "Streams rejected because the peer's data directory is not the known one: replace that peer.",
-                node.peer_verifier.refused,
-            ),
-            "telegraft_network_peer_sent_bytes": ("Bytes sent to a peer.", sent),
-            "telegraft_network_peer_received_bytes": ("Bytes received from a peer.", network.received_bytes),
-            "telegraft_network_peer_dropped_messages": ("Messages that could not be sent to a peer.", dropped),
-        }
-        gauges = {
-            "telegraft_network_active_peers": (
-                "1 while the peer is connected.",
-                {peer: int(link.connected) for peer, link in links},
-            ),
-            "telegraft_server_member_behind_entries": (
-                "A member's replication lag in entries; reported only by the leader.",
-                {peer: node.raft.last_index - progress.match for peer, progress in members},
-            ),
-            "telegraft_server_member_has_lost_entries": (
-                "1 if a member has lost acknowledged entries and must be replaced; reported only by the leader.",
-                lost,
-            ),
-        }
-        yield from labeled(CounterMetricFamily, "peer", counters)
-        yield from labeled(GaugeMetricFamily, "peer", gauges)
+def _peers(node: ChatStatistics, network: NetworkStatistics) -> Iterator[Metric]:
+    members, links = node.raft.peers.items(), network.links.items()
+    sent = {peer: link.sent_bytes for peer, link in links}
+    dropped = {peer: link.dropped_messages for peer, link in links}
+    counters = {
+        "telegraft_network_refused_streams": (
+            "Streams rejected because the peer's data directory is not the known one: replace that peer.",
+            node.peer_verifier.refused,
+        ),
+        "telegraft_network_peer_sent_bytes": ("Bytes sent to a peer.", sent),
+        "telegraft_network_peer_received_bytes": ("Bytes received from a peer.", network.received_bytes),
+        "telegraft_network_peer_dropped_messages": ("Messages that could not be sent to a peer.", dropped),
+    }
+    gauges = {
+        "telegraft_network_active_peers": (
+            "1 while the peer is connected.",
+            {peer: int(link.connected) for peer, link in links},
+        ),
+        "telegraft_server_member_behind_entries": (
+            "A member's replication lag in entries; reported only by the leader.",
+            {peer: node.raft.last_index - progress.match for peer, progress in members},
+        ),
+        "telegraft_server_member_has_lost_entries": (
+            "1 if a member has lost acknowledged entries and must be replaced; reported only by the leader.",
+            {peer: int(progress.has_lost) for peer, progress in members},
+        ),
+    }
+    yield from labeled(CounterMetricFamily, "peer", counters)
+    yield from labeled(GaugeMetricFamily, "peer", gauges)
 
-    def _clients(self) -> Iterator[Metric]:
-        http = self.http()
-        counters = {
-            "telegraft_http_connections": ("Connections accepted.", http.connections),
-            "telegraft_http_refused_connections": ("Connections refused at the limit.", http.refused_connections),
-            "telegraft_http_evicted_connections": ("Idle connections evicted.", http.evicted_connections),
-            "telegraft_http_stalled_connections": ("Connections closed for not reading.", http.stalled_connections),
-            "telegraft_http_failed_connections": ("Connections closed by internal errors.", http.failed_connections),
-        }
-        gauges = {
-            "telegraft_http_open_connections": ("Connections open now.", http.open_connections),
-            "telegraft_http_max_connections": ("The connection limit.", http.connections_max),
-            "telegraft_http_address_open_connections": (
-                "The highest number of open connections from one client address.",
-                http.address_connections,
-            ),
-            "telegraft_http_address_max_connections": (
-                "The connection limit per client address.",
-                http.address_connections_max,
-            ),
-            "telegraft_http_open_requests": ("Requests in progress, including this scrape.", http.open_requests),
-        }
-        for name, (help_text, count) in counters.items():
-            yield CounterMetricFamily(name, help_text, value=count)
-        for name, (help_text, value) in gauges.items():
-            yield GaugeMetricFamily(name, help_text, value=value)
-        responses = ("Responses, by status.", dict(sorted(http.responses.items())))
-        yield from labeled(CounterMetricFamily, "status", {"telegraft_http_requests": responses})
+
+def _clients(http: HttpCounters) -> Iterator[Metric]:
+    counters = {
+        "telegraft_http_connections": ("Connections accepted.", http.connections),
+        "telegraft_http_refused_connections": ("Connections refused at the limit.", http.refused_connections),
+        "telegraft_http_evicted_connections": ("Idle connections evicted.", http.evicted_connections),
+        "telegraft_http_stalled_connections": ("Connections closed for not reading.", http.stalled_connections),
+        "telegraft_http_failed_connections": ("Connections closed by internal errors.", http.failed_connections),
+    }
+    gauges = {
+        "telegraft_http_open_connections": ("Connections open now.", http.open_connections),
+        "telegraft_http_max_connections": ("The connection limit.", http.connections_max),
+        "telegraft_http_address_open_connections": (
+            "The highest number of open connections from one client address.",
+            http.address_connections,
+        ),
+        "telegraft_http_address_max_connections": (
+            "The connection limit per client address.",
+            http.address_connections_max,
+        ),
+        "telegraft_http_open_requests": ("Requests in progress, including this scrape.", http.open_requests),
+    }
+    for name, (help_text, count) in counters.items():
+        yield CounterMetricFamily(name, help_text, value=count)
+    for name, (help_text, value) in gauges.items():
+        yield GaugeMetricFamily(name, help_text, value=value)
+    responses = ("Responses, by status.", dict(sorted(http.responses.items())))
+    yield from labeled(CounterMetricFamily, "status", {"telegraft_http_requests": responses})
 
 
 def labeled(family: Family, label: str, metrics: Mapping[str, tuple[str, Mapping[Any, float]]]) -> Iterator[Metric]:
@@ -203,8 +187,14 @@ def metrics_of(
     status: Callable[[], NodeStatus],
     http: Callable[[], HttpCounters],
 ) -> Callable[[], bytes]:
-    """Return a function that renders the body of ``GET /metrics``."""
+    """Return a function that renders the body of ``GET /metrics`` from the components' current statistics."""
+
+    class NodeCollector(Collector):
+        def collect(self) -> list[Metric]:
+            now = node()
+            return [*_node(now, status()), *_peers(now, network()), *_clients(http())]
+
     registry = CollectorRegistry()
-    registry.register(NodeCollector(node, network, status, http))
+    registry.register(NodeCollector())
     ProcessCollector(registry=registry)
     return lambda: generate_latest(registry)

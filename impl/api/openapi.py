@@ -23,7 +23,7 @@ from impl.api.endpoints.node import NodeEndpoints
 from impl.api.endpoints.plugin import PluginEndpoints
 from impl.api.endpoints.subscriptions import SubscriptionEndpoints
 from impl.api.endpoints.user_views import UserViewEndpoints
-from impl.api.routing import Operation, operation, operations_of
+from impl.api.routing import Operation, operations_of
 from impl.http import wire
 from impl.http.problems import HEADERS, METHOD_NOT_ALLOWED, Kind
 
@@ -33,12 +33,12 @@ PATH = "/v1/openapi.json"
 class OpenApiEndpoints(EndpointGroup):
     """The endpoints that serve the OpenAPI document."""
 
-    @operation("GET", PATH, is_public=True, cache_control="no-cache")
+    @Operation("GET", PATH, is_public=True, cache_control="no-cache")
     async def openapi(self) -> bytes:
         """Get this OpenAPI document."""
         return document()
 
-    @operation("GET", "/openapi.json", is_public=True, cache_control="no-cache")
+    @Operation("GET", "/openapi.json", is_public=True, cache_control="no-cache")
     async def openapi_at_the_root(self) -> bytes:
         """Get this OpenAPI document at the conventional path."""
         return document()

@@ -144,11 +144,11 @@ def _path_txn_id(request: Request) -> str:
     return _checked_txn_id(request.path_params["txn_id"], "txn_id")
 
 
-def _header_txn_id(request: Request) -> str | None:
+def _header_txn_id(request: Request) -> str:
     texts = request.headers.getlist(wire.TXN_HEADER)
     if len(texts) > 1:
         raise invalid([(wire.TXN_HEADER, f"the header appears {len(texts)} times: send it once")])
-    return _checked_txn_id(texts[0], wire.TXN_HEADER) if texts else None
+    return _checked_txn_id(texts[0], wire.TXN_HEADER) if texts else request.app.state.make_id()
 
 
 def _checked_txn_id(text: str, field: str) -> str:
@@ -165,9 +165,9 @@ PathTxnId = Annotated[
     str, Parameter(_path_txn_id, (_parameter("path", "txn_id", _TXN_SCHEMA, required=True),), _TXN_PROBLEMS)
 ]
 HeaderTxnId = Annotated[
-    str | None, Parameter(_header_txn_id, (_parameter("header", wire.TXN_HEADER, _TXN_SCHEMA),), _TXN_PROBLEMS)
+    str, Parameter(_header_txn_id, (_parameter("header", wire.TXN_HEADER, _TXN_SCHEMA),), _TXN_PROBLEMS)
 ]
-"""The transaction id header. If it is absent (None), the server generates an id and the client cannot retry safely."""
+"""The transaction id header. If it is absent, the server generates an id and the client cannot retry safely."""
 
 # --- the query ---------------------------------------------------------------------------------------------------
 
@@ -196,16 +196,16 @@ def _page(request: Request) -> commands.Page:
     return commands.Page(*_integers(request, after=(0, 0, wire.ID_MAX), limit=_LIMIT_RANGE))
 
 
-def _sequence_number(name: str, excludes: set[str], advice: str, request: Request) -> int | None:
-    """Parse an optional sequence number that cannot be combined with the parameters ``excludes``."""
-    if name not in request.query_params:
-        return None
-    conflicts = [(name, advice)] if request.query_params.keys() & excludes else []
-    return _integers(request, *conflicts, **{name: (1, 1, wire.ID_MAX)})[0]
+def _sequence_number(name: str, excludes: set[str], advice: str) -> Parameter:
+    """Declare an optional sequence number that cannot be combined with the parameters ``excludes``."""
 
+    def read(request: Request) -> int | None:
+        if name not in request.query_params:
+            return None
+        conflicts = [(name, advice)] if request.query_params.keys() & excludes else []
+        return _integers(request, *conflicts, **{name: (1, 1, wire.ID_MAX)})[0]
 
-_before = partial(_sequence_number, "before", {"after"}, "send either before or after")
-_around = partial(_sequence_number, "around", {"after", "before"}, "send only one of around, before and after")
+    return _query(read, **{name: {"type": "integer", "minimum": 1, "maximum": wire.ID_MAX}})
 
 
 def _newest_first(request: Request) -> tuple[int, int]:
@@ -217,10 +217,8 @@ def _words(request: Request) -> frozenset[str]:
     text = request.query_params.get("text", "")
     words = words_in(text[: limits.SEARCH_MAX_CHARACTERS])
     if len(text) > limits.SEARCH_MAX_CHARACTERS or not 1 <= len(words) <= MAX_WORDS:
-        wanted = (
-            f"send 1 to {MAX_WORDS} words of letters or digits, in {limits.SEARCH_MAX_CHARACTERS} characters at most"
-        )
-        raise invalid([("text", f"{wanted}; this has {len(words)} words, in {len(text):,} characters")])
+        wanted = f"1 to {MAX_WORDS} words of letters or digits, in {limits.SEARCH_MAX_CHARACTERS} characters at most"
+        raise invalid([("text", f"send {wanted}; this has {len(words)} words, in {len(text):,} characters")])
     return words
 
 
@@ -237,7 +235,8 @@ def _consistency(request: Request) -> Consistency:
 
 
 def _position(request: Request) -> int:
-    return _parsed_position("since", request.query_params.get("since"))
+    text = request.query_params.get("since")
+    return wire.ID_MAX if text is None else _parsed_position("since", text)  # by default later than any message
 
 
 def _event_position(request: Request) -> int:
@@ -245,9 +244,7 @@ def _event_position(request: Request) -> int:
     return _parsed_position("Last-Event-ID", last) if last else _position(request)
 
 
-def _parsed_position(field: str, text: str | None) -> int:
-    if text is None:
-        return wire.ID_MAX  # later than any message
+def _parsed_position(field: str, text: str) -> int:
     if not text.isascii() or not text.isdecimal() or int(text[:20]) > wire.ID_MAX:
         raise invalid([(field, f"{text[:64]!r} is not a valid position: send the last event id, or 0 for the start")])
     return int(text)
@@ -262,14 +259,16 @@ def _socket_key(request: Request) -> str:
     return key
 
 
-def _only_chat(request: Request) -> int:
-    text = request.query_params.get("chat")
-    if text is None:
-        return 0
+def _checked_id(field: str, text: str, expected: str) -> int:
     parsed = parse_id(text)
     if parsed is None:
-        raise invalid([("chat", f"{text[:64]!r} is not a valid chat id")])
+        raise invalid([(field, f"{text[:64]!r} is not a valid {expected}")])
     return parsed
+
+
+def _only_chat(request: Request) -> int:
+    text = request.query_params.get("chat")
+    return 0 if text is None else _checked_id("chat", text, "chat id")
 
 
 def _wait(request: Request) -> int:
@@ -290,13 +289,7 @@ def _user_ids(request: Request) -> tuple[int, ...] | None:
     parts = text.split(",")
     if len(parts) > limits.PAGE_MAX_ITEMS:
         raise invalid([("ids", f"at most {limits.PAGE_MAX_ITEMS} ids are allowed, this has {len(parts):,}")])
-    ids = []
-    for part in parts:
-        parsed = parse_id(part)
-        if parsed is None:
-            raise invalid([("ids", f"{part[:64]!r} is not a valid user id: send comma-separated decimal numbers")])
-        ids.append(parsed)
-    return tuple(ids)
+    return tuple(_checked_id("ids", part, "user id: send comma-separated decimal numbers") for part in parts)
 
 
 def _username(request: Request) -> str | None:
@@ -327,10 +320,12 @@ Page = Annotated[
 ]
 """A page of messages: those above the sequence number ``after``."""
 
-Before = Annotated[int | None, _query(_before, before={"type": "integer", "minimum": 1, "maximum": wire.ID_MAX})]
+Before = Annotated[int | None, _sequence_number("before", {"after"}, "send either before or after")]
 """The sequence number before which a page of messages ends, if given."""
 
-Around = Annotated[int | None, _query(_around, around={"type": "integer", "minimum": 1, "maximum": wire.ID_MAX})]
+Around = Annotated[
+    int | None, _sequence_number("around", {"after", "before"}, "send only one of around, before and after")
+]
 """The sequence number in the middle of a page of messages, if given."""
 
 NewestFirst = Annotated[
@@ -397,7 +392,7 @@ SocketKey = Annotated[
 ]
 """The key that a client sends to open a WebSocket."""
 
-ChatFilter = Annotated[int, _query(_only_chat, chat={"type": "string", "pattern": ID_PATTERN})]
+ChatFilter = Annotated[int, _query(_only_chat, chat=_ID_SCHEMA)]
 """The chat to subscribe to, or 0 for all of the caller's chats."""
 
 Wait = Annotated[

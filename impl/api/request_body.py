@@ -136,13 +136,9 @@ async def parse_body(request: Request, model: type[Body], max_bytes: int = limit
 
 def validation_problem(details: Iterable[ErrorDetails]) -> Problem:
     """Convert pydantic validation errors to a 422 problem."""
-    return invalid(
-        [
-            _field_error(d["type"], d["loc"], d["msg"], d.get("ctx", {}), d["input"])
-            for d in details
-            if d["type"] != "too_short" or len(d["input"]) < d["ctx"]["min_length"]  # else the items are invalid
-        ]
-    )
+    # A list also counts as too short if its items are invalid, which is reported separately.
+    relevant = (d for d in details if d["type"] != "too_short" or len(d["input"]) < d["ctx"]["min_length"])
+    return invalid([_field_error(d["type"], d["loc"], d["msg"], d.get("ctx", {}), d["input"]) for d in relevant])
 
 
 def _reject_duplicate_keys(body: bytes) -> None:

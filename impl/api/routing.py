@@ -1,6 +1,6 @@
 """Declares API operations with a decorator and a method signature::
 
-    @operation("PUT", "/v1/chats/{chat}/messages/{txn_id:path}", status=201, problems=(problems.NOT_A_MEMBER,))
+    @Operation("PUT", "/v1/chats/{chat}/messages/{txn_id:path}", status=201, problems=(problems.NOT_A_MEMBER,))
     async def send(self, actor: Caller, chat: ChatId, txn_id: PathTxnId, body: schemas.NewMessage) -> schemas.Sent:
 
 Each argument is either ``body``, a model, or a ``Parameter`` (``impl.api.parameters``). The return type is the response
@@ -11,7 +11,8 @@ is documented.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
+from dataclasses import KW_ONLY, dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, get_args, get_type_hints
 
 from pydantic import BaseModel
@@ -45,24 +46,43 @@ class Parameter(NamedTuple):
     problems: tuple[Kind, ...]
 
 
-class Operation(NamedTuple):
-    """The declaration of one API operation."""
+@dataclass(eq=False)
+class Operation:
+    """The decorator that declares a method as an API operation, and the resulting declaration."""
 
     method: str
     path: str  # Starlette syntax, which allows convertors: {txn_id:path}
-    endpoint: str  # the method's name
-    summary: str
-    arguments: Mapping[str, Parameter]  # by argument name
-    request: type[BaseModel] | None  # the model of the body
-    status: int  # on success
-    responses: tuple[type[BaseModel], ...]  # the possible models on success
-    media_type: str  # on success; only JSON has a model
-    problems: tuple[Kind, ...]  # all problems that it can return
-    body_max_bytes: int
-    is_public: bool  # needs no authentication
-    admin_only: bool  # requires an administrator, once one exists
-    has_etag: bool  # on success: see ``impl.http.etags``
-    cache_control: str  # on success
+    _: KW_ONLY
+    status: int = 200  # on success
+    problems: tuple[Kind, ...] = ()  # decorating adds those that the declaration implies
+    media_type: str = "application/json"  # on success; only JSON has a model
+    body_max_bytes: int = BODY_MAX_BYTES
+    is_public: bool = False  # needs no authentication
+    admin_only: bool = False  # requires an administrator, once one exists
+    cache_control: str = NO_STORE  # on success
+
+    def __call__(self, endpoint: Endpoint) -> Endpoint:
+        """Complete the declaration from the method's signature and docstring, and attach it to the method."""
+        hints = get_type_hints(endpoint, include_extras=True)
+        result = hints.pop("return")
+        self.endpoint = endpoint.__name__
+        self.summary = (endpoint.__doc__ or "").partition("\n")[0]
+        self.request: type[BaseModel] | None = hints.pop("body", None)
+        self.arguments = {
+            name: next(argument for argument in get_args(hint) if isinstance(argument, Parameter))
+            for name, hint in hints.items()
+        }
+        self.responses = tuple(model for model in get_args(result) or (result,) if issubclass(model, BaseModel))
+        self.has_etag = self.method == "GET" and (result is bytes or bool(self.responses))  # see ``impl.http.etags``
+
+        possible = {*ALWAYS, *self.problems, *(kind for one in self.arguments.values() for kind in one.problems)}
+        possible |= set() if self.method in SAFE_METHODS else set(WRITE_PROBLEMS)
+        possible |= set() if self.is_public else {kinds.UNAUTHENTICATED, kinds.OUT_OF_SCOPE, kinds.REACHABLE}
+        possible |= {kinds.NOT_AN_ADMINISTRATOR} if self.admin_only else set()
+        possible |= {kinds.UNEXPECTED_BODY} if self.request is None else set(BODY_PROBLEMS)
+        self.problems = tuple(kind for kind in kinds.KINDS if kind in possible)
+        endpoint.operation = self  # type: ignore[attr-defined]
+        return endpoint
 
     @property
     def parameters(self) -> list[dict[str, Any]]:
@@ -74,56 +94,6 @@ class Operation(NamedTuple):
     def query_names(self) -> tuple[str, ...]:
         """The names of the allowed query parameters."""
         return tuple(parameter["name"] for parameter in self.parameters if parameter["in"] == "query")
-
-
-def operation(
-    method: str,
-    path: str,
-    *,
-    status: int = 200,
-    problems: tuple[Kind, ...] = (),
-    media_type: str = "application/json",
-    body_max_bytes: int = BODY_MAX_BYTES,
-    is_public: bool = False,
-    admin_only: bool = False,
-    cache_control: str = NO_STORE,
-) -> Callable[[Endpoint], Endpoint]:
-    """Declare a method as an API operation. ``problems`` lists only those that the declaration does not imply."""
-
-    def declare(endpoint: Endpoint) -> Endpoint:
-        hints = get_type_hints(endpoint, include_extras=True)
-        result = hints.pop("return")
-        request = hints.pop("body", None)
-        arguments = {
-            name: next(argument for argument in get_args(hint) if isinstance(argument, Parameter))
-            for name, hint in hints.items()
-        }
-        responses = tuple(model for model in get_args(result) or (result,) if issubclass(model, BaseModel))
-        possible = {*ALWAYS, *problems, *(kind for argument in arguments.values() for kind in argument.problems)}
-        possible |= set() if method in SAFE_METHODS else set(WRITE_PROBLEMS)
-        possible |= set() if is_public else {kinds.UNAUTHENTICATED, kinds.OUT_OF_SCOPE, kinds.REACHABLE}
-        possible |= {kinds.NOT_AN_ADMINISTRATOR} if admin_only else set()
-        possible |= {kinds.UNEXPECTED_BODY} if request is None else set(BODY_PROBLEMS)
-        endpoint.operation = Operation(  # type: ignore[attr-defined]
-            method,
-            path,
-            endpoint.__name__,
-            (endpoint.__doc__ or "").partition("\n")[0],
-            arguments,
-            request,
-            status,
-            responses,
-            media_type,
-            tuple(kind for kind in kinds.KINDS if kind in possible),
-            body_max_bytes,
-            is_public,
-            admin_only,
-            method == "GET" and (result is bytes or bool(responses)),
-            cache_control,
-        )
-        return endpoint
-
-    return declare
 
 
 def operations_of(*groups: type) -> tuple[Operation, ...]:

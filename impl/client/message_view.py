@@ -55,9 +55,7 @@ class ChatLog:
         if self._messages and new[0].seq != self.last + 1 and new[-1].seq != self.first - 1:
             return False
         taken = {message.seq: message for message in new}
-        self._messages = (
-            self._messages | taken if new[0].seq > self.last or not self._messages else taken | self._messages
-        )
+        self._messages = self._messages | taken if new[0].seq > self.last else taken | self._messages
         for message in new:
             if message.kind in CHANGES:
                 about = [*self._about.get(message.about, ()), message]

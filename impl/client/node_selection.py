@@ -22,9 +22,7 @@ class NodeSelector:
         invalid."""
         if isinstance(nodes, str):
             raise ValueError(f"pass the nodes as a list of URLs, not as the string {nodes!r}")
-        self._url_of: dict[int, str] = {}
-        if isinstance(nodes, Mapping):
-            self._url_of = {node_id: _base(url) for node_id, url in nodes.items()}
+        self._url_of = {node_id: _base(url) for node_id, url in nodes.items()} if isinstance(nodes, Mapping) else {}
         self._ids_given = bool(self._url_of)
         given = self._url_of.values() if isinstance(nodes, Mapping) else map(_base, nodes)
         self.urls = tuple(dict.fromkeys(given))

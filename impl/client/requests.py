@@ -261,11 +261,8 @@ class _Roles(msgspec.Struct):
     as_of: int
 
 
-_listed_roles = msgspec.json.Decoder(_Roles, strict=False)
-
-
 def _roles(body: bytes) -> commands.Roles:
-    found = _listed_roles.decode(body)
+    found = msgspec.json.decode(body, type=_Roles, strict=False)
     return commands.Roles(found.owner or 0, found.moderators, found.as_of)
 
 
@@ -275,12 +272,9 @@ class _FoundPage(msgspec.Struct):
     as_of: int
 
 
-_found_page = msgspec.json.Decoder(_FoundPage, strict=False)  # ids come as strings
-
-
 def found_messages(body: bytes) -> commands.FoundMessages:
     """Decode a page of mentions or search results."""
-    page = _found_page.decode(body)
+    page = msgspec.json.decode(body, type=_FoundPage, strict=False)  # ids come as strings
     items = (commands.Found(item.chat_id, item.to_event().message) for item in page.items)
     return commands.FoundMessages(tuple(items), page.next or 0, page.as_of)
 

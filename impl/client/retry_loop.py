@@ -24,10 +24,12 @@ Clients derived from each other share their connections and the cached leader. M
 from __future__ import annotations
 
 import random
+import ssl
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from itertools import count
 from typing import NamedTuple, TypeAlias, TypeVar
 
 import httpx2
@@ -36,7 +38,8 @@ import trio
 from impl.chat.commands import ChatCommand, Command, Posted, Rejected, Reply, Send
 from impl.chat.commands.replies import masks_stored_response
 from impl.client import outcomes
-from impl.client.accounts import Credentials
+from impl.client.accounts import Credentials, user_header
+from impl.client.connections import open_http
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.client.node_selection import NodeSelector
 from impl.client.outcomes import Attempt, AttemptOutcome
@@ -67,6 +70,16 @@ BACKOFF_BASE_S = 0.02
 
 BACKOFF_MAX_S = 0.5
 """The maximum backoff: about one election."""
+
+TXN_ID_BITS = 128
+"""The size of the random prefix of generated transaction ids, large enough to rule out collisions."""
+
+
+def _txn_ids(rng: random.Random) -> Iterator[str]:
+    """Generate transaction ids from a random prefix and a counter. They are adjacent in a node's index: among a million
+    stored ids, a fully random one costs about twice as much."""
+    prefix = f"{rng.getrandbits(TXN_ID_BITS):0{TXN_ID_BITS // 4}x}"
+    return (f"{prefix}-{number}" for number in count(1))
 
 
 class Answer(NamedTuple):
@@ -120,27 +133,47 @@ SendOutcome: TypeAlias = Posted | RequestRejected | NotDone | OutcomeUnknown | R
 """The outcome of one message: what ``Client.send`` would return or raise."""
 
 
-class SharedState(NamedTuple):
-    """The state shared by clients derived from each other."""
-
-    nodes: NodeSelector
-    http: httpx2.AsyncClient
-    calls: CallCounters
-    rng: random.Random
-    credentials: Credentials
-    timeout_s: float
-    attempt_timeout_s: float
-    connect_timeout_s: float
-    follow_leader: bool
-    txn_ids: Iterator[str]
-
-
 class RetryingClient:
-    """The base class of ``Client``, which executes requests with retries."""
+    """The base class of ``Client``, which executes requests with retries. Derived clients are shallow copies."""
 
-    user_id: int | None
-    token: str
-    _shared: SharedState
+    def __init__(
+        self,
+        nodes: Sequence[str] | Mapping[int, str],
+        *,
+        user_id: int | None = None,
+        timeout_s: float = CALL_TIMEOUT_S,
+        attempt_timeout_s: float = ATTEMPT_TIMEOUT_S,
+        connect_timeout_s: float = CONNECT_TIMEOUT_S,
+        follow_leader: bool = True,
+        credentials: Credentials = user_header,
+        token: str = "",
+        rng: random.Random | None = None,
+        transport: httpx2.AsyncBaseTransport | None = None,
+        tls: ssl.SSLContext | None = None,
+    ) -> None:
+        """Create a client. ``nodes`` lists the base URLs of all nodes, or maps node ids to them if the nodes advertise
+        other addresses.
+
+        - ``user_id``: the acting user of the named operations. ``execute`` takes the actor from its command.
+        - ``token``: a session token (see ``log_in``), with which the client acts for the session's user.
+        - ``follow_leader``: if False, stay with the node that last responded, which exercises forwarding.
+        - ``rng``: the source of backoff times and transaction ids. Never use one seed twice for the same user.
+        - ``transport``: a replacement for the network.
+        - ``tls``: trusted CAs and the client certificate, such as ``ssl.create_default_context(cafile="ca.pem")``. The
+          default is the CA file named by ``TELEGRAFT_CA``, or else the system's CAs.
+        """
+        self.user_id = user_id
+        self.token = token
+        self._nodes = NodeSelector(nodes)
+        self._http = open_http(attempt_timeout_s, transport, tls=tls)
+        self._calls = CallCounters()
+        self._rng = rng or random.SystemRandom()
+        self._txn_ids = _txn_ids(self._rng)
+        self._credentials = credentials
+        self._timeout_s = timeout_s
+        self._attempt_timeout_s = attempt_timeout_s
+        self._connect_timeout_s = connect_timeout_s
+        self._follow_leader = follow_leader
 
     # --- commands ------------------------------------------------------------------------------------------------
 
@@ -158,7 +191,7 @@ class RetryingClient:
         self, command: ChatCommand, *, timeout_s: float | None = None, consistency: Consistency = "linearizable"
     ) -> Answer:
         """Execute a command as ``execute`` does, and also return the number of attempts and the responding node."""
-        timeout_s = self._shared.timeout_s if timeout_s is None else timeout_s
+        timeout_s = self._timeout_s if timeout_s is None else timeout_s
         attempt, attempts, node = await self._run(request_of(command, consistency), timeout_s)
         return Answer(attempt.value, attempts, node)
 
@@ -170,7 +203,7 @@ class RetryingClient:
     async def _send(self, request: Request) -> object:
         """Send a request and return its decoded response. Raises ``RequestRejected``, and otherwise as ``execute``
         does."""
-        attempt, attempts, node = await self._run(request, self._shared.timeout_s)
+        attempt, attempts, node = await self._run(request, self._timeout_s)
         if isinstance(attempt.value, Rejected):
             raise RequestRejected(attempt.value, attempts=attempts, node=node, detail=attempt.detail)
         return attempt.value
@@ -181,7 +214,7 @@ class RetryingClient:
         return reply
 
     def _txn_id(self, given: str | None) -> str:
-        return given or next(self._shared.txn_ids)
+        return given or next(self._txn_ids)
 
     def _actor(self) -> int:
         """Return the id of the acting user, or 0 if only a token identifies the user."""
@@ -196,7 +229,7 @@ class RetryingClient:
 
     async def _run(self, request: Request, timeout_s: float, only: str | None = None) -> tuple[Attempt, int, int]:
         """Run ``_retry`` and count it as one call."""
-        with self._shared.calls.counted():
+        with self._calls.counted():
             return await self._retry(request, timeout_s, only)
 
     # --- attempts ------------------------------------------------------------------------------------------------
@@ -204,22 +237,21 @@ class RetryingClient:
     async def _retry(self, request: Request, timeout_s: float, only: str | None) -> tuple[Attempt, int, int]:
         """Make attempts until one ends the call, and return it with the number of attempts and the responding node's
         id. ``only`` restricts the call to one URL."""
-        nodes = self._shared.nodes
         deadline = trio.current_time() + timeout_s
         attempts = 0
         maybe_applied = False
         failed_in_call: set[str] = set()
-        target = only or nodes.current
+        target = only or self._nodes.current
         while True:
             attempts += 1
-            self._shared.calls.attempts += 1
+            self._calls.attempts += 1
             attempt, leader = await self._attempt(request, target, deadline - trio.current_time())
-            node = nodes.id_of(target)
+            node = self._nodes.id_of(target)
             if maybe_applied and masks_stored_response(attempt.value):
                 break
             if attempt.outcome is AttemptOutcome.REPLY:
                 if only is None:
-                    nodes.current = leader if leader is not None and self._shared.follow_leader else target
+                    self._nodes.current = leader if leader is not None and self._follow_leader else target
                 return attempt, attempts, node
             if attempt.outcome is AttemptOutcome.INVALID:
                 break
@@ -233,8 +265,8 @@ class RetryingClient:
                 break
             if only is None:
                 failed_in_call.add(target)
-                hint = leader if self._shared.follow_leader else None
-                target = nodes.current = nodes.after(target, hint, failed_in_call)
+                hint = leader if self._follow_leader else None
+                target = self._nodes.current = self._nodes.after(target, hint, failed_in_call)
             if not await self._back_off(attempts, deadline):
                 break
 
@@ -251,22 +283,21 @@ class RetryingClient:
         if left_s <= 0:
             return False
         exponent = min(attempts - 1, 16)  # the limit reaches its maximum earlier
-        pause_s = self._shared.rng.uniform(0, min(BACKOFF_MAX_S, BACKOFF_BASE_S * 2**exponent))
+        pause_s = self._rng.uniform(0, min(BACKOFF_MAX_S, BACKOFF_BASE_S * 2**exponent))
         await trio.sleep(max(BACKOFF_MIN_S, min(left_s, pause_s)))
         return trio.current_time() < deadline  # the sleep may have taken longer than requested
 
     async def _attempt(self, request: Request, url: str, left_s: float) -> tuple[Attempt, str | None]:
         """Send one request to one node. Return the result and the URL of the leader that the node reported."""
-        shared = self._shared
-        timeout_s = max(min(shared.attempt_timeout_s, left_s), 0.0)  # left_s may be negative
+        timeout_s = max(min(self._attempt_timeout_s, left_s), 0.0)  # left_s may be negative
         # Waiting for a free connection, and connecting, time out well before the attempt does. A request that fails
         # there was not sent.
-        before_sending_s = min(shared.connect_timeout_s, timeout_s / 3)
+        before_sending_s = min(self._connect_timeout_s, timeout_s / 3)
         leader = None
         attempt = outcomes.of_timeout(timeout_s)
         with trio.move_on_after(timeout_s):
             try:
-                response = await shared.http.request(
+                response = await self._http.request(
                     request.method,
                     url + request.path,
                     content=request.body,
@@ -286,22 +317,21 @@ class RetryingClient:
         if self.token:
             return {**request.headers, "Authorization": f"Bearer {self.token}"}
         if request.actor is not None:
-            return {**request.headers, **self._shared.credentials(request.actor)}
+            return {**request.headers, **self._credentials(request.actor)}
         return request.headers
 
     def _observe(self, url: str, headers: httpx2.Headers) -> str | None:
         """Record which node responded, and return the URL of the leader that it reported."""
-        nodes = self._shared.nodes
         node_id = _number(headers.get(wire.NODE_HEADER, ""))
         if node_id:
-            nodes.learn(url, node_id)
-        return nodes.leader(_number(headers.get(wire.LEADER_ID_HEADER, "")), headers.get(wire.LEADER_HEADER, ""))
+            self._nodes.learn(url, node_id)
+        return self._nodes.leader(_number(headers.get(wire.LEADER_ID_HEADER, "")), headers.get(wire.LEADER_HEADER, ""))
 
     # --- batches -------------------------------------------------------------------------------------------------
 
     async def _send_batch(self, sends: Sequence[Send], request: Request) -> list[SendOutcome]:
         """Send the messages of one batch request, retry those that fail, and return the outcome of each."""
-        deadline = trio.current_time() + self._shared.timeout_s
+        deadline = trio.current_time() + self._timeout_s
         sent: dict[int, SendOutcome] = {}
         waiting = list(range(len(sends)))
         rounds = 0
@@ -313,22 +343,22 @@ class RetryingClient:
             waiting = [index for index in waiting if isinstance(sent[index], NotDone | OutcomeUnknown)]
             if not waiting or any(getattr(sent[index], "wait_s", 0) for index in waiting):  # done, or rate limited
                 break
-            nodes = self._shared.nodes  # a partitioned node responds, but cannot commit any message
-            nodes.current = nodes.after(nodes.current, None, set())
+            # A partitioned node responds, but cannot commit any message.
+            self._nodes.current = self._nodes.after(self._nodes.current, None, set())
             rounds += 1
             if not await self._back_off(rounds, deadline):
                 break
             ((_, request),) = requests_of_many([sends[index] for index in waiting])
         return [sent[index] for index in range(len(sends))]
 
-    async def _send_batch_once(self, request: Request, sample: Send, count: int, deadline: float) -> list[SendOutcome]:
+    async def _send_batch_once(self, request: Request, sample: Send, size: int, deadline: float) -> list[SendOutcome]:
         """Send one batch request and return the outcome of each message. ``sample`` is any one of the messages."""
         try:
             attempt, attempts, node = await self._run(request, deadline - trio.current_time())
         except (NotDone, OutcomeUnknown, RequestInvalid) as error:
-            return [error] * count
+            return [error] * size
         if isinstance(attempt.value, Rejected):
-            return [_outcome_of(attempt, attempts, node)] * count
+            return [_outcome_of(attempt, attempts, node)] * size
         single = request_of(sample)
         return [_outcome_of(outcomes.of_response(single, *response), attempts, node) for response in attempt.value]
 

@@ -90,9 +90,7 @@ class BadFrame(ValueError):
 
 
 _encoder = msgspec.msgpack.Encoder()
-_decoder: msgspec.msgpack.Decoder[Message | Hello | Forward | ForwardReply] = msgspec.msgpack.Decoder(
-    Message | Hello | Forward | ForwardReply
-)
+_decoder: msgspec.msgpack.Decoder[WireMessage | Hello] = msgspec.msgpack.Decoder(WireMessage | Hello)
 
 
 def encode(message: WireMessage | Hello) -> bytes:

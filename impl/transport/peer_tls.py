@@ -86,9 +86,8 @@ class PeerSecurity:
                 self._error_log.warn(f"node {peer}", str(error))
                 raise trio.BrokenResourceError(str(error)) from error
             if isinstance(error, trio.BrokenResourceError) and ssl_error_of(error) is None:
-                self._error_log.warn(
-                    f"node {peer}", "it closed the connection during the handshake: it may not support TLS"
-                )
+                reason = "it closed the connection during the handshake: it may not support TLS"
+                self._error_log.warn(f"node {peer}", reason)
             raise
         return stream
 

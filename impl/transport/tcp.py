@@ -29,6 +29,7 @@ import socket
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 from random import Random
 from typing import NamedTuple
@@ -138,27 +139,20 @@ class _Inbound(NamedTuple):
     stream: PeerStream
 
 
+@dataclass(eq=False)
 class _Link:
     """The sending side of one direction: a bounded queue and the task that empties it."""
 
-    def __init__(
-        self,
-        introduce: Callable[[NodeId], Hello],
-        peer: NodeId,
-        host: str,
-        port: int,
-        on_loss: Callable[[NodeId], None],
-        on_hello: Callable[[WireMessage | Hello], Awaitable[None]],
-        security: PeerSecurity | None,
-    ) -> None:
+    _introduce: Callable[[NodeId], Hello]
+    _peer: NodeId
+    _host: str
+    _port: int
+    _on_loss: Callable[[NodeId], None]
+    _on_hello: Callable[[WireMessage | Hello], Awaitable[None]]
+    _security: PeerSecurity | None
+
+    def __post_init__(self) -> None:
         self.cancel_scope = trio.CancelScope()
-        self._introduce = introduce
-        self._peer = peer
-        self._host = host
-        self._port = port
-        self._on_loss = on_loss
-        self._on_hello = on_hello
-        self._security = security
         self._frames: deque[bytes] = deque()
         self._queued_bytes = 0
         self._wake = Wakeup()

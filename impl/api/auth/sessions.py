@@ -27,7 +27,6 @@ from impl.chat.commands import (
     QueryInSession,
     Rejected,
     Reply,
-    Session,
     Sessions,
     UseSession,
     Write,
@@ -109,19 +108,16 @@ class Authenticator:
             session_id, secret = read_token(token)
         except ValueError:
             raise _session_ended() from None
-        session = await self._session(session_id)
-        if session is None or not compare_digest(session.secret, digest_of(secret)):
-            raise _session_ended()
-        return Caller(session.user_id, SessionService(self._service, session.session_id))
-
-    async def _session(self, session_id: int) -> Session | None:
         reply = await self._service.execute(FindSession(session_id), timeout_s=self._request_timeout_s)
         assert isinstance(reply, Sessions)
-        for session in reply.items:
-            if reply.time_ms - session.used_ms > USE_STEP_MS:
-                await self._service.execute(UseSession(session_id), timeout_s=self._request_timeout_s)
-            return session
-        return None
+        if not reply.items:
+            raise _session_ended()
+        session = reply.items[0]
+        if reply.time_ms - session.used_ms > USE_STEP_MS:
+            await self._service.execute(UseSession(session_id), timeout_s=self._request_timeout_s)
+        if not compare_digest(session.secret, digest_of(secret)):
+            raise _session_ended()
+        return Caller(session.user_id, SessionService(self._service, session.session_id))
 
 
 def _session_ended() -> Problem:

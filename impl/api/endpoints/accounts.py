@@ -13,7 +13,7 @@ from impl.api.auth.common_passwords import guessable_pieces
 from impl.api.auth.sessions import session_id_of
 from impl.api.endpoints.base import EndpointGroup, cut
 from impl.api.parameters import Caller, ChatId, ClientAddress, HeaderTxnId, ListPage, SessionId, UserId
-from impl.api.routing import operation
+from impl.api.routing import Operation
 from impl.chat import commands
 from impl.chat.secrets import digest_of, new_secret
 from impl.http import problems
@@ -22,7 +22,7 @@ from impl.http.wire import token_of
 
 
 class AccountEndpoints(EndpointGroup):
-    @operation(
+    @Operation(
         "POST",
         "/v1/users",
         status=201,
@@ -30,7 +30,6 @@ class AccountEndpoints(EndpointGroup):
     )
     async def create_user(self, address: ClientAddress, txn_id: HeaderTxnId, body: schemas.NewUser) -> schemas.User:
         """Create a user."""
-        txn_id = txn_id or self._make_id()
         command: commands.CreateUser | commands.Register = commands.CreateUser(txn_id, body.username)
         if body.password is not None:
             self._context.address_logins.count(address)
@@ -45,7 +44,7 @@ class AccountEndpoints(EndpointGroup):
             raise
         return schemas.User(user_id=str(reply.user_id), username=body.username, as_of=reply.as_of)
 
-    @operation(
+    @Operation(
         "POST",
         "/v1/sessions",
         status=201,
@@ -66,7 +65,7 @@ class AccountEndpoints(EndpointGroup):
         self._context.account_logins.reset(body.username)
         return _token_response(opened, secret, account.user_id)
 
-    @operation("POST", "/v1/tokens", status=201, problems=(problems.TOO_MANY_TOKENS, problems.UNKNOWN_CHAT))
+    @Operation("POST", "/v1/tokens", status=201, problems=(problems.TOO_MANY_TOKENS, problems.UNKNOWN_CHAT))
     async def make_token(self, actor: Caller, body: schemas.NewToken) -> schemas.SessionOpened:
         """Create an API token with a subset of the caller's permissions."""
         only_chat = 0 if body.chat_id is None else schemas.parse_id(body.chat_id)
@@ -84,7 +83,7 @@ class AccountEndpoints(EndpointGroup):
         opened = await self._execute(command, commands.SessionOpened)
         return _token_response(opened, secret, actor)
 
-    @operation("GET", "/v1/sessions", problems=(problems.NOT_DONE,))
+    @Operation("GET", "/v1/sessions", problems=(problems.NOT_DONE,))
     async def sessions(self, actor: Caller, page: ListPage) -> schemas.SessionList | schemas.SessionPage:
         """List the caller's sessions and API tokens."""
         reply = await self._execute(commands.ListSessions(actor), commands.Sessions)
@@ -106,19 +105,17 @@ class AccountEndpoints(EndpointGroup):
             return schemas.SessionList(items=items)
         return schemas.SessionPage(items=items, next=str(cursor) if cursor else None)
 
-    @operation("DELETE", "/v1/sessions/{session}")
+    @Operation("DELETE", "/v1/sessions/{session}")
     async def end_session(self, actor: Caller, session_id: SessionId) -> schemas.Done:
         """End one of the caller's sessions, or revoke an API token."""
-        await self._run(commands.EndSession(actor, session_id))
-        return schemas.Done()
+        return await self._done(commands.EndSession(actor, session_id))
 
-    @operation("DELETE", "/v1/sessions")
+    @Operation("DELETE", "/v1/sessions")
     async def end_other_sessions(self, actor: Caller) -> schemas.Done:
         """End all of the caller's other sessions and revoke the caller's API tokens."""
-        await self._run(commands.EndOtherSessions(actor))
-        return schemas.Done()
+        return await self._done(commands.EndOtherSessions(actor))
 
-    @operation(
+    @Operation(
         "PUT",
         "/v1/users/me/password",
         problems=(problems.WRONG_CREDENTIALS, problems.PASSWORD_CHANGED, problems.TOO_MANY_ATTEMPTS),
@@ -128,8 +125,7 @@ class AccountEndpoints(EndpointGroup):
         username, before = await self._reauthenticate(actor, body.old)
         reject_weak_password(body.new, "new", username)
         hashed = await self._context.passwords.hashed(body.new)
-        await self._run(commands.SetPassword(actor, before, hashed))
-        return schemas.Done()
+        return await self._done(commands.SetPassword(actor, before, hashed))
 
     async def _reauthenticate(self, actor: int, password: str) -> tuple[str, str]:
         """Verify the caller's password and return the username and hash (empty if none is set). Raises ``Problem``."""
@@ -143,7 +139,7 @@ class AccountEndpoints(EndpointGroup):
             raise Problem(problems.WRONG_CREDENTIALS, "The current password is wrong.")
         return username, account.password
 
-    @operation(
+    @Operation(
         "PUT",
         "/v1/users/me/closed",
         problems=(
@@ -156,85 +152,75 @@ class AccountEndpoints(EndpointGroup):
     async def close_own_account(self, actor: Caller, body: schemas.ClosedAccount) -> schemas.Done:
         """Permanently close the caller's account. Messages are kept, and the username cannot be reused."""
         _, checked = await self._reauthenticate(actor, body.password)
-        await self._run(commands.CloseAccount(actor, actor, checked))
-        return schemas.Done()
+        return await self._done(commands.CloseAccount(actor, actor, checked))
 
-    @operation(
+    @Operation(
         "PUT",
         "/v1/users/{user}/closed",
         problems=(problems.NOT_AN_ADMINISTRATOR, problems.LAST_ADMINISTRATOR, problems.PASSWORD_CHANGED),
     )
     async def close_account(self, actor: Caller, user_id: UserId) -> schemas.Done:
         """Close another user's account. Administrators only."""
-        await self._run(commands.CloseAccount(actor, user_id, ""))
-        return schemas.Done()
+        return await self._done(commands.CloseAccount(actor, user_id, ""))
 
-    @operation("DELETE", "/v1/users/me/messages")
+    @Operation("DELETE", "/v1/users/me/messages")
     async def forget_own_messages(self, actor: Caller) -> schemas.Done:
         """Erase the text of all of the caller's messages, in all chats."""
-        await self._run_incrementally(lambda after: commands.ForgetTexts(actor, actor, after))
-        return schemas.Done()
+        return await self._run_incrementally(lambda after: commands.ForgetTexts(actor, actor, after))
 
-    @operation("DELETE", "/v1/users/{user}/messages", problems=(problems.NOT_AN_ADMINISTRATOR,))
+    @Operation("DELETE", "/v1/users/{user}/messages", problems=(problems.NOT_AN_ADMINISTRATOR,))
     async def forget_messages(self, actor: Caller, user_id: UserId) -> schemas.Done:
         """Erase the text of all of a user's messages, even if the account is closed. Administrators only."""
-        await self._run_incrementally(lambda after: commands.ForgetTexts(actor, user_id, after))
-        return schemas.Done()
+        return await self._run_incrementally(lambda after: commands.ForgetTexts(actor, user_id, after))
 
-    @operation("DELETE", "/v1/chats/{chat}", problems=(problems.NOT_ALLOWED,))
+    @Operation("DELETE", "/v1/chats/{chat}", problems=(problems.NOT_ALLOWED,))
     async def delete_chat(self, actor: Caller, chat: ChatId) -> schemas.Done:
         """Delete a chat and its messages. Owner and administrators only."""
-        await self._run_incrementally(lambda _: commands.DeleteChat(actor, chat))
-        return schemas.Done()
+        return await self._run_incrementally(lambda _: commands.DeleteChat(actor, chat))
 
-    async def _run_incrementally(self, next_step: Callable[[int], commands.Command]) -> None:
+    async def _run_incrementally(self, next_step: Callable[[int], commands.Command]) -> schemas.Done:
         """Execute an incremental command repeatedly until it completes."""
         reply = await self._run(next_step(0))
         while isinstance(reply, commands.DoneInPart):
             reply = await self._run(next_step(reply.next))
+        return schemas.Done()
 
-    @operation("PUT", "/v1/users/{user}/password", problems=(problems.NOT_AN_ADMINISTRATOR,))
+    @Operation("PUT", "/v1/users/{user}/password", problems=(problems.NOT_AN_ADMINISTRATOR,))
     async def reset_password(self, actor: Caller, user_id: UserId, body: schemas.AnotherPassword) -> schemas.Done:
         """Reset a user's password. Administrators only."""
         reject_weak_password(body.new, "new")
         hashed = await self._context.passwords.hashed(body.new)
-        await self._run(commands.ResetPassword(actor, user_id, hashed))
-        return schemas.Done()
+        return await self._done(commands.ResetPassword(actor, user_id, hashed))
 
-    @operation("PUT", "/v1/administrators/{user}", problems=(problems.NOT_AN_ADMINISTRATOR, problems.NO_PASSWORD))
+    @Operation("PUT", "/v1/administrators/{user}", problems=(problems.NOT_AN_ADMINISTRATOR, problems.NO_PASSWORD))
     async def add_administrator(self, actor: Caller, user_id: UserId) -> schemas.Done:
         """Make a user an administrator. Once an administrator exists, all users must log in."""
-        await self._run(commands.SetAdministrator(actor, user_id, True))
-        return schemas.Done()
+        return await self._done(commands.SetAdministrator(actor, user_id, True))
 
-    @operation(
+    @Operation(
         "DELETE",
         "/v1/administrators/{user}",
         problems=(problems.NOT_AN_ADMINISTRATOR, problems.LAST_ADMINISTRATOR),
     )
     async def remove_administrator(self, actor: Caller, user_id: UserId) -> schemas.Done:
         """Revoke a user's administrator role."""
-        await self._run(commands.SetAdministrator(actor, user_id, False))
-        return schemas.Done()
+        return await self._done(commands.SetAdministrator(actor, user_id, False))
 
-    @operation("PUT", "/v1/registration/closed", problems=(problems.NOT_AN_ADMINISTRATOR,))
+    @Operation("PUT", "/v1/registration/closed", problems=(problems.NOT_AN_ADMINISTRATOR,))
     async def close_registration(self, actor: Caller) -> schemas.Done:
         """Close registration, so that only administrators can create users. Administrators only."""
-        await self._run(commands.SetRegistration(actor, False))
-        return schemas.Done()
+        return await self._done(commands.SetRegistration(actor, False))
 
-    @operation("DELETE", "/v1/registration/closed", problems=(problems.NOT_AN_ADMINISTRATOR,))
+    @Operation("DELETE", "/v1/registration/closed", problems=(problems.NOT_AN_ADMINISTRATOR,))
     async def open_registration(self, actor: Caller) -> schemas.Done:
         """Reopen registration to everyone. Administrators only."""
-        await self._run(commands.SetRegistration(actor, True))
-        return schemas.Done()
+        return await self._done(commands.SetRegistration(actor, True))
 
-    @operation("POST", "/v1/administrators", problems=(problems.WRONG_CLAIM, problems.TOO_MANY_ATTEMPTS))
+    @Operation("POST", "/v1/administrators", problems=(problems.WRONG_CLAIM, problems.TOO_MANY_ATTEMPTS))
     async def claim_administration(self, actor: Caller, body: schemas.Claim) -> schemas.Done:
         """Become the first administrator of a new cluster."""
         self._context.account_logins.count(str(actor))
-        await self._run(commands.ClaimAdministration(actor, digest_of(body.claim)))
-        return schemas.Done()
+        return await self._done(commands.ClaimAdministration(actor, digest_of(body.claim)))
 
 
 def _token_response(opened: commands.SessionOpened, secret: str, user_id: int) -> schemas.SessionOpened:

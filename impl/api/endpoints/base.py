@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import TypeVar
 
-from impl.api import error_mapping
+from impl.api import error_mapping, schemas
 from impl.api.auth.passwords import Passwords
 from impl.api.rate_limiter import RateLimiter
 from impl.chat.commands import Command, Page, Reply
@@ -25,7 +25,6 @@ class Context:
     """The settings and state that all endpoints of a node share. See ``impl.api.app.create_app``."""
 
     request_timeout_s: float
-    make_id: Callable[[], str]
     writes: RateLimiter
     cluster: ClusterService | None = None
     metrics: Callable[[], bytes] | None = None
@@ -43,12 +42,16 @@ class EndpointGroup:
         self._context = context
         self._writes = context.writes
         self._request_timeout_s = context.request_timeout_s
-        self._make_id = context.make_id
 
     async def _run(self, command: Command, consistency: Consistency = "linearizable") -> Reply:
         """Execute a command and return its reply. Raises ``Problem`` for a rejection."""
         reply = await self._service.execute(command, timeout_s=self._request_timeout_s, consistency=consistency)
         return error_mapping.accepted(command, reply)
+
+    async def _done(self, command: Command) -> schemas.Done:
+        """Execute a command whose reply carries no information. Raises ``Problem`` for a rejection."""
+        await self._run(command)
+        return schemas.Done()
 
     async def _execute(
         self, command: Command, expected: type[Expected], consistency: Consistency = "linearizable"

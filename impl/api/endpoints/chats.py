@@ -30,7 +30,7 @@ from impl.api.parameters import (
     Username,
     Writer,
 )
-from impl.api.routing import operation
+from impl.api.routing import Operation
 from impl.chat import commands
 from impl.chat.service import Outcome, execute_many
 from impl.http import problems, wire
@@ -42,7 +42,7 @@ ChatChange = schemas.MembershipChanged | schemas.MembershipUnchanged
 
 
 class ChatEndpoints(EndpointGroup):
-    @operation("GET", "/v1/users")
+    @Operation("GET", "/v1/users")
     async def users(
         self, caller: CallerForIds, consistency: ConsistencyParameter, ids: UserIds, username: Username
     ) -> schemas.UserList:
@@ -63,12 +63,12 @@ class ChatEndpoints(EndpointGroup):
         )
         return schemas.UserList(items=items, as_of=reply.as_of)
 
-    @operation("GET", "/v1/users/me")
+    @Operation("GET", "/v1/users/me")
     async def me(self, actor: Caller, consistency: ConsistencyParameter) -> schemas.User:
         """Look up the caller."""
         return await self.user(actor, actor, consistency)
 
-    @operation("GET", "/v1/users/{user}")
+    @Operation("GET", "/v1/users/{user}")
     async def user(self, actor: Caller, user_id: UserId, consistency: ConsistencyParameter) -> schemas.User:
         """Look up a user by id."""
         reply = await self._execute(commands.LookUpUsers(actor, (user_id,)), commands.Users, consistency)
@@ -77,7 +77,7 @@ class ChatEndpoints(EndpointGroup):
         found = msgspec.structs.asdict(reply.items[0]) | {"user_id": str(user_id)}
         return schemas.User(**found, as_of=reply.as_of)
 
-    @operation("GET", "/v1/users/me/chats")
+    @Operation("GET", "/v1/users/me/chats")
     async def chats(
         self, actor: Caller, page: ListPage, consistency: ConsistencyParameter
     ) -> schemas.ChatList | schemas.ChatPage:
@@ -92,10 +92,9 @@ class ChatEndpoints(EndpointGroup):
         cursor = items[-1].chat_id if len(reply.items) > page.limit else None
         return schemas.ChatPage(items=items, as_of=reply.as_of, next=cursor)
 
-    @operation("POST", "/v1/chats", status=201)
+    @Operation("POST", "/v1/chats", status=201)
     async def create_chat(self, actor: Writer, txn_id: HeaderTxnId, body: schemas.NewChat) -> schemas.Chat:
         """Create a chat; the caller becomes its first member."""
-        txn_id = txn_id or self._make_id()
         created = await self._write(commands.CreateChat(actor, txn_id, body.name), commands.ChatCreated)
         as_of = created.as_of
         if body.is_private:  # nobody else knows its id yet
@@ -106,47 +105,44 @@ class ChatEndpoints(EndpointGroup):
                 raise OutcomeUnknown(detail) from error
         return schemas.Chat(chat_id=str(created.chat_id), name=body.name, as_of=as_of)
 
-    @operation("PUT", "/v1/users/{user}/chat")
+    @Operation("PUT", "/v1/users/{user}/chat")
     async def open_direct(self, actor: Writer, user_id: UserId, txn_id: HeaderTxnId) -> schemas.DirectChat:
         """Get or create the direct chat between the caller and a user."""
         self._writes.count(actor)
-        command = commands.OpenDirect(actor, txn_id or self._make_id(), user_id)
+        command = commands.OpenDirect(actor, txn_id, user_id)
         reply = await self._run(command)
         created = isinstance(reply, commands.ChatCreated)
         chat = reply if isinstance(reply, commands.ChatFound) else expect(command, reply, commands.ChatCreated)
         return schemas.DirectChat(chat_id=str(chat.chat_id), created=created, as_of=chat.as_of)
 
-    @operation("PUT", "/v1/chats/{chat}/name", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
+    @Operation("PUT", "/v1/chats/{chat}/name", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
     async def rename(self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId, body: schemas.NewName) -> ChatChange:
         """Rename a chat. Owner and moderators only."""
-        command = commands.Describe(actor, chat, txn_id or self._make_id(), "name", body.name)
-        return await self._change_chat(command)
+        return await self._change_chat(commands.Describe(actor, chat, txn_id, "name", body.name))
 
-    @operation("PUT", "/v1/chats/{chat}/topic", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
+    @Operation("PUT", "/v1/chats/{chat}/topic", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
     async def set_topic(self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId, body: schemas.NewTopic) -> ChatChange:
         """Set a chat's topic. Owner and moderators only."""
-        command = commands.Describe(actor, chat, txn_id or self._make_id(), "topic", body.topic)
-        return await self._change_chat(command)
+        return await self._change_chat(commands.Describe(actor, chat, txn_id, "topic", body.topic))
 
-    @operation("PUT", "/v1/chats/{chat}/private", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
+    @Operation("PUT", "/v1/chats/{chat}/private", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
     async def make_private(self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId) -> ChatChange:
         """Make a chat invitation-only; current members may leave and rejoin. Owner and moderators only."""
-        return await self._change_chat(commands.MakePrivate(actor, chat, txn_id or self._make_id()))
+        return await self._change_chat(commands.MakePrivate(actor, chat, txn_id))
 
-    @operation("PUT", "/v1/chats/{chat}/invitations/{user}", problems=(problems.NOT_A_MEMBER,))
+    @Operation("PUT", "/v1/chats/{chat}/invitations/{user}", problems=(problems.NOT_A_MEMBER,))
     async def invite(
         self, actor: Writer, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId
     ) -> Annotated[bytes, schemas.Sent]:
         """Invite a user to a chat."""
-        command = commands.Invite(actor, chat, txn_id or self._make_id(), user_id)
-        return schemas.sent(await self._write(command, commands.Posted))
+        return schemas.sent(await self._write(commands.Invite(actor, chat, txn_id, user_id), commands.Posted))
 
-    @operation("DELETE", "/v1/chats/{chat}/invitations/{user}", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
+    @Operation("DELETE", "/v1/chats/{chat}/invitations/{user}", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
     async def uninvite(self, actor: Writer, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId) -> ChatChange:
         """Revoke an unused invitation to a private chat. Owner and moderators only."""
-        return await self._manage(actor, chat, txn_id, "uninvite", user_id)
+        return await self._change_chat(commands.Manage(actor, chat, txn_id, "uninvite", user_id))
 
-    @operation("GET", "/v1/chats/{chat}/members", problems=(problems.NOT_A_MEMBER,))
+    @Operation("GET", "/v1/chats/{chat}/members", problems=(problems.NOT_A_MEMBER,))
     async def members(
         self, actor: Caller, chat: ChatId, page: ListPage, consistency: ConsistencyParameter
     ) -> schemas.MemberList | schemas.MemberPage:
@@ -158,22 +154,22 @@ class ChatEndpoints(EndpointGroup):
         cursor = items[page.limit - 1] if len(items) > page.limit else None
         return schemas.MemberPage(items=items[: page.limit], as_of=reply.as_of, next=cursor)
 
-    @operation("PUT", "/v1/chats/{chat}/members/me", problems=(problems.NOT_INVITED,))
+    @Operation("PUT", "/v1/chats/{chat}/members/me", problems=(problems.NOT_INVITED,))
     async def join(self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId) -> ChatChange:
         """Join a chat."""
-        return await self._change_chat(commands.Join(actor, chat, txn_id or self._make_id()))
+        return await self._change_chat(commands.Join(actor, chat, txn_id))
 
-    @operation("DELETE", "/v1/chats/{chat}/members/me")
+    @Operation("DELETE", "/v1/chats/{chat}/members/me")
     async def leave(self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId) -> ChatChange:
         """Leave a chat."""
-        return await self._change_chat(commands.Leave(actor, chat, txn_id or self._make_id()))
+        return await self._change_chat(commands.Leave(actor, chat, txn_id))
 
-    @operation("DELETE", "/v1/chats/{chat}/members/{user}", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
+    @Operation("DELETE", "/v1/chats/{chat}/members/{user}", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
     async def remove(self, actor: Writer, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId) -> ChatChange:
         """Remove a member, who needs a new invitation to rejoin a private chat. Owner and moderators only."""
-        return await self._manage(actor, chat, txn_id, "remove", user_id)
+        return await self._change_chat(commands.Manage(actor, chat, txn_id, "remove", user_id))
 
-    @operation(
+    @Operation(
         "PUT",
         "/v1/chats/{chat}/members/{user}/role",
         problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED, problems.NO_SUCH_MEMBER),
@@ -182,10 +178,7 @@ class ChatEndpoints(EndpointGroup):
         self, actor: Writer, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId, body: schemas.NewRole
     ) -> ChatChange:
         """Change a member's role. Owner only; an owner who transfers ownership becomes a regular member."""
-        return await self._manage(actor, chat, txn_id, body.role, user_id)
-
-    async def _manage(self, actor: int, chat: int, txn_id: str | None, kind: str, user_id: int) -> ChatChange:
-        return await self._change_chat(commands.Manage(actor, chat, txn_id or self._make_id(), kind, user_id))
+        return await self._change_chat(commands.Manage(actor, chat, txn_id, body.role, user_id))
 
     async def _change_chat(self, command: commands.WriteOnChat) -> ChatChange:
         self._writes.count(command.actor)
@@ -197,7 +190,7 @@ class ChatEndpoints(EndpointGroup):
             chat_id=str(command.chat_id), seq=posted.seq, message_id=message_id, as_of=posted.as_of
         )
 
-    @operation("GET", "/v1/chats/{chat}/messages", problems=(problems.NOT_A_MEMBER,))
+    @Operation("GET", "/v1/chats/{chat}/messages", problems=(problems.NOT_A_MEMBER,))
     async def read(
         self,
         actor: Caller,
@@ -214,8 +207,7 @@ class ChatEndpoints(EndpointGroup):
         if before is not None:
             return schemas.message_page(await self._read_before(actor, chat, before, page.limit, consistency))
         query = commands.ReadMessages(actor, chat, page.after, page.limit)
-        reply = await self._execute(query, commands.Messages, consistency)
-        return schemas.message_page(reply)
+        return schemas.message_page(await self._execute(query, commands.Messages, consistency))
 
     async def _read_before(
         self, actor: int, chat: int, before: int, limit: int, consistency: Consistency
@@ -231,7 +223,7 @@ class ChatEndpoints(EndpointGroup):
                 return reply
             end = reply.as_of
 
-    @operation(
+    @Operation(
         "PUT",
         "/v1/chats/{chat}/messages/{txn_id:path}",
         status=201,
@@ -242,15 +234,14 @@ class ChatEndpoints(EndpointGroup):
     ) -> Annotated[bytes, schemas.Sent]:
         """Send a message. A retry with the same transaction id has no effect and returns the same response."""
         if (body.kind == "text") != (body.about is None):
-            raise problems.invalid(
-                [("about", "is required for the kinds reply, edit and react, and not allowed otherwise")]
-            )
+            rule = "is required for the kinds reply, edit and react, and not allowed otherwise"
+            raise problems.invalid([("about", rule)])
         command: commands.Send | commands.SendAbout = commands.Send(actor, chat, txn_id, body.text)
         if body.about is not None:
             command = commands.SendAbout(actor, chat, txn_id, body.kind, body.about, body.text)
         return schemas.sent(await self._write(command, commands.Posted))
 
-    @operation(
+    @Operation(
         "DELETE",
         "/v1/chats/{chat}/messages/{txn_id:path}",
         problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED, problems.NO_SUCH_MESSAGE),
@@ -262,10 +253,10 @@ class ChatEndpoints(EndpointGroup):
 
         The message keeps its position, but its text and that of its edits are erased.
         """
-        command = commands.SendAbout(actor, chat, txn_id or self._make_id(), "delete", seq, "")
+        command = commands.SendAbout(actor, chat, txn_id, "delete", seq, "")
         return schemas.sent(await self._write(command, commands.Posted))
 
-    @operation("POST", "/v1/messages", body_max_bytes=BATCH_MAX_BYTES)
+    @Operation("POST", "/v1/messages", body_max_bytes=BATCH_MAX_BYTES)
     async def send_many(self, actor: Writer, body: schemas.NewMessages) -> Annotated[bytes, schemas.SentBatch]:
         """Send a batch of messages, each with its own transaction id and outcome; 503 if none was executed."""
         chats = [int(message.chat_id) for message in body.messages]

@@ -8,7 +8,7 @@ from starlette.types import Receive, Scope, Send
 from impl.api import schemas
 from impl.api.endpoints.base import EndpointGroup
 from impl.api.parameters import Fresh
-from impl.api.routing import operation
+from impl.api.routing import Operation
 from impl.http import problems, wire
 from impl.http.limits import CHANGE_TIMEOUT_S, SNAPSHOT_PIECE_BYTES, SNAPSHOT_TIMEOUT_S
 from impl.http.problems import Problem
@@ -24,12 +24,12 @@ class ClusterEndpoints(EndpointGroup):
             raise Problem(problems.NOT_FOUND, "This server is not part of a cluster.")
         return self._context.cluster
 
-    @operation("GET", "/v1/cluster", problems=(problems.NOT_DONE, problems.NOT_FOUND), admin_only=True)
+    @Operation("GET", "/v1/cluster", problems=(problems.NOT_DONE, problems.NOT_FOUND), admin_only=True)
     async def cluster(self) -> schemas.Cluster:
         """Get the members and their replication progress, as seen by the leader. Works through any node."""
         return schemas.cluster(await self._cluster.cluster(timeout_s=self._request_timeout_s))
 
-    @operation("POST", "/v1/cluster/changes", problems=(problems.CHANGE_REFUSED, problems.NOT_FOUND), admin_only=True)
+    @Operation("POST", "/v1/cluster/changes", problems=(problems.CHANGE_REFUSED, problems.NOT_FOUND), admin_only=True)
     async def change_cluster(self, body: schemas.ClusterChange) -> schemas.ClusterChanged:
         """Set the members and voters, provided that the current configuration is the expected one."""
         members = tuple(
@@ -46,13 +46,13 @@ class ClusterEndpoints(EndpointGroup):
         )
         return schemas.ClusterChanged(configuration_index=index)
 
-    @operation("POST", "/v1/cluster/transfer", problems=(problems.CHANGE_REFUSED, problems.NOT_FOUND), admin_only=True)
+    @Operation("POST", "/v1/cluster/transfer", problems=(problems.CHANGE_REFUSED, problems.NOT_FOUND), admin_only=True)
     async def transfer_leadership(self, body: schemas.LeadershipTransfer) -> schemas.LeadershipTransferred:
         """Transfer leadership to another voter."""
         await self._cluster.transfer(body.target, timeout_s=CHANGE_TIMEOUT_S)
         return schemas.LeadershipTransferred(target=body.target)
 
-    @operation(
+    @Operation(
         "GET",
         "/v1/cluster/snapshot",
         problems=(problems.NOT_DONE, problems.NOT_FOUND, problems.FOREIGN_PAGE),

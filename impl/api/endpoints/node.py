@@ -6,7 +6,7 @@ from starlette.responses import Response
 
 from impl.api import schemas
 from impl.api.endpoints.base import EndpointGroup
-from impl.api.routing import operation
+from impl.api.routing import Operation
 from impl.http import problems
 from impl.http.problems import Problem
 
@@ -32,24 +32,24 @@ NO_READS = "The node's disk is full, so it serves only stale reads: free some di
 
 
 class NodeEndpoints(EndpointGroup):
-    @operation("GET", "/v1/status", is_public=True)
+    @Operation("GET", "/v1/status", is_public=True)
     async def status(self) -> schemas.Status:
         """Get this node's status and its view of the cluster."""
         return schemas.status(self._service.status())
 
-    @operation("GET", "/metrics", problems=(problems.NOT_FOUND,), media_type="text/plain", is_public=True)
+    @Operation("GET", "/metrics", problems=(problems.NOT_FOUND,), media_type="text/plain", is_public=True)
     async def metrics(self) -> Response:
         """Get this node's metrics in Prometheus format."""
         if self._context.metrics is None:
             raise Problem(problems.NOT_FOUND, "This server has no metrics.")
         return Response(self._context.metrics(), media_type=METRICS_MEDIA_TYPE)
 
-    @operation("GET", "/livez", is_public=True)
+    @Operation("GET", "/livez", is_public=True)
     async def livez(self) -> schemas.Health:
         """Liveness check: succeeds if the process is serving requests."""
         return schemas.Health(status="alive")
 
-    @operation("GET", "/readyz", problems=(problems.NOT_READY,), is_public=True)
+    @Operation("GET", "/readyz", problems=(problems.NOT_READY,), is_public=True)
     async def readyz(self) -> schemas.Health:
         """Readiness check: succeeds if the node knows a leader and can serve users."""
         status = self._service.status()

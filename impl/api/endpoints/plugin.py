@@ -8,7 +8,7 @@ from typing import Annotated, Any
 from impl.api import schemas
 from impl.api.endpoints.base import EndpointGroup, cut
 from impl.api.parameters import AnyCaller, ConsistencyParameter, HeaderTxnId, ListPage
-from impl.api.routing import operation
+from impl.api.routing import Operation
 from impl.chat import commands
 from impl.http import problems
 from impl.http.problems import Problem
@@ -18,7 +18,7 @@ PLUGIN_PROBLEMS = (problems.NO_STATE_MACHINE, problems.REFUSED_BY_STATE_MACHINE)
 
 
 class PluginEndpoints(EndpointGroup):
-    @operation("POST", "/v1/state-machine/commands", problems=(*PLUGIN_PROBLEMS, problems.TOO_MANY_WRITES))
+    @Operation("POST", "/v1/state-machine/commands", problems=(*PLUGIN_PROBLEMS, problems.TOO_MANY_WRITES))
     async def custom_command(
         self, actor: AnyCaller, txn_id: HeaderTxnId, body: schemas.NewCommand
     ) -> Annotated[bytes, schemas.StateMachineReply]:
@@ -26,16 +26,16 @@ class PluginEndpoints(EndpointGroup):
         text = _encode_json("command", body.command)
         if actor:
             self._writes.count(actor)
-        return await self._reply(commands.CustomCommand(actor, txn_id or self._make_id(), text))
+        return await self._reply(commands.CustomCommand(actor, txn_id, text))
 
-    @operation("POST", "/v1/state-machine/queries", problems=PLUGIN_PROBLEMS)
+    @Operation("POST", "/v1/state-machine/queries", problems=PLUGIN_PROBLEMS)
     async def custom_query(
         self, actor: AnyCaller, consistency: ConsistencyParameter, body: schemas.NewQuery
     ) -> Annotated[bytes, schemas.StateMachineReply]:
         """Run a read-only query on the custom state machine."""
         return await self._reply(commands.CustomQuery(actor, _encode_json("query", body.query)), consistency)
 
-    @operation("GET", "/v1/state-machine/digests", problems=(problems.NOT_DONE,), admin_only=True)
+    @Operation("GET", "/v1/state-machine/digests", problems=(problems.NOT_DONE,), admin_only=True)
     async def custom_digests(self, page: ListPage) -> schemas.StateMachineDigests | schemas.StateMachineDigestPage:
         """List digests of recent commands on this node. All nodes agree if the program is deterministic."""
         reply = await self._execute(commands.ListCustomDigests(), commands.CustomDigests, "stale")

@@ -16,7 +16,7 @@ from impl.api.endpoints.base import EndpointGroup
 from impl.api.endpoints.chats import ChatEndpoints
 from impl.api.event_stream import MEDIA_TYPE, EventStream
 from impl.api.parameters import Caller, ChatFilter, ChatId, EventPosition, Position, SocketKey, Wait, WantsPresence
-from impl.api.routing import operation
+from impl.api.routing import Operation
 from impl.api.websocket import WebSocket, accept_of
 from impl.chat import commands
 from impl.chat.commands import Rejected
@@ -30,7 +30,7 @@ from impl.node.service import NotDone
 
 
 class SubscriptionEndpoints(EndpointGroup):
-    @operation("GET", "/v1/events", problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND), media_type=MEDIA_TYPE)
+    @Operation("GET", "/v1/events", problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND), media_type=MEDIA_TYPE)
     async def events(
         self, actor: Caller, position: EventPosition, only_chat: ChatFilter, wants_presence: WantsPresence
     ) -> Response:
@@ -45,7 +45,7 @@ class SubscriptionEndpoints(EndpointGroup):
         headers = {"Content-Type": MEDIA_TYPE, "X-Accel-Buffering": "no"}
         return _Stream(subscriber, EventStream(subscriber, first, position).run, 200, headers)
 
-    @operation("GET", "/v1/socket", status=101, problems=(problems.NOT_FOUND,))
+    @Operation("GET", "/v1/socket", status=101, problems=(problems.NOT_FOUND,))
     async def socket(
         self, actor: Caller, position: Position, only_chat: ChatFilter, wants_presence: WantsPresence, key: SocketKey
     ) -> Response:
@@ -56,7 +56,7 @@ class SubscriptionEndpoints(EndpointGroup):
         socket = WebSocket(subscriber, partial(ChatEndpoints(self._service, self._context).send_many, actor))
         return _Stream(subscriber, socket.run, 101, {"Upgrade": "websocket", "Sec-WebSocket-Accept": accept_of(key)})
 
-    @operation("GET", "/v1/sync", problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND))
+    @Operation("GET", "/v1/sync", problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND))
     async def sync(
         self, actor: Caller, position: Position, wait_s: Wait, only_chat: ChatFilter
     ) -> Annotated[bytes, schemas.News]:
@@ -74,7 +74,7 @@ class SubscriptionEndpoints(EndpointGroup):
         finally:
             subscriber.close()
 
-    @operation("PUT", "/v1/chats/{chat}/typing", problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND))
+    @Operation("PUT", "/v1/chats/{chat}/typing", problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND))
     async def type(self, actor: Caller, chat: ChatId) -> schemas.Done:
         """Report that the caller is typing. The indicator expires after a few seconds and is not stored."""
         dispatcher = self._dispatcher()

@@ -10,7 +10,7 @@ from typing import Annotated
 from impl.api import schemas
 from impl.api.endpoints.base import EndpointGroup, cut, one_more
 from impl.api.parameters import Caller, ChatId, ConsistencyParameter, ListPage, NewestFirst, SearchTerms, Writer
-from impl.api.routing import operation
+from impl.api.routing import Operation
 from impl.chat import commands
 from impl.chat.search_index import SearchQuery
 from impl.chat.service import search
@@ -18,14 +18,14 @@ from impl.http import problems
 
 
 class UserViewEndpoints(EndpointGroup):
-    @operation("PUT", "/v1/chats/{chat}/marker", problems=(problems.NOT_A_MEMBER, problems.NO_SUCH_MESSAGE))
+    @Operation("PUT", "/v1/chats/{chat}/marker", problems=(problems.NOT_A_MEMBER, problems.NO_SUCH_MESSAGE))
     async def move_marker(self, actor: Writer, chat: ChatId, body: schemas.NewMarker) -> schemas.Marker:
         """Mark a chat as read up to a message. The marker never moves backward."""
         self._writes.count(actor)
         reply = await self._execute(commands.MoveMarker(actor, chat, body.read), commands.MarkerMoved)
         return schemas.Marker(read=reply.read, as_of=reply.as_of)
 
-    @operation("GET", "/v1/chats/{chat}", problems=(problems.NOT_A_MEMBER,))
+    @Operation("GET", "/v1/chats/{chat}", problems=(problems.NOT_A_MEMBER,))
     async def chat(self, actor: Caller, chat: ChatId, consistency: ConsistencyParameter) -> schemas.OwnChat:
         """Get one of the caller's chats, with unread counts."""
         await self._run(commands.ListRoles(actor, chat), consistency)  # rejects non-members
@@ -36,7 +36,7 @@ class UserViewEndpoints(EndpointGroup):
             raise problems.unknown_chat(str(chat))
         return schemas.own_chat(found)
 
-    @operation("GET", "/v1/chats/{chat}/roles", problems=(problems.NOT_A_MEMBER,))
+    @Operation("GET", "/v1/chats/{chat}/roles", problems=(problems.NOT_A_MEMBER,))
     async def roles(
         self, actor: Caller, chat: ChatId, page: ListPage, consistency: ConsistencyParameter
     ) -> schemas.Roles | schemas.RolePage:
@@ -49,14 +49,13 @@ class UserViewEndpoints(EndpointGroup):
             return found
         return schemas.RolePage(**dict(found), next=str(cursor) if cursor else None)
 
-    @operation("PUT", "/v1/users/me/profile")
+    @Operation("PUT", "/v1/users/me/profile")
     async def set_profile(self, actor: Writer, body: schemas.NewProfile) -> schemas.Done:
         """Set the caller's display name and description."""
         self._writes.count(actor)
-        await self._run(commands.SetProfile(actor, body.name, body.about))
-        return schemas.Done()
+        return await self._done(commands.SetProfile(actor, body.name, body.about))
 
-    @operation("GET", "/v1/users/me/mentions")
+    @Operation("GET", "/v1/users/me/mentions")
     async def mentions(
         self, actor: Caller, page: NewestFirst, consistency: ConsistencyParameter
     ) -> Annotated[bytes, schemas.FoundPage]:
@@ -64,7 +63,7 @@ class UserViewEndpoints(EndpointGroup):
         reply = await self._execute(commands.ListMentions(actor, *page), commands.FoundMessages, consistency)
         return schemas.found_page(reply)
 
-    @operation("GET", "/v1/search", problems=(problems.NOT_DONE,))
+    @Operation("GET", "/v1/search", problems=(problems.NOT_DONE,))
     async def search(self, actor: Caller, words: SearchTerms, page: NewestFirst) -> Annotated[bytes, schemas.FoundPage]:
         """Search the caller's chats for texts and replies whose latest version contains all the given words."""
         await self._run(commands.MaySearch(actor))

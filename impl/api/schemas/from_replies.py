@@ -132,8 +132,7 @@ def _second(unix_s: int) -> str:
 
 
 def status(node: NodeStatus) -> Status:
-    values = {field: getattr(node, field) for field in node.__struct_fields__}
-    return Status(**values | {"incarnation": str(node.incarnation)})
+    return Status(**msgspec.structs.asdict(node) | {"incarnation": str(node.incarnation)})
 
 
 def cluster(view: ClusterView) -> Cluster:

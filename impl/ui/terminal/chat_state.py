@@ -13,6 +13,7 @@ from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestRejected
 from impl.client.message_view import TEXTS, ChatLog, DisplayedMessage
 from impl.client.subscriptions import Link
+from impl.runtime.event_loop import Wakeup
 from impl.ui.terminal.screen import ScrollPosition
 
 P = ParamSpec("P")
@@ -77,7 +78,7 @@ class ChatList:
         self._changed = changed
         self._notify = notify
         self._all: dict[int, Chat] = {}
-        self._refresh_needed = trio.Event()  # set when the open chat needs a refresh
+        self._refresh_needed = Wakeup()  # notified when the open chat needs a refresh
         self._wants_older = False
         self._list_is_stale = False  # the user may have lost a chat, so reload the list
 
@@ -87,6 +88,9 @@ class ChatList:
     def __len__(self) -> int:
         return len(self._all)
 
+    def name_of(self, user_id: int) -> str:
+        return self.names.get(user_id, CLOSED_ACCOUNT)
+
     # --- Navigation ---
 
     def show(self, chat_id: int) -> None:
@@ -94,7 +98,7 @@ class ChatList:
         chat = self._all.get(chat_id)
         if chat is not None:
             self.open, chat.unread, chat.scroll = chat, 0, ScrollPosition()
-            self._refresh_needed.set()
+            self._refresh_needed.notify()
             self._changed()
 
     def show_number(self, number: int) -> None:
@@ -110,7 +114,7 @@ class ChatList:
     def load_older(self) -> None:
         """Ask for earlier messages of the open chat."""
         self._wants_older = True
-        self._refresh_needed.set()
+        self._refresh_needed.notify()
 
     def get(self, chat_id: int) -> Chat | None:
         return self._all.get(chat_id)
@@ -199,7 +203,7 @@ class ChatList:
         if chat.log.last:
             chat.log.add([message])
         if chat is self.open:
-            self._refresh_needed.set()
+            self._refresh_needed.notify()
         elif message.kind in TEXTS and message.author != self.me:
             chat.unread += 1
 
@@ -208,13 +212,12 @@ class ChatList:
         self.presence[presence.chat_id] = presence
         self._list_is_stale = self._list_is_stale or not presence.here
         if self._list_is_stale or (self.open is not None and self.open.id == presence.chat_id):
-            self._refresh_needed.set()  # names may be missing
+            self._refresh_needed.notify()  # names may be missing
 
     async def _follow_open(self) -> None:
         """Background task: load the open chat's missing messages and move the read marker."""
         while True:
             await self._refresh_needed.wait()
-            self._refresh_needed = trio.Event()
             if self._list_is_stale:
                 self._list_is_stale = False
                 await self.update()
@@ -243,9 +246,7 @@ class ChatList:
         chat.as_of = max(chat.as_of, page.as_of)
 
     async def _load_names_in(self, messages: Iterable[Message]) -> None:
-        await self._load_usernames(
-            {user_id for message in messages for user_id in (message.author, subject_of(message))}
-        )
+        await self._load_usernames({user_id for one in messages for user_id in (one.author, subject_of(one))})
 
     async def _load_usernames(self, user_ids: set[int]) -> None:
         unknown = sorted(user_ids - self.names.keys() - {0})

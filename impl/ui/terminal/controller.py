@@ -22,7 +22,8 @@ from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.client.message_view import TEXTS, DisplayedMessage
 from impl.http.wire import ID_MAX
-from impl.ui.terminal.chat_state import CLOSED_ACCOUNT, PAGE, Chat, ChatList, subject_of
+from impl.runtime.event_loop import Wakeup
+from impl.ui.terminal.chat_state import PAGE, Chat, ChatList, subject_of
 from impl.ui.terminal.line_editor import LineEditor
 from impl.ui.terminal.screen import Row, ScrollPosition, Tab, View
 
@@ -96,24 +97,21 @@ class Controller:
         self._scroll = ScrollPosition()  # scroll position while no chat is open
         self._notices: deque[Row] = deque(maxlen=NOTICES_KEPT)
         self._entered: deque[str] = deque()  # lines not yet processed
-        self._has_entered = trio.Event()
-        self._has_typed = trio.Event()
+        self._has_entered = Wakeup()
+        self._has_typed = Wakeup()
         self._pending: deque[PendingMessage] = deque()
         self._last_search = "", ID_MAX  # the last search terms and the id of the last result
-        self._has_pending = trio.Event()
+        self._has_pending = Wakeup()
 
     async def run(self, chat_id: int | None) -> None:
         """Run until the user quits, then wait briefly for unsent messages."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.chats.run, chat_id)
-            for task in (
-                self._show_first_steps,
-                self._poll_status,
-                self._process_lines,
-                self._send_pending,
-                self._report_typing,
-            ):
-                nursery.start_soon(task)
+            nursery.start_soon(self._show_first_steps)
+            nursery.start_soon(self._poll_status)
+            nursery.start_soon(self._process_lines)
+            nursery.start_soon(self._send_pending)
+            nursery.start_soon(self._report_typing)
             await self.has_ended.wait()
             with trio.move_on_after(EXIT_TIMEOUT_S):
                 while self.unsent():  # noqa: ASYNC110 - a brief, bounded wait
@@ -148,17 +146,16 @@ class Controller:
         self.scroll.scrolled = 0
         if text and not self.has_ended.is_set():
             self._entered.append(text)
-            self._has_entered.set()
+            self._has_entered.notify()
             self._changed()
 
     def on_typing(self) -> None:
         """Note a change of the input line; unless it is a command, others see a typing indicator."""
-        self._has_typed.set()
+        self._has_typed.notify()
 
     async def _report_typing(self) -> None:
         while True:
             await self._has_typed.wait()
-            self._has_typed = trio.Event()
             if not self.line.text or self.line.text.startswith("/"):
                 continue
             if self.chats.open is not None:
@@ -173,7 +170,6 @@ class Controller:
                 await self._process_line(self._entered[0])
                 self._entered.popleft()
                 self._changed()
-            self._has_entered = trio.Event()
 
     async def _process_line(self, text: str) -> None:
         if text.startswith("/") and not text.startswith("//"):
@@ -189,7 +185,7 @@ class Controller:
 
     def _enqueue(self, chat_id: int, text: str, send: Callable[..., Awaitable[object]]) -> None:
         self._pending.append(PendingMessage(chat_id, text, send))
-        self._has_pending.set()
+        self._has_pending.notify()
 
     async def _send_pending(self) -> None:
         while True:
@@ -203,7 +199,6 @@ class Controller:
                     await self.chats.update()  # the chat may be deleted, or the user removed
                 self._pending.popleft()
                 self._changed()
-            self._has_pending = trio.Event()
 
     async def _command(self, name: str, rest: str) -> None:
         if name.isdecimal():
@@ -381,17 +376,15 @@ class Controller:
     def _row(self, chat: Chat, one: DisplayedMessage) -> Row:
         message = one.message
         at = message.sent_at.astimezone()
-        author = self.chats.names.get(message.author, CLOSED_ACCOUNT)
+        author = self.chats.name_of(message.author)
         if message.kind not in TEXTS:
-            what = (
-                message.text if message.kind in DESCRIBE else self.chats.names.get(subject_of(message), CLOSED_ACCOUNT)
-            )
+            what = message.text if message.kind in DESCRIBE else self.chats.name_of(subject_of(message))
             return Row(at, "", f"{author} {EVENTS.get(message.kind, message.kind).format(what)}")
         text = "(deleted)" if one.is_deleted else one.text + " (edited)" * one.is_edited
         about = chat.log.get(message.about) if message.kind == "reply" else None
         if about is not None:
             quoted = "(deleted)" if about.is_deleted else about.text.split("\n")[0][:40]
-            text = f"[{self.chats.names.get(about.message.author, CLOSED_ACCOUNT)}: {quoted}] {text}"
+            text = f"[{self.chats.name_of(about.message.author)}: {quoted}] {text}"
         if one.reactions:
             text += "  " + " ".join(f"{reaction} {count}" for reaction, count in one.reactions)
         return Row(at, author, text)

@@ -91,20 +91,15 @@ class LineEditor:
         self._history_position = 0  # history position; 0 is the line being edited
 
     def key(self, key: str) -> str | None:
-        """Apply a key from ``KeyDecoder.subscriptions``. Return the line on Enter, otherwise None."""
-        if key.startswith(" "):
-            self._set(self.text[: self.at] + key[1:], self.text[self.at :])
-        elif key == "enter":
-            return self._submit()
-        elif key in ("up", "down"):
-            self._recall(self._history_position + (1 if key == "up" else -1))
-        else:
-            self._edit(key)
-        return None
-
-    def _edit(self, key: str) -> None:
+        """Apply a key from ``KeyDecoder.feed``. Return the line on Enter, otherwise None."""
         before, after = self.text[: self.at], self.text[self.at :]
         match key:
+            case _ if key.startswith(" "):
+                self._set(before + key[1:], after)
+            case "enter":
+                return self._submit()
+            case "up" | "down":
+                self._recall(self._history_position + (1 if key == "up" else -1))
             case "left":
                 self.at = max(self.at - 1, 0)
             case "right":
@@ -123,6 +118,7 @@ class LineEditor:
                 self._set(before, "")
             case "delete-word":
                 self._set(before.rstrip().rpartition(" ")[0] + " " if " " in before.rstrip() else "", after)
+        return None
 
     def _set(self, before: str, after: str) -> None:
         self.text, self.at = before + after, len(before)

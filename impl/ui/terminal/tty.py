@@ -13,6 +13,7 @@ from contextlib import contextmanager
 import trio
 
 from impl.client.client import Client
+from impl.runtime.event_loop import Wakeup
 from impl.ui.terminal.controller import Controller
 from impl.ui.terminal.line_editor import KeyDecoder
 from impl.ui.terminal.login import ChatStartError, log_in
@@ -60,17 +61,11 @@ async def chat(urls: list[str], username: str, chat_id: int | None) -> None:
 
 async def _run_ui(session: Client, username: str, chat_id: int | None) -> list[str]:
     """Run the UI and return the unacknowledged lines."""
-    changed = trio.Event()
-
-    def change() -> None:
-        changed.set()
-
-    controller = Controller(session, username, change)
+    changed = Wakeup()
+    controller = Controller(session, username, changed.notify)
 
     async def draw() -> None:
-        nonlocal changed
         while True:
-            changed = trio.Event()
             screen = Screen(*os.get_terminal_size(sys.stdout.fileno()), colors="NO_COLOR" not in os.environ)
             lines, column = screen.draw(controller.view(), controller.scroll)
             drawn = "\r\n".join(f"{line}\x1b[K" for line in lines)
@@ -80,7 +75,7 @@ async def _run_ui(session: Client, username: str, chat_id: int | None) -> list[s
     async def resize() -> None:
         with trio.open_signal_receiver(signal.SIGWINCH) as signals:
             async for _ in signals:
-                change()
+                changed.notify()
 
     async def read_keys() -> None:
         keys, descriptor = KeyDecoder(), sys.stdin.fileno()
@@ -92,7 +87,7 @@ async def _run_ui(session: Client, username: str, chat_id: int | None) -> list[s
                 return
             for key in keys.feed(data):
                 handle_key(controller, key)
-            change()
+            changed.notify()
 
     async with trio.open_nursery() as nursery:
         for task in (draw, resize, read_keys):
