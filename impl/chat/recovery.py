@@ -23,8 +23,8 @@ from __future__ import annotations
 
 import hashlib
 import sqlite3
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
+from collections.abc import Callable, Iterable
+from contextlib import ExitStack, suppress
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
@@ -52,13 +52,7 @@ from impl.chat.store.logical_state import (
     progress_of,
     rows_of,
 )
-from impl.chat.store.snapshots import (
-    SCRATCH_SUFFIX,
-    place_database,
-    prepare_state,
-    remove_database,
-    remove_leftovers,
-)
+from impl.chat.store.snapshots import SCRATCH_SUFFIX, place_database, prepare_state, remove_database, remove_leftovers
 from impl.raft.messages import Entry
 from impl.storage.disk import Disk, RealDisk
 
@@ -163,16 +157,11 @@ def open_or_rebuild(
 
 def _mismatch(path: str | Path, log: LogExtent, applied_index: int, applied_term: int) -> str | None:
     """Return why a state at this index and term does not match the log, or None if it does."""
+    found = f"{path} has entries applied up to {applied_index}, and the log"
     if applied_index < log.base_index:
-        return (
-            f"{path} has entries applied up to {applied_index}, and the log begins only after {log.base_index}: the "
-            "state is rebuilt from the newest snapshot"
-        )
+        return f"{found} begins only after {log.base_index}: the state is rebuilt from the newest snapshot"
     if applied_index > log.last_index:
-        return (
-            f"{path} has entries applied up to {applied_index}, and the log ends at {log.last_index}: the state "
-            "belongs to another log"
-        )
+        return f"{found} ends at {log.last_index}: the state belongs to another log"
     if applied_index and log.term_at(applied_index) != applied_term:
         return (
             f"{path} has applied entry {applied_index} of term {applied_term}, and in the log that entry has term "
@@ -218,7 +207,8 @@ def verify(
     wanted = progress_of(actual).applied_index
     scratch = IN_MEMORY if path is None else path.with_name(path.name + SCRATCH_SUFFIX)
     prepared = prepare_state(scratch, blocks, origin)
-    try:
+    with ExitStack() as cleanup:
+        cleanup.callback(prepared.discard)
         if prepared.applied_index > wanted:
             raise ValueError(
                 f"the snapshot ends at entry {prepared.applied_index}, and the state at {wanted}: take an older one"
@@ -228,26 +218,19 @@ def verify(
             copy = ChatStateMachine(Database(prepared.database, execute_plugins=False), None, origin)
         else:
             copy = ChatStateMachine(open_database(prepared.path, origin), prepared.path, origin)
+        cleanup.callback(copy.close)
         copy.plugin = plugin
+        missing = (entry for entry in entries if prepared.applied_index < entry.index <= wanted)
         try:
-            for batch in _batches(entries, prepared.applied_index, wanted):
+            while batch := list(islice(missing, VERIFY_BATCH)):
                 copy.apply(batch)
-            if copy.applied_index != wanted:
-                raise ValueError(
-                    f"the entries end at {copy.applied_index}, and the state at {wanted}: pass all entries between"
-                )
-            return _compare(actual, copy)
         finally:
             copy.plugin = None  # it belongs to the caller
-            copy.close()
-    finally:
-        prepared.discard()
-
-
-def _batches(entries: Iterable[Entry], after: int, up_to: int) -> Iterator[list[Entry]]:
-    wanted = (entry for entry in entries if after < entry.index <= up_to)
-    while batch := list(islice(wanted, VERIFY_BATCH)):
-        yield batch
+        if copy.applied_index != wanted:
+            raise ValueError(
+                f"the entries end at {copy.applied_index}, and the state at {wanted}: pass all entries between"
+            )
+        return _compare(actual, copy)
 
 
 def _compare(actual: sqlite3.Connection, copy: ChatStateMachine) -> list[str]:

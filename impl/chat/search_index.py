@@ -20,7 +20,6 @@ import sqlite3
 import threading
 import time
 import unicodedata
-from collections.abc import Iterator
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -168,48 +167,21 @@ class SearchIndex:
         if forgotten != _last_erasure(state):
             self._purge_erased(connection, state)
         rows = state.execute(
-            """
-            SELECT message_id, chat_id, kind, text FROM messages WHERE message_id > ? ORDER BY message_id LIMIT ?
-            """,
+            "SELECT message_id, chat_id, kind, text FROM messages WHERE message_id > ? ORDER BY message_id LIMIT ?",
             (last_id, INDEX_BATCH),
         ).fetchall()
         if rows:
             with connection:
-                for message_id, chat_id, kind, text in rows:
-                    self._index_message(connection, state, message_id, chat_id, kind, text)
-                self._extend_window(connection, rows[0][0], len(rows))
+                for row in rows:
+                    _index_message(connection, state, *row)
+                _extend_window(connection, rows[0][0], len(rows))
                 connection.execute("UPDATE taken SET last_id = ?", (rows[-1][0],))
         return len(rows) < INDEX_BATCH
-
-    def _index_message(
-        self,
-        connection: sqlite3.Connection,
-        state: sqlite3.Connection,
-        message_id: int,
-        chat_id: int,
-        kind: str,
-        text: str,
-    ) -> None:
-        number, _, remark = text.partition(" ")
-        if kind in ("text", "reply"):
-            words = " ".join(words_in(text if kind == "text" else remark))
-            connection.execute("INSERT INTO texts (rowid, words) VALUES (?, ?)", (message_id, words))
-        elif kind in ("edit", "delete"):
-            (about,) = state.execute(
-                "SELECT message_id FROM messages WHERE chat_id = ? AND seq = ?", (chat_id, int(number))
-            ).fetchone()
-            exists = connection.execute("DELETE FROM texts WHERE rowid = ?", (about,)).rowcount
-            if kind == "edit" and exists:
-                words = " ".join(words_in(remark))
-                connection.execute("INSERT INTO texts (rowid, words) VALUES (?, ?)", (about, words))
-                connection.execute("INSERT OR REPLACE INTO edits VALUES (?, ?)", (about, message_id))
 
     def _purge_erased(self, connection: sqlite3.Connection, state: sqlite3.Connection) -> None:
         """Remove erased texts from the index."""
         texts = state.execute(
-            f"""
-            SELECT message_id, {IS_EMPTY} FROM messages WHERE kind IN ('text', 'reply') ORDER BY message_id
-            """
+            f"SELECT message_id, {IS_EMPTY} FROM messages WHERE kind IN ('text', 'reply') ORDER BY message_id"
         )
         with closing(texts):  # an unfinished query keeps the read transaction, even after ``state`` is closed
             row, gone, emptied = texts.fetchone(), [], []
@@ -229,15 +201,8 @@ class SearchIndex:
             connection.executemany("DELETE FROM edits WHERE message_id = ?", gone)
             for (message_id,) in emptied:
                 edit = connection.execute("SELECT edit_id FROM edits WHERE message_id = ?", (message_id,)).fetchone()
-                words = " ".join(words_in("" if edit is None else _edit_text(state, edit[0])))
-                connection.execute("INSERT INTO texts (rowid, words) VALUES (?, ?)", (message_id, words))
+                _index_text(connection, message_id, "" if edit is None else _edit_text(state, edit[0]))
             connection.execute("UPDATE taken SET forgotten = ?, last_id = ?", (_last_erasure(state), last_left or 0))
-
-    def _extend_window(self, connection: sqlite3.Connection, first_id: int, messages: int) -> None:
-        newest = connection.execute("SELECT first_id, messages FROM windows ORDER BY first_id DESC LIMIT 1").fetchone()
-        if newest is None or newest[1] >= WINDOW_MESSAGES:
-            newest = first_id, 0
-        connection.execute("INSERT OR REPLACE INTO windows VALUES (?, ?)", (newest[0], newest[1] + messages))
 
     # --- searching ---------------------------------------------------------------------------------------------
 
@@ -247,7 +212,17 @@ class SearchIndex:
         memberships = state.execute("SELECT chat_id FROM members WHERE user_id = ?", (query.actor,))
         readable = frozenset(chat_id for (chat_id,) in memberships)
         items: list[Found] = []
-        for first_id, hits in self._windows(connection, query):
+        match = " ".join(f'"{word}"' for word in sorted(query.words))
+        before = query.before
+        windows = connection.execute("SELECT first_id FROM windows WHERE first_id < ? ORDER BY 1 DESC", (before,))
+        for (first_id,) in windows.fetchall():
+            hits = connection.execute(
+                """
+                SELECT texts.rowid, edit_id FROM texts LEFT JOIN edits ON message_id = texts.rowid
+                WHERE texts MATCH ? AND texts.rowid >= ? AND texts.rowid < ? ORDER BY texts.rowid DESC
+                """,
+                (match, first_id, before),
+            )
             for message_id, edit_id in hits:
                 found = _message(state, message_id, edit_id, readable)
                 items += [] if found is None else [found]
@@ -255,29 +230,34 @@ class SearchIndex:
                     return FoundMessages(tuple(items), message_id, users)
             if time.monotonic() > deadline:
                 return FoundMessages(tuple(items), first_id, users)
+            before = first_id
         return FoundMessages(tuple(items), 0, users)
 
-    def _windows(
-        self, connection: sqlite3.Connection, query: SearchQuery
-    ) -> Iterator[tuple[int, Iterator[tuple[int, int | None]]]]:
-        """Yield each window's first id and its matching messages, newest first."""
-        match = " ".join(f'"{word}"' for word in sorted(query.words))
-        before = query.before
-        windows = connection.execute(
-            "SELECT first_id FROM windows WHERE first_id < ? ORDER BY first_id DESC", (before,)
-        )
-        for (first_id,) in windows.fetchall():
-            yield (
-                first_id,
-                connection.execute(
-                    """
-                    SELECT texts.rowid, edit_id FROM texts LEFT JOIN edits ON message_id = texts.rowid
-                    WHERE texts MATCH ? AND texts.rowid >= ? AND texts.rowid < ? ORDER BY texts.rowid DESC
-                    """,
-                    (match, first_id, before),
-                ),
-            )
-            before = first_id
+
+def _index_message(
+    connection: sqlite3.Connection, state: sqlite3.Connection, message_id: int, chat_id: int, kind: str, text: str
+) -> None:
+    number, _, remark = text.partition(" ")
+    if kind in ("text", "reply"):
+        _index_text(connection, message_id, text if kind == "text" else remark)
+    elif kind in ("edit", "delete"):
+        select = "SELECT message_id FROM messages WHERE chat_id = ? AND seq = ?"
+        (about,) = state.execute(select, (chat_id, int(number))).fetchone()
+        exists = connection.execute("DELETE FROM texts WHERE rowid = ?", (about,)).rowcount
+        if kind == "edit" and exists:
+            _index_text(connection, about, remark)
+            connection.execute("INSERT OR REPLACE INTO edits VALUES (?, ?)", (about, message_id))
+
+
+def _index_text(connection: sqlite3.Connection, message_id: int, text: str) -> None:
+    connection.execute("INSERT INTO texts (rowid, words) VALUES (?, ?)", (message_id, " ".join(words_in(text))))
+
+
+def _extend_window(connection: sqlite3.Connection, first_id: int, messages: int) -> None:
+    newest = connection.execute("SELECT first_id, messages FROM windows ORDER BY first_id DESC LIMIT 1").fetchone()
+    if newest is None or newest[1] >= WINDOW_MESSAGES:
+        newest = first_id, 0
+    connection.execute("INSERT OR REPLACE INTO windows VALUES (?, ?)", (newest[0], newest[1] + messages))
 
 
 def _edit_text(state: sqlite3.Connection, message_id: int) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 import trio
@@ -43,14 +44,9 @@ def leadership_of(service: ChatService) -> Callable[[], Leadership]:
     return method
 
 
-def refuses_users(service: ChatService, *, is_forwarded: bool) -> bool:
-    """Return whether to reject users because the service trusts user ids but is reachable from other machines.
-    ``is_forwarded`` means that the request came through a proxy. Uses the optional method of the same name."""
-    return users_refused_by(service)(is_forwarded=is_forwarded)
-
-
 def users_refused_by(service: ChatService) -> Callable[..., bool]:
-    """Return ``refuses_users`` bound to one service, for use on every request."""
+    """Return the optional method ``refuses_users``: whether the service trusts user ids but is reachable from other
+    machines. Its keyword ``is_forwarded`` means that the request came through a proxy."""
     return getattr(service, "refuses_users", lambda *, is_forwarded: False)
 
 
@@ -83,11 +79,8 @@ async def execute_many(service: ChatService, sends: Sequence[Write], *, timeout_
 
     Sends to one chat take effect in order. A service may batch them with the optional method of the same name.
     """
-    method = getattr(service, "execute_many", None)
-    if method is not None:
-        found: Sequence[Outcome] = await method(sends, timeout_s=timeout_s)
-        return found
-    return await execute_each(service, sends, timeout_s=timeout_s)
+    method = getattr(service, "execute_many", None) or partial(execute_each, service)
+    return await method(sends, timeout_s=timeout_s)
 
 
 async def execute_each(service: ChatService, sends: Sequence[Write], *, timeout_s: float) -> Sequence[Outcome]:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from impl.chat.service import ChatService, refuses_users
+from impl.chat.service import ChatService, users_refused_by
 from impl.http.problems import REACHABLE, Problem
 
 PROXY_HEADERS: Final = frozenset(
@@ -32,5 +32,5 @@ def is_forwarded(names: Iterable[bytes]) -> bool:
 
 def check(service: ChatService, names: Iterable[bytes]) -> None:
     """Raise ``Problem`` (403) if the node must not serve a user request with these header names."""
-    if refuses_users(service, is_forwarded=is_forwarded(names)):
+    if users_refused_by(service)(is_forwarded=is_forwarded(names)):
         raise Problem(REACHABLE, DETAIL)

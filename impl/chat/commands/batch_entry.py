@@ -10,7 +10,7 @@ may share one; newer commands get an entry each.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 import msgspec
@@ -38,7 +38,6 @@ def can_batch(commands: Iterable[Write]) -> bool:
 
 _encode = msgspec.msgpack.Encoder().encode
 _decoder: msgspec.msgpack.Decoder[BatchEntry] = msgspec.msgpack.Decoder(BatchEntry)
-_replies: msgspec.msgpack.Decoder[tuple[Reply, ...]] = msgspec.msgpack.Decoder(tuple[Reply, ...])
 
 
 def encode_batch(batch: BatchEntry) -> bytes:
@@ -58,11 +57,6 @@ def is_batch_entry(payload: bytes) -> bool:
     return payload[:1] == _MARK
 
 
-def encode_replies(replies: tuple[Reply, ...]) -> bytes:
-    """Encode the replies to a batch entry, to forward them to another node."""
-    return _encode(replies)
-
-
-def decode_replies(payload: bytes) -> tuple[Reply, ...]:
-    """Decode the replies to a batch entry. Raises ``msgspec.DecodeError`` for invalid bytes."""
-    return _replies.decode(payload)
+encode_replies: Callable[[tuple[Reply, ...]], bytes] = _encode
+decode_replies: Callable[[bytes], tuple[Reply, ...]] = msgspec.msgpack.Decoder(tuple[Reply, ...]).decode
+"""Encode and decode the replies to a batch entry, to forward them to another node."""

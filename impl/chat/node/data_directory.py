@@ -10,8 +10,9 @@ from __future__ import annotations
 import os
 import sqlite3
 from collections.abc import Callable, Iterable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
+from tempfile import TemporaryFile
 from typing import TYPE_CHECKING, cast
 
 import msgspec
@@ -23,7 +24,7 @@ from impl.chat.store.database import Origin
 from impl.node.data_directory import OpenDirectory, last_index, open_directory
 from impl.raft.messages import Base, Entry
 from impl.runtime.config import ConfigError, NodeConfig
-from impl.storage.disk import FILE_MODE, Disk
+from impl.storage.disk import Disk
 from impl.storage.errors import is_out_of_space
 from impl.storage.identity import Identity, read_identity_file
 from impl.storage.initialization import STATE_FILE
@@ -83,18 +84,14 @@ def open_configured(disk: Disk, config: NodeConfig, database: Path | str) -> Ope
 
     path = Path(database)
     machine = StateMachineProxy(path, Process(path, is_child=config.chat_process == "child"), config.state_machine)
-    try:
+    with ExitStack() as on_failure:
+        on_failure.callback(machine.close)
         machine.acquire()
         opened = open_chat_directory(disk, config, database)
-        try:
-            opened.machine.close()
-            machine.open(opened.machine.origin)
-        except BaseException:
-            opened.close()
-            raise
-    except BaseException:
-        machine.close()
-        raise
+        on_failure.callback(opened.close)
+        opened.machine.close()
+        machine.open(opened.machine.origin)
+        on_failure.pop_all()
     return msgspec.structs.replace(cast("OpenDirectory[AnyMachine]", opened), machine=machine)
 
 
@@ -125,22 +122,16 @@ def is_disk_full(error: Exception, database: Path | None = None) -> bool:
 
 def _can_grow(database: Path) -> bool:
     """Return whether a file can grow beyond the size of both the database and its journal."""
-    probe = database.with_name(database.name + ".probe")
     length = 0
     for file in (database, database.with_name(database.name + "-wal")):
         with suppress(OSError):
             length = max(length, file.stat().st_size)
     try:
-        descriptor = os.open(probe, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, FILE_MODE)
-        try:
-            data = os.urandom(PROBE_BYTES)
-            while data:
-                written = os.pwrite(descriptor, data, length)
-                data, length = data[written:], length + written
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
-            os.unlink(probe)
+        with TemporaryFile(dir=database.parent, suffix=".probe") as probe:
+            probe.seek(length)
+            probe.write(os.urandom(PROBE_BYTES))
+            probe.flush()
+            os.fsync(probe.fileno())
     except OSError as error:
         return not is_out_of_space(error)
     return True

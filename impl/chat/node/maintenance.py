@@ -70,10 +70,8 @@ class LogEraser:
     """
 
     def __init__(self, node: Node[AnyMachine], clock_ms: Callable[[], int]) -> None:
+        self._node = node
         self._hours = node.config.erase_hours  # 0: no limit
-        self._driver = node.driver
-        self._snapshotting = node.snapshotter
-        self._persistence = node.persistence
         self._clock_ms = clock_ms
         self.age_ms: Final = self._hours * HOUR_MS * 6 // 16
         """Twice this age plus four check intervals is within the limit."""
@@ -86,17 +84,17 @@ class LogEraser:
 
     async def erase_once(self) -> None:
         """Remove old entries from the log and its files."""
-        self._persistence.begin_file()
-        await self._snapshotting.remove_older()
+        self._node.persistence.begin_file()
+        await self._node.snapshotter.remove_older()
         index = self._last_expired_index()
-        if index > self._driver.core.log.base.index:
-            snapshot = await self._snapshotting.cover(index)
+        if index > self._node.driver.core.log.base.index:
+            snapshot = await self._node.snapshotter.cover(index)
             if snapshot is not None:
-                self._snapshotting.shorten_log(snapshot, index)
+                self._node.snapshotter.shorten_log(snapshot, index)
 
     def _last_expired_index(self) -> int:
         """Return the index of the last applied entry that is ``age_ms`` old, or the log's base index if none is."""
-        core = self._driver.core
+        core = self._node.driver.core
         applied = range(core.log.base.index + 1, core.released_index + 1)
         oldest_kept = (self._clock_ms() - EPOCH_MS - self.age_ms) << TIME_SHIFT
         return applied.start - 1 + bisect_left(applied, oldest_kept, key=lambda index: self._stamp(index, applied))
@@ -104,7 +102,7 @@ class LogEraser:
     def _stamp(self, index: int, applied: range) -> int:
         """Return an entry's stamp. No-op and configuration entries use the previous stamp, or else the next."""
         for near in chain(range(index, applied.start - 1, -1), range(index + 1, applied.stop)):
-            (entry,) = self._driver.core.log.slice(near, near)
+            (entry,) = self._node.driver.core.log.slice(near, near)
             if entry.payload and entry.kind == NORMAL:
                 return writes_of(entry).proposed_id
         return self._clock_ms() - EPOCH_MS << TIME_SHIFT

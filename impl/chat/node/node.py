@@ -18,40 +18,26 @@ from impl.chat.commands import (
     CatchUp,
     Command,
     FoundMessages,
-    ListChats,
     ListMembers,
-    ListOwnChats,
-    LookUpUsers,
-    Query,
     QueryInSession,
-    ReadAround,
-    ReadMessages,
     Reply,
     UnknownSchema,
     Write,
+    batch_entry,
     decode_command,
     decode_reply,
     encode_command,
     encode_reply,
-    in_session,
     is_write,
     stamped,
 )
-from impl.chat.commands.batch_entry import (
-    BATCH_SCHEMA,
-    BatchEntry,
-    can_batch,
-    decode_batch,
-    decode_replies,
-    encode_batch,
-    encode_replies,
-)
+from impl.chat.commands.batch_entry import BATCH_SCHEMA, BatchEntry, can_batch, decode_batch, encode_batch
 from impl.chat.commands.replies import masks_stored_response
 from impl.chat.node.auth_bootstrap import AuthBootstrap
 from impl.chat.node.data_directory import DATABASE, is_disk_full, open_configured
 from impl.chat.node.maintenance import LogEraser, advance_log_time, run_checkpoints
 from impl.chat.node.version_gate import VersionGate
-from impl.chat.rules.user_views import UNREAD_WINDOW
+from impl.chat.rules.dispatch import is_short
 from impl.chat.search_index import SearchIndex, SearchQuery
 from impl.chat.service import Outcome, execute_each
 from impl.chat.snowflake import SnowflakeOutOfRange, Snowflakes
@@ -79,12 +65,6 @@ PRESENCE_KIND = 100
 
 CATCH_UP_TIMEOUT_S = 4.0
 """Timeout for a subscriber's read of missed messages; the same as for a client request."""
-
-MAX_ITEMS_IN_PLACE = 100
-"""The most items in a query result that is computed on the event loop."""
-
-MAX_SCANNED_IN_PLACE = 1000
-"""The most messages that such a query may scan to count unread ones."""
 
 log = structlog.get_logger()
 
@@ -165,8 +145,8 @@ class ChatNode:
             self.write_batch,
             encode_batch,
             decode_batch,
-            encode_replies,
-            decode_replies,
+            batch_entry.encode_replies,
+            batch_entry.decode_replies,
             count=lambda batch: len(batch.commands),
             hides_outcome=masks_stored_response,
         )
@@ -298,22 +278,6 @@ class ChatNode:
             timeout_s=CATCH_UP_TIMEOUT_S,
             consistency="linearizable" if is_linearizable else "stale",
         )
-
-
-def is_short(query: Query) -> bool:
-    """Return whether a query is cheap enough to run on the event loop."""
-    _, request = in_session(query)
-    match request:
-        case ReadMessages(limit=limit) | ReadAround(limit=limit):
-            return limit <= MAX_ITEMS_IN_PLACE
-        case ListMembers(page=page) | ListChats(page=page):
-            return page is not None and page.limit <= MAX_ITEMS_IN_PLACE
-        case ListOwnChats(page=page):
-            return page.limit * UNREAD_WINDOW <= MAX_SCANNED_IN_PLACE
-        case LookUpUsers(user_ids=user_ids):
-            return len(user_ids) <= MAX_ITEMS_IN_PLACE
-        case _:
-            return True
 
 
 class SearchWorker:

@@ -43,15 +43,10 @@ class VersionGate:
         if self._older_peers or schema > SCHEMA_VERSION:
             self.check_schema(schema)
         if self._without_plugin and isinstance(in_session(command)[1], CustomCommand):
-            self._check_plugin()
-
-    def _check_plugin(self) -> None:
-        for member in self._driver.core.configuration.members:
-            if member.node_id in self._without_plugin:
-                raise NotDone(
-                    "no-state-machine",
-                    f"node {member.node_id} has no state machine plug-in: set its option state_machine",
-                )
+            for member in self._driver.core.configuration.members:
+                if member.node_id in self._without_plugin:
+                    problem = f"node {member.node_id} has no state machine plug-in: set its option state_machine"
+                    raise NotDone("no-state-machine", problem)
 
     def check_schema(self, schema: int) -> None:
         """Raise ``NotDone`` if some member, or this release, does not support the schema version."""

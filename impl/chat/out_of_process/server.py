@@ -19,7 +19,7 @@ import threading
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, NoReturn
 
 import structlog
 
@@ -175,7 +175,7 @@ class StateMachineServer:
                 channel.send(protocol.encode_error(error))
 
 
-def listen(database: Path) -> None:
+def listen(database: Path) -> NoReturn:
     """Serve connections forever. Raises ``OSError``, or ``StateUnusable`` if another process serves the database."""
     address = address_of(database)
     os.umask(OWNER_ONLY_UMASK)
@@ -199,4 +199,3 @@ def main(data_dir: Path) -> int:
         listen(data_dir / STATE_FILE)
     except BaseException as raised:
         return report_errors(raised, (StateUnusable, OSError), ())
-    return 0

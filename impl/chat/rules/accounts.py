@@ -127,6 +127,11 @@ def load_administrators(state: State) -> frozenset[int]:
     return state.cache.administrators
 
 
+def may_administer(state: State, user_id: int) -> bool:
+    """Return whether the user is an administrator, or login is not required."""
+    return user_id in load_administrators(state) or not state.needs_sessions
+
+
 def load_auth_mode(state: State) -> None:
     """Set ``needs_sessions`` and ``claim`` from the tables, after a database was opened, installed or rolled back."""
     state.claim = next((claim for (claim,) in state.database.conn.execute("SELECT claim FROM claims")), "")
@@ -153,38 +158,29 @@ def save_password(state: State, user_id: int, password: str) -> None:
 def log_in(state: State, progress: Progress, command: commands.LogIn, _session_id: int) -> Reply:
     if not command.password or password_hash(state, command.user_id) != command.password:
         return Rejected("password-changed", 0)
-    existing = _existing_session(state, command.secret)
-    if existing is not None:
+    if existing := _existing_session(state, command.secret):
         return existing
     unexpired = _drop_expired(state, progress.time_ms, command.user_id)
     logins = sorted((session.used_ms, session.session_id) for session in unexpired if not session.scope)
     for _, session_id in logins[: -(MAX_SESSIONS - 1)]:
         delete_sessions(state, "session_id = ?", session_id)
-    now_ms = progress.time_ms
-    new = Session(0, command.user_id, command.secret, command.label, now_ms, now_ms)
-    return _open_session(state, progress, new, command.proposed_id)
+    return _open_session(state, progress, command, command.user_id)
 
 
 def make_token(state: State, progress: Progress, command: commands.MakeToken, _session_id: int) -> Reply:
-    existing = _existing_session(state, command.secret)
-    if existing is not None:
+    if existing := _existing_session(state, command.secret):
         return existing
     unexpired = _drop_expired(state, progress.time_ms, command.actor)
     if sum(1 for session in unexpired if session.scope) >= MAX_TOKENS:
         return Rejected("too-many-tokens", 0)
-    now_ms = progress.time_ms
-    new = Session(
-        0,
-        command.actor,
-        command.secret,
-        command.label,
-        now_ms,
-        now_ms,
-        scope="write" if command.may_write else "read",
-        only_chat=storable(command.only_chat),
-        ends_ms=now_ms + command.lasts_ms if command.lasts_ms else 0,
+    opened = _open_session(state, progress, command, command.actor)
+    ends_ms = progress.time_ms + command.lasts_ms if command.lasts_ms else 0
+    state.database.conn.execute(
+        "INSERT INTO programs (session_id, scope, only_chat, ends_ms) VALUES (?, ?, ?, ?)",
+        (opened.session_id, "write" if command.may_write else "read", storable(command.only_chat), ends_ms),
     )
-    return _open_session(state, progress, new, command.proposed_id)
+    mark_format_2(state.database.conn)
+    return opened
 
 
 def _existing_session(state: State, secret: str) -> SessionOpened | None:
@@ -202,21 +198,14 @@ def _drop_expired(state: State, now_ms: int, user_id: int) -> tuple[Session, ...
     return tuple(session for session in sessions if is_unexpired(session, now_ms))
 
 
-def _open_session(state: State, progress: Progress, session: Session, proposed_id: int) -> SessionOpened:
-    """Insert the session under a new id."""
-    new_id = progress.next_id(proposed_id)
-    connection = state.database.conn
-    connection.execute(
+def _open_session(
+    state: State, progress: Progress, command: commands.LogIn | commands.MakeToken, user_id: int
+) -> SessionOpened:
+    progress.last_id = new_id = progress.next_id(command.proposed_id)
+    state.database.conn.execute(
         "INSERT INTO sessions (session_id, user_id, secret, label, opened_ms, used_ms) VALUES (?, ?, ?, ?, ?, ?)",
-        (new_id, session.user_id, session.secret, session.label, session.opened_ms, session.used_ms),
+        (new_id, user_id, command.secret, command.label, progress.time_ms, progress.time_ms),
     )
-    if session.scope:
-        connection.execute(
-            "INSERT INTO programs (session_id, scope, only_chat, ends_ms) VALUES (?, ?, ?, ?)",
-            (new_id, session.scope, session.only_chat, session.ends_ms),
-        )
-        mark_format_2(connection)
-    progress.last_id = new_id
     return SessionOpened(new_id)
 
 
@@ -239,7 +228,7 @@ def set_password(state: State, _progress: Progress, command: commands.SetPasswor
 
 
 def reset_password(state: State, _progress: Progress, command: commands.ResetPassword, _session_id: int) -> Reply:
-    if state.needs_sessions and command.actor not in load_administrators(state):
+    if not may_administer(state, command.actor):
         return Rejected("not-an-administrator", 0)
     if not user_exists(state, command.user_id):
         return Rejected("unknown-user", 0)
@@ -267,19 +256,17 @@ def delete_sessions(state: State, condition: str, *values: int) -> None:
     users = state.database.conn.execute(f"DELETE FROM sessions WHERE {condition} RETURNING user_id", values).fetchall()
     state.cache.sessions.clear()
     if state.changes.is_enabled:
-        for (user_id,) in users:
-            state.changes.logged_out(user_id)
+        state.changes.current.logged_out += [user_id for (user_id,) in users]
 
 
 def set_administrator(state: State, _progress: Progress, command: commands.SetAdministrator, _session_id: int) -> Reply:
-    administrators = load_administrators(state)
-    if state.needs_sessions and command.actor not in administrators:
+    if not may_administer(state, command.actor):
         return Rejected("not-an-administrator", 0)
     if command.is_one:
         if not password_hash(state, command.user_id):
             return Rejected("no-password", 0)
         statement = "INSERT OR IGNORE INTO administrators (user_id) VALUES (?)"
-    elif administrators == {command.user_id}:
+    elif load_administrators(state) == {command.user_id}:
         return Rejected("last-administrator", 0)
     else:
         statement = "DELETE FROM administrators WHERE user_id = ?"
@@ -363,9 +350,7 @@ def _sessions_of(state: State, user_id: int) -> tuple[Session, ...]:
 
 
 def may_operate(state: State, query: commands.MayOperate) -> Reply:
-    administrators = load_administrators(state)
-    allowed = not state.needs_sessions or query.actor in administrators
-    return Done() if allowed else Rejected("not-an-administrator", 0)
+    return Done() if may_administer(state, query.actor) else Rejected("not-an-administrator", 0)
 
 
 HANDLERS: Final[Handlers] = {

@@ -75,9 +75,7 @@ def send_about(
 ) -> Reply:
     state.cache.flush()
     about = state.database.conn.execute(
-        f"""
-        SELECT author, {IS_EMPTY} FROM messages WHERE chat_id = ? AND seq = ? AND kind IN ('text', 'reply')
-        """,
+        f"SELECT author, {IS_EMPTY} FROM messages WHERE chat_id = ? AND seq = ? AND kind IN ('text', 'reply')",
         (command.chat_id, storable(command.seq)),
     ).fetchone()
     if about is None:
@@ -225,7 +223,7 @@ def manage(state: State, progress: Progress, command: commands.Manage, new_id: i
 def _add_member(state: State, chat_id: int, user_id: int) -> None:
     state.database.conn.execute("INSERT INTO members (chat_id, user_id) VALUES (?, ?)", (chat_id, user_id))
     if state.changes.is_enabled:
-        state.changes.joined(chat_id, user_id)
+        state.changes.current.joined.append((chat_id, user_id))
 
 
 def _end_membership(state: State, chat_id: int, user_id: int) -> None:
@@ -317,9 +315,7 @@ def list_members(state: State, query: commands.ListMembers, membership: Membersh
 
 def list_roles(state: State, query: commands.ListRoles, membership: Membership) -> commands.Roles:
     moderators = state.database.conn.execute(
-        """
-        SELECT user_id FROM roles WHERE chat_id = ? AND role = 'moderator' AND user_id > ? ORDER BY user_id LIMIT ?
-        """,
+        "SELECT user_id FROM roles WHERE chat_id = ? AND role = 'moderator' AND user_id > ? ORDER BY user_id LIMIT ?",
         (query.chat_id, *bounds_of(query.page)),
     )
     return commands.Roles(owner_of(state, query.chat_id), tuple(user_id for (user_id,) in moderators), membership.as_of)

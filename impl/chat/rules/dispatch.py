@@ -34,18 +34,7 @@ from typing import Any, Final, get_args
 import msgspec
 
 from impl.chat import commands
-from impl.chat.commands import (
-    Command,
-    Posted,
-    Rejected,
-    Reply,
-    Transaction,
-    Unchanged,
-    Write,
-    decode_reply,
-    encode_reply,
-    in_session,
-)
+from impl.chat.commands import Posted, Rejected, Reply, Transaction, Write, decode_reply, encode_reply, in_session
 from impl.chat.rules import accounts, chats, erasure, idempotency, plugin, user_views
 from impl.chat.rules.context import Handlers, Membership, State, is_on_chat, is_transaction, membership_of, user_exists
 from impl.chat.rules.idempotency import body_of, body_of_send, scope_of
@@ -66,8 +55,14 @@ NEED_ACTOR: Final = frozenset(
 OPEN_TO_ALL: Final = (commands.Join, commands.Leave)
 """Commands on a chat that do not require membership."""
 
-REVEAL_LENGTH: Final = (Rejected, Unchanged)
+REVEAL_LENGTH: Final = (Rejected, commands.Unchanged)
 """Replies that could reveal the length of a chat to a caller who is not a member."""
+
+MAX_ITEMS_IN_PLACE: Final = 100
+"""The most items in a query result that is computed on the event loop."""
+
+MAX_SCANNED_IN_PLACE: Final = 1000
+"""The most messages that such a query may scan to count unread ones."""
 
 
 def advance_time(progress: Progress, proposed_id: int) -> None:
@@ -87,12 +82,11 @@ def execute(state: State, progress: Progress, command: Write, scope: bytes, prop
     if reply is None:
         if session_id:
             accounts.record_use(state, progress.time_ms, session_id)
-        if isinstance(request, REGISTRATIONS) and _rejects_registration(state, progress, request, session_id):
-            progress.rejections += 1
-            return Rejected("registration-closed", 0)
-        if is_transaction(request):
+        if isinstance(request, REGISTRATIONS) and _rejects_registration(state, progress, scope, session_id):
+            reply = Rejected("registration-closed", 0)
+        elif is_transaction(request):
             return _execute_once(state, progress, request, scope, proposed_id)
-        if isinstance(request, commands.MoveMarker):
+        elif isinstance(request, commands.MoveMarker):
             reply = _run_unstored(state, request)
         elif _lacks_actor(state, request):
             reply = Rejected("unknown-user", 0)
@@ -107,13 +101,10 @@ def _lacks_actor(state: State, request: Any) -> bool:
     return type(request) in NEED_ACTOR and not user_exists(state, request.actor)
 
 
-def _rejects_registration(
-    state: State, progress: Progress, command: commands.CreateUser | commands.Register, session_id: int
-) -> bool:
+def _rejects_registration(state: State, progress: Progress, scope: bytes, session_id: int) -> bool:
     """Return whether registration is closed for this caller. A retry still gets its stored response."""
     if not accounts.is_registration_closed(state, session_id):
         return False
-    scope = scope_of(commands.CreateUser(command.txn_id, command.username))
     return idempotency.stored_response(state, scope, idempotency.horizon_ms(progress)) is None
 
 
@@ -131,8 +122,7 @@ def _execute_once(state: State, progress: Progress, command: Transaction, scope:
         progress.repeated_answers += 1
         return decode_reply(stored.reply)
 
-    new_id = progress.next_id(proposed_id)
-    reply = run_transaction(state, progress, command, new_id)
+    reply = run_transaction(state, progress, command, progress.next_id(proposed_id))
     if isinstance(reply, Rejected):
         progress.rejections += 1
     idempotency.store_response(state, progress, scope, body, reply)
@@ -178,6 +168,22 @@ def query(state: State, query: commands.Query) -> Reply:
     return rejection or redact(state, request, _run_unstored(state, request))
 
 
+def is_short(query: commands.Query) -> bool:
+    """Return whether a query is cheap enough to run on the event loop."""
+    _, request = in_session(query)
+    match request:
+        case commands.ReadMessages(limit=limit) | commands.ReadAround(limit=limit):
+            return limit <= MAX_ITEMS_IN_PLACE
+        case commands.ListMembers(page=page) | commands.ListChats(page=page):
+            return page is not None and page.limit <= MAX_ITEMS_IN_PLACE
+        case commands.ListOwnChats(page=page):
+            return page.limit * user_views.UNREAD_WINDOW <= MAX_SCANNED_IN_PLACE
+        case commands.LookUpUsers(user_ids=user_ids):
+            return len(user_ids) <= MAX_ITEMS_IN_PLACE
+        case _:
+            return True
+
+
 def _run_unstored(state: State, query: commands.PlainQuery | commands.MoveMarker) -> Reply:
     """Run the handler of a query or of ``MoveMarker``, whose replies are not stored."""
     handler = HANDLERS[type(query)]
@@ -194,7 +200,7 @@ def _reject_outsider(membership: Membership) -> Rejected:
     return Rejected("not-a-member" if membership.as_of else "unknown-chat", membership.as_of)
 
 
-def redact(state: State, command: Command, reply: Reply) -> Reply:
+def redact(state: State, command: commands.Command, reply: Reply) -> Reply:
     """Return the reply without the current length of a chat that the caller may not read.
 
     Stored responses keep the length: they are replicated state, which must match that of nodes of release 0.1.0.

@@ -40,12 +40,12 @@ CHAT_TABLES: Final = ("chats", "private_chats", "roles", "topics", "mentions")
 
 
 def close_account(state: State, progress: Progress, command: commands.CloseAccount, _session_id: int) -> Reply:
-    user_id, administrators = command.user_id, accounts.load_administrators(state)
-    if command.actor != user_id and state.needs_sessions and command.actor not in administrators:
+    user_id = command.user_id
+    if command.actor != user_id and not accounts.may_administer(state, command.actor):
         return Rejected("not-an-administrator", 0)
     if command.actor == user_id and accounts.password_hash(state, user_id) != command.password:
         return Rejected("password-changed", 0)
-    if administrators == {user_id}:
+    if accounts.load_administrators(state) == {user_id}:
         return Rejected("last-administrator", 0)
     if not user_exists(state, user_id):
         return Done()

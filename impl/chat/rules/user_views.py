@@ -78,9 +78,8 @@ def read_around(state: State, query: commands.ReadAround, membership: Membership
         """,
         (query.chat_id, begin, limit),
     )
-    return commands.Messages(
-        tuple(_with_last_edit(Message(*message), edit) for edit, *message in rows), membership.as_of
-    )
+    items = tuple(_with_last_edit(Message(*message), edit) for edit, *message in rows)
+    return commands.Messages(items, membership.as_of)
 
 
 def _with_last_edit(message: Message, edit: str | None) -> Message:
@@ -134,10 +133,10 @@ def list_mentions(state: State, query: commands.ListMentions) -> commands.FoundM
     readable = (row for row in scanned if row[0])
     items = tuple(commands.Found(chat_id, Message(*message)) for _, chat_id, *message in islice(readable, limit))
     if len(items) == limit:
-        return commands.FoundMessages(items, items[-1].message.message_id if items else 0, state.progress.users)
-    return commands.FoundMessages(
-        items, scanned[-1][3] if len(scanned) == MENTION_SCAN_LIMIT else 0, state.progress.users
-    )
+        before = items[-1].message.message_id if items else 0
+    else:
+        before = scanned[-1][3] if len(scanned) == MENTION_SCAN_LIMIT else 0
+    return commands.FoundMessages(items, before, state.progress.users)
 
 
 HANDLERS: Final[Handlers] = {

@@ -147,7 +147,7 @@ class TableCache:
     def forget_member(self, chat_id: int, user_id: int) -> None:
         self._members.discard((chat_id, user_id))
         if self._changes.is_enabled:
-            self._changes.left(chat_id, user_id)
+            self._changes.current.left.append((chat_id, user_id))
 
     def remember_page(self, page_key: tuple[int, int, int], messages: tuple[Message, ...]) -> None:
         """Cache a page of messages. It stays valid until a text is deleted, because nothing else changes messages."""
@@ -172,9 +172,8 @@ class TableCache:
             if not self._new_scopes.isdisjoint(chunk):
                 self.flush()
             self._responses.update(dict.fromkeys(chunk))
-            for scope, *response in self._connection.execute(
-                SELECT_RESPONSES[len(chunk)], tuple(map(bytearray, chunk))
-            ):
+            rows = self._connection.execute(SELECT_RESPONSES[len(chunk)], tuple(map(bytearray, chunk)))
+            for scope, *response in rows:
                 self._responses[scope] = StoredResponse(*response)
 
     def response(self, scope: bytes) -> StoredResponse | None:
@@ -193,11 +192,8 @@ class TableCache:
         if self._responses.get(scope, UNKNOWN) is not None and self.response(scope) is not None:
             self.flush()
             self._connection.execute("DELETE FROM answers WHERE scope = ?", (scope,))
+        self.add_new_response(scope, response.body, response.reply, response.time_ms)
         self._responses[scope] = response
-        blobs = bytearray(scope), bytearray(response.body), bytearray(response.reply)
-        self._new_responses.append((self._next_response, *blobs, response.time_ms))
-        self._new_scopes.add(scope)
-        self._next_response += 1
 
     def is_new(self, scope: bytes) -> bool:
         """Return whether this scope was looked up in this batch and has no response, not even an expired one."""
@@ -219,13 +215,11 @@ class TableCache:
         self, scopes: Sequence[bytes], bodies: Sequence[bytes], replies: Sequence[bytes], time_ms: int
     ) -> None:
         """Buffer a response for each of these scopes, which ``are_new``."""
-        first = self._next_response
-        self._next_response += len(scopes)
+        numbers = range(self._next_response, self._next_response + len(scopes))
+        self._next_response = numbers.stop
         self._new_responses += [
             (number, bytearray(scope), bytearray(body), bytearray(reply), time_ms)
-            for number, scope, body, reply in zip(
-                range(first, self._next_response), scopes, bodies, replies, strict=True
-            )
+            for number, scope, body, reply in zip(numbers, scopes, bodies, replies, strict=True)
         ]
         self._new_scopes.update(scopes)
         for scope in scopes:

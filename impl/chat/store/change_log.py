@@ -8,10 +8,11 @@ message, and the chats are merged by id. The executable specification defines th
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Container, Iterator
+from collections.abc import Container
 from contextlib import closing
 from heapq import merge
 from itertools import islice
+from operator import itemgetter
 from typing import Any, Final, TypeAlias
 
 import msgspec
@@ -28,11 +29,11 @@ _COLUMNS: Final = "chat_id, seq, message_id, kind, author, txn_id, text"
 class Change(msgspec.Struct, gc=False):
     """The effects of one log entry that concern subscribers."""
 
-    index: int
-    events: list[Event]
-    joined: list[tuple[int, int]]  # (chat, user)
-    left: list[tuple[int, int]]
-    logged_out: list[int]  # users who have lost a session
+    index: int = 0
+    events: list[Event] = []
+    joined: list[tuple[int, int]] = []  # (chat, user)
+    left: list[tuple[int, int]] = []
+    logged_out: list[int] = []  # users who have lost a session
 
 
 class ChangeLog:
@@ -42,27 +43,19 @@ class ChangeLog:
     def __init__(self) -> None:
         self.is_enabled = False
         self._changes: list[Change] = []
-        self._current = Change(0, [], [], [], [])
+        self.current = Change()
+        """The effects of the entry that is being applied. Add to them only if ``is_enabled``."""
 
     def message(self, row: MessageRow) -> None:
         message_id, chat_id, seq, kind, author, txn_id, text = row
-        self._current.events.append(Event(chat_id, Message(seq, message_id, kind, author, txn_id, text)))
-
-    def joined(self, chat_id: int, user_id: int) -> None:
-        self._current.joined.append((chat_id, user_id))
-
-    def left(self, chat_id: int, user_id: int) -> None:
-        self._current.left.append((chat_id, user_id))
-
-    def logged_out(self, user_id: int) -> None:
-        self._current.logged_out.append(user_id)
+        self.current.events.append(Event(chat_id, Message(seq, message_id, kind, author, txn_id, text)))
 
     def end_entry(self, index: int) -> None:
-        current = self._current
+        current = self.current
         if current.events or current.joined or current.left or current.logged_out:
             current.index = index
             self._changes.append(current)
-            self._current = Change(0, [], [], [], [])
+            self.current = Change()
 
     def take(self) -> list[Change]:
         """Return the recorded changes and clear them."""
@@ -76,7 +69,7 @@ class ChangeLog:
     def drop(self) -> None:
         """Discard all changes, including those of an unfinished entry."""
         self._changes = []
-        self._current = Change(0, [], [], [], [])
+        self.current = Change()
 
 
 def read_missed(connection: sqlite3.Connection, progress: Progress, query: CatchUp) -> Missed:
@@ -96,7 +89,7 @@ def read_missed(connection: sqlite3.Connection, progress: Progress, query: Catch
         for chat_id, message_id in newest.items()
         if message_id > position
     ]
-    merged = merge(*found, _departures(connection, newest, position, query), key=lambda row: row[2])
+    merged = merge(*found, _departures(connection, newest, position, query), key=itemgetter(2))
     events = tuple(Event(chat_id, Message(*message)) for chat_id, *message in islice(merged, query.limit + 1))
     for rows in found:
         rows.close()
@@ -140,27 +133,18 @@ def _first_unseen(connection: sqlite3.Connection, chat_id: int, user_id: int, po
 
 def _departures(
     connection: sqlite3.Connection, member_of: Container[int], position: int, query: CatchUp
-) -> Iterator[tuple[Any, ...]]:
+) -> list[tuple[Any, ...]]:
     """Return the messages after ``position`` that ended the user's memberships: the last of each chat, oldest first."""
-    last: dict[int, tuple[Any, ...]] = {}
-    with closing(
-        connection.execute(
-            f"""
-            SELECT {_COLUMNS} FROM messages INDEXED BY departures
-            WHERE author = :user AND kind = 'leave' AND message_id > :position AND :only_chat IN (0, chat_id)
-            UNION ALL SELECT {_COLUMNS} FROM messages INDEXED BY removals
-            WHERE text = :user_text AND kind = 'remove' AND message_id > :position AND :only_chat IN (0, chat_id)
-            ORDER BY message_id
-            """,
-            {
-                "user": query.actor,
-                "user_text": str(query.actor),
-                "position": position,
-                "only_chat": storable(query.only_chat),
-            },
-        )
-    ) as rows:
-        for row in rows:
-            last.pop(row[0], None)
-            last[row[0]] = row
-    return (row for chat_id, row in last.items() if chat_id not in member_of)
+    rows = connection.execute(
+        f"""
+        SELECT {_COLUMNS} FROM messages INDEXED BY departures
+        WHERE author = :user AND kind = 'leave' AND message_id > :position AND :chat IN (0, chat_id)
+        UNION ALL SELECT {_COLUMNS} FROM messages INDEXED BY removals
+        WHERE text = :as_text AND kind = 'remove' AND message_id > :position AND :chat IN (0, chat_id)
+        ORDER BY message_id
+        """,
+        {"user": query.actor, "as_text": str(query.actor), "position": position, "chat": storable(query.only_chat)},
+    )
+    with closing(rows):
+        last = {row[0]: row for row in rows}
+    return sorted((row for chat_id, row in last.items() if chat_id not in member_of), key=itemgetter(2))

@@ -31,7 +31,7 @@ from __future__ import annotations
 import sqlite3
 import threading
 from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from shlex import quote
 from typing import Final, NamedTuple
@@ -327,28 +327,23 @@ def open_database(path: str | Path, origin: Origin = Origin(), *, check: bool = 
     ``StateDamaged`` if the state can be rebuilt.
     """
     check_sqlite_version()
-    connection: sqlite3.Connection | None = None
+    make_private(path)
+    address = IN_MEMORY if str(path) == IN_MEMORY else _uri(Path(path), "rwc")
     try:
-        make_private(path)
-        connection = sqlite3.connect(
-            str(path) if str(path) == IN_MEMORY else _uri(Path(path), "rwc"),
-            uri=True,
-            timeout=LOCK_TIMEOUT_S,
-            check_same_thread=False,
-            cached_statements=CACHED_STATEMENTS,
-        )
-        # Plugins of sqlite-utils could change what SQL means here, and differ between nodes.
-        database = Database(connection, execute_plugins=False)
-        with _reporting_corrupt_schema():
-            _validate_and_configure(database, path, origin)
-        if check and size_bytes(connection) <= CHECKED_BYTES:
-            check_structure(connection)
-    except BaseException as error:
-        if connection is not None:
-            connection.close()
-        if isinstance(error, sqlite3.Error):
-            raise to_state_error(path, error) from error
-        raise
+        with ExitStack() as on_failure:
+            connection = sqlite3.connect(
+                address, uri=True, timeout=LOCK_TIMEOUT_S, check_same_thread=False, cached_statements=CACHED_STATEMENTS
+            )
+            on_failure.callback(connection.close)
+            # Plugins of sqlite-utils could change what SQL means here, and differ between nodes.
+            database = Database(connection, execute_plugins=False)
+            with _reporting_corrupt_schema():
+                _validate_and_configure(database, path, origin)
+            if check and size_bytes(connection) <= CHECKED_BYTES:
+                check_structure(connection)
+            on_failure.pop_all()
+    except sqlite3.Error as error:
+        raise to_state_error(path, error) from error
     return database
 
 
@@ -424,7 +419,7 @@ def mark_format_2(connection: sqlite3.Connection) -> None:
 
 def size_bytes(connection: sqlite3.Connection) -> int:
     """Return the size of the database as the connection sees it, including pages that are not in the file yet."""
-    return _header_field(connection, "page_count") * _header_field(connection, "page_size")
+    return read_pragma(connection, "page_count") * read_pragma(connection, "page_size")
 
 
 def check_structure(connection: sqlite3.Connection) -> None:
@@ -437,9 +432,9 @@ def check_structure(connection: sqlite3.Connection) -> None:
 def _validate_and_configure(database: Database, path: str | Path, origin: Origin) -> None:
     """Validate the file's program, version and origin, apply the settings, and create any missing tables."""
     connection = database.conn
-    application_id = _header_field(connection, "application_id")
-    version = _header_field(connection, "user_version")
-    is_empty = _header_field(connection, "schema_version") == 0
+    application_id = read_pragma(connection, "application_id")
+    version = read_pragma(connection, "user_version")
+    is_empty = read_pragma(connection, "schema_version") == 0
     if not is_empty and application_id != APPLICATION_ID:
         raise StateUnusable(
             f"{path} is a database of another program: give the node a data directory of its own, or move the file away"
@@ -488,7 +483,7 @@ def _check_rows(connection: sqlite3.Connection, path: str | Path, origin: Origin
         )
 
 
-def _header_field(connection: sqlite3.Connection, name: str) -> int:
+def read_pragma(connection: sqlite3.Connection, name: str) -> int:
     (value,) = connection.execute(f"PRAGMA {name}").fetchone()
     return int(value)
 

@@ -144,33 +144,18 @@ def rows_of(connection: sqlite3.Connection, table: LogicalTable, horizon_ms: int
         yield encode_rows(rows)
 
 
-class Digest:
-    """An incremental BLAKE2b-256 digest of a logical state."""
-
-    def __init__(self, progress: ProgressRow) -> None:
-        self._digest = hashlib.blake2b(digest_size=DIGEST_BYTES)
-        self._digest.update(_encoder.encode(tuple(progress)))
-        self.end_table()
-
-    def add(self, data: bytes | memoryview) -> None:
-        """Add encoded rows."""
-        self._digest.update(data)
-
-    def end_table(self) -> None:
-        """Mark the end of a table, even an empty one."""
-        self._digest.update(END_OF_TABLE)
-
-    def hexdigest(self) -> str:
-        return self._digest.hexdigest()
+def begin_digest(progress: ProgressRow) -> hashlib.blake2b:
+    """Begin the digest of a logical state. The rows of each table follow, and ``END_OF_TABLE`` even if it is empty."""
+    return hashlib.blake2b(_encoder.encode(tuple(progress)) + END_OF_TABLE, digest_size=DIGEST_BYTES)
 
 
 def digest_of(connection: sqlite3.Connection, horizon_ms: int) -> str:
     """Return the digest of the state that the connection sees, in hex. Reads every row."""
-    digest = Digest(progress_of(connection))
+    digest = begin_digest(progress_of(connection))
     for table in tables_of(connection):
         for rows in rows_of(connection, table, horizon_ms):
-            digest.add(rows.data)
-        digest.end_table()
+            digest.update(rows.data)
+        digest.update(END_OF_TABLE)
     return digest.hexdigest()
 
 

@@ -27,31 +27,25 @@ import sqlite3
 import struct
 import threading
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
 import msgspec
 
 from impl.chat.store import mentions
-from impl.chat.store.database import (
-    AUXILIARY_SUFFIXES,
-    IN_MEMORY,
-    Origin,
-    create_tables,
-    make_private,
-    mark_format_2,
-)
+from impl.chat.store.database import AUXILIARY_SUFFIXES, IN_MEMORY, Origin, create_tables, make_private, mark_format_2
 from impl.chat.store.logical_state import (
+    END_OF_TABLE,
     FORMAT_2_TABLES,
     LOGICAL_TABLES,
     RETENTION_MS,
     ROWS_PER_FETCH,
     SAVE_PROGRESS,
-    Digest,
     LogicalTable,
     ProgressRow,
     Rows,
+    begin_digest,
     digest_of,
     encode_rows,
     progress_of,
@@ -123,12 +117,6 @@ class Block(NamedTuple):
     content: memoryview
 
 
-_encoder = msgspec.msgpack.Encoder()
-_header_decoder = msgspec.msgpack.Decoder(Header)
-_footer_decoder = msgspec.msgpack.Decoder(Footer)
-_any_decoder = msgspec.msgpack.Decoder(list[object])
-
-
 def encode_block(kind: int, *content: bytes | memoryview) -> bytes:
     """Encode a block with its length and checksum."""
     body = b"".join((bytes((kind,)), *content))
@@ -141,7 +129,7 @@ def encode_block(kind: int, *content: bytes | memoryview) -> bytes:
 def decode_header(block: Block) -> Header:
     """Decode the header. Raises ``SnapshotUnusable`` for another kind of block or an unsupported format."""
     try:
-        fields = _any_decoder.decode(block.content) if block.kind == HEADER else []
+        fields = msgspec.msgpack.decode(block.content, type=list[object]) if block.kind == HEADER else []
     except (msgspec.MsgspecError, UnicodeDecodeError):
         fields = []
     if fields[:1] != [MAGIC]:
@@ -151,18 +139,22 @@ def decode_header(block: Block) -> Header:
             f"the snapshot has format {fields[1] if len(fields) > 1 else 'none'}, but this release supports formats "
             f"{SNAPSHOT_FORMAT} and {LATEST_FORMAT}: run the release that wrote it, or a newer one"
         )
-    try:
-        return _header_decoder.decode(block.content)
-    except msgspec.MsgspecError as error:
-        raise SnapshotUnusable(f"the header in {block.location} cannot be read: {error}") from error
+    with _decoding(f"the header in {block.location} cannot be read"):
+        return msgspec.msgpack.decode(block.content, type=Header)
 
 
 def decode_footer(block: Block) -> Footer:
     """Decode the footer. Raises ``SnapshotUnusable``."""
+    with _decoding(f"the footer in {block.location} cannot be read"):
+        return msgspec.msgpack.decode(block.content, type=Footer)
+
+
+@contextmanager
+def _decoding(problem: str) -> Iterator[None]:
     try:
-        return _footer_decoder.decode(block.content)
+        yield
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise SnapshotUnusable(f"the footer in {block.location} cannot be read: {error}") from error
+        raise SnapshotUnusable(f"{problem}: {error}") from error
 
 
 def read_blocks(chunks: Iterable[bytes]) -> Iterator[Block]:
@@ -251,19 +243,19 @@ class StateSnapshot:
         try:
             version = SNAPSHOT_FORMAT if self._tables == LOGICAL_TABLES else LATEST_FORMAT  # the earliest that fits
             header = Header(MAGIC, version, self._origin.cluster, self._origin.group, *self.progress)
-            yield encode_block(HEADER, _encoder.encode(header))
-            digest = Digest(self.progress)
+            yield encode_block(HEADER, msgspec.msgpack.encode(header))
+            digest = begin_digest(self.progress)
             counts = []
             for number, table in enumerate(self._tables):
                 count = 0
                 for rows in self._row_blocks(table):
-                    digest.add(rows.data)
+                    digest.update(rows.data)
                     count += rows.number
                     yield encode_block(ROWS, bytes((number,)), _ARRAY.pack(_ARRAY_32, rows.number), rows.data)
-                digest.end_table()
+                digest.update(END_OF_TABLE)
                 counts.append(count)
             self.is_complete = True
-            yield encode_block(FOOTER, _encoder.encode(Footer(tuple(counts), digest.hexdigest())))
+            yield encode_block(FOOTER, msgspec.msgpack.encode(Footer(tuple(counts), digest.hexdigest())))
         finally:
             self.close()
 
@@ -350,36 +342,34 @@ def prepare_state(
     Raises ``SnapshotUnusable``, ``sqlite3.Error``, ``OSError`` or whatever ``blocks`` raises, and then leaves no file
     behind.
     """
-    disk = disk or RealDisk()
-    new = None if str(path) == IN_MEMORY else Path(path).with_name(Path(path).name + NEW_SUFFIX)
-    if new is not None:
-        remove_database(disk, new)  # a crash may have left one
-        make_private(new)
-    connection = sqlite3.connect(new or IN_MEMORY, isolation_level=None, check_same_thread=False)
+    if str(path) == IN_MEMORY:
+        return _prepare_in_memory(blocks, origin)
+    disk, new = disk or RealDisk(), Path(f"{path}{NEW_SUFFIX}")
+    remove_database(disk, new)  # a crash may have left one
+    make_private(new)
     try:
-        try:
+        with closing(sqlite3.connect(new, isolation_level=None)) as connection:
             progress, digest = _fill(connection, blocks, origin)
-            if new is None:
-                connection.execute("PRAGMA journal_mode = MEMORY")  # from now on a batch may be rolled back
-                connection.isolation_level = "DEFERRED"  # required by sqlite-utils
-                return PreparedState(origin, progress, digest, None, connection)
             connection.execute("PRAGMA journal_mode = WAL")  # stored in the file
-        except BaseException:
-            connection.close()
-            raise
-        connection.close()
-        file = disk.open_file(new)
-        try:
+        with closing(disk.open_file(new)) as file:
             file.sync()
-        finally:
-            file.close()
         disk.sync_directory(new.parent)
     except BaseException:
-        if new is not None:
-            with suppress(OSError):  # the next attempt removes it; report the first error
-                remove_database(disk, new)
+        with suppress(OSError):  # the next attempt removes it; report the first error
+            remove_database(disk, new)
         raise
     return PreparedState(origin, progress, digest, new)
+
+
+def _prepare_in_memory(blocks: Iterable[bytes] | None, origin: Origin) -> PreparedState:
+    connection = sqlite3.connect(IN_MEMORY, isolation_level=None, check_same_thread=False)
+    with ExitStack() as on_failure:
+        on_failure.callback(connection.close)
+        progress, digest = _fill(connection, blocks, origin)
+        connection.execute("PRAGMA journal_mode = MEMORY")  # from now on a batch may be rolled back
+        on_failure.pop_all()
+    connection.isolation_level = "DEFERRED"  # required by sqlite-utils
+    return PreparedState(origin, progress, digest, None, connection)
 
 
 def remove_leftovers(disk: Disk, path: Path) -> None:
@@ -462,7 +452,11 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
         if block.kind != ROWS or not block.content or not table_number <= block.content[0] < len(tables):
             raise SnapshotUnusable(f"{block.location} is out of order: fetch the snapshot again")
         table_number = block.content[0]
-        counts[table_number] += _insert_rows(connection, block, tables[table_number])
+        table = tables[table_number]
+        with _decoding(f"{block.location} does not hold rows of the table {table.name}"):
+            rows = table.rows.decode(block.content[1:])
+        _insert(connection, block, table.insert, rows)
+        counts[table_number] += len(rows)
     if footer is None:
         raise SnapshotUnusable("the snapshot has no footer: fetch it again")
     if tables_of(connection) != LOGICAL_TABLES:
@@ -472,15 +466,6 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
             f"the snapshot has {counts} rows by table, and {footer.rows} were exported: fetch it again"
         )
     return footer
-
-
-def _insert_rows(connection: sqlite3.Connection, block: Block, table: LogicalTable) -> int:
-    try:
-        rows = table.rows.decode(block.content[1:])  # skip the table number
-    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise SnapshotUnusable(f"{block.location} does not hold rows of the table {table.name}: {error}") from error
-    _insert(connection, block, table.insert, rows)
-    return len(rows)
 
 
 def _insert(connection: sqlite3.Connection, block: Block, statement: str, rows: list[tuple[object, ...]]) -> None:

@@ -312,9 +312,7 @@ class Dispatcher:
         return self._by_chat.get(chat_id, ())
 
     def statistics(self) -> SubscriptionStatistics:
-        return SubscriptionStatistics(
-            subscribers=len(self._subscribers), delivered=self._delivered, fallen_behind=self._fallen_behind
-        )
+        return SubscriptionStatistics(len(self._subscribers), self._delivered, self._fallen_behind)
 
 
 def _discard(index: dict[int, dict[Subscriber, None]], key: int, subscriber: Subscriber) -> None:

@@ -197,9 +197,7 @@ class Subscriber:
     def drop(self, chat_id: int | None = None) -> None:
         """Discard unread messages and presence updates, for one chat or for all."""
         self._queue = deque(event for event in self._queue if chat_id not in (None, event.chat_id))
-        self.presence_updates = (
-            {} if chat_id is None else {one: update for one, update in self.presence_updates.items() if one != chat_id}
-        )
+        self.presence_updates = {one: new for one, new in self.presence_updates.items() if chat_id not in (None, one)}
 
     def close(self) -> None:
         self._dispatcher.remove(self)

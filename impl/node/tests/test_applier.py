@@ -31,8 +31,8 @@ from impl.chat.commands import (
     encode_command,
 )
 from impl.chat.node.data_directory import is_disk_full
-from impl.chat.node.node import MAX_ITEMS_IN_PLACE, is_short
 from impl.chat.out_of_process.tests.in_thread import InThread, opened, served
+from impl.chat.rules.dispatch import MAX_ITEMS_IN_PLACE, is_short
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.logical_state import Progress
 from impl.node.applier import (
