@@ -60,6 +60,11 @@ FastCheck: TypeAlias = Callable[[Sequence[Operation], Callable[[], None]], "Fast
 """A fast check: takes the operations and ``tick``."""
 
 
+def decided(result: FastResult | None) -> FastResult | None:
+    """Return the result if it is valid or invalid. The verdict unknown means the same as None."""
+    return None if result is None or result.verdict is Verdict.UNKNOWN else result
+
+
 class Monitor(Protocol):
     """Checks necessary conditions of linearizability event by event, without a search.
 

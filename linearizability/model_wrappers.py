@@ -7,7 +7,7 @@ from copy import deepcopy
 from dataclasses import replace
 from typing import Any
 
-from linearizability.fast_check import FastCheck, FastResult, Monitor
+from linearizability.fast_check import FastCheck, FastResult, Monitor, decided
 from linearizability.history import Operation
 from linearizability.model import Model, name_of
 from linearizability.overrides import (
@@ -164,4 +164,6 @@ def fast_check_of(model: Model[Any]) -> FastCheck:
         reject_ok_state_pairs(model, found.order)
         return replace(found, is_replayed=True)
 
-    return replayed if is_invalidated(model, type(model).fast_check) else model.fast_check
+    if is_invalidated(model, type(model).fast_check):
+        return replayed
+    return lambda operations, tick: decided(model.fast_check(operations, tick))

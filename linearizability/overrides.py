@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import Any, TypeVar
 
-from linearizability.fast_check import FastCheck, Monitor
+from linearizability.fast_check import FastCheck, Monitor, decided
 from linearizability.history import Operation
 from linearizability.model import Model
 
@@ -67,7 +67,9 @@ def has_built_in_partition(model: Model[Any]) -> bool:
 
 def fast_whole_of(model: Model[Any]) -> FastCheck:
     """Return ``model.fast_whole``, or a check that never decides if that is invalidated."""
-    return (lambda operations, tick: None) if is_invalidated(model, type(model).fast_whole) else model.fast_whole
+    if is_invalidated(model, type(model).fast_whole):
+        return lambda operations, tick: None
+    return lambda operations, tick: decided(model.fast_whole(operations, tick))
 
 
 def online_of(model: Model[Any]) -> Monitor | None:

@@ -14,7 +14,7 @@ from dataclasses import replace
 from typing import Any
 
 from linearizability.explanation import Violation, explain_violation
-from linearizability.fast_check import Contradiction
+from linearizability.fast_check import Contradiction, decided
 from linearizability.history import OK, UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Limits
 from linearizability.model import Model
@@ -100,7 +100,7 @@ class RecentValues:
         operations = self._window.operations()
         if not any(op.outcome is OK for op in operations):
             return None
-        found = self._model.fast_check(operations, tick)
+        found = decided(self._model.fast_check(operations, tick))
         if found is None:
             self._due += len(operations)
         if found is None or found.verdict is Verdict.VALID:

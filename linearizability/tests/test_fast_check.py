@@ -5,10 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Sequence
 from typing import Any
 
+import pytest
+
 from linearizability import Operation, Outcome, Verdict, check
 from linearizability.fast_check import Contradiction, FastResult
 from linearizability.model import WHOLE
 from linearizability.models.register import Register
+from linearizability.monitors.recent_values import RecentValues
 
 WRITE = Operation(0, 0, 0, 10, ("write", 1), None)
 READ = Operation(1, 1, 20, 30, ("read", None), 1)
@@ -133,3 +136,19 @@ def test_the_deadline_holds_for_a_check_of_a_whole_history() -> None:
     result = check(WithWholeCheck(None), [WRITE, READ], deadline_s=1, clock=lambda: next(times))
     assert result.verdict is Verdict.UNKNOWN
     assert "deadline" in result.reason
+
+
+@pytest.mark.parametrize("model", [WithFastCheck, WithWholeCheck])
+@pytest.mark.parametrize("is_replayed", [False, True])
+def test_an_unknown_fast_result_leaves_the_verdict_to_the_search(model, is_replayed) -> None:
+    undecided = model(FastResult(Verdict.UNKNOWN, "mine", is_replayed=is_replayed))
+    assert check(undecided, [WRITE, STALE]).verdict is Verdict.INVALID
+    result = check(undecided, [WRITE, READ])
+    assert (result.verdict, result.partitions[0].method) == (Verdict.VALID, "search")
+
+
+def test_an_unknown_fast_result_is_no_violation_to_a_monitor() -> None:
+    monitor = RecentValues(WithFastCheck(FastResult(Verdict.UNKNOWN, "mine")))
+    monitor.called(WRITE)
+    monitor.ended(WRITE)
+    assert monitor.contradiction(lambda: None) is None
