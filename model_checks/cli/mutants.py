@@ -86,11 +86,11 @@ def model_of(bug: SpecificationBug) -> Constants:
 
 def check_mutant(bug: SpecificationBug) -> Result:
     """Model-check the specification with the bug injected."""
-    with injected(bug.bug):
+    with injected(bug):
         return explore(raft, model_of(bug))
 
 
 def trace_of(bug: SpecificationBug, path: Path) -> Trace:
     """Return the trace of a counterexample, evaluated with the bug injected."""
-    with injected(bug.bug):
+    with injected(bug):
         return build_trace(raft, model_of(bug), path, f"{bug.profile} (injected bug: {bug.name})")

@@ -120,9 +120,8 @@ def check_responses(pending: Pending, step: CoreStep) -> Pending:
 def check_tokens(pending: Pending, step: CoreStep) -> None:
     """Check that every response answers a pending request, and only once."""
     effects = step.effects
-    found: Counter[Token] = Counter()
-    for answer in (effects.accepted, effects.refused, effects.reads, effects.completed):
-        found.update(one.token for one in answer)
+    answers = (effects.accepted, effects.refused, effects.reads, effects.completed)
+    found = Counter(one.token for answer in answers for one in answer)
     if not found:
         return
     waiting = pending.tokens.union(request_tokens(step.event))

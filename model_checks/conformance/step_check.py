@@ -69,9 +69,8 @@ class StepCheck:
     def run(self, instead: tuple[Action | None, ...] = ()) -> None:
         """Take the action that the event implies, or the one in ``instead``, and compare the results."""
         before = self.server
-        for action in instead:
-            if action is not None:
-                self.take(action.name, *action.arguments)
+        for action in filter(None, instead):
+            self.take(action.name, *action.arguments)
         if not instead:
             self.event_action()
         if self.current_action == "stutter":

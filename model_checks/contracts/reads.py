@@ -35,11 +35,10 @@ def reads_of_a_round(early: bool, late: bool, commit1: int, commit2: int, confir
     for number, (arrives, commit) in enumerate(((early, commit1), (late, commit2)), 1):
         if arrives:
             pending.take((number,), committed=True)
-            expected.append(state.Read(number, commit, floor=0))
+            expected.append((number, commit))
         pending.begin_round(number, commit, now_ms=0)
     pending.take((TOKEN,), committed=True)  # no round has begun since
-    answered = [state.Read(read.round, read.read_index, 0) for read in expected if read.round <= confirmed]
-    return pending.confirmed(confirmed) == [(read.round, read.read_index) for read in answered]
+    return pending.confirmed(confirmed) == [(number, commit) for number, commit in expected if number <= confirmed]
 
 
 @contract(

@@ -8,10 +8,16 @@ refactoring. Bugs that need a copy are left to mutation testing.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
+from functools import partial
 from inspect import getattr_static
-from typing import Any
+from typing import Any, TypeAlias
+
+Original: TypeAlias = Callable[..., Any]
+
+Wrapper: TypeAlias = Callable[..., Any]
+"""A faulty function that receives the original, followed by the arguments of the call."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +33,17 @@ class Replacement:
     """Receives the attribute as it is stored: a property, a static method or a function."""
 
 
+def wrap(owner: object, attribute: str, wrapper: Wrapper) -> Replacement:
+    """Return a replacement that routes the calls of a function, method or property through ``wrapper``."""
+
+    def wrong(original: Any) -> Any:
+        if isinstance(original, property):
+            return property(partial(wrapper, original.fget))
+        return lambda *args, **kwargs: wrapper(original, *args, **kwargs)
+
+    return Replacement(owner, attribute, wrong)
+
+
 @dataclass(frozen=True, slots=True)
 class Bug:
     name: str
@@ -40,19 +57,16 @@ class Bug:
 @contextmanager
 def injected(bug: Bug) -> Iterator[None]:
     """Inject a bug for the duration of a ``with`` block. Raises ``AttributeError`` if its target no longer exists."""
-    undo: list[tuple[Any, str, bool, Any]] = []
-    try:
+    with ExitStack() as undo:
         for replacement in bug.replaces:
             owner, attribute = replacement.owner, replacement.attribute
             original = getattr_static(owner, attribute, None)
             if original is None:
                 raise AttributeError(f"cannot inject bug {bug.name}: {owner} has no attribute {attribute!r}")
-            undo.append((owner, attribute, attribute in vars(owner), original))
+            is_inherited = attribute not in vars(owner)
             setattr(owner, attribute, replacement.wrong(original))
-        yield
-    finally:
-        for owner, attribute, own, original in reversed(undo):
-            if own:
-                setattr(owner, attribute, original)
+            if is_inherited:
+                undo.callback(delattr, owner, attribute)
             else:
-                delattr(owner, attribute)
+                undo.callback(setattr, owner, attribute, original)
+        yield

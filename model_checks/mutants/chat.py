@@ -2,36 +2,32 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any, TypeAlias
+from typing import Any
 
-from model_checks.mutants import Bug, Replacement
+from model_checks.mutants import Bug, Original, Replacement, wrap
 from spec import chat as spec
 
-Advance: TypeAlias = Callable[[spec.State, int], spec.State]
+
+def _without_stored_responses(original: Original, state: spec.State, stamp_ms: int) -> Any:
+    return original(state, stamp_ms)._replace(responses=())
 
 
-def _without_stored_responses(original: Advance) -> Advance:
-    return lambda state, stamp_ms: original(state, stamp_ms)._replace(responses=())
+def _without_removals(
+    original: Original, state: spec.State, chat: spec.Chat, new_id: int, kind: str, *more: Any
+) -> Any:
+    *others, members = more
+    return original(state, chat, new_id, kind, *others, chat.members if kind == "remove" else members)
 
 
-def _without_removals(original: Callable[..., Any]) -> Callable[..., Any]:
-    def wrong(state: spec.State, chat: spec.Chat, new_id: int, kind: str, *more: Any) -> Any:
-        *others, members = more
-        return original(state, chat, new_id, kind, *others, chat.members if kind == "remove" else members)
-
-    return wrong
-
-
-def _moderators_first(original: Callable[[spec.Chat, int], int]) -> Callable[[spec.Chat, int], int]:
-    return lambda chat, user_id: 3 if user_id in chat.moderators else original(chat, user_id)
+def _moderators_first(original: Original, chat: spec.Chat, user_id: int) -> Any:
+    return 3 if user_id in chat.moderators else original(chat, user_id)
 
 
 RESPONSES_LOST = Bug(
     "answers-lost",
     "Stored responses are lost, as after a restore without them, so a retry is executed again.",
     source="C8",
-    replaces=(Replacement(spec, "advance_time", _without_stored_responses),),
+    replaces=(wrap(spec, "advance_time", _without_stored_responses),),
 )
 
 CLOCK_EXPIRES_RESPONSES = Bug(
@@ -43,19 +39,19 @@ CLOCK_EXPIRES_RESPONSES = Bug(
 KEPT_SEAT = Bug(
     "kept-seat",
     "A removed user stays a member.",
-    replaces=(Replacement(spec, "post", _without_removals),),
+    replaces=(wrap(spec, "post", _without_removals),),
 )
 
 MUTINY = Bug(
     "mutiny",
     "A moderator may remove the owner.",
-    replaces=(Replacement(spec, "rank_of", _moderators_first),),
+    replaces=(wrap(spec, "rank_of", _moderators_first),),
 )
 
 KEPT_TEXT = Bug(
     "kept-text",
     "The text of a deleted message stays.",
-    replaces=(Replacement(spec, "erase_text", lambda _: lambda state, chat_id, seq: state),),
+    replaces=(wrap(spec, "erase_text", lambda original, state, chat_id, seq: state),),
 )
 
 CHAT_BUGS = (RESPONSES_LOST, CLOCK_EXPIRES_RESPONSES, KEPT_SEAT, MUTINY, KEPT_TEXT)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Sequence
-from typing import Any, TypeAlias
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -38,9 +38,7 @@ from impl.raft.messages import (
 from impl.raft.progress import Progress
 from impl.raft.read_index_requests import ReadIndexRequests
 from impl.raft.reads import PendingReads
-from model_checks.mutants import Bug, Replacement
-
-Original: TypeAlias = Callable[..., Any]
+from model_checks.mutants import Bug, Original, Wrapper, wrap
 
 BUGS: dict[str, Bug] = {}
 """Keyed by function name, with dashes for underscores."""
@@ -49,18 +47,13 @@ RESPONSE_BUGS: dict[str, Bug] = {}
 """Wrong responses to clients, which other nodes cannot detect."""
 
 
-def bug(source: str, *targets: tuple[object, str]) -> Callable[[Original], Original]:
+def bug(source: str, *targets: tuple[object, str]) -> Callable[[Wrapper], Wrapper]:
     """Return a decorator that registers a function as a bug that replaces these (owner, attribute) targets."""
 
-    def register(function: Original) -> Original:
-        def wrong(original: Any) -> Any:
-            if isinstance(original, property):
-                return property(lambda self: function(original.fget, self))
-            return lambda *args, **kwargs: function(original, *args, **kwargs)
-
+    def register(function: Wrapper) -> Wrapper:
         name = function.__name__.replace("_", "-")
         effect = (function.__doc__ or "").strip()
-        BUGS[name] = Bug(name, effect, tuple(Replacement(*target, wrong) for target in targets), source)
+        BUGS[name] = Bug(name, effect, tuple(wrap(*target, function) for target in targets), source)
         return function
 
     return register
@@ -582,16 +575,13 @@ def refused_but_done(original: Original, self: Core, event: Event) -> Any:
 def response_bug(change: Callable[[Effects], None]) -> None:
     """Register a bug that applies ``change`` to the effects of every step."""
 
-    def wrong(original: Original) -> Original:
-        def step(self: Core, event: Event) -> Effects:
-            effects: Effects = original(self, event)
-            change(effects)
-            return effects
-
-        return step
+    def step(original: Original, self: Core, event: Event) -> Effects:
+        effects: Effects = original(self, event)
+        change(effects)
+        return effects
 
     name = change.__name__.replace("_", "-")
-    RESPONSE_BUGS[name] = Bug(name, change.__doc__ or "", (Replacement(Core, "step", wrong),))
+    RESPONSE_BUGS[name] = Bug(name, change.__doc__ or "", (wrap(Core, "step", step),))
 
 
 @response_bug

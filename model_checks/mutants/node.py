@@ -5,20 +5,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Any
 from weakref import WeakKeyDictionary, WeakSet
 
 import msgspec
 
 from impl.api.auth.sessions import SessionService
-from impl.chat.commands import Command, DeleteChat, Done, Rejected, Reply
+from impl.chat.commands import Command, DeleteChat, Done
 from impl.chat.node.node import ChatNode
 from impl.chat.rules import accounts, chats, dispatch, idempotency
 from impl.chat.state_machine import ChatStateMachine, EntryReply
 from impl.chat.store.cache import TableCache
 from impl.chat.store.change_log import Change
-from impl.chat.store.snapshots import StateSnapshot
 from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.chat.subscriptions.subscriber import Gap, SharedMessage, Subscriber
 from impl.node.service import NotDone, OutcomeUnknown
@@ -27,57 +26,36 @@ from impl.raft import Core
 from impl.raft.events import Accepted
 from impl.raft.messages import Base, Entry, HardState
 from impl.storage.wal import Recovered, Wal
-from model_checks.mutants import Bug, Replacement
+from model_checks.mutants import Bug, Original, Replacement, wrap
 from model_checks.mutants.demo_bugs import DEMONSTRATED
 
-Read = Callable[..., Any]
 
-
-def _skipping_one_message(catch_up: Read) -> Read:
+async def _skipping_one_message(original: Original, self: Subscriber, limit: int) -> Sequence[SharedMessage] | Gap:
     """Skip the first message after a reconnecting subscriber's position."""
-
-    async def wrong(self: Subscriber, limit: int) -> Sequence[SharedMessage] | Gap:
-        reconnects = self.position > 0 and not self._has_begun
-        found: Sequence[SharedMessage] | Gap = await catch_up(self, limit)
-        return found[1:] if reconnects and not isinstance(found, Gap) else found
-
-    return wrong
+    reconnects = self.position > 0 and not self._has_begun
+    found: Sequence[SharedMessage] | Gap = await original(self, limit)
+    return found[1:] if reconnects and not isinstance(found, Gap) else found
 
 
 _snapshotted: WeakSet[ChatStateMachine] = WeakSet()
 """State machines of which a snapshot was taken."""
 
 
-def _recording_snapshots(
-    open_snapshot: Callable[[ChatStateMachine], StateSnapshot],
-) -> Callable[[ChatStateMachine], StateSnapshot]:
-    def wrong(self: ChatStateMachine) -> StateSnapshot:
-        _snapshotted.add(self)
-        return open_snapshot(self)
-
-    return wrong
+def _recording_snapshots(original: Original, self: ChatStateMachine) -> Any:
+    _snapshotted.add(self)
+    return original(self)
 
 
-def _repeating_one_message(listen: Callable[..., Subscriber]) -> Callable[..., Subscriber]:
-    def wrong(self: Dispatcher, user_id: int, *, position: int, **options: Any) -> Subscriber:
-        return listen(self, user_id, position=max(position - (self._machine in _snapshotted), 0), **options)
-
-    return wrong
+def _repeating_one_message(original: Original, self: Dispatcher, user_id: int, *, position: int, **options: Any) -> Any:
+    return original(self, user_id, position=max(position - (self._machine in _snapshotted), 0), **options)
 
 
-def _ignoring_limit(read: Read) -> Read:
-    async def wrong(self: Subscriber, limit: int = 0) -> Sequence[SharedMessage] | Gap:
-        found: Sequence[SharedMessage] | Gap = await read(self)
-        return found
-
-    return wrong
+def _ignoring_limit(original: Original, self: Subscriber, limit: int = 0) -> Any:
+    return original(self)
 
 
-def _without_logouts(dispatch_change: Callable[..., None]) -> Callable[..., None]:
-    def wrong(self: Dispatcher, change: Change, to_wake: dict[Subscriber, None]) -> None:
-        dispatch_change(self, msgspec.structs.replace(change, logged_out=[]), to_wake)
-
-    return wrong
+def _without_logouts(original: Original, self: Dispatcher, change: Change, to_wake: dict[Subscriber, None]) -> None:
+    original(self, msgspec.structs.replace(change, logged_out=[]), to_wake)
 
 
 def _demo_bug(name: str, *replaces: Replacement, source: str = "") -> Bug:
@@ -89,26 +67,21 @@ def _by_name(*bugs: Bug) -> dict[str, Bug]:
 
 
 SUBSCRIPTION_BUGS = _by_name(
-    _demo_bug("lost-at-reconnect", Replacement(Subscriber, "_catch_up", _skipping_one_message)),
+    _demo_bug("lost-at-reconnect", wrap(Subscriber, "_catch_up", _skipping_one_message)),
     _demo_bug(
         "doubled-after-snapshot",
-        Replacement(ChatStateMachine, "open_snapshot", _recording_snapshots),
-        Replacement(Dispatcher, "subscribe", _repeating_one_message),
+        wrap(ChatStateMachine, "open_snapshot", _recording_snapshots),
+        wrap(Dispatcher, "subscribe", _repeating_one_message),
     ),
-    _demo_bug("shown-after-removal", Replacement(Dispatcher, "_leave", lambda _: lambda self, listener, chat_id: None)),
-    _demo_bug("heard-after-log-out", Replacement(Dispatcher, "_dispatch_change", _without_logouts)),
-    _demo_bug("credits-ignored", Replacement(Subscriber, "read", _ignoring_limit)),
+    _demo_bug("shown-after-removal", wrap(Dispatcher, "_leave", lambda original, self, listener, chat_id: None)),
+    _demo_bug("heard-after-log-out", wrap(Dispatcher, "_dispatch_change", _without_logouts)),
+    _demo_bug("credits-ignored", wrap(Subscriber, "read", _ignoring_limit)),
 )
 
 
-def _without_confirmation(execute: Callable[..., Any]) -> Callable[..., Any]:
+def _without_confirmation(original: Original, self: ChatNode, command: Command, **options: Any) -> Any:
     """Serve every query from local state, which is stale on followers and on a partitioned leader."""
-
-    async def wrong(self: ChatNode, command: Command, **options: Any) -> Reply:
-        reply: Reply = await execute(self, command, **options | {"consistency": "stale"})
-        return reply
-
-    return wrong
+    return original(self, command, **options | {"consistency": "stale"})
 
 
 class _SpeculativeStateMachine:
@@ -131,24 +104,21 @@ class _SpeculativeStateMachine:
         return entries, machine.apply(entries)
 
 
-def _acknowledged_before_commit(accepted: Callable[..., None]) -> Callable[..., None]:
+_speculative: WeakKeyDictionary[Writes, _SpeculativeStateMachine] = WeakKeyDictionary()
+
+
+def _acknowledged_before_commit(original: Original, self: Writes, write: Accepted) -> None:
     """Acknowledge a write once it is in the leader's log, so that it is lost if it never commits."""
-    speculative: WeakKeyDictionary[Writes, _SpeculativeStateMachine] = WeakKeyDictionary()
-
-    def wrong(self: Writes, write: Accepted) -> None:
-        accepted(self, write)
-        if self not in speculative:
-            speculative[self] = _SpeculativeStateMachine(self._driver.core)
-        self.applied(*speculative[self].catch_up())
-
-    return wrong
+    original(self, write)
+    if self not in _speculative:
+        _speculative[self] = _SpeculativeStateMachine(self._driver.core)
+    self.applied(*_speculative[self].catch_up())
 
 
-def _without_hard_state(append: Callable[..., None]) -> Callable[..., None]:
-    def wrong(self: Wal, hard_state: HardState | None, entries: Sequence[Entry], base: Base | None = None) -> None:
-        append(self, None, entries, base)
-
-    return wrong
+def _without_hard_state(
+    original: Original, self: Wal, hard_state: HardState | None, entries: Sequence[Entry], base: Base | None = None
+) -> None:
+    original(self, None, entries, base)
 
 
 def _without_recovered_vote(open_log: Any) -> Any:
@@ -165,45 +135,40 @@ def _without_recovered_vote(open_log: Any) -> Any:
     return classmethod(wrong)
 
 
-def _session_optional(check_caller: Callable[..., Rejected | None]) -> Callable[..., Rejected | None]:
+def _session_optional(
+    original: Original, state: ChatStateMachine, now_ms: int, session_id: int, *arguments: Any
+) -> Any:
     """Accept commands without a session, which a cluster that requires login would reject."""
-
-    def wrong(state: ChatStateMachine, now_ms: int, session_id: int, *arguments: Any) -> Rejected | None:
-        return check_caller(state, now_ms, session_id, *arguments) if session_id else None
-
-    return wrong
+    return original(state, now_ms, session_id, *arguments) if session_id else None
 
 
-def _timeout_as_failure(late: Callable[..., Reply | Exception]) -> Callable[..., Reply | Exception]:
-    def wrong(self: Writes, *arguments: Any) -> Reply | Exception:
-        outcome = late(self, *arguments)
-        return NotDone("overloaded", outcome.detail) if isinstance(outcome, OutcomeUnknown) else outcome
-
-    return wrong
+def _timeout_as_failure(original: Original, self: Writes, *arguments: Any) -> Any:
+    outcome = original(self, *arguments)
+    return NotDone("overloaded", outcome.detail) if isinstance(outcome, OutcomeUnknown) else outcome
 
 
 BUGS = SUBSCRIPTION_BUGS | _by_name(
-    _demo_bug("stale-read", Replacement(ChatNode, "execute", _without_confirmation), source="C1"),
-    _demo_bug("early-ack", Replacement(Writes, "accepted", _acknowledged_before_commit), source="D1"),
-    _demo_bug("no-dedupe", Replacement(idempotency, "stored_response", lambda _: lambda *_: None), source="C8"),
+    _demo_bug("stale-read", wrap(ChatNode, "execute", _without_confirmation), source="C1"),
+    _demo_bug("early-ack", wrap(Writes, "accepted", _acknowledged_before_commit), source="D1"),
+    _demo_bug("no-dedupe", wrap(idempotency, "stored_response", lambda *_: None), source="C8"),
     _demo_bug(
         "lost-vote",
-        Replacement(Wal, "append", _without_hard_state),
+        wrap(Wal, "append", _without_hard_state),
         Replacement(Wal, "open", _without_recovered_vote),
         source="V1",
     ),
-    _demo_bug("open-door", Replacement(chats, "may_join", lambda _: lambda state, chat_id, user_id: True)),
-    _demo_bug("kept-key", Replacement(TableCache, "forget_member", lambda _: lambda self, chat_id, user_id: None)),
+    _demo_bug("open-door", wrap(chats, "may_join", lambda original, state, chat_id, user_id: True)),
+    _demo_bug("kept-key", wrap(TableCache, "forget_member", lambda original, self, chat_id, user_id: None)),
     _demo_bug(
         "late-log-out",
-        Replacement(SessionService, "_wrap", lambda _: lambda self, command: command),
-        Replacement(accounts, "check_caller", _session_optional),
+        wrap(SessionService, "_wrap", lambda original, self, command: command),
+        wrap(accounts, "check_caller", _session_optional),
     ),
     _demo_bug("kept-chat", Replacement(dispatch, "HANDLERS", lambda table: table | {DeleteChat: lambda *_: Done()})),
     Bug(
         "definite-failure-of-a-write-in-the-log",
         "a write reported as definitely failed is committed later",
-        (Replacement(Writes, "_late", _timeout_as_failure),),
+        (wrap(Writes, "_late", _timeout_as_failure),),
         source="C6",
     ),
 )

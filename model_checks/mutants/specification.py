@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from types import MappingProxyType
 from typing import Any
 
-from model_checks.mutants import Bug, Replacement
+from model_checks.mutants import Bug, Original, Replacement, Wrapper, wrap
 from spec.raft import commitment, correctness_properties, elections, reads, replication, rules, server, snapshots
 from spec.raft.constants import Features
 from spec.raft.rules import final
@@ -28,64 +29,54 @@ from spec.raft.state import (
 from spec.raft.step_builder import Step, require, with_item
 
 
-@dataclass(frozen=True, slots=True)
-class SpecificationBug:
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SpecificationBug(Bug):
     """A specification bug, the profile that exposes it and the property that it violates."""
 
-    bug: Bug
     profile: str
     violates: str
     bounds: MappingProxyType[str, Any]  # overrides of the profile's constants
 
-    @property
-    def name(self) -> str:
-        return self.bug.name
-
 
 def mutant(name: str, profile: str, violates: str, *replaces: Replacement, **bounds: object) -> SpecificationBug:
-    bug = Bug(name, f"In the specification: {name}.", replaces)
-    return SpecificationBug(bug, profile, violates, MappingProxyType(bounds))
+    effect = f"In the specification: {name}."
+    return SpecificationBug(name, effect, replaces, profile=profile, violates=violates, bounds=MappingProxyType(bounds))
 
 
 Change = Callable[..., dict[str, object]]
 """Returns the server fields to change, given the step and the rule's arguments."""
 
-Mutation = Callable[[Any], Any]
-"""Derives the faulty function from the original."""
+
+def change_after(change: Change) -> Wrapper:
+    def rule(original: Original, step: Step, *arguments: Any, **named: Any) -> Any:
+        result = original(step, *arguments, **named)
+        step.become(**change(step, *arguments))
+        return result
+
+    return rule
 
 
-def change_after(change: Change) -> Mutation:
-    def wrong(original: Callable[..., Any]) -> Callable[..., Any]:
-        def rule(step: Step, *arguments: Any, **named: Any) -> Any:
-            result = original(step, *arguments, **named)
-            step.become(**change(step, *arguments))
-            return result
+def change_before(change: Change) -> Wrapper:
+    def rule(original: Original, step: Step, *arguments: Any, **named: Any) -> Any:
+        step.become(**change(step, *arguments))
+        return original(step, *arguments, **named)
 
-        return rule
-
-    return wrong
+    return rule
 
 
-def change_before(change: Change) -> Mutation:
-    def wrong(original: Callable[..., Any]) -> Callable[..., Any]:
-        def rule(step: Step, *arguments: Any, **named: Any) -> Any:
-            step.become(**change(step, *arguments))
-            return original(step, *arguments, **named)
-
-        return rule
-
-    return wrong
+def action(name: str, wrapper: Wrapper) -> Replacement:
+    return Replacement(server, "RULES", lambda rules: {**rules, name: partial(wrapper, rules[name])})
 
 
-def action(name: str, wrong: Mutation) -> Replacement:
-    return Replacement(server, "RULES", lambda rules: {**rules, name: wrong(rules[name])})
+def receiver(kind: type, wrapper: Wrapper) -> Replacement:
+    return Replacement(server, "RECEIVERS", lambda receivers: {**receivers, kind: partial(wrapper, receivers[kind])})
 
 
-def receiver(kind: type, wrong: Mutation) -> Replacement:
-    return Replacement(server, "RECEIVERS", lambda receivers: {**receivers, kind: wrong(receivers[kind])})
+# --- faulty rules that need more than a line -------------------------------------------------------------------------
 
 
-# --- faulty rules that need more than a line--------------------------------------------------------------------------
+def forgets_earlier_vote(original: Original, term: int, candidate: int, now: int, _vote: int, up_to_date: bool) -> Any:
+    return original(term, candidate, now, NOBODY, up_to_date)
 
 
 def commits_too_early(step: Step, message: Any) -> dict[str, object]:
@@ -111,32 +102,25 @@ def on_response(handle: Callable[[Step, AppendEntriesResponse], dict[str, object
     return receiver(AppendEntriesResponse, change_after(change))
 
 
-def acknowledges_unsynced_entries(original: Callable[..., None]) -> Callable[..., None]:
-    def respond_to_append(step: Step, message: AppendEntriesRequest, *, success: bool, match_index: int) -> None:
-        count = len(step.sent)
-        original(step, message, success=success, match_index=match_index)
-        step.sent[count:] = [one._replace(match_index=match_index) for one in step.sent[count:]]  # type: ignore[call-arg]
-
-    return respond_to_append
-
-
-def sends_before_fsync(original: Callable[[Step], Any]) -> Callable[[Step], Any]:
-    def outcome(step: Step) -> Any:
-        step.sent += step.gated
-        step.gated = []
-        return original(step)
-
-    return outcome
+def acknowledges_unsynced_entries(
+    original: Original, step: Step, message: AppendEntriesRequest, *, success: bool, match_index: int
+) -> None:
+    count = len(step.sent)
+    original(step, message, success=success, match_index=match_index)
+    step.sent[count:] = [one._replace(match_index=match_index) for one in step.sent[count:]]  # type: ignore[call-arg]
 
 
-def counts_any_vote(original: Callable[..., None]) -> Callable[..., None]:
-    def receive(step: Step, message: RequestVoteResponse) -> None:
-        term = step.server.current_term
-        if step.server.role == CANDIDATE and message.term <= term:
-            message = message._replace(term=term, round=term)
-        original(step, message)
+def sends_before_fsync(original: Original, step: Step) -> Any:
+    step.sent += step.gated
+    step.gated = []
+    return original(step)
 
-    return receive
+
+def counts_any_vote(original: Original, step: Step, message: RequestVoteResponse) -> None:
+    term = step.server.current_term
+    if step.server.role == CANDIDATE and message.term <= term:
+        message = message._replace(term=term, round=term)
+    original(step, message)
 
 
 def long_lease(step: Step) -> dict[str, object]:
@@ -144,20 +128,14 @@ def long_lease(step: Step) -> dict[str, object]:
     return {"lease": step.constants.election_timeout + 1} if begins else {}
 
 
-def campaigns_once(original: Callable[[Step], None]) -> Callable[[Step], None]:
-    def timeout(step: Step) -> None:
-        require(step.server.role == FOLLOWER, "a leader does not wait for another one")
-        original(step)
-
-    return timeout
+def campaigns_once(original: Original, step: Step) -> None:
+    require(step.server.role == FOLLOWER, "a leader does not wait for another one")
+    original(step)
 
 
-def reads_one_entry_less(original: Callable[[Step], None]) -> Callable[[Step], None]:
-    def lease_read(step: Step) -> None:
-        original(step)
-        step.served[-1] = step.served[-1]._replace(read_index=step.server.commit_index - 1)
-
-    return lease_read
+def reads_one_entry_less(original: Original, step: Step) -> None:
+    original(step)
+    step.served[-1] = step.served[-1]._replace(read_index=step.server.commit_index - 1)
 
 
 # --- the bugs --------------------------------------------------------------------------------------------------------
@@ -167,36 +145,30 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "votes twice in a term",
         "election",
         "one vote per term",
-        Replacement(
-            elections,
-            "grants_vote",
-            lambda original: (
-                lambda term, candidate, now, voted_for, up_to_date: original(term, candidate, now, NOBODY, up_to_date)
-            ),
-        ),
+        wrap(elections, "grants_vote", forgets_earlier_vote),
     ),
     mutant(
         "half of the voters are a majority",
         "election",
         "election safety",
-        Replacement(
+        wrap(
             rules,
             "is_majority",
-            lambda original: lambda voters, agreeing: len(set(voters) & set(agreeing)) >= len(voters) // 2,
+            lambda original, voters, agreeing: len(set(voters) & set(agreeing)) >= len(voters) // 2,
         ),
     ),
     mutant(
         "a leader replaces its last entry",
         "replication",
         "leader append-only",
-        Replacement(replication, "append", change_before(lambda step, value: {"log": step.server.log[:-1]})),
+        wrap(replication, "append", change_before(lambda step, value: {"log": step.server.log[:-1]})),
         values=2,
     ),
     mutant(
         "entries are taken wherever they follow anything",
         "replication",
         "log matching",
-        Replacement(replication, "log_is_ok", lambda original: lambda log, index, term: index <= len(log)),
+        wrap(replication, "log_is_ok", lambda original, log, index, term: index <= len(log)),
         max_term=4,
         in_turn=True,
         features=Features(),
@@ -205,30 +177,30 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "entries in conflict are kept",
         "replication",
         "committed is durable",
-        Replacement(
+        wrap(
             replication,
             "with_entries",
-            lambda original: lambda log, index, entries: log + entries[max(len(log) - index, 0) :],
+            lambda original, log, index, entries: log + entries[max(len(log) - index, 0) :],
         ),
     ),
     mutant(
         "a shorter log is as good",
         "replication",
         "leader completeness",
-        Replacement(
+        wrap(
             elections,
             "is_up_to_date",
-            lambda original: lambda term, index, own_term, own_index: original(term, own_index, own_term, own_index),
+            lambda original, term, index, own_term, own_index: original(term, own_index, own_term, own_index),
         ),
     ),
     mutant(
         "commits entries of older terms by counting",
         "replication",
         "leader completeness",
-        Replacement(
+        wrap(
             commitment,
             "next_commit_index",
-            lambda original: lambda commit_index, agreed, term, now: original(commit_index, agreed, now, now),
+            lambda original, commit_index, agreed, term, now: original(commit_index, agreed, now, now),
         ),
         max_term=5,
         in_turn=True,
@@ -239,30 +211,30 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "follower commits before it compares the logs",
         "replication",
         "state machine safety",
-        Replacement(replication, "accept_leader", change_after(commits_too_early)),
+        wrap(replication, "accept_leader", change_after(commits_too_early)),
         max_term=4,
     ),
     mutant(
         "follower commits what it does not have",
         "election",
         "committed within the log",
-        Replacement(
+        wrap(
             replication,
             "set_commit_index",
-            lambda original: lambda step, index: step.become(commit_index=step.server.commit_index + 1),
+            lambda original, step, index: step.become(commit_index=step.server.commit_index + 1),
         ),
     ),
     mutant(
         "leader counts itself before its fsync",
         "crash-fsync",
         "committed is durable",
-        Replacement(Step, "stable", lambda original: property(lambda step: len(step.server.log))),
+        wrap(Step, "stable", lambda original, step: len(step.server.log)),
     ),
     mutant(
         "answers before the fsync",
         "crash-fsync",
         "committed is durable",
-        Replacement(Step, "outcome", sends_before_fsync),
+        wrap(Step, "outcome", sends_before_fsync),
     ),
     mutant(
         "answers when an earlier write is durable",
@@ -281,14 +253,14 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "a heartbeat's answer tells what is in memory",
         "crash-fsync",
         "committed is durable",
-        Replacement(replication, "respond_to_append", acknowledges_unsynced_entries),
+        wrap(replication, "respond_to_append", acknowledges_unsynced_entries),
         servers=2,
     ),
     mutant(
         "a candidate does not vote for itself",
         "election",
         "candidates voted for themselves",
-        Replacement(elections, "start_election", change_after(lambda step: {"voted_for": step.before.voted_for})),
+        wrap(elections, "start_election", change_after(lambda step: {"voted_for": step.before.voted_for})),
     ),
     mutant(
         "forgets without a snapshot",
@@ -329,7 +301,7 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "forgets its vote when it follows",
         "election",
         "one vote per term",
-        Replacement(replication, "follow", change_after(lambda step, term, leader: {"voted_for": NOBODY})),
+        wrap(replication, "follow", change_after(lambda step, term, leader: {"voted_for": NOBODY})),
     ),
     mutant(
         "forgets its vote when it restarts",
@@ -359,26 +331,26 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "reads without an entry of its term",
         "reads",
         "linearizable reads",
-        Replacement(reads, "has_committed", lambda original: lambda step: True),
+        wrap(reads, "has_committed", lambda original, step: True),
     ),
     mutant(
         "reads without asking a quorum",
         "reads",
         "linearizable reads",
-        Replacement(reads, "quorum_index", lambda original: lambda configuration, reached: max(reached)),
+        wrap(reads, "quorum_index", lambda original, configuration, reached: max(reached)),
     ),
     mutant(
         "a lease as long as the election timeout",
         "leases",
         "leases exclude other leaders",
-        Replacement(reads, "confirm_reads", change_after(long_lease)),
-        Replacement(replication, "confirm_reads", change_after(long_lease)),
+        wrap(reads, "confirm_reads", change_after(long_lease)),
+        wrap(replication, "confirm_reads", change_after(long_lease)),
     ),
     mutant(
         "votes against a lease",
         "leases",
         "leases exclude other leaders",
-        Replacement(elections, "hears_from_leader", lambda original: lambda step: step.server.role == LEADER),
+        wrap(elections, "hears_from_leader", lambda original, step: step.server.role == LEADER),
     ),
     mutant(
         "a lease survives handing over",
@@ -400,13 +372,13 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "applies a command again",
         "sessions",
         "exactly once",
-        Replacement(rules, "is_new_command", lambda original: lambda last_number, number: True),
+        wrap(rules, "is_new_command", lambda original, last_number, number: True),
     ),
     mutant(
         "takes every command for a repeated one",
         "sessions",
         "exactly once",
-        Replacement(rules, "is_new_command", lambda original: lambda last_number, number: False),
+        wrap(rules, "is_new_command", lambda original, last_number, number: False),
     ),
     mutant(
         "a snapshot without sessions",
@@ -427,17 +399,17 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "changes the voters at once",
         "membership",
         "leader completeness",
-        Replacement(commitment, "joint", lambda original: lambda *change: final(original(*change))),
+        wrap(commitment, "joint", lambda original, *change: final(original(*change))),
     ),
     mutant(
         "the new voters decide alone",
         "membership",
         "leader completeness",
         *(
-            Replacement(
+            wrap(
                 module,
                 "is_quorum",
-                lambda original: lambda configuration, agreeing: original(final(configuration), agreeing),
+                lambda original, configuration, agreeing: original(final(configuration), agreeing),
             )
             for module in (rules, elections, correctness_properties)
         ),
@@ -454,13 +426,13 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "a snapshot drops what follows from it",
         "snapshot",
         "committed is durable",
-        Replacement(snapshots, "log_is_ok", lambda original: lambda log, index, term: False),
+        wrap(snapshots, "log_is_ok", lambda original, log, index, term: False),
     ),
     mutant(
         "a snapshot keeps what does not follow from it",
         "snapshot",
         "terms ascend along a log",
-        Replacement(snapshots, "log_is_ok", lambda original: lambda log, index, term: True),
+        wrap(snapshots, "log_is_ok", lambda original, log, index, term: True),
         standing=(1, 2),
         in_turn=True,
         max_term=3,
@@ -496,11 +468,11 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "nobody promises a vote",
         "liveness",
         "a leader emerges",
-        Replacement(
+        wrap(
             elections,
             "respond_to_vote",
-            lambda original: (
-                lambda step, message, *, granted: original(step, message, granted=granted and not message.pre_vote)
+            lambda original, step, message, *, granted: original(
+                step, message, granted=granted and not message.pre_vote
             ),
         ),
     ),
@@ -508,17 +480,17 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
         "the commit index stays",
         "liveness",
         "what is accepted commits",
-        Replacement(commitment, "next_commit_index", lambda original: lambda commit_index, *agreed: commit_index),
+        wrap(commitment, "next_commit_index", lambda original, commit_index, *agreed: commit_index),
         values=0,
     ),
     mutant(
         "the joint configuration is never left",
         "liveness-membership",
         "a change of the group ends",
-        Replacement(
+        wrap(
             commitment,
             "configuration_committed",
-            lambda original: lambda step: None if step.configuration.outgoing else original(step),
+            lambda original, step: None if step.configuration.outgoing else original(step),
         ),
     ),
 )

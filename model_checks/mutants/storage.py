@@ -5,115 +5,99 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
 from impl.chat.state_machine import ChatStateMachine
 from impl.raft.messages import Base, Entry, HardState
 from impl.storage import wal
-from impl.storage.codec import SegmentHeader
 from impl.storage.errors import LogDamaged, StorageFailed
 from impl.storage.identity import Identity
 from impl.storage.record_validation import LogEnd
 from impl.storage.recovery import Recovery
 from impl.storage.snapshots import SnapshotStore
 from impl.storage.wal import Wal
-from model_checks.mutants import Bug, Replacement
+from model_checks.mutants import Bug, Original, wrap
 
 
-def _no_op(_original: object) -> Callable[..., None]:
-    return lambda *_arguments: None
+def _retrying_sync(original: Original, self: Wal) -> None:
+    try:
+        original(self)
+    except StorageFailed:
+        self._failure = None
+        original(self)
 
 
-def _retrying_sync(sync: Callable[[Wal], None]) -> Callable[[Wal], None]:
-    def wrong(self: Wal) -> None:
-        try:
-            sync(self)
-        except StorageFailed:
-            self._failure = None
-            sync(self)
-
-    return wrong
+def _in_two_frames(
+    original: Original, self: Wal, hard_state: HardState | None, entries: Sequence[Entry], base: Base | None = None
+) -> None:
+    original(self, hard_state, [], base)
+    original(self, None, entries)
 
 
-def _in_two_frames(append: Callable[..., None]) -> Callable[..., None]:
-    def wrong(self: Wal, hard_state: HardState | None, entries: Sequence[Entry], base: Base | None = None) -> None:
-        append(self, hard_state, [], base)
-        append(self, None, entries)
-
-    return wrong
-
-
-def _without_hard_state(segment_header: Callable[..., SegmentHeader]) -> Callable[..., SegmentHeader]:
-    def wrong(identity: Identity, sequence: int, crc: int, end: LogEnd, size_bytes: int) -> SegmentHeader:
-        forgetful = LogEnd(None, end.base, end.last_index, end.last_term)
-        return segment_header(identity, sequence, crc, forgetful, size_bytes)
-
-    return wrong
+def _without_hard_state(
+    original: Original, identity: Identity, sequence: int, crc: int, end: LogEnd, size_bytes: int
+) -> Any:
+    forgetful = LogEnd(None, end.base, end.last_index, end.last_term)
+    return original(identity, sequence, crc, forgetful, size_bytes)
 
 
-def _ignoring_corruption(check_torn: Callable[..., None]) -> Callable[..., None]:
-    def wrong(self: Recovery, *arguments: Any) -> None:
-        with suppress(LogDamaged):
-            check_torn(self, *arguments)
-
-    return wrong
+def _ignoring_corruption(original: Original, self: Recovery, *arguments: Any) -> None:
+    with suppress(LogDamaged):
+        original(self, *arguments)
 
 
-def _index_saved_after(apply: Callable[..., Any]) -> Callable[..., Any]:
-    def wrong(self: ChatStateMachine, entries: Sequence[Entry]) -> Any:
-        save, self._save = self._save, lambda progress: None  # type: ignore[method-assign]
-        try:
-            replies = apply(self, entries)
-        finally:
-            self._save = save  # type: ignore[method-assign]
-        with self.database.atomic():
-            save(self.progress)
-        return replies
-
-    return wrong
+def _index_saved_after(original: Original, self: ChatStateMachine, entries: Sequence[Entry]) -> Any:
+    save, self._save = self._save, lambda progress: None  # type: ignore[method-assign]
+    try:
+        replies = original(self, entries)
+    finally:
+        self._save = save  # type: ignore[method-assign]
+    with self.database.atomic():
+        save(self.progress)
+    return replies
 
 
 NEVER_SYNCED = Bug(
     "log-never-synced",
     "Acknowledged writes are only in the page cache.",
-    (Replacement(Wal, "sync", _no_op),),
+    (wrap(Wal, "sync", lambda *_: None),),
     source="D3, D10",
 )
 SYNC_RETRIED = Bug(
     "failed-sync-tried-again",
     "A sync that succeeds after one that failed is trusted, although the system has dropped the pages.",
-    (Replacement(Wal, "sync", _retrying_sync),),
+    (wrap(Wal, "sync", _retrying_sync),),
     source="PostgreSQL's fsyncgate, 2018",
 )
 IN_TWO_FRAMES = Bug(
     "term-apart-from-entries",
     "A crash separates the term and vote from the entries that were written with them.",
-    (Replacement(Wal, "append", _in_two_frames),),
+    (wrap(Wal, "append", _in_two_frames),),
     source="V2",
 )
 VOTE_LOST_WITH_COMPACTION = Bug(
     "vote-lost-with-compaction",
     "When old segments are removed, the term and vote are lost.",
-    (Replacement(wal, "segment_header", _without_hard_state),),
+    (wrap(wal, "segment_header", _without_hard_state),),
     source="V4",
 )
 CORRUPTION_IGNORED = Bug(
     "damage-taken-for-the-end",
     "A log that is damaged in the middle is read as a shorter one.",
-    (Replacement(Recovery, "_check_torn", _ignoring_corruption),),
+    (wrap(Recovery, "_check_torn", _ignoring_corruption),),
     source="D7",
 )
 SNAPSHOT_NOT_CHECKED = Bug(
     "snapshot-not-checked",
     "A damaged snapshot is sent to other nodes.",
-    (Replacement(SnapshotStore, "_verify", _no_op),),
+    (wrap(SnapshotStore, "_verify", lambda *_: None),),
     source="D8",
 )
 INDEX_NOT_ATOMIC = Bug(
     "applied-index-apart",
     "The applied index is committed after the effects: after a crash in between, entries are applied twice.",
-    (Replacement(ChatStateMachine, "apply", _index_saved_after),),
+    (wrap(ChatStateMachine, "apply", _index_saved_after),),
     source="D2",
 )

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import Any
 
-from impl.raft.configuration import initial_configuration as initial_configuration
+from impl.raft.configuration import initial_configuration
 from impl.raft.core import Core
 from impl.raft.events import ChunkStored, Compact, Effects, Event, Receive, Token
 from impl.raft.messages import Base, HardState, InstallSnapshot, Message
@@ -79,13 +79,6 @@ class ClusterSetup:
         ]
         return Cluster(tuple(Node(core, hidden_state(core), {0: self.base}) for core in cores))
 
-    def lockstep(self) -> Lockstep:
-        lockstep = Lockstep(
-            self.constants.servers, self.voters, features=self.constants.features, checks_properties=False
-        )
-        lockstep.constants = self.constants
-        return lockstep
-
 
 @dataclass(frozen=True, slots=True)
 class TrialResult:
@@ -112,7 +105,9 @@ class Trial:
         self.refusals: list[str] = []
         self.crashed = False
         self.has_received = False
-        self.lockstep = setup.lockstep()
+        constants = setup.constants
+        self.lockstep = Lockstep(constants.servers, setup.voters, features=constants.features, checks_properties=False)
+        self.lockstep.constants = constants
         self.lockstep.state = state
         self.lockstep.committed = tuple(one.entry for one in state.history.committed)  # type: ignore[assignment]
         self.lockstep.sent = set(state.messages)

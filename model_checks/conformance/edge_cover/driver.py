@@ -208,7 +208,11 @@ class Cover:
 
 def cover(graph: Graph, core_class: type[Core] = Core) -> Cover:
     """Drive cores over the graph, keeping at most ``MAX_VARIANTS`` clusters per state."""
-    return _Run(graph, core_class).drive()
+    run = _Run(graph, core_class)
+    run.enqueue(0, run.setup.cluster())
+    while run.queue and run.cover.failure is None:
+        run.try_actions(*run.queue.popleft())
+    return run.cover
 
 
 class _Run:
@@ -220,13 +224,6 @@ class _Run:
         self.unspecified: dict[StateId, set[object]] = {}
         self.nodes: dict[object, Node] = {}  # one representative per class of equivalent nodes
         self.results: dict[object, TrialResult] = {}  # the cache of trials
-
-    def drive(self) -> Cover:
-        self.enqueue(0, self.setup.cluster())
-        while self.queue and self.cover.failure is None:
-            s, cluster = self.queue.popleft()
-            self.try_actions(s, cluster)
-        return self.cover
 
     def enqueue(self, s: StateId, cluster: Cluster) -> None:
         """Queue a cluster that reached a state, unless that state has enough variants."""

@@ -95,14 +95,6 @@ def is_a_quorum(edge: MissedEdge) -> bool:
     return is_quorum(edge.configuration, (edge.action.server,))
 
 
-def hears_no_leader(edge: MissedEdge) -> bool:
-    return not edge.core.hears_leader
-
-
-def hears_leader(edge: MissedEdge) -> bool:
-    return edge.core.hears_leader
-
-
 def is_transferring(edge: MissedEdge) -> bool:
     leader = edge.core.leader
     return leader is not None and leader.transferring_to != NOBODY
@@ -146,10 +138,6 @@ def vote_not_durable(edge: MissedEdge) -> bool:
     return edge.server.role == state.CANDIDATE and len(edge.server.disk) > 1
 
 
-def has_no_restarts(edge: MissedEdge) -> bool:
-    return not edge.constants.features.restarts
-
-
 # --- the table -----------------------------------------------------------------------------------------------------
 
 SENDS_FROM_PROGRESS = (
@@ -180,11 +168,11 @@ BY_DESIGN: dict[tuple[str, str], Reason] = {
     ),
     ("Disregard", "Receive instead"): Reason(
         "a core ignores requests for votes for a limited time; the specification has no time and allows it forever",
-        hears_no_leader,
+        lambda edge: not edge.core.hears_leader,
     ),
     ("Receive", "Disregard instead"): Reason(
         "a leader, and a core that has heard from one, ignores requests for votes; the specification lets it answer",
-        hears_leader,
+        lambda edge: edge.core.hears_leader,
     ),
     ("ClientRequest", "refused: transferring"): TRANSFERRING,
     ("Reconfigure", "refused: transferring"): TRANSFERRING,
@@ -204,7 +192,10 @@ BY_DESIGN: dict[tuple[str, str], Reason] = {
     ),
     ("Compact", NOTHING): Reason("a log without a configuration is not compacted", has_no_configuration),
     ("Abandon", NOTHING): Reason("a candidate waits until its vote is durable", vote_not_durable),
-    ("Store", NO_ATTEMPT): Reason("a stored but unreported snapshot is visible only after a crash", has_no_restarts),
+    ("Store", NO_ATTEMPT): Reason(
+        "a stored but unreported snapshot is visible only after a crash",
+        lambda edge: not edge.constants.features.restarts,
+    ),
 }
 """Keyed by action name and outcome."""
 

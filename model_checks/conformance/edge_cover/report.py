@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from impl.raft.core import Core
@@ -27,16 +27,16 @@ MIN_COVERAGE = 0.5
 """Minimum covered fraction of the edges in reach. Single edges may be excused, but not most of them."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Row:
     """Coverage of one action in one model."""
 
     action: str
-    edges: int
-    in_reach: int
-    covered: int
-    instead: tuple[tuple[str, int], ...]  # what happened instead of uncovered edges, with counts
-    unexplained: tuple[tuple[str, int], ...] = ()  # the subset without a reason
+    edges: int = 0
+    in_reach: int = 0
+    covered: int = 0
+    instead: Counter[str] = field(default_factory=Counter)  # what happened instead of uncovered edges
+    unexplained: Counter[str] = field(default_factory=Counter)  # the subset without a reason
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +65,7 @@ class Report:
 
     @property
     def unexplained(self) -> tuple[tuple[str, str], ...]:
-        return tuple((row.action, instead) for row in self.rows for instead, _ in row.unexplained)
+        return tuple((row.action, instead) for row in self.rows for instead in sorted(row.unexplained))
 
     @property
     def untaken(self) -> tuple[str, ...]:
@@ -90,11 +90,7 @@ def cover_model(model: Model, core_class: type[Core] = Core) -> Report:
     """Run edge cover on a model and return its report."""
     graph = build_graph(model.constants, model.changes)
     reached = cover(graph, core_class)
-    edges: Counter[str] = Counter()
-    in_reach: Counter[str] = Counter()
-    covered: Counter[str] = Counter()
-    instead: dict[str, Counter[str]] = {}
-    unexplained: dict[str, Counter[str]] = {}
+    by_action = {name: Row(name) for name in RULES}
     for s, outgoing in enumerate(graph.edges):
         seen = set()
         for action, t in outgoing.items():
@@ -102,30 +98,17 @@ def cover_model(model: Model, core_class: type[Core] = Core) -> Report:
             if action.name in NETWORK or edge in seen:
                 continue
             seen.add(edge)
-            edges[action.name] += 1
-            in_reach[action.name] += s in reached.clusters
-            covered[action.name] += edge in reached.covered
+            row = by_action[action.name]
+            row.edges += 1
+            row.in_reach += s in reached.clusters
+            row.covered += edge in reached.covered
             if edge not in reached.covered and (s, action) in reached.instead:
                 happened = reached.instead[s, action]
-                instead.setdefault(action.name, Counter())[happened] += 1
+                row.instead[happened] += 1
                 if (s, action) in reached.unintended:
-                    unexplained.setdefault(action.name, Counter())[happened] += 1
-    rows = tuple(
-        Row(name, edges[name], in_reach[name], covered[name], _sorted(instead, name), _sorted(unexplained, name))
-        for name in RULES
-        if edges[name]
-    )
+                    row.unexplained[happened] += 1
+    rows = tuple(row for row in by_action.values() if row.edges)
     return Report(model, len(graph.keys), len(reached.clusters), graph.cut, reached.steps, rows, reached.failure)
-
-
-def _sorted(counts: dict[str, Counter[str]], name: str) -> tuple[tuple[str, int], ...]:
-    return tuple(sorted(counts.get(name, Counter()).items()))
-
-
-def _reason_for(action: str, instead: str) -> str:
-    """Return the reason for an outcome, or ``UNEXPLAINED``."""
-    reason = BY_DESIGN.get((action, instead))
-    return UNEXPLAINED if reason is None else reason.text
 
 
 def verdict(reports: Sequence[Report]) -> str:
@@ -139,10 +122,10 @@ def never_taken(reports: Sequence[Report]) -> dict[str, str]:
     taken = {row.action for report in reports for row in report.rows if row.covered}
     present = {row.action for report in reports for row in report.rows}
     reasons = {
-        row.action: UNEXPLAINED if instead in dict(row.unexplained) else _reason_for(row.action, instead)
+        row.action: UNEXPLAINED if instead in row.unexplained else BY_DESIGN[row.action, instead].text
         for report in reports
         for row in report.rows
-        for instead, _ in row.instead
+        for instead in sorted(row.instead)
     }
     return {
         name: reasons.get(name, "no core reaches a state where it is enabled")
@@ -173,8 +156,8 @@ def to_json(reports: Sequence[Report]) -> dict[str, Any]:
                         "edges": row.edges,
                         "in_reach": row.in_reach,
                         "covered": row.covered,
-                        "instead": dict(row.instead),
-                        "unexplained": dict(row.unexplained),
+                        "instead": dict(sorted(row.instead.items())),
+                        "unexplained": dict(sorted(row.unexplained.items())),
                     }
                     for row in report.rows
                 },
@@ -211,16 +194,13 @@ def report_lines(report: Report) -> list[str]:
         exempt = dict(model.never).get(row.action)
         note = "" if row.covered else f"  never taken: {exempt}" if exempt else "  NEVER TAKEN"
         lines.append(f"  {row.action:15}{row.edges:8,}{row.in_reach:10,}{row.covered:9,}{note}")
-        unexplained = dict(row.unexplained)
-        for instead, count in row.instead:
-            if count > unexplained.get(instead, 0):
-                lines.append(
-                    f"      {count - unexplained.get(instead, 0):,}: {instead}: {_reason_for(row.action, instead)}"
-                )
-            if instead in unexplained:
-                lines.append(
-                    f"      {unexplained[instead]:,}: {instead}: {UNEXPLAINED}{_reason_note(row.action, instead)}"
-                )
+        for instead, count in sorted(row.instead.items()):
+            reason, unexplained = BY_DESIGN.get((row.action, instead)), row.unexplained[instead]
+            if reason is not None and count > unexplained:
+                lines.append(f"      {count - unexplained:,}: {instead}: {reason.text}")
+            if unexplained:
+                note = "" if reason is None else f"; this reason does not apply here: {reason.text}"
+                lines.append(f"      {unexplained:,}: {instead}: {UNEXPLAINED}{note}")
     lines += [f"  only {now:,} edges are covered, but {floor:,} are required" for _, now, floor in report.below]
     if report.failure is not None:
         lines += ["  A step of the core is not an edge. After:"]
@@ -230,11 +210,6 @@ def report_lines(report: Report) -> list[str]:
             f"  {report.failure.problem}",
         ]
     return lines
-
-
-def _reason_note(action: str, instead: str) -> str:
-    reason = BY_DESIGN.get((action, instead))
-    return "" if reason is None else f"; this reason does not apply here: {reason.text}"
 
 
 def summary_lines(reports: Sequence[Report]) -> list[str]:

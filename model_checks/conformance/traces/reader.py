@@ -23,7 +23,7 @@ from impl.raft.configuration import configuration_of, encode_configuration
 from impl.raft.events import Effects, Event
 from impl.raft.messages import CONFIGURATION, NO_OP, Base, Configuration, Entry, HardState, Member, Message, NodeId
 from impl.raft.observation import HiddenState, Observed
-from impl.raft.step_record import FORMAT, Record, RecordedStart, RecordedStep
+from impl.raft.step_record import FORMAT, Record, RecordedEnd, RecordedStart, RecordedStep
 from impl.storage.identity import FIRST_INCARNATION
 from model_checks.conformance.lockstep import NotRefined
 
@@ -43,8 +43,7 @@ PLAIN_EVENTS = (events.Persisted, events.Read, events.Unreachable, events.Transf
 EVENTS: dict[str, type[Any]] = {event.__name__: event for event in PLAIN_EVENTS}
 """Events that are recorded field by field."""
 
-TAGS = {kind.__name__: kind.__struct_config__.tag for kind in Message.__args__}
-FIELDS = {kind.__name__: kind.__struct_fields__ for kind in Message.__args__}
+MESSAGES = {kind.__name__: kind for kind in Message.__args__}
 
 
 class InvalidTraceFile(Exception):
@@ -74,13 +73,6 @@ class StepRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class EndRecord:
-    """A record that tracing stopped, although the node may have continued."""
-
-    why: str
-
-
-@dataclass(frozen=True, slots=True)
 class Line:
     """A decoded record and its location in the file."""
 
@@ -89,7 +81,7 @@ class Line:
     node: int
     life: str
     seq: int
-    body: StartRecord | StepRecord | EndRecord
+    body: StartRecord | StepRecord | RecordedEnd
 
     @property
     def where(self) -> str:
@@ -109,9 +101,7 @@ class TraceFile:
         torn = ""
         try:
             with self.path.open("rb") as file:
-                number = 0
-                while data := file.readline(MAX_LINE_BYTES):
-                    number += 1
+                for number, data in enumerate(iter(lambda: file.readline(MAX_LINE_BYTES), b""), 1):
                     try:
                         record = _DECODER.decode(data)
                     except msgspec.ValidationError as error:
@@ -139,7 +129,7 @@ class TraceFile:
 _DECODER = msgspec.json.Decoder(Record)
 
 
-def _decode(record: Record) -> StartRecord | StepRecord | EndRecord:
+def _decode(record: Record) -> StartRecord | StepRecord | RecordedEnd:
     match record:
         case RecordedStart():
             if record.format != FORMAT:
@@ -154,7 +144,7 @@ def _decode(record: Record) -> StartRecord | StepRecord | EndRecord:
             )
         case RecordedStep():
             return StepRecord(_event(record.event), _effects(record.effects), record.after, record.aside)
-    return EndRecord(record.why)
+    return record
 
 
 # --- entries and messages ------------------------------------------------------------------------------------------
@@ -184,15 +174,15 @@ def _base(raw: Any) -> Base:
 
 def _message(raw: Any) -> Message:
     name = raw["type"]
-    if name not in FIELDS:
+    if name not in MESSAGES:
         raise ValueError(f"unknown message {name!r}")
-    fields = {**raw, "group": 0}
+    kind, fields = MESSAGES[name], {**raw, "group": 0}
     if name == "AppendEntries":
         fields["entries"] = msgspec.to_builtins(_entries(raw["entries"]))
     elif name == "InstallSnapshot":
         fields["base"] = msgspec.to_builtins(_base(raw["base"]))
         fields["data"] = ""
-    message: Message = convert([TAGS[name], *(fields[field] for field in FIELDS[name])], Message)
+    message: Message = convert([kind.__struct_config__.tag, *(fields[key] for key in kind.__struct_fields__)], Message)
     return message
 
 
@@ -271,7 +261,7 @@ class NodeTrace:
         self.next = line
         if line is None:
             return
-        if isinstance(line.body, EndRecord):
+        if isinstance(line.body, RecordedEnd):
             self.ended = line.body.why
             self.next = None
         elif isinstance(line.body, StartRecord):
@@ -357,7 +347,7 @@ def scan_files(paths: Sequence[Path]) -> Scan:
                 elif line.body.initial_configuration is not None and line.body.start.incarnation == FIRST_INCARNATION:
                     # Only a later incarnation may start without a configuration.
                     without_voters.setdefault(node, line.where)
-            count += not isinstance(line.body, EndRecord)
+            count += not isinstance(line.body, RecordedEnd)
         torn_lines += file.torn_lines
         if any(other.node == node for other in nodes):
             raise InvalidTraceFile(f"{path}: there is another trace of node {node}")
@@ -379,19 +369,16 @@ def scan_files(paths: Sequence[Path]) -> Scan:
     return Scan(nodes, initial_members.pop() if initial_members else (), max_node_id, lives, torn_lines)
 
 
-def _members_in(body: StartRecord | StepRecord | EndRecord) -> list[NodeId]:
+def _members_in(body: StartRecord | StepRecord | RecordedEnd) -> list[NodeId]:
     """Return the cluster members that a record mentions, whether or not they have traces."""
-    if isinstance(body, StartRecord):
-        return [
-            *_members_in_entries(body.entries),
-            *(body.initial_configuration.voters if body.initial_configuration is not None else ()),
-        ]
-    if not isinstance(body, StepRecord):
-        return []
-    if isinstance(body.event, events.Reconfigure):
-        return [member.node_id for member in body.event.members]
-    written = body.effects.persist.entries if body.effects.persist is not None else ()
-    return _members_in_entries(written)
+    match body:
+        case StartRecord(entries=entries, initial_configuration=initial):
+            return [*_members_in_entries(entries), *(initial.voters if initial is not None else ())]
+        case StepRecord(event=events.Reconfigure(members=members)):
+            return [member.node_id for member in members]
+        case StepRecord(effects=Effects(persist=events.Persist(entries=entries))):
+            return _members_in_entries(entries)
+    return []
 
 
 def _members_in_entries(entries: Sequence[Entry]) -> list[NodeId]:

@@ -24,9 +24,9 @@ from typing import Literal, NamedTuple
 
 from impl.raft import events
 from impl.raft.messages import InstallSnapshot, Message, NodeId, ReadIndex, ReadIndexResponse, RequestVote
+from impl.raft.step_record import RecordedEnd
 from model_checks.conformance.lockstep import Lockstep, NotRefined, chunk_message
 from model_checks.conformance.traces.reader import (
-    EndRecord,
     Line,
     NodeTrace,
     Scan,
@@ -48,12 +48,11 @@ class Refusal(NamedTuple):
 
 def refusals(lockstep: Lockstep, node: NodeId, body: StepRecord) -> list[Refusal]:
     """Return the candidate actions for an invalid step, each with the reason that rules it out."""
-    found = []
-    for action in candidates(lockstep, node, body):
-        why = lockstep.why_not(node, body.event, body.effects, body.after, action)
-        if why:
-            found.append(Refusal("no action" if action is None else repr(action), why))
-    return found
+    return [
+        Refusal("no action" if action is None else repr(action), why)
+        for action in candidates(lockstep, node, body)
+        if (why := lockstep.why_not(node, body.event, body.effects, body.after, action))
+    ]
 
 
 def candidates(lockstep: Lockstep, node: NodeId, body: StepRecord) -> Iterator[Action | None]:
@@ -131,9 +130,8 @@ def verdict_of(stops: list[Stop]) -> tuple[Verdict, str]:
 def diagnose_waits(stops: list[Stop], traces: list[NodeTrace], awaited_by_node: dict[NodeId, Message]) -> None:
     """Update the stop of each waiting node with whether its message is ever sent. Consumes the senders' traces."""
     by_node = {trace.node: trace for trace in traces}
-    later = _sent_later(
-        [trace for trace in traces if any(trace.node == sent.source for sent in awaited_by_node.values())]
-    )
+    senders = {message.source for message in awaited_by_node.values()}
+    later = _sent_later([trace for trace in traces if trace.node in senders])
     for stop in stops:
         if stop.node not in awaited_by_node:
             continue
@@ -159,17 +157,13 @@ def _sent_later(senders: list[NodeTrace]) -> dict[tuple[NodeId, Hashable], str]:
     found: dict[tuple[NodeId, Hashable], str] = {}
     for trace in senders:
         for line in trace.rest():
-            if isinstance(line.body, EndRecord):
+            if isinstance(line.body, RecordedEnd):
                 trace.ended = trace.ended or line.body.why
             elif isinstance(line.body, StepRecord) and not trace.ended:
-                for message in sent_by(trace.node, line.body):
+                effects = line.body.effects
+                for message in (*effects.send, *(chunk_message(trace.node, chunk) for chunk in effects.chunks)):
                     found.setdefault((trace.node, identity(message)), line.where)
     return found
-
-
-def sent_by(node: NodeId, body: StepRecord) -> list[Message]:
-    """Return the messages that a step sent, including snapshot chunks."""
-    return [*body.effects.send, *(chunk_message(node, chunk) for chunk in body.effects.chunks)]
 
 
 def identity(message: Message) -> Hashable:

@@ -74,8 +74,7 @@ def all_bugs():
     for module in (chat, core, node, specification, storage):
         for value in vars(module).values():
             several = value.values() if isinstance(value, dict) else value if isinstance(value, tuple) else (value,)
-            unwrapped = (getattr(one, "bug", one) for one in several)
-            yield from (bug for bug in unwrapped if isinstance(bug, Bug))
+            yield from (bug for bug in several if isinstance(bug, Bug))
 
 
 def test_every_bug_fits_the_product():
