@@ -110,13 +110,11 @@ class Authenticator:
             raise _session_ended() from None
         reply = await self._service.execute(FindSession(session_id), timeout_s=self._request_timeout_s)
         assert isinstance(reply, Sessions)
-        if not reply.items:
+        session = reply.items[0] if reply.items else None
+        if session is None or not compare_digest(session.secret, digest_of(secret)):
             raise _session_ended()
-        session = reply.items[0]
         if reply.time_ms - session.used_ms > USE_STEP_MS:
             await self._service.execute(UseSession(session_id), timeout_s=self._request_timeout_s)
-        if not compare_digest(session.secret, digest_of(secret)):
-            raise _session_ended()
         return Caller(session.user_id, SessionService(self._service, session.session_id))
 
 

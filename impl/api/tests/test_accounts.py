@@ -405,6 +405,9 @@ async def test_a_session_in_which_is_only_read_stays_alive(app, service, ann, au
         service.now_ms += 3600 * 1000
         await ask(app, "", "POST", "/v1/users", b'{"username":"user-%d"}' % number)
     assert await idle_s() >= 2 * 3600
+    wrong_secret = token[:-2] + ("A" if token[-2] != "A" else "B") + token[-1]
+    assert (await ask(app, wrong_secret, "GET", "/v1/sessions")).status == 401
+    assert await idle_s() >= 2 * 3600  # a rejected token is not a use
     autojump_clock.jump(TOKEN_CACHE_TTL_S + 1)
     assert await idle_s() == 0
 
