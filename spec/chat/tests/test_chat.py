@@ -32,7 +32,7 @@ from spec.chat import (
     Write,
     initial,
 )
-from spec.tests.chat_invariants import EXAMPLES, INVARIANTS, OPENING, Symbol, effects, programs, run
+from spec.chat.tests.chat_invariants import EXAMPLES, INVARIANTS, OPENING, Symbol, effects, programs, run
 
 RARE_OUTCOMES = [
     Symbol("send_about", 0, 0, "t1", "one", 0),  # not-the-author
