@@ -207,7 +207,8 @@ class ChatRun(Run[Cluster]):
                 with self.machine.move_on_after(INVITE_S), suppress(NotDone, OutcomeUnknown):
                     await workload.people[0].caller.call("create_user", HOST_CREATION, timeout_s=INVITE_S)
                     chat_id = await open_chat(list(cluster.client_urls().values()))
-                    self.view.invitation = connection_instructions(f"{url}/#{chat_id}")
+                    instructions = connection_instructions(f"{url}/#{chat_id}")
+                    self.view.invitation = f"You can join the chat during the run. {instructions}"
             yield
 
     def _announce(self, plan: FaultPlan, description: str, started: bool) -> None:

@@ -46,9 +46,9 @@ class HistoryCheck(msgspec.Struct):
 async def check_in_subprocess(
     history: Path,
     deadline_s: float,
-    move_on_after: TimeLimit = trio.move_on_after,
-    model: str = "chat",
+    model: str,
     partition_by: str = "",
+    move_on_after: TimeLimit = trio.move_on_after,
 ) -> HistoryCheck:
     """Check the history in a separate process; never raises, whatever happens to that process.
 
@@ -76,7 +76,7 @@ def parse_checker_output(done: subprocess.CompletedProcess[bytes], seconds: floa
         return HistoryCheck("unknown", f"the checker crashed (exit code {done.returncode}): {message}", check_s=seconds)
 
 
-def check_history(history: Path, deadline_s: float, model: str = "chat", partition_by: str = "") -> HistoryCheck:
+def check_history(history: Path, deadline_s: float, model: str, partition_by: str = "") -> HistoryCheck:
     """Check the history in this process."""
     from linearizability import HistoryError, Verdict, check, models
     from linearizability.formats import jsonl

@@ -46,7 +46,7 @@ class View:
     cluster: SupervisedCluster[Any] | None = None
     observer: StatusObserver | None = None
     nemesis: Nemesis | None = None
-    invitation: str = ""  # instructions for joining the chat, once it is open
+    invitation: str = ""  # instructions for using the system during the run
     status_page: str = ""  # text with the URL of the node status page, once the nodes respond
     events: deque[tuple[float, str, str]] = field(default_factory=lambda: deque(maxlen=EVENTS_SHOWN))
     _counts: deque[tuple[float, int]] = field(default_factory=deque)
@@ -103,11 +103,11 @@ class Display:
         """Restore the terminal."""
 
     def _print_addresses(self, console: Console, view: View) -> None:
-        """Print the addresses of the chat and the status page once, unwrapped so that they can be copied."""
+        """Print the invitation and the address of the status page once, unwrapped so that they can be copied."""
         if self._has_printed_addresses or not view.status_page:
             return
         self._has_printed_addresses = True
-        lines = [f"You can join the chat during the run. {view.invitation}"] if view.invitation else []
+        lines = [view.invitation] if view.invitation else []
         console.print("\n".join([*lines, view.status_page]), markup=False, highlight=False, soft_wrap=True)
 
 

@@ -31,7 +31,7 @@ from typing import Any, Generic, Protocol, TypeVar
 
 import trio
 
-import harness.report
+from harness import report as reports
 from harness.cluster import log_timestamps
 from harness.cluster.interface import NodeFailed
 from harness.cluster.node import CRASH_POLL_S, SupervisedCluster
@@ -243,9 +243,9 @@ class Run(ABC, Generic[C]):
             return await check_in_subprocess(
                 self.folder.history,
                 params.check_deadline_s,
-                self.machine.move_on_after,
                 params.model_name,
                 params.partition_by,
+                self.machine.move_on_after,
             )
         return HistoryCheck("unknown", "the check was interrupted")
 
@@ -403,8 +403,8 @@ def write_report(folder: RunFolder, record: dict[str, Any], enter: Callable[[str
     record and does not change the verdict."""
     try:
         enter("writing the report")
-        record["report"] = str(harness.report.write_report(folder.path))
-    except (harness.report.ReportError, OSError) as error:
+        record["report"] = str(reports.write_report(folder.path))
+    except (reports.ReportError, OSError) as error:
         record["report_error"] = str(error)
     except KeyboardInterrupt:
         record["report_error"] = f"interrupted; to write it: telegraft harness report {folder.path}"

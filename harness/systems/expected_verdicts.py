@@ -23,14 +23,13 @@ from harness.systems import registry
 from impl.runtime.output import crash_guard
 from impl.runtime.shutdown import parent_death_hook
 from linearizability.explanation import MAX_CORE_SIZE
+from linearizability.verdict import ExitCode
 
 ROUNDS = 5
 DURATION_S = 30.0
 
 FAULT_FREE_S = LEAD_IN_S + GAP_S[1] + LEAD_OUT_S
 """Fault-free time in a run with two faults: an isolated follower (for stale reads) and a killed leader."""
-
-EXIT_AS_EXPECTED, EXIT_UNEXPECTED, EXIT_INCONCLUSIVE = 0, 1, 3
 
 
 @crash_guard()
@@ -55,7 +54,7 @@ def main(arguments: Sequence[str]) -> int:
             installed.append((name, adapter))
         elif given.systems:
             print(f"{name}: {missing}", file=sys.stderr)
-            statuses.add(EXIT_INCONCLUSIVE)
+            statuses.add(ExitCode.UNKNOWN)
     print("| system | option | expected | verdicts | the last that is not valid |\n|---|---|---|---|---|", flush=True)
     seeds = range(given.seed, given.seed + given.rounds)
     for name, adapter in installed:
@@ -65,7 +64,7 @@ def main(arguments: Sequence[str]) -> int:
             expected = adapter.expected.get(option, "")
             statuses.update(status_of(record, expected) for record in records)
             print(row(name, option, records, expected), flush=True)
-    return min(statuses - {EXIT_AS_EXPECTED}, default=EXIT_AS_EXPECTED)
+    return min(statuses - {ExitCode.VALID}, default=ExitCode.VALID)
 
 
 def status_of(record: dict[str, Any], expected: str) -> int:
@@ -73,10 +72,10 @@ def status_of(record: dict[str, Any], expected: str) -> int:
     verdict = record["verdict"]
     if verdict == "invalid":
         is_brief = record.get("lost") or 0 < len(record["core"]) <= MAX_CORE_SIZE
-        return EXIT_AS_EXPECTED if is_brief and expected != "valid" else EXIT_UNEXPECTED
+        return ExitCode.VALID if is_brief and expected != "valid" else ExitCode.INVALID
     if verdict == "valid":
-        return EXIT_INCONCLUSIVE if expected == "invalid" else EXIT_AS_EXPECTED
-    return EXIT_INCONCLUSIVE if verdict == "unknown" else EXIT_UNEXPECTED
+        return ExitCode.UNKNOWN if expected == "invalid" else ExitCode.VALID
+    return ExitCode.UNKNOWN if verdict == "unknown" else ExitCode.INVALID
 
 
 def run_once(name: str, option: str, seed: int, duration_s: float, out: Path) -> dict[str, Any]:

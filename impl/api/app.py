@@ -111,7 +111,7 @@ def _endpoint(
     authenticator: Authenticator,
 ) -> Endpoint:
     """Build an operation's handler, which authenticates, validates the request and encodes the response."""
-    method: Callable[..., Awaitable[BaseModel | bytes | Response]] = getattr(group, operation.endpoint)
+    method: Callable[..., Awaitable[BaseModel | bytes | Response]] = operation.function
 
     async def respond(request: Request) -> Response:
         if not operation.is_public:

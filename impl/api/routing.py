@@ -66,6 +66,7 @@ class Operation:
         hints = get_type_hints(endpoint, include_extras=True)
         result = hints.pop("return")
         self.endpoint = endpoint.__name__
+        self.function: Callable[..., Any] = endpoint
         self.summary = (endpoint.__doc__ or "").partition("\n")[0]
         self.request: type[BaseModel] | None = hints.pop("body", None)
         self.arguments = {

@@ -163,7 +163,7 @@ def run_checked_load(urls: Sequence[str], history: Path, seconds: float = CHECKE
         record_exchanges(exchanges, recorder, clocks)
         trio.run(_read_everything, endpoints, recorder, workload)
         recorder.end()
-    return trio.run(check_in_subprocess, history, CHECK_DEADLINE_S)
+    return trio.run(check_in_subprocess, history, CHECK_DEADLINE_S, "chat")
 
 
 def record_exchanges(exchanges: Sequence[Exchange], recorder: Recorder, clocks: ReplayClock) -> None:

@@ -26,11 +26,14 @@ from impl.client.accounts import Credentials, user_header
 from impl.client.client import CALL_TIMEOUT_S, Answer, Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 
+COMMANDS = {kind.__name__: kind for kind in commands.DECLARATIONS}
+"""The implementation's commands, which have the same names and fields as the specification's."""
+
 
 def command_of(f: str, request: Value) -> ChatCommand:
     """Convert a history operation to the implementation's command."""
     specified = history_records.command_of(f, request)
-    command: ChatCommand = getattr(commands, type(specified).__name__)(*specified)
+    command: ChatCommand = COMMANDS[type(specified).__name__](*specified)
     return command
 
 

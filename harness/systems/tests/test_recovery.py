@@ -182,7 +182,7 @@ async def test_a_chat_that_comes_back_empty_and_refuses_all_logins_is_invalid(tm
     is_wiped = True
     assert await workload.read_everything()
     (tmp_path / "history.jsonl").write_bytes(history.getvalue())
-    assert check_history(tmp_path / "history.jsonl", 60).verdict == "invalid"
+    assert check_history(tmp_path / "history.jsonl", 60, "chat").verdict == "invalid"
 
 
 class Exiting(Run):

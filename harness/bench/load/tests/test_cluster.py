@@ -196,7 +196,7 @@ def test_a_real_node_does_what_every_workload_asks(tmp_path, monkeypatch):
     assert {path.name for path in tmp_path.iterdir()} == {"history.jsonl", "page.html"}  # nothing of the nodes is left
     assert judgement.verdict == "valid", judgement
     assert judgement.operations > 100
-    assert check_history(forgetting(history), 60).verdict == "invalid"
+    assert check_history(forgetting(history), 60, "chat").verdict == "invalid"
 
 
 @pytest.mark.parametrize(("nodes", "leader", "used"), [(3, 1, {0, 2}), (5, 4, {0, 1, 2, 3}), (1, 0, {0})])

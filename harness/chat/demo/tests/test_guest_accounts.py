@@ -35,9 +35,9 @@ def recorded(folder, usernames, clients):
 
 def test_guest_accounts_explain_the_length_of_the_directory(tmp_path):
     history, data = recorded(tmp_path, ["user-0", "ann", "bob", "user-1"], {"user-0": "ok", "user-1": "ok"})
-    assert check_history(history, 10).verdict == "invalid"
+    assert check_history(history, 10, "chat").verdict == "invalid"
     assert add_accounts(history, data) == 2
-    assert check_history(history, 10).verdict == "valid"
+    assert check_history(history, 10, "chat").verdict == "valid"
     added = [msgspec.json.decode(line) for line in history.read_bytes().splitlines()[:2]]
     assert [(record["index"], record["value"]["username"]) for record in added] == [(0, "ann"), (1, "bob")]
 
@@ -47,7 +47,7 @@ def test_a_user_that_a_client_knows_of_is_not_a_guest(tmp_path):
         tmp_path, ["user-0", "user-1", "user-2"], {"user-0": "ok", "user-1": "fail", "user-2": "ok"}
     )
     assert add_accounts(history, data) == 0
-    assert check_history(history, 10).verdict == "invalid"  # user-1 was certainly not created, and counts
+    assert check_history(history, 10, "chat").verdict == "invalid"  # user-1 was certainly not created, and counts
 
 
 def test_more_guests_than_the_history_has_room_for_are_reported(tmp_path, monkeypatch):

@@ -48,7 +48,7 @@ async def contradiction(folder: Path, params: RunParams, bug: Bug | None = None,
         with nullcontext() if bug is None else injected(bug):
             _, history, _ = await recorded(SpecifiedService(**service), params.model_copy(update={"seed": seed}))
         path.write_bytes(history)
-        judgement = check_history(path, 60)
+        judgement = check_history(path, 60, "chat")
         if judgement.verdict == "invalid":
             return judgement.core
     raise AssertionError("no run shows it")
@@ -118,7 +118,7 @@ async def test_what_the_specification_answers_is_valid(autojump_clock: trio.test
     _, history, _ = await recorded(SpecifiedService(lost_share=0.02))
     path = tmp_path / "history.jsonl"
     path.write_bytes(history)
-    judgement = check_history(path, 60)
+    judgement = check_history(path, 60, "chat")
     assert (judgement.verdict, judgement.core) == ("valid", []), judgement.reason
 
 

@@ -77,4 +77,4 @@ async def test_a_service_that_denies_what_it_did_is_detected(
     assert sent.outcome == recorded
     history = tmp_path / "history.jsonl"
     history.write_bytes(stream.getvalue())
-    assert check_history(history, 60).verdict == verdict
+    assert check_history(history, 60, "chat").verdict == verdict
