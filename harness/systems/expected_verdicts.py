@@ -67,7 +67,7 @@ def main(arguments: Sequence[str]) -> int:
     return min(statuses - {ExitCode.VALID}, default=ExitCode.VALID)
 
 
-def status_of(record: dict[str, Any], expected: str) -> int:
+def status_of(record: dict[str, Any], expected: str) -> ExitCode:
     """Return the exit code for one run. An empty ``expected`` accepts both *valid* and *invalid*."""
     verdict = record["verdict"]
     if verdict == "invalid":
