@@ -52,7 +52,7 @@ Rounds = Annotated[int, typer.Option("--rounds", min=1, max=100, help="Repetitio
 
 
 class CheckPart(enum.StrEnum):
-    """The parts of ``telegraft bench check``."""
+    """The benchmarks that ``telegraft bench check`` can run."""
 
     RECORDED = "recorded"
     GROWTH = "growth"
@@ -84,7 +84,8 @@ def log(line: str) -> None:
 
 @contextmanager
 def exit_on_error(*errors: type[Exception], code: int = EXIT_FAILED) -> Iterator[None]:
-    """Print a ``BenchmarkError``, an ``OSError`` or one of ``errors``, and exit; with 2 for an ``InputError``."""
+    """If the block raises ``BenchmarkError``, ``OSError`` or one of ``errors``, print the error and exit. The exit code
+    is 2 for an ``InputError``, and ``code`` otherwise."""
     expected: tuple[type[Exception], ...] = (BenchmarkError, OSError, *errors)
     try:
         yield
@@ -94,7 +95,7 @@ def exit_on_error(*errors: type[Exception], code: int = EXIT_FAILED) -> Iterator
 
 
 def show(table: Table, as_json: bool, document: object) -> None:
-    """Print the table, or ``document`` as JSON."""
+    """Print ``document`` as JSON if ``as_json`` is set, and ``table`` otherwise."""
     if as_json:
         sys.stdout.write(msgspec.json.encode(document).decode() + "\n")
     else:
@@ -169,7 +170,7 @@ def load_command(
 
 
 def check_short_load(urls: Sequence[str]) -> HistoryCheck:
-    """Record and check a short load. Keep the history, and print its path, unless it is valid."""
+    """Run a short load and check its history. If the history is not valid, keep the file and print its path."""
     from harness.bench.load.runner import run_checked_load
 
     with tempfile.NamedTemporaryFile(prefix="telegraft-load-", suffix=".jsonl", delete=False) as file:

@@ -96,7 +96,7 @@ class SearchResult(NamedTuple):
 
 
 def bounded_model(raft_tla: str) -> str:
-    """Return raft.tla without history variables and with bounds. Raise ``InputError`` if an edit does not apply."""
+    """Return raft.tla with a state constraint and no history variables. Raise ``InputError`` for an unexpected text."""
     text = raft_tla
     for description, pattern, replacement in EDITS:
         text, count = re.subn(pattern, replacement, text, flags=re.MULTILINE | re.DOTALL)

@@ -103,7 +103,7 @@ async def measure_failovers(directory: Path, trials: int, log: Log) -> list[tupl
 
 @dataclass(frozen=True)
 class LeaderWatch:
-    """Polls the nodes for the leader."""
+    """Polls the nodes' status to find out which one is the leader."""
 
     cluster: Cluster
     http: httpx2.AsyncClient
@@ -145,14 +145,14 @@ class LeaderWatch:
 
 
 class _Writer:
-    """Writes messages continuously, and notes the first response after a kill."""
+    """A client that sends messages continuously and reports its first response after the leader is killed."""
 
     def __init__(self) -> None:
         self._killed_at = math.inf
         self._put, self.replied_at = trio.open_memory_channel[float](1)
 
     def leader_killed(self, instant: float) -> None:
-        """Make ``replied_at`` deliver the trio time of the first response after ``instant``."""
+        """Note when the leader was killed. The channel ``replied_at`` then gets the trio time of the next response."""
         self._killed_at = instant
 
     async def run(self, client: Client, user_id: int, chat_id: int) -> None:

@@ -44,7 +44,7 @@ class InputError(BenchmarkError):
 
 
 def interleave(cases: Iterable[Case], measure: Callable[[Case], Sample], rounds: int) -> dict[Case, list[Sample]]:
-    """Measure each case once per round, and return the samples by case."""
+    """Measure each case once per round, and return a mapping from each case to its samples."""
     samples: dict[Case, list[Sample]] = {case: [] for case in cases}
     for _ in range(rounds):
         for case, taken in samples.items():
@@ -53,7 +53,7 @@ def interleave(cases: Iterable[Case], measure: Callable[[Case], Sample], rounds:
 
 
 def medians(cases: Iterable[Case], measure: Callable[[Case], float], rounds: int) -> dict[Case, float]:
-    """Measure each case once per round, and return the median by case."""
+    """Measure each case once per round, and return a mapping from each case to the median of its samples."""
     return {case: statistics.median(taken) for case, taken in interleave(cases, measure, rounds).items()}
 
 
@@ -110,7 +110,7 @@ def run(
     cwd: Path | None = None,
     env: Mapping[str, str] | None = None,
 ) -> ProcessResult:
-    """Run a process to its end. Raise ``BenchmarkError``, calling it ``name``, unless it exits with 0 in time."""
+    """Run a process to its end. Raise ``BenchmarkError``, which mentions ``name``, unless it exits with 0 in time."""
     start_s, start_cpu_s = time.perf_counter(), _children_cpu_s()
     try:
         with launch(command, cwd, env) as process:
@@ -183,7 +183,7 @@ class Table(NamedTuple):
 
 
 def summary(figures: Sequence[Figure]) -> str:
-    """Return one line that counts the targets and names those that are not met."""
+    """Return one line that says that all targets are met, or lists those that are not."""
     targets = sum(figure.met is not None for figure in figures)
     missed = [figure.name for figure in figures if figure.met is False]
     if not missed:

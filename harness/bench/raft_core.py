@@ -138,7 +138,7 @@ def cost_by_log_length(lengths: Sequence[int], runs: int) -> dict[int, float]:
 
 
 class CountedCore(Core):
-    """A core that counts the steps of all its instances."""
+    """A Raft core that counts the calls of ``step`` across all its instances."""
 
     steps = 0
 

@@ -242,7 +242,7 @@ def measure_snapshot(directory: Path, *, state_bytes: int = STATE_BYTES) -> Snap
 
 
 def _measure(directory: Path, machine: ChatStateMachine, other: ChatStateMachine, state_bytes: int) -> SnapshotTimes:
-    """Fill ``machine``, export its state, and import that into ``other``."""
+    """Fill the state machine ``machine``, then time the export of its state and the import into ``other``."""
     entries = _entries()
     count = max(state_bytes // BYTES_PER_MESSAGE, 10 * APPLY_BATCH)
     while machine.applied_index < count:

@@ -1,1 +1,1 @@
-"""Telegraft as a system under test: its nodes, workloads and oracle, the demo and the scripted day."""
+"""Telegraft as a system under test: its nodes, workloads, history checker, demo and scripted maintenance test."""

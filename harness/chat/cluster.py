@@ -63,7 +63,9 @@ class Node(SupervisedNode):
     def killable_children(self) -> list[int]:
         """Return the ids of the child processes that may be killed while the node runs.
 
-        With a journal there are none: a child could die holding the journal's lock, which would hang the node."""
+        There are none if unsynced writes are being journaled: a child could die holding the journal's lock, which would
+        hang the node.
+        """
         return children_of(self.process.pid) if self.process and self.state == "up" and not self.journal else []
 
     async def before_start(self) -> None:

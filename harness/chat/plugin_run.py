@@ -114,7 +114,7 @@ class Digests:
             del known[next(iter(known))]
 
     def note(self, found: Comparison) -> None:
-        """Record a difference unless an earlier one is known."""
+        """Record a difference between nodes, unless one at an earlier log entry is already known."""
         if found.entry and (not self.first.entry or found.entry <= self.first.entry):
             self.first = found
 

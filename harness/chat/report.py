@@ -72,7 +72,7 @@ class Names:
 
 
 class ChatRecording(RecordedRun):
-    """A run of the chat workload."""
+    """A recorded run of the chat workload, prepared for display in the report."""
 
     group_noun = "chat"
     search_hint = "message text, transaction id, #record"

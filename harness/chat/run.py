@@ -104,7 +104,7 @@ class Observer(StatusObserver):
 
 
 def chat_sanity_rows(markers_moved: int, delivered: Mapping[str, int]) -> list[SanityRow]:
-    """Return the events that every chat run must see. ``delivered`` counts messages by subscription endpoint."""
+    """Return the minimum and actual counts of events that every run needs. ``delivered`` has messages per endpoint."""
     return [
         SanityRow("read marker moves", 1, markers_moved),
         SanityRow("messages delivered to subscribers", MIN_DELIVERED, sum(delivered.values())),
@@ -183,7 +183,7 @@ class ChatRun(Run[Cluster]):
 
     @asynccontextmanager
     async def serving_web_ui(self, cluster: Cluster) -> AsyncIterator[str]:
-        """Serve the nodes and faults to browsers and yield the URL, which is empty with TLS or without proxies."""
+        """Make the web UI and a live fault list available, and yield the URL; "" with TLS or without proxies."""
         if self.params.secured or not cluster.links.client:
             yield ""
             return
@@ -267,7 +267,7 @@ class ChatRun(Run[Cluster]):
             nursery.cancel_scope.cancel()
 
     def _caller(self, service: Service, lane: int) -> Caller:
-        """Return a lane's caller, which also moves read markers and, if enabled, uses sessions."""
+        """Return the caller of one workload client. It also moves read markers and, if enabled, uses sessions."""
         seed, plain = self.params.seed, service.caller_of(lane)
         caller: Caller = plain
         if self.params.sessions:

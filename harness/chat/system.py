@@ -57,7 +57,7 @@ class NodeSettings:
 
 
 class Chat(System):
-    """The chat service."""
+    """The adapter through which the harness configures, starts and calls Telegraft."""
 
     name = "chat"
     ports = ("http", "peer")

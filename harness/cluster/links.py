@@ -22,7 +22,7 @@ Route: TypeAlias = tuple[int, int, str]
 
 
 def dedicated_routes(peers: Mapping[int, Address], clients: Mapping[int, Address]) -> dict[Route, Address]:
-    """Return the routes between nodes that listen on one address for peers and on one for clients."""
+    """Return each route's target address, for nodes that listen on one address for peers and on one for clients."""
     between = {(i, j, "peer"): address for i in peers for j, address in peers.items() if i != j}
     return between | {(CLIENTS, j, "client"): address for j, address in clients.items()}
 
@@ -61,12 +61,12 @@ class Links:
                 nursery.start_soon(self.routes[route].serve)
 
     def intercept_clients(self, answer_to: Interceptor) -> None:
-        """Answer some client requests in place of the nodes, on new connections."""
+        """Let ``answer_to`` answer client requests in place of the nodes. This affects only new connections."""
         for link in self.client.values():
             link.interceptor = answer_to
 
     def cut(self, holder: Hashable, pairs: Iterable[tuple[int, int]]) -> None:
-        """Block traffic from i to j, for each ordered pair (i, j), until ``holder`` heals."""
+        """Block traffic from node i to node j, for each pair (i, j), until ``heal`` is called for ``holder``."""
         blocked = set(pairs)
         for (i, j), link in self.between_nodes():
             if (i, j) in blocked:
@@ -75,7 +75,7 @@ class Links:
                 link.close(holder, (Direction.BACKWARD,))
 
     def cut_clients(self, holder: Hashable, nodes: Collection[int], directions: tuple[Direction, ...] = BOTH) -> None:
-        """Block traffic between clients and these nodes in the given directions, until ``holder`` heals."""
+        """Block traffic between clients and these nodes in the given directions, until ``heal`` gets ``holder``."""
         for (source, target, _), link in self.routes.items():
             if source == CLIENTS and target in nodes:
                 link.close(holder, directions)
@@ -87,6 +87,6 @@ class Links:
                 link.delay_s = delay_s
 
     def heal(self, holder: Hashable, *, reset: bool) -> None:
-        """Undo the cuts of ``holder``. Connections on those links resume, or are reset."""
+        """Unblock the traffic that ``holder`` blocked. The affected connections resume, or are reset if ``reset``."""
         for link in self.routes.values():
             link.release(holder, reset=reset)

@@ -40,7 +40,7 @@ class Growth:
 
 
 async def note(nodes: Mapping[int, Any], folder: Path, now_ns: Callable[[], int]) -> None:
-    """Record the growth of each node's ``log_path`` in ``folder``, until canceled."""
+    """Poll the size of each node's log, and append each increase to a file in ``folder``, until canceled."""
     sizes: dict[int, int] = {}
     with (folder / FILE).open("ab", buffering=0) as notes:
         while True:

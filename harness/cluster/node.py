@@ -154,7 +154,7 @@ class SupervisedNode:
         return any(line.endswith(b"\n") and self._is_ready_line(line) for line in self._log().splitlines(keepends=True))
 
     async def kill(self) -> None:
-        """Send SIGKILL and wait for the processes to exit. With a journal, also discard their unsynced writes."""
+        """Send SIGKILL and wait for the processes to exit. If writes are journaled, also undo the unsynced ones."""
         async with self._files:
             was_up = self.state != "down"
             await self._kill()

@@ -77,7 +77,7 @@ BOTH = (Direction.FORWARD, Direction.BACKWARD)
 
 
 class Valve:
-    """A gate that is closed while it has at least one holder."""
+    """A gate for one direction of traffic. It stays closed until every fault that closed it has released it."""
 
     def __init__(self) -> None:
         self.holders: set[Hashable] = set()
@@ -156,12 +156,12 @@ class Link:
         await trio.serve_listeners(self.handle_connection, self._listeners)
 
     def close(self, holder: Hashable, directions: tuple[Direction, ...] = BOTH) -> None:
-        """Close the valves of these directions on behalf of ``holder``."""
+        """Block traffic in these directions until ``holder`` calls ``release``."""
         for direction in directions:
             self.valves[direction].close(holder)
 
     def release(self, holder: Hashable, *, reset: bool) -> None:
-        """Release the valves of ``holder``. With ``reset``, if it holds any, first reset the open connections."""
+        """Remove the blocks that ``holder`` placed. With ``reset``, first reset the open connections if it had any."""
         if reset and any(holder in valve.holders for valve in self.valves.values()):
             self.reset_connections()
         for valve in self.valves.values():

@@ -27,7 +27,7 @@ TARGET_RATIO = 1.5
 
 
 def figures(*, quick: bool, rounds: int, log: Log) -> Iterator[Figure]:
-    """Measure each model. Raise ``BenchmarkError`` if the two formats parse to different histories."""
+    """Yield each model's ratio of EDN to JSON parsing time. Raise ``BenchmarkError`` if the parsed histories differ."""
     shape = QUICK if quick else SHAPE
     with tempfile.TemporaryDirectory(prefix="telegraft-reading-") as folder:
         as_json, as_edn = Path(folder) / "history.jsonl", Path(folder) / "history.edn"
@@ -44,7 +44,7 @@ def figures(*, quick: bool, rounds: int, log: Log) -> Iterator[Figure]:
 
 
 def _history(model: str, shape: Shape) -> list[Operation]:
-    """Return a history in which set lookups are replaced by long reads. It need not be linearizable."""
+    """Generate a history to parse, with set lookups replaced by reads of many values. It need not be linearizable."""
     operations = history(SUBJECTS[model](), shape)
     return [
         replace(op, input=("read", None), output=list(range(op.index, op.index + SET_READ_SIZE)))
@@ -55,7 +55,7 @@ def _history(model: str, shape: Shape) -> list[Operation]:
 
 
 def _edn_record(record: dict[str, Any]) -> str:
-    """Format a record as Jepsen does."""
+    """Format a history record as one line of EDN, the format that Jepsen writes."""
     fields = (f":{key} {f':{value}' if isinstance(value, str) else _edn_value(value)}" for key, value in record.items())
     return f"{{{', '.join(fields)}}}\n"
 

@@ -40,7 +40,7 @@ EMPTY = -1
 
 
 def figures(program: Path, *, quick: bool, rounds: int, log: Log) -> Iterator[Figure]:
-    """Measure our time relative to PolyLin's for each collection. Raises ``BenchmarkError``."""
+    """Yield our checker's time divided by PolyLin's, for each kind of collection. Raises ``BenchmarkError``."""
     with tempfile.TemporaryDirectory(prefix="telegraft-polylin-") as folder:
         for model in NAMES:
             log(f"comparing with PolyLin: {model}")

@@ -156,7 +156,7 @@ class Corpus(NamedTuple):
 
 
 class Row(NamedTuple):
-    """The median times for one history."""
+    """The median times that our checker and Porcupine took on one history."""
 
     corpus: str
     model: str
@@ -210,7 +210,7 @@ def read_corpora(folder: Path, *, quick: bool) -> list[Corpus]:
 
 
 def measure(corpora: Sequence[Corpus], checkout: Path | None, *, rounds: int, log: Log) -> list[Row]:
-    """Return one row of median times per history. Raises ``BenchmarkError``."""
+    """Time the checkers on each history and return one row of medians per history. Raises ``BenchmarkError``."""
     checkers = {"our checker": lambda: [_check(corpus) for corpus in corpora]}
 
     def check_all(checker: str) -> list[TimedVerdict]:

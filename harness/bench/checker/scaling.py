@@ -96,7 +96,7 @@ def describe(case: Case) -> str:
 
 
 def figures(rows: Sequence[Row]) -> Iterator[Figure]:
-    """Yield each row's time, and the growth ratios for which both lengths were measured."""
+    """Yield each case's check time, and how much the time per operation grows from short to long histories."""
     by_case = {row.case: row for row in rows}
     for row in rows:
         target = TARGET_S if row.case == Case("chat", 1_000_000) else None
@@ -119,7 +119,7 @@ def figures(rows: Sequence[Row]) -> Iterator[Figure]:
 
 
 def measure(cases: Sequence[Case], *, rounds: int, log: Log) -> list[Row]:
-    """Return one row of medians per case. Raises ``BenchmarkError``."""
+    """Check each case in a new process, ``rounds`` times, and return its medians. Raises ``BenchmarkError``."""
 
     def in_new_process(case: Case) -> Any:
         log(describe(case))
@@ -140,7 +140,8 @@ def generate(model: str, shape: Shape) -> list[Operation]:
 
 
 def measure_in_process(case: Case) -> tuple[float, int, int]:
-    """Return the CPU seconds, RSS growth and peak RSS of a check. It must find the history valid by ``case.method``."""
+    """Generate and check the case's history, and return the check's CPU seconds, RSS growth and peak RSS. Raise
+    ``BenchmarkError`` unless the checker finds the history valid, using ``case.method``."""
     operations = generate(case.model, Shape(case.operations, case.clients, case.unknown))
     is_fast = case.method == "fast"
     run_check = partial(check, find(case.model), operations, explain=False, fast=is_fast, max_bytes=None)

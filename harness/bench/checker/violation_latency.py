@@ -48,7 +48,8 @@ FOLLOW_TIMEOUT_S = 30.0
 
 
 def explanation_figures(*, quick: bool, rounds: int, log: Log) -> Iterator[Figure]:
-    """Measure each model and length. Raise ``BenchmarkError`` unless a small core shows the injected violation."""
+    """Yield the cost of explaining a violation, for each model and history length. Raise ``BenchmarkError`` unless the
+    explanation consists of a few operations that include the injected violation."""
     for shape, model in product(EXPLANATION_SHAPES[:1], QUICK_MODELS) if quick else product(EXPLANATION_SHAPES, MODELS):
         name = f"{model}, {shape.operations:,} calls"
         log(f"explaining a violation: {name}")
@@ -77,7 +78,7 @@ def _explanation_figure(name: str, check_s: float, explained_s: float, remark: s
 def _time_explanation(
     model: str, operations: Sequence[Operation], rounds: int
 ) -> tuple[float, float, Sequence[Operation]]:
-    """Return the median CPU seconds of a check without and with an explanation, and the core."""
+    """Return the median CPU seconds of a check without and with an explanation, and the operations that it blames."""
     cores = {}
 
     def measure(explain: bool) -> float:
@@ -94,7 +95,7 @@ def _time_explanation(
 
 
 def follow_figures(*, quick: bool, rounds: int, log: Log) -> Iterator[Figure]:
-    """Measure the delay for each model. Raise ``BenchmarkError`` unless the injected violation is the one reported."""
+    """Yield each model's delay from a violation to the checker's exit. Raise ``BenchmarkError`` on a wrong report."""
     shape = QUICK_FOLLOW_SHAPE if quick else FOLLOW_SHAPE
     for model in QUICK_MODELS if quick else (*MODELS, *LOG_MODELS):
         log(f"following a history: {model}")

@@ -69,7 +69,7 @@ class Collection(Subject):
 
 
 class ElementSet(Subject):
-    """A set whose elements are added and removed once. A client looks up an element whose add timed out."""
+    """A set in which each element is added and removed at most once. If an add times out, the client looks it up."""
 
     def __init__(self) -> None:
         self.items: set[int] = set()

@@ -23,7 +23,7 @@ Request: TypeAlias = tuple[str, Any]
 
 @dataclass(frozen=True)
 class Shape:
-    """The parameters of a history. ``unknown`` is the probability that a call that can lose its response does."""
+    """The parameters of a generated history. ``unknown`` is the chance that an eligible call loses its response."""
 
     operations: int
     clients: int = 50
@@ -32,7 +32,7 @@ class Shape:
 
 
 class Subject:
-    """A sequential object, and the requests that its clients make."""
+    """Base class of the simulated objects. A subclass chooses the clients' requests and executes them one at a time."""
 
     # Changing either of these changes the history that a seed generates.
     min_delay_ns = 1  # between two events of a client
@@ -46,11 +46,11 @@ class Subject:
         raise NotImplementedError
 
     def can_lose_response(self, f: str) -> bool:
-        """Return whether an operation can have an unknown outcome. A lock acquired that way would never be released."""
+        """Return whether operation ``f`` may lose its response. An acquire may not, or its lock would stay held."""
         return f != "acquire"
 
     def response_lost(self, client: int, request: Request) -> None:
-        """Handle a client's timeout."""
+        """Hook that is called when a client's request times out. Does nothing by default."""
 
 
 class Simulation:
@@ -64,7 +64,7 @@ class Simulation:
         self.operations: list[Operation] = []
 
     def run(self, subject: Subject, calls: int) -> list[Operation]:
-        """Let the clients make this many concurrent calls. Return all operations, sorted by invocation."""
+        """Simulate ``calls`` calls by concurrent clients. Return all operations so far, sorted by invocation."""
         rng, clients = self.rng, self.shape.clients
         # Each client's next event: time, tie breaker, client, and its open call as (start, request, result).
         due: list[tuple[int, int, int, Any]] = [
@@ -113,7 +113,7 @@ def history(subject: Subject, shape: Shape) -> list[Operation]:
 
 
 def json_lines(operations: Sequence[Operation]) -> list[str]:
-    """Format a history as a recorder would. A client whose response is lost times out at once."""
+    """Format a history as JSON Lines. A call whose response was lost is recorded as timing out immediately."""
     events: list[tuple[int, int, dict[str, Any]]] = []
     for op in operations:
         f, value = op.input

@@ -50,7 +50,8 @@ class Account(NamedTuple):
 
 
 class Setup:
-    """Creates users, chats and messages through at least ``CONCURRENCY`` callers. Methods raise ``BenchmarkError``."""
+    """Creates the users, chats and messages that a workload needs. Its methods raise ``BenchmarkError``. It must be
+    given at least ``CONCURRENCY`` callers."""
 
     def __init__(self, callers: Sequence[Caller], run: str, client: Client, accounts: Mapping[int, str]) -> None:
         """``client`` registers users and logs them in. ``accounts`` has the token of each shared account by user id."""

@@ -85,8 +85,8 @@ def host_header(address: Address) -> str:
 
 
 async def discover(urls: Sequence[str]) -> Endpoints:
-    """Return the cluster of these nodes; a single node is asked for its peers. Raises ``BenchmarkError`` or
-    ``CertificateUnusable``."""
+    """Return the addresses and the leader of the cluster at ``urls``; a single node is asked for its peers. Raises
+    ``BenchmarkError`` or ``CertificateUnusable``."""
     for url in urls:
         parse_url(url)
     schemes = {url.startswith("https:") for url in urls}

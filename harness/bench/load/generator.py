@@ -108,7 +108,7 @@ class Histogram:
 
 
 class RawRequest(NamedTuple):
-    """An encoded request, the position of its target node, and the command that it stands for."""
+    """An encoded request, the index of the node to send it to, and the command that it encodes."""
 
     node: int
     data: bytes
@@ -116,7 +116,7 @@ class RawRequest(NamedTuple):
 
 
 class Workload:
-    """Supplies the generator's requests. ``leader`` is the position of the current leader among the nodes."""
+    """Supplies the load generator's requests. ``leader`` is the current leader's index in the list of nodes."""
 
     per_request: ClassVar[int] = 1  # messages or reads in each request
     leader = 0
@@ -228,7 +228,7 @@ class Generator:
     def run(
         self, seconds: float, *, warm_up_s: float = 0.0, on_tick: Callable[[Stats], None] = lambda stats: None
     ) -> Stats:
-        """Run the load for ``seconds`` after the warm-up, calling ``on_tick`` at every measured tick."""
+        """Run the load for ``seconds`` after the warm-up, periodically passing the statistics to ``on_tick``."""
         began_s = self._due_s = perf_counter()
         try:
             for client in self._clients:
@@ -263,7 +263,7 @@ class Generator:
     # --- the loop ------------------------------------------------------------------------------------------------
 
     def _loop_until(self, end_s: float, on_tick: Callable[[Stats], None]) -> None:
-        """Serve the sockets until ``end_s`` or, while draining, until no request is in flight."""
+        """Send requests and read responses until ``end_s`` or, once the run is over, until none is in flight."""
         select, stats = self._selector.select, self.stats
         woke_s = perf_counter()
         tick_s = woke_s + TICK_S
@@ -355,7 +355,7 @@ class Generator:
             self._start_due(now_s)
 
     def _start_due(self, now_s: float) -> None:
-        """Open loop: start the requests that are due, as far as there are free clients."""
+        """Start the requests that are due in a fixed-rate load, as long as there are idle clients."""
         if (too_late := int((now_s - LATE_S - self._due_s) / self._interval_s)) > 0:
             self._due_s += too_late * self._interval_s
             self.stats.late += too_late if self._measuring else 0
@@ -414,7 +414,7 @@ class Generator:
         del connection.client.connections[connection.node]
 
     def _abandon(self, client: _Client, now_s: float, error_kind: str) -> None:
-        """Give up on the client's request, close its connection and count the error."""
+        """Give up on the client's request, close its connection and add the error to the statistics."""
         assert client.in_use is not None
         self._close(client.in_use)
         client.in_use = None

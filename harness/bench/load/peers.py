@@ -122,7 +122,7 @@ def etcd_endpoints(addresses: Sequence[Address]) -> Endpoints:
 
 
 class EtcdPut(Workload):
-    """Puts one value per request at the leader, through the JSON gateway, in which keys and values are in base64."""
+    """A workload that stores one value per request at etcd's leader. Keys and values are sent as base64 in JSON."""
 
     def __init__(self, endpoints: Endpoints) -> None:
         self._hosts = endpoints.hosts
@@ -151,14 +151,14 @@ def _request(host: str, operation: str, body: str) -> bytes:
 
 
 class EtcdPutAnywhere(EtcdPut):
-    """Puts one value per request, with the clients spread over all nodes."""
+    """A workload that stores one value per request, with the clients spread over all etcd nodes."""
 
     def next_request(self, client: int) -> RawRequest:
         return self.put(client % len(self._hosts))
 
 
 class EtcdRange(EtcdPut):
-    """Linearizable reads of as many values as a page of messages has, at the leader."""
+    """A workload of linearizable reads at etcd's leader, each of as many values as a page of messages has."""
 
     def __init__(self, endpoints: Endpoints) -> None:
         super().__init__(endpoints)
@@ -210,7 +210,7 @@ def pysyncobj_endpoints(addresses: Sequence[Address]) -> Endpoints:
 
 
 class PySyncObjPut(Workload):
-    """Puts one value per request at the leader."""
+    """A workload that stores one value per request at PySyncObj's leader."""
 
     def __init__(self, endpoints: Endpoints) -> None:
         self._requests = [encode_http("POST", "/put", {"Host": host}, TEXT.encode()) for host in endpoints.hosts]
@@ -220,7 +220,7 @@ class PySyncObjPut(Workload):
 
 
 class SystemResult(msgspec.Struct, frozen=True):
-    """The results of one system."""
+    """The results of one load on one of the compared systems."""
 
     per_s: float
     p50_ms: float
@@ -229,7 +229,7 @@ class SystemResult(msgspec.Struct, frozen=True):
 
 
 class Comparison(msgspec.Struct, frozen=True):
-    """One load on all systems. ``ratio`` is our throughput divided by etcd's: above 1, ours is ahead."""
+    """The results of one load on all systems. ``ratio`` is Telegraft's throughput divided by etcd's."""
 
     workload: str
     clients: int

@@ -77,7 +77,7 @@ def is_complete(request: bytes) -> bool:
 
 
 def serve(values: Values, connection: socket.socket, request: bytes) -> None:
-    """Respond to one request, now or when its value is applied."""
+    """Respond to one HTTP request. A put gets its response later, once PySyncObj has applied the value."""
 
     def applied(result: None, error: int) -> None:
         respond(connection, 503 if error else 200, b"")

@@ -33,7 +33,7 @@ MEDIAN_FIELDS = ("per_s", "p50_ms", "p90_ms", "p99_ms", "p999_ms")
 
 
 class Load(msgspec.Struct, frozen=True):
-    """One load: ``clients`` in a closed loop, or ``rate`` requests/s by at most ``clients``."""
+    """The parameters of a load: ``clients`` that send back to back, or ``rate`` requests/s from at most ``clients``."""
 
     workload: str
     clients: int
@@ -52,7 +52,7 @@ class NodeUsage(msgspec.Struct, frozen=True):
 
 
 class LoadRun(msgspec.Struct, frozen=True):
-    """One run of one load. Rates and percentiles cover successful requests; a batch counts as its messages."""
+    """The results of one run. Rates and percentiles cover successful requests; each message of a batch is counted."""
 
     step: Load
     seconds: float

@@ -132,7 +132,7 @@ _NAMES = {shape.type.__name__: name for name, shape in REQUESTS.items()}
 
 
 class ReplayClock:
-    """The recorder's clocks, which ``fixed_ns`` can set back to a time during the load."""
+    """The clocks of the history recorder. Setting ``fixed_ns`` freezes them, so that past requests can be recorded."""
 
     def __init__(self) -> None:
         self._offset = datetime.now(UTC) - timedelta(microseconds=perf_counter_ns() / 1000)
@@ -206,7 +206,7 @@ async def _set_up(endpoints: Endpoints, recorder: Recorder, workload: RandomRead
 
 
 async def _read_everything(endpoints: Endpoints, recorder: Recorder, workload: RandomReadsAndSends) -> None:
-    """Read every chat to its end, as one of its members."""
+    """Read all messages of every chat, acting as one of the chat's members."""
     async with Client(endpoints.urls) as client:
         free = _recorded_callers(client, recorder)
 

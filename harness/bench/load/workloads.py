@@ -116,7 +116,7 @@ class ChatWorkload(Workload):
 
 
 class _OneChat(ChatWorkload):
-    """A workload in one chat that starts with a page of messages. Its users take turns."""
+    """A workload whose users take turns in a single chat, which is first filled with one page of messages."""
 
     async def prepare(self, setup: Setup, clients: int) -> None:
         users = await self._new_users(setup)
@@ -132,7 +132,7 @@ class _OneChat(ChatWorkload):
 
 
 class SendToLeader(_OneChat):
-    """One message in each request, at the leader."""
+    """A workload that sends one message per request to the leader."""
 
     text: ClassVar[str] = TEXT
 
@@ -141,14 +141,14 @@ class SendToLeader(_OneChat):
 
 
 class SendWithToken(SendToLeader):
-    """Sends by users who are logged in, which shows the cost of token authentication."""
+    """A workload in which logged-in users send messages, which shows the cost of token authentication."""
 
     async def _new_users(self, setup: Setup) -> list[int]:
         return await run_concurrently([setup.logged_in_user] * USERS_IN_SESSION)
 
 
 class SendDuringLogins(SendToLeader):
-    """Sends while another user logs in repeatedly at the leader."""
+    """A workload that sends messages while another user logs in repeatedly at the leader."""
 
     account: Account
 
@@ -158,20 +158,20 @@ class SendDuringLogins(SendToLeader):
 
 
 class SendLarge(SendToLeader):
-    """Sends messages of the maximum length."""
+    """A workload that sends messages of the maximum length."""
 
     text = "x" * TEXT_MAX_CHARACTERS
 
 
 class SendAnywhere(_OneChat):
-    """One message in each request, with the clients spread over all nodes."""
+    """A workload that sends one message per request, with the clients spread over all nodes."""
 
     def next_request(self, client: int) -> RawRequest:
         return self._requests.send(client % self._nodes, next(self._users), self._chat, TEXT)
 
 
 class SendThroughFollower(_OneChat):
-    """One message in each request, with the clients spread over the followers, if there are any."""
+    """A workload that sends one message per request, with the clients spread over the followers, if there are any."""
 
     def next_request(self, client: int) -> RawRequest:
         node = (self.leader + 1 + client % max(self._nodes - 1, 1)) % self._nodes
@@ -179,7 +179,7 @@ class SendThroughFollower(_OneChat):
 
 
 class Batch(_OneChat):
-    """Many messages in each request, at the leader."""
+    """A workload that sends many messages per request to the leader."""
 
     per_request = 100
 
@@ -191,14 +191,14 @@ class Batch(_OneChat):
 
 
 class Read(_OneChat):
-    """Linearizable reads of a short page, at the leader."""
+    """A workload of linearizable reads of a short page of messages, at the leader."""
 
     def next_request(self, client: int) -> RawRequest:
         return self._requests.read(self.leader, next(self._users), self._chat, PAGE)
 
 
 class Mixed(_OneChat):
-    """Nine reads for each send, at the leader."""
+    """A workload of nine reads for each send, all at the leader."""
 
     _count = 0
 
@@ -210,7 +210,7 @@ class Mixed(_OneChat):
 
 
 class FanOut(SendToLeader):
-    """One message at a time, delivered to subscribers on all nodes."""
+    """A workload that sends one message at a time, which is delivered to subscribers on all nodes."""
 
     def subscribe(self, client: int) -> RawRequest:
         """Return the request for a subscriber's event stream."""
@@ -218,13 +218,13 @@ class FanOut(SendToLeader):
 
 
 class BatchFanOut(Batch, FanOut):
-    """Ten messages at a time, delivered to subscribers on all nodes."""
+    """A workload that sends ten messages at a time, which are delivered to subscribers on all nodes."""
 
     per_request = 10
 
 
 class ManyChats(ChatWorkload):
-    """Each message goes to the next of many chats, at the leader."""
+    """A workload that sends messages to the leader, rotating through many chats."""
 
     async def prepare(self, setup: Setup, clients: int) -> None:
         users = await run_concurrently([setup.user] * USERS)

@@ -1,1 +1,1 @@
-"""The scripted day: a year of operator tasks, applied to one cluster in minutes under constant load."""
+"""The "scripted day": a test that applies a year's worth of operator tasks to one cluster in minutes, under load."""

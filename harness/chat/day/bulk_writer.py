@@ -55,7 +55,7 @@ class _Lane:
 
 
 class BulkWriter:
-    """Fills chats and audits them. ``bytes`` and ``messages`` count what was acknowledged."""
+    """Fills chats with large messages and verifies them. ``bytes`` and ``messages`` total what was acknowledged."""
 
     def __init__(self, client: Client, caller: RecordedCaller, seed: int) -> None:
         """Users and chats are created through ``caller`` and thus recorded, because other clients can see them."""

@@ -191,7 +191,7 @@ class Maintenance:
 
     @contextlib.contextmanager
     def disk(self, node: int, state: DiskState) -> Iterator[None]:
-        """Keep the disk of a node in this state until the end of the block."""
+        """Apply the disk faults in ``state`` to a node until the end of the block."""
         control = self.cluster.nodes[node].disk
         control.hold("day", state)
         try:

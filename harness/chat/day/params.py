@@ -1,4 +1,4 @@
-"""Parameters of the scripted day."""
+"""Parameters of ``telegraft harness day``, the scripted test of operator tasks under load."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class DayParams(RunParams):
 
     @property
     def planned_s(self) -> None:
-        """There is no planned duration: the day ends with its script."""
+        """Always None: this run has no planned duration, because it ends when its script does."""
 
     @property
     def pause_s(self) -> float:

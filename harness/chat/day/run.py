@@ -58,7 +58,7 @@ class PhaseOutcome(msgspec.Struct):
 
 
 class DayRun(ChatRun):
-    """A run of the scripted day."""
+    """A fault-injection run that follows a fixed script of operator tasks instead of a random fault schedule."""
 
     params: DayParams
     bulk_writer: BulkWriter
@@ -70,7 +70,7 @@ class DayRun(ChatRun):
 
     @functools.cached_property
     def faults(self) -> Counter[str]:
-        """The number of phases so far, by family."""
+        """The number of phases run so far, for each kind of fault."""
         return Counter(dict.fromkeys((phase.family for phase in PHASES if phase.family), 0))
 
     # --- Run hooks ---

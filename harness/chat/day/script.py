@@ -30,7 +30,7 @@ three to five nodes and their snapshots."""
 
 @dataclass(frozen=True)
 class Phase:
-    """One step of the script, with its fault ``family`` for the report and its time limit ``timeout_s`` at scale 1."""
+    """One step of the script. ``family`` is its kind of fault, and ``timeout_s`` its time limit before scaling."""
 
     name: str
     family: str

@@ -24,7 +24,7 @@ MAX_ACCOUNTS: Final = RESERVED_INDICES
 
 
 class TooManyAccounts(Exception):
-    """Guests created more accounts than the history has reserved indices."""
+    """Guests created more accounts than can be added to the history (``MAX_ACCOUNTS``)."""
 
 
 def add_accounts(history: Path, data_dirs: Iterable[Path], later: Collection[str] = ()) -> int:

@@ -47,7 +47,7 @@ async def open_chat(urls: Sequence[str]) -> int:
 
 
 async def wait_until_empty(urls: Sequence[str], at_least_s: float) -> None:
-    """Wait ``at_least_s``, and then until the host is alone in its chats. Client errors propagate."""
+    """Wait ``at_least_s``, then until no guest is present in the demo host's chats. Client errors propagate."""
     here: dict[int, tuple[int, ...]] = {}  # users by chat
 
     def on_presence(presence: ChatPresence) -> None:
@@ -70,7 +70,7 @@ async def wait_until_empty(urls: Sequence[str], at_least_s: float) -> None:
 
 
 async def _host(client: Client) -> Client:
-    """Return a client for the host, creating the user if needed."""
+    """Return a client that acts as the host, the user who owns the guest chat. Create that user if needed."""
     created = await client.create_user(**HOST_CREATION)
     return client.as_user(created.user_id)
 

@@ -44,7 +44,7 @@ from spec import chat as spec
 
 
 class Flaw(NamedTuple):
-    """The anomaly class and the reason of a reply that is impossible in every state."""
+    """Describes a reply that is impossible in every state: the kind of anomaly, and the reason."""
 
     anomaly: str
     reason: str
@@ -71,14 +71,14 @@ NO_CLAIM = Claim()
 
 
 class Claimed(NamedTuple):
-    """An operation and its claim about one log."""
+    """An operation, paired with what its reply proves about one log."""
 
     call: Call
     claim: Claim
 
 
 def memberships_of(message: spec.Message) -> tuple[Membership, ...]:
-    """Return the memberships that a message implies for the lengths before and after it."""
+    """Return what a message proves about who was a member just before and just after it was appended."""
     before, after = MEMBERSHIP.get(message.kind, (True, None))
     users = spec.affected_members(message)
     facts = [(user, message.seq + n, member) for user in users for n, member in ((-1, before), (0, after))]
@@ -88,7 +88,7 @@ def memberships_of(message: spec.Message) -> tuple[Membership, ...]:
 
 
 def claims_of(call: Call, repeated: bool) -> dict[int, Claim]:
-    """Return the claims of an answered operation by log, except for chats that a chat list omits."""
+    """Return what an operation's reply proves about each log, leaving out the chats that a chat list omits."""
     command, reply = call.command, call.reply
     assert reply is not None
     flaw = _flaw(command, reply, repeated)
@@ -113,12 +113,12 @@ def claims_of(call: Call, repeated: bool) -> dict[int, Claim]:
 
 @functools.lru_cache(maxsize=1 << 14)
 def _exactly(length: int) -> Claim:
-    """Return the claim of an exact length. It is cached because a chat list makes one for every chat."""
+    """Return the claim that a log had exactly ``length`` entries. Cached, because a chat list makes one per chat."""
     return Claim(length, length)
 
 
 def memberships_in(call: Call, claim: Claim) -> tuple[tuple[Membership, ...], frozenset[int] | None]:
-    """Return the memberships that a reply proves at the claimed length of a chat, and all members if it lists them."""
+    """Return the memberships that a reply proves, and the chat's full member set if the reply lists it (else None)."""
     reply, length = call.reply, claim.least
     if length == 0:  # the reply is flawed or missing, or does not show this chat
         return (), None
@@ -195,16 +195,16 @@ def _page_flaw(command: spec.ReadMessages, reply: spec.Messages) -> Flaw | None:
 
 
 def first_window_conflict(claimed: Sequence[Claimed]) -> tuple[Claimed, Claimed] | None:
-    """Return the first detectable pair of ``window_conflicts``, or None if some schedule satisfies all windows.
+    """Return the pair from ``window_conflicts`` that completed first, or None if all reported lengths are consistent.
 
-    A log only grows, so the write times of its entries form a chain, and bounds on a chain are consistent if and only
-    if each pair is.
+    Checking pairs is enough. A log only grows, so the write times of its entries form a chain, and bounds on a chain
+    are consistent if and only if each pair is.
     """
     return min(window_conflicts(claimed), key=lambda pair: (pair[1].call.end_ns, pair[1].call.index), default=None)
 
 
 def window_conflicts(claimed: Sequence[Claimed]) -> Iterator[tuple[Claimed, Claimed]]:
-    """Yield (earlier, later) for each operation that saw a shorter log than an earlier one had already returned."""
+    """Yield each pair (earlier, later) in which ``later`` began after ``earlier`` returned, yet saw a shorter log."""
     calls = sorted((c for c in claimed if c.claim.most is not None), key=lambda c: c.call.operation.call)
     returns = sorted(
         (c for c in claimed if c.claim.least > 0 and c.call.operation.ret is not None),

@@ -106,7 +106,7 @@ def actor_of(command: spec.Command) -> int | None:
 
 
 def log_of(command: spec.Command) -> int:
-    """Return the key of the log whose length a rejection or a query reports."""
+    """Return the key of the log that a command addresses: its chat id, or ``DIRECTORY`` if it names no chat."""
     return getattr(command, "chat_id", DIRECTORY)
 
 
@@ -124,14 +124,14 @@ def entry_of(command: spec.Command, seq: int = 0, message_id: int = 0) -> spec.M
 
 
 def scope_of_entry(log: int, entry: spec.Message) -> Scope:
-    """Return the scope of the transaction that wrote an entry."""
+    """Return the key that identifies the transaction that wrote an entry, such as (chat, author, transaction id)."""
     if log == DIRECTORY:
         return ("user", entry.text, entry.txn_id)
     return (spec.NEW_CHATS if entry.kind in CREATIONS else log, entry.author, entry.txn_id)
 
 
 class Acknowledged(NamedTuple):
-    """The location and id of an acknowledged entry."""
+    """The log, position and id of an entry that a reply reports as written."""
 
     log: int
     seq: int

@@ -76,7 +76,7 @@ Scopes: TypeAlias = Mapping[Scope, Sequence[Call]]
 
 
 def nogoods(observed: ObservedLog, scopes: Scopes) -> list[Nogood]:
-    """Return all nogoods of one log, the most informative first."""
+    """Return all nogoods (sets of statements that cannot all be true) of one log, the most informative first."""
     return [
         *_flaws(observed),
         *_conflicting_entries(observed),
@@ -92,7 +92,7 @@ def nogoods(observed: ObservedLog, scopes: Scopes) -> list[Nogood]:
 
 
 class _StatementIndex:
-    """The statements that occur in any nogood."""
+    """An index of the statements that take part in some conflict (``Nogood``). Other statements can be ignored."""
 
     def __init__(self, found: Iterable[Nogood]) -> None:
         self.statements: set[Statement] = {s for nogood in found for s in nogood.statements}
@@ -106,7 +106,7 @@ class _StatementIndex:
                 self.positions.add(statement.entry.seq)
 
     def made_by(self, call: Call, log: int, claim: Claim) -> frozenset[Statement]:
-        """Return the statements in the index that an operation's claim makes."""
+        """Return those of the indexed statements that follow from an operation's reply."""
         memberships, all_members = memberships_in(call, claim)
         made: set[Statement] = {Occurred(call.index), *memberships}
         for entry in claim.entries:
@@ -123,7 +123,7 @@ class _StatementIndex:
 
 
 def _nogood(observed: ObservedLog, anomaly: str, reason: str, *parts: spec.Message | Call) -> Nogood:
-    """Return the nogood that the log shows these entries and that these operations occurred."""
+    """Return a ``Nogood`` stating that the entries and operations in ``parts`` cannot all be as recorded."""
     statements = (Occurred(part.index) if isinstance(part, Call) else Shows(observed.key, part) for part in parts)
     return Nogood(frozenset(statements), anomaly, reason)
 
@@ -135,7 +135,7 @@ def _flaws(observed: ObservedLog) -> Iterator[Nogood]:
 
 
 def _conflicting_entries(observed: ObservedLog) -> Iterator[Nogood]:
-    """Yield a nogood for each two entries at one position: a diverged log or a lost write."""
+    """Yield a conflict for each pair of different entries at one position: a diverged log or a lost write."""
     if not observed.variants:
         return
     acknowledged = {e for call, claim in observed.claimed if not call.is_query for e in claim.entries}
@@ -149,7 +149,7 @@ def _conflicting_entries(observed: ObservedLog) -> Iterator[Nogood]:
 
 
 def _duplicates(observed: ObservedLog) -> Iterator[Nogood]:
-    """Yield a nogood for each two entries of one transaction."""
+    """Yield a conflict for each pair of entries that the same transaction wrote."""
     noun = _noun(observed)
     by_transaction: dict[Scope, list[spec.Message]] = defaultdict(list)
     for entry in _entries(observed):
@@ -164,7 +164,7 @@ def _duplicates(observed: ObservedLog) -> Iterator[Nogood]:
 
 
 def _id_order(observed: ObservedLog) -> Iterator[Nogood]:
-    """Yield a nogood wherever ids do not increase by at least one per position."""
+    """Yield a conflict wherever message ids do not increase by at least one per position."""
     noun = _noun(observed)
     by_position = (sorted(observed.variants.get(seq, [entry])) for seq, entry in sorted(observed.known.items()))
     for neighbors in itertools.pairwise(by_position):
@@ -176,7 +176,7 @@ def _id_order(observed: ObservedLog) -> Iterator[Nogood]:
 
 
 def _phantoms(observed: ObservedLog, scopes: Scopes) -> Iterator[Nogood]:
-    """Yield a nogood for each entry that no client requested, and for a first message without its chat's id."""
+    """Yield a conflict for each entry that no client requested, and for a first message whose id is not its chat's."""
     for entry in _entries(observed):
         if entry.kind in CREATIONS and entry.message_id != observed.key:
             reason = f"the first message has the id {entry.message_id}, but it must be the chat's, {observed.key}"
@@ -188,7 +188,7 @@ def _phantoms(observed: ObservedLog, scopes: Scopes) -> Iterator[Nogood]:
 
 
 def _rejected_but_written(observed: ObservedLog, scopes: Scopes) -> Iterator[Nogood]:
-    """Yield a nogood for each entry whose only possible author was rejected or changed nothing."""
+    """Yield a conflict for each entry whose only possible writer was rejected or reported that nothing changed."""
     if observed.key == DIRECTORY:
         return
     for entry in _entries(observed):
@@ -201,7 +201,7 @@ def _rejected_but_written(observed: ObservedLog, scopes: Scopes) -> Iterator[Nog
 
 
 def _changed_responses(observed: ObservedLog, scopes: Scopes) -> Iterator[Nogood]:
-    """Yield a nogood wherever a retry did not get the stored response of its transaction."""
+    """Yield a conflict wherever a retry did not get the stored response of its transaction."""
     if observed.responses_expire:
         return
     here = {call.index for call, _ in observed.claimed}
@@ -221,7 +221,7 @@ def _changed_responses(observed: ObservedLog, scopes: Scopes) -> Iterator[Nogood
 
 
 def _unfillable_holes(observed: ObservedLog) -> Iterator[Nogood]:
-    """Yield a nogood if more holes existed at some instant than fillers had been called."""
+    """Yield a conflict if the log ever had more entries that no reply shows than started writes of unknown outcome."""
     for creation in (True, False):
         started = sorted(
             c.operation.call
@@ -242,9 +242,9 @@ def _unfillable_holes(observed: ObservedLog) -> Iterator[Nogood]:
 
 
 def _written_before_requested(observed: ObservedLog, scopes: Scopes) -> Iterator[Nogood]:
-    """Yield a nogood for each entry that existed before any client requested it.
+    """Yield a conflict for each entry that existed before any client requested it.
 
-    The windows already cover an entry with a single, answered request.
+    Entries with a single, answered request are skipped, because the check of reported lengths covers them.
     """
     for entry in _entries(observed):
         requests = _requests_for(observed, entry, scopes)
@@ -264,7 +264,7 @@ def _requests_for(observed: ObservedLog, entry: spec.Message, scopes: Scopes) ->
 
 
 def _memberships(observed: ObservedLog) -> Iterator[Nogood]:
-    """Yield a nogood wherever a user's membership changed without an entry that can change it."""
+    """Yield a conflict wherever a user's membership changed without an entry that can change it."""
     facts: dict[int, set[Membership]] = defaultdict(set)
     lists: dict[int, set[frozenset[int]]] = defaultdict(set)
     for call, claim in observed.claimed:
@@ -303,7 +303,7 @@ def _unexplained_changes(observed: ObservedLog, user: int, facts: Sequence[Membe
 
 
 def _role_violations(observed: ObservedLog) -> Iterator[Nogood]:
-    """Yield a nogood for the first entry that its author's role forbids. Requires a fully known log."""
+    """Yield a conflict for the first entry that its author's role forbids. Requires a fully known log."""
     if observed.holes or observed.variants:
         return
     chat = spec.Chat(0, "", (), frozenset())
@@ -346,7 +346,7 @@ def _describe(entry: spec.Message) -> str:
 
 
 class OpenWorldState(NamedTuple):
-    """The state of a log in the open world."""
+    """A log's minimum length and the statements made about it so far. Other operations may append at any time."""
 
     length: int = 0
     made: frozenset[Statement] = frozenset()
@@ -409,7 +409,7 @@ def contradiction(assertions: Sequence[Assertion]) -> Contradiction | None:
 
 
 def irreducible(assertions: Sequence[Assertion]) -> Contradiction | None:
-    """Return a contradiction from which no assertion can be removed, or None if there is none."""
+    """Reduce the assertions to a contradiction in which every one is needed. Return None if they are consistent."""
     if contradiction(assertions) is None:
         return None
     kept = sorted(assertions, key=lambda a: (a.call.operation.call, a.call.index))
@@ -421,7 +421,7 @@ def irreducible(assertions: Sequence[Assertion]) -> Contradiction | None:
 
 
 def find(log: int, claimed: Sequence[Claimed], found: Sequence[Nogood], subject: str) -> Contradiction | None:
-    """Return the earliest detectable minimal contradiction among the claims and nogoods of one log, or None."""
+    """Return the minimal contradiction in one log that can be detected earliest, or None if there is none."""
     candidates: list[Contradiction] = []
     if found:
         wanted = _StatementIndex(found)
@@ -455,7 +455,7 @@ def _was_lost(log: int, write: Claimed, found: Iterable[Contradiction]) -> bool:
 
 
 def by_statement(assertions: Iterable[Assertion]) -> dict[Statement, list[Assertion]]:
-    """Return the assertions that make each statement."""
+    """Return a mapping from each statement to the assertions that make it."""
     sources = defaultdict(list)
     for assertion in assertions:
         for statement in assertion.statements:
@@ -464,7 +464,7 @@ def by_statement(assertions: Iterable[Assertion]) -> dict[Statement, list[Assert
 
 
 def cover(nogood: Nogood, sources: dict[Statement, list[Assertion]]) -> tuple[Assertion, ...]:
-    """Return few and early assertions that together make all statements of a nogood."""
+    """Choose a small set of early assertions that together make every statement of ``nogood``; empty if none exists."""
     if not nogood.statements <= sources.keys():
         return ()
     detected_ns = max(min(map(_end_ns, sources[statement])) for statement in nogood.statements)

@@ -44,7 +44,7 @@ _POSITION = attrgetter("entry.seq")
 
 
 class Bound(NamedTuple):
-    """One end of a window of ranks, and the entry that determines it. Ordered by rank."""
+    """An entry and its rank, which is its position among the entries of all logs in id order. Ordered by rank."""
 
     rank: int
     log: int
@@ -52,7 +52,7 @@ class Bound(NamedTuple):
 
 
 class _Window(NamedTuple):
-    """The window of ranks of one operation: ``low`` was already written and ``high`` was not.
+    """Bounds on when an operation took effect: the entry ``low`` was already written, and the entry ``high`` was not.
 
     For the first use of a repeated transaction, ``uses`` has all candidates and ``call`` is the earliest of them. Its
     call time is a lower bound, and its return time bounds nothing.
@@ -65,7 +65,7 @@ class _Window(NamedTuple):
 
     @property
     def is_empty(self) -> bool:
-        """Whether no instant fits. A write has its own entry at both ends, which is not empty."""
+        """Whether the bounds contradict each other. A write has its own entry as both bounds, which is allowed."""
         return self.low is not None and self.high is not None and self.high.rank < self.low.rank
 
     @property
@@ -75,7 +75,7 @@ class _Window(NamedTuple):
 
 
 class _Ranks:
-    """All known entries in id order."""
+    """The known entries of all logs, numbered in id order."""
 
     def __init__(self, logs: Mapping[int, ObservedLog]) -> None:
         entries = [(key, entry) for key, log in logs.items() for entry in log.known.values()]
@@ -90,12 +90,12 @@ class _Ranks:
             self._of_log[bound.log].append(bound)
 
     def reached(self, log: int, length: int) -> Bound | None:
-        """Return the last known entry at or below ``length``."""
+        """Return the last known entry of ``log`` at a position up to ``length``, or None."""
         at = bisect.bisect_right(self._of_log[log], length, key=_POSITION)
         return self._of_log[log][at - 1] if at > 0 else None
 
     def not_reached(self, log: int, length: int) -> Bound | None:
-        """Return the first known entry above ``length``."""
+        """Return the first known entry of ``log`` at a position beyond ``length``, or None."""
         at = bisect.bisect_right(self._of_log[log], length, key=_POSITION)
         return self._of_log[log][at] if at < len(self._of_log[log]) else None
 
@@ -111,7 +111,7 @@ def _user_log(user: int) -> int:
 
 
 def find_cross_log_contradiction(evidence: Evidence) -> Contradiction | None:
-    """Return a minimal contradiction across logs that are each consistent, or None."""
+    """Return a minimal contradiction that spans several logs, or None. Each log must be consistent by itself."""
     ranks = _Ranks(evidence.logs)
     twice = _duplicate_id(ranks)
     if twice is not None:
@@ -133,7 +133,7 @@ def _duplicate_id(ranks: _Ranks) -> Nogood | None:
 
 
 def _window(evidence: Evidence, ranks: _Ranks, call: Call) -> _Window:
-    """Return the intersection of an operation's windows in all logs."""
+    """Return the tightest bounds on when an operation took effect, combining what it proves about all logs."""
     lows: list[Bound | None] = []
     highs: list[Bound | None] = []
     for log, claim in evidence.claims.get(call, {}).items():
@@ -156,7 +156,7 @@ def _window(evidence: Evidence, ranks: _Ranks, call: Call) -> _Window:
 
 
 def _first_uses(evidence: Evidence, ranks: _Ranks) -> Iterator[_Window]:
-    """Yield the windows of the first uses of repeated transactions, and of unobserved creations.
+    """Yield bounds on when each repeated transaction was first used, and on each creation that no reply shows.
 
     A first use saw the length that its response reports, after the earliest call with the same request. An unobserved
     creation follows the earliest call that can have caused it.
@@ -246,7 +246,7 @@ def _describe(bound: Bound) -> str:
 
 
 def _contradiction_for(nogood: Nogood, evidence: Evidence) -> Contradiction | None:
-    """Return a minimal set of operations that together make all statements of a nogood."""
+    """Return a minimal contradiction whose operations together make every statement of ``nogood``, or None."""
     assertions = []
     wanted = [s for s in nogood.statements if isinstance(s, Shows)]
     for call in evidence.calls:

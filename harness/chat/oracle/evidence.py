@@ -113,7 +113,7 @@ class ObservedLog:
         return position <= self.length and position not in self.known
 
     def reached(self, position: int) -> tuple[int, Call] | None:
-        """Return the earliest return time that proves that ``position`` was written, and its operation, if any."""
+        """Return the return time and the operation of the first reply that proves ``position`` written, or None."""
         at = bisect.bisect_left(self._milestones, position, key=lambda m: m[0])
         return self._milestones[at][1:] if at < len(self._milestones) else None
 
@@ -142,7 +142,7 @@ class Evidence:
     """What the replies of one history show about all logs. An operation's *number* is its index in ``operations``."""
 
     def __init__(self, operations: Sequence[Operation], tick: Callable[[], None], *, raw: bool) -> None:
-        """Collect the evidence; ``raw`` enables the raw scan. Raise ``HistoryError`` for a malformed operation."""
+        """Collect the evidence; with ``raw``, skip decoding where possible. Raise ``HistoryError`` for bad records."""
         self.operations = operations
         self.tick = tick
         self.logs = _Logs({DIRECTORY: ObservedLog(DIRECTORY)})
@@ -207,7 +207,7 @@ class Evidence:
             log.variants.setdefault(entry.seq, {first}).add(entry)
 
     def _bind(self) -> None:
-        """Find the entries of repeated transactions and bind writes of unknown outcome to theirs."""
+        """Find the entries of repeated transactions, and match each write of unknown outcome to the entry it wrote."""
         txn_ids = {call.scope[2] for call in (*self.unanswered, *self.repeated)}
         for key, log in sorted(self.logs.items()) if txn_ids else ():
             for entry in log.known.values():
@@ -226,7 +226,7 @@ class Evidence:
         return call in self.bound and self.bound[call][0] == log
 
     def may_exist(self, call: Call) -> tuple[bool, ...]:
-        """Return all possible answers to whether the actor existed when a write of unknown outcome took effect."""
+        """Return whether the user of a write of unknown outcome existed then: (True,), (False,), or both if unsure."""
         actor = actor_of(call.command)
         directory = self.logs[DIRECTORY]
         if actor is None:
@@ -337,7 +337,7 @@ class _RawScan:
         return self
 
     def sharing_a_transaction_id(self, decoded: Iterable[Call]) -> list[int]:
-        """Return the numbers of the raw writes whose transaction id another write has too."""
+        """Return the indices of the undecoded writes that share their transaction id with another write."""
         txn_ids = self._txn_ids + [call.command.txn_id for call in decoded if isinstance(call.command, spec.Write)]
         if len(set(txn_ids)) == len(txn_ids):
             return []
@@ -350,7 +350,7 @@ class _RawScan:
         ]
 
     def _membership_claim(self, f: str, request: Any, reply: Any) -> RawClaim | None:
-        """Return the claim of a member list or of a join by a member, or None for any other operation."""
+        """Return what a member list, or a join by an existing member, proves; None for any other operation."""
         reply_type, as_of = reply["type"], reply["as_of"]
         members: tuple[int, ...] | None = None
         if type(as_of) is not int or as_of < 0:
@@ -438,14 +438,14 @@ def collect_evidence(history: Sequence[Operation]) -> Evidence:
 
 
 def _normalized(op: Operation) -> Operation:
-    """Return the operation with a reply if and only if its outcome is known, so that every reply is a fact."""
+    """Return the operation, reset to an unknown outcome without a reply unless it both succeeded and has a reply."""
     if (op.outcome is OK) == (op.output is not UNKNOWN):
         return op
     return replace(op, output=UNKNOWN, outcome=Outcome.UNKNOWN)
 
 
 def _responses_expire(evidence: Evidence) -> bool:
-    """Return whether enough log time may have passed for stored responses to expire."""
+    """Return whether the ids span enough time for the responses that are stored for retries to have expired."""
     stamps_ms = sorted(header[0] >> spec.TIME_SHIFT for header in evidence.headers)
     gaps_ms = [later - earlier for earlier, later in itertools.pairwise(stamps_ms)]
     steps_ms = sum(min(gap_ms, spec.LOG_TIME_STEP_MS) for gap_ms in gaps_ms)
@@ -455,7 +455,7 @@ def _responses_expire(evidence: Evidence) -> bool:
 
 
 def _find_actors_and_fillers(evidence: Evidence) -> None:
-    """Record what each operation proves about the existence of its actor, and the fillers of each log."""
+    """Record whether each operation's user existed, and which writes may explain each log's unseen entries."""
     for call in evidence.calls:
         actor = actor_of(call.command)
         is_repeated = call in evidence.repeated
@@ -475,7 +475,7 @@ def _find_actors_and_fillers(evidence: Evidence) -> None:
 
 
 def _add_omitted_chats(evidence: Evidence) -> None:
-    """Add the claims of chat lists about the chats that they omit (constraints 4 and 6)."""
+    """Record what each chat list proves about the chats that it omits (constraints 4 and 6 in the module docstring)."""
     chats_of: dict[int, list[ObservedLog]] = defaultdict(list)  # user -> chats of which it may ever be a member
     since: dict[tuple[int, int], int] = {}  # chat and user -> length from which the user is a member for good
     for key, log in evidence.logs.items():

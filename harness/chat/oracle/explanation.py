@@ -50,7 +50,7 @@ MAX_NAMED_OPERATIONS = 8
 
 
 def anomaly(core: Sequence[Operation]) -> str:
-    """Return the anomaly class of a core, as a key of ``ANOMALIES``."""
+    """Classify a core, the few operations that show a violation, and return its key in ``ANOMALIES``."""
     found = _contradiction(core)
     if found is not None:
         return order_anomaly(*(a.call for a in found.conflict)) if found.nogood is None else found.nogood.anomaly
@@ -62,7 +62,7 @@ def anomaly(core: Sequence[Operation]) -> str:
 
 
 def reason(core: Sequence[Operation]) -> str | None:
-    """Return why a core is a violation; None if it is empty, or too long to list and not explained by a rule."""
+    """Return why the operations in ``core`` are a violation; None if it is empty, or too long and fits no rule."""
     if not core:
         return None
     found = _contradiction(core)
@@ -83,7 +83,7 @@ def reason(core: Sequence[Operation]) -> str | None:
 
 
 def describe(operation: Operation, decimals: int = 3) -> str:
-    """Describe a partitioned operation: its name, user, transaction, times and reply."""
+    """Describe an operation of a partition in words: its name, user, transaction, times and reply."""
     call: Call = operation.input.call
     op = call.operation
     began = _seconds(op.call, decimals)
@@ -134,7 +134,7 @@ def _is_append(call: Call) -> bool:
 
 
 def order_anomaly(earlier: Call, later: Call) -> str:
-    """Return the anomaly class if ``later`` saw a shorter log than ``earlier``, which preceded it."""
+    """Return the name of the anomaly in which ``later`` saw a shorter log than ``earlier``, which preceded it."""
     if _is_append(later):
         return "order-inverted" if _is_append(earlier) else "read-from-the-future"
     return "stale-read" if _is_append(earlier) else "time-travel"

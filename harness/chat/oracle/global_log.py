@@ -31,7 +31,7 @@ from spec import chat as spec
 
 
 class _Guess(NamedTuple):
-    """The entry that is assumed in a hole, and the earliest instant at which it can have been written."""
+    """A log position that no reply shows, and the earliest instant at which its entry can have been written."""
 
     log: int
     position: int
@@ -54,7 +54,7 @@ class GlobalLog:
         self._guessed: dict[Location, spec.Message] = {}
 
     def build(self) -> bool:
-        """Assign authors and ranks. Return False if no plausible assignment was found."""
+        """Decide which operation wrote each entry, and number the entries. Return False if no choice is plausible."""
         headers = self._headers() if self._assign_authors() and self._assign_creations() else None
         if headers is None:
             return False
@@ -72,7 +72,7 @@ class GlobalLog:
         return True
 
     def window(self, log: int, length: int) -> tuple[int, int]:
-        """Return the lowest and highest rank at which a log had ``length`` entries."""
+        """Return the lowest and highest length of the global log at which ``log`` had exactly ``length`` entries."""
         ranks = self.ranks[log]
         until = ranks[length + 1]
         return ranks[length], NO_BOUND if until == self.end else until - 1
@@ -116,7 +116,8 @@ class GlobalLog:
         return set(stored) <= set(same)
 
     def _assign_creations(self) -> bool:
-        """Assign a filler to each chat whose first message no reply shows. That message has the id of the chat."""
+        """Choose a creation of unknown outcome for each chat whose first message no reply shows. That message has the
+        id of the chat. Return False if there are too few such creations."""
         logs = self.evidence.logs
         headless = sorted(key for key, log in logs.items() if key != DIRECTORY and log.length and log.entry(1) is None)
         if not headless:
@@ -140,7 +141,7 @@ class GlobalLog:
     # --- holes -------------------------------------------------------------------------------------------------
 
     def _headers(self) -> list[EntryHeader] | None:
-        """Return the headers of all entries in global order, or None if a hole cannot be filled."""
+        """Return the headers of all entries in global order, or None if no write can explain an unseen entry."""
         logs = self.evidence.logs
         shown = sorted(self.evidence.headers)
         missing = sum(log.length for log in logs.values()) - len(shown)
@@ -155,7 +156,7 @@ class GlobalLog:
         return None if guesses is None else self._insert(shown, guesses, timing)
 
     def _fill(self, incomplete: dict[int, ObservedLog], timing: _Timing) -> list[_Guess] | None:
-        """Choose an author and an instant for every hole. Return None if one has no candidate."""
+        """Choose a writer and an instant for each entry that no reply shows. Return None if one has no candidate."""
         candidates: dict[int, list[Call]] = {key: [] for key in incomplete}
         for call in self._fillers:
             if call.target is not Target.NEW_CHAT:
@@ -216,7 +217,8 @@ class GlobalLog:
         return headers
 
     def _floors(self, index: dict[Location, int], logs: set[int]) -> dict[int, list[int]]:
-        """Return, by log and position, the last slot reached by a chat list that does not show that position yet."""
+        """Return the earliest slot in the global order at which each position of ``logs`` can be inserted. An entry
+        must follow everything that a chat list showed, if that list did not show the entry yet."""
         floors = {log: [0] * (self.evidence.logs[log].length + 2) for log in logs}
         for reply in self._chat_lists():
             if not any(item.chat_id in floors for item in reply.items):
@@ -266,7 +268,7 @@ def _request(call: Call) -> tuple[type, spec.Command]:
 
 
 def _choose_filler(log: int, candidates: Iterable[Call], members: set[int], deadline: int) -> Call | None:
-    """Return the most likely author of a hole that was written by ``deadline``."""
+    """Return the candidate most likely to have written an unseen entry that existed by ``deadline``, or None."""
     fallback: Call | None = None
     for call in candidates:
         if call.operation.call > deadline:

@@ -106,7 +106,7 @@ class Codec:
         return {field.key: field.write(getattr(value, field.name)) for field in self.fields}
 
     def describe_error(self, value: Any, part: str) -> str | None:
-        """Return an error message about a malformed record, which it calls ``part``; None for a valid one."""
+        """Return what is wrong with a record, or None if it is valid. The message refers to the record as ``part``."""
         if not isinstance(value, Mapping):
             return f"{part} must be an object, not {literal(value)}"
         for field in self.fields:
@@ -185,7 +185,7 @@ class Call:
 
     @property
     def scope(self) -> Scope:
-        """The transaction of a write."""
+        """The key that identifies a write's transaction, such as (chat, user, transaction id)."""
         return spec.scope_of(self.command)  # type: ignore[arg-type]
 
     @property

@@ -85,7 +85,7 @@ class IncrementalSpec:
         return reply
 
     def _advance(self, proposed_id: int) -> None:
-        """Advance log time to the timestamp in an id."""
+        """Advance the service's clock, which expires stored responses, to the timestamp in an id."""
         if proposed_id >> spec.TIME_SHIFT > self._time[1]:
             after = spec.advance_time(spec.State((), (), (), 0, *self._time), proposed_id >> spec.TIME_SHIFT)
             self._time = after.time_ms, after.stamp_ms
@@ -116,7 +116,7 @@ class IncrementalSpec:
         self._by_id[user.user_id] = self._by_name[user.username] = user
 
     def _store_chats(self, chats: tuple[spec.Chat, ...]) -> None:
-        """Store the chats that the specification returned. A log that grew holds only its new entry."""
+        """Store the changes in the chats that the specification returned, which hold only their new message."""
         for chat in chats:
             if not isinstance(chat.messages, tuple):
                 continue

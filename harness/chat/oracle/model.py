@@ -50,7 +50,8 @@ class ChatModel(Model[State]):
         return partitions(logged) if violation is None else contradiction_partition(violation)
 
     def fast_whole(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-        """Return a verdict from a side check, a total order or, in a long history, a single chat; else None."""
+        """Try to decide the whole history without the exact search. Return None if that fails. Tries the side checks,
+        then one total order, and then, in a long history, one chat at a time."""
         violation, operations = run_side_checks(operations)
         if violation is not None:
             return _confirmed(assertion_operations(violation))
@@ -96,7 +97,7 @@ class ChatModel(Model[State]):
 
 
 def _confirmed(assertions: Sequence[Operation]) -> FastResult | None:
-    """Return ``invalid`` if the general search confirms a contradiction in the open world, else None."""
+    """Have the general checker confirm a contradiction. Return an ``invalid`` result if it does, and None otherwise."""
     result = check(OpenWorld(), assertions)
     if result.verdict is not Verdict.INVALID:
         return None

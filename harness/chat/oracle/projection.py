@@ -110,7 +110,7 @@ def contradiction_in(evidence: Evidence, log: int) -> Contradiction | None:
 def assertion_operations(found: Contradiction) -> list[Operation]:
     """Return the operations of a contradiction, with their assertions as inputs.
 
-    The other operations prove that one of unknown outcome happened, so it gets the last of their return times.
+    An operation of unknown outcome gets the latest return time of the others, because they prove that it happened.
     """
     last = found.detected_ns
     projected = []
@@ -249,7 +249,7 @@ def _possible_ids(evidence: Evidence, call: Call, log: int) -> tuple[int, ...]:
 
 
 def _may_fill(call: Call, observed: ObservedLog) -> bool:
-    """Return whether an unbound write was called before the last hole was certainly filled."""
+    """Return whether a write of unknown outcome began early enough to have written an entry that no reply shows."""
     if not observed.holes:
         return False
     reached = observed.reached(observed.holes[-1])
@@ -262,7 +262,7 @@ def _may_fill(call: Call, observed: ObservedLog) -> bool:
 def length_claims(operations: Sequence[Operation]) -> dict[str, Claims]:
     """Return the claims about each log's length, by log name, in the form that reports plot.
 
-    An operation is an append if its window grows by one, or if it is bound to an entry. Any other one is an
+    An operation is an append if its reply or a matching entry shows that it added an entry. Any other one is an
     observation.
     """
     evidence = collect_evidence(operations)

@@ -147,7 +147,7 @@ class _Directory:
 
 
 def _learn(users: dict[Any, tuple[spec.User, Call]], key: int | str, user: spec.User, call: Call) -> None:
-    """Record a user. The first record fixes its id and name; the earliest return fixes since when it exists."""
+    """Record a user under ``key``, unless another is there. For the same user, keep the call that returned first."""
     known, other = users.setdefault(key, (user, call))
     if known == user and _returned(call) < _returned(other):
         users[key] = (user, call)
@@ -216,7 +216,7 @@ def _leaves(operations: Sequence[Operation]) -> Iterator[tuple[Caller, Operation
 def _stale_rejections(
     operations: Sequence[Operation], hidden: Mapping[int, Operation], uses: Counter[str | None]
 ) -> Iterator[Contradiction]:
-    """Yield a stale read for each opaque rejection that contradicts an earlier reply."""
+    """Yield a stale read for each rejection that hides the chat's length and contradicts an earlier reply."""
     rejected = {_caller(op) for op in hidden.values()}
     members: defaultdict[Caller, list[Operation]] = defaultdict(list)  # operations that show a membership
     leaves: defaultdict[Caller, list[Operation]] = defaultdict(list)  # removals, too
@@ -269,7 +269,8 @@ def _caller(op: Operation) -> Caller:
 
 
 def _is_repeated(op: Operation, uses: Counter[str | None]) -> bool:
-    """Return whether the reply may be a stored response. Ignoring the scope of the id only skips some checks."""
+    """Return whether another operation has the same transaction id, so that the reply may be a stored response. The
+    id's user and chat are ignored, which can only cause some checks to be skipped."""
     txn_id = op.input[1].get("txn_id") if type(op.input[1]) is dict else None
     return txn_id is not None and uses[txn_id] > 1
 
@@ -364,7 +365,7 @@ class _DeletedTexts:
         return known if known == emptied else emptied
 
     def contradictions(self) -> Iterator[Contradiction]:
-        """Yield texts that are shown after their deletion or missing before it, and late edits."""
+        """Yield a contradiction for each text shown or edited after its deletion, or missing before it."""
         for op in self._operations:
             for one in self._deletions.get(self._edited(op), ()) if _reply_type(op) == "posted" else ():
                 if _reply_type(one) == "posted" and one.output["seq"] < op.output["seq"]:

@@ -36,7 +36,7 @@ LONG = 20_000
 
 
 def first_contradiction(operations: Sequence[Operation], tick: Callable[[], None]) -> Contradiction | None:
-    """Return the earliest detectable contradiction within one chat, or None. Requires call order."""
+    """Return the earliest detectable contradiction within one chat, or None. ``operations`` must be in call order."""
     creations: list[int] = []  # operation numbers
     of_chat: dict[int, list[int]] = defaultdict(list)
     stamps_ms: set[int] = set()

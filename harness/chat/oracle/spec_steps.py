@@ -222,7 +222,7 @@ def _fits_evidence(request: Request, after: spec.State, position: int) -> bool:
 
 
 def _may_grow(observed: ObservedLog, after: spec.State, length: int) -> bool:
-    """Return whether the log may grow past ``length``: all rejections decided at that length have been stored."""
+    """Return whether the log may grow past ``length``, which requires that all rejections at that length are stored."""
     decided = observed.decided_at.get(length)
     return decided is None or decided <= {answer.scope for answer in after.responses}
 

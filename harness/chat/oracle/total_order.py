@@ -78,7 +78,7 @@ def _replayed_order(operations: Sequence[Operation], tick: Callable[[], None]) -
 
 
 def _is_supported(evidence: Evidence) -> bool:
-    """Return whether the replies are consistent, and each operation is either answered or open-ended."""
+    """Return whether this fast path applies: no replies conflict, and each operation has a reply or never returned."""
     if any(log.variants or log.length > len(evidence.operations) for log in evidence.logs.values()):
         return False
     for call in evidence.decoded.values():
@@ -94,7 +94,7 @@ def _is_supported(evidence: Evidence) -> bool:
 
 
 class _Schedule:
-    """Orders the operations along a global log."""
+    """Orders the operations by where each one wrote or observed the global log, which merges all logs."""
 
     def __init__(self, log: GlobalLog) -> None:
         self._log = log
@@ -134,7 +134,7 @@ class _Schedule:
         return None if order is None else self._first_uses_first(order)
 
     def _add(self, number: int, call: Call) -> bool:
-        """Add a decoded operation as an author or observer. Return False if no rank fits its reply."""
+        """Add a decoded operation as a writer or reader. Return False if its reply fits nowhere in the global log."""
         log, reply = self._log, call.reply
         location = log.authors.get(call)
         if location is not None:
@@ -181,7 +181,7 @@ class _Schedule:
         self._beyond.append(min(most + 1, self._log.end))
 
     def _list_ranges(self, actor: int, reply: spec.Chats, least: int, most: int) -> tuple[Range, ...]:
-        """Return the ranges within a window at which the actor can be a member of exactly the listed chats."""
+        """Return the ranges of the global log in which the user can be a member of exactly the listed chats."""
         since, chats = self._chats[actor]
         at = bisect_right(since, least) - 1
         if at + 1 == len(since) or since[at + 1] > most:
@@ -196,7 +196,8 @@ class _Schedule:
         return tuple(found)
 
     def _first_use_window(self, call: Call) -> tuple[int, int] | None:
-        """Return the window of a first use of unknown outcome that wrote nothing, if its retries imply one."""
+        """Return the range of the global log in which a transaction's first use took effect, if its retries imply one.
+        That use has an unknown outcome and wrote nothing."""
         most = NO_BOUND
         for use in self._evidence.uses(call):
             if use.reply is not None and use.is_no_op:
@@ -215,7 +216,7 @@ class _Schedule:
         return None
 
     def _first_rank(self, call: Call) -> int:
-        """Return the rank that the log had reached when the transaction of an operation was first used."""
+        """Return the length of the global log when the transaction of an operation was first used."""
         log, uses = self._log, self._evidence.uses(call)
         first = next(use for use in uses if use not in log.retries)
         if first in log.authors:
@@ -262,7 +263,7 @@ class _Schedule:
         return [number_of[op.index] for op in order_of(found)]
 
     def _first_uses_first(self, order: list[int]) -> list[int]:
-        """Move each first use before any retry that precedes it. Both saw the same lengths, so nothing else changes."""
+        """Return ``order`` with each transaction's first use moved ahead of its retries, which saw the same lengths."""
         repeated = {number: call for number, call in self._evidence.decoded.items() if call in self._evidence.repeated}
         earliest: dict[Scope, int] = {}  # by transaction, the use that comes first in the order
         moved: dict[int, int] = {}  # that use -> the first use, which goes before it

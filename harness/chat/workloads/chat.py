@@ -261,7 +261,7 @@ class ChatWorkload:
         await self._call(person, "send_about", chat=chat, txn_id=txn_id, kind=kind, seq=seq, remark=remark)
 
     async def _manage(self, person: ClientState) -> None:
-        """Manage another member or describe a chat, preferring chats where the client is a member or the creator."""
+        """Change another user's role or membership, or a chat's description, preferably in the client's own chats."""
         extra = self.chats[self._params.chats :] or self.chats
         others = [other for other in self.people if other is not person]
         joined = [chat for chat in extra if chat in person.member_of]

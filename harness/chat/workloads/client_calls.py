@@ -76,11 +76,11 @@ class Service:
                 await client.aclose()
 
     def client(self, lane: int) -> Client:
-        """Return a lane's client, without a user."""
+        """Return the API client of the workload client numbered ``lane``. It does not act as any user."""
         return self._of_lane[lane]
 
     def client_of(self, lane: int, user_id: str) -> Client:
-        """Return a lane's client, acting as a user."""
+        """Return the API client of the workload client numbered ``lane``, acting as the given user."""
         return self._of_lane[lane].as_user(int(user_id))
 
     def caller_of(self, lane: int) -> ServiceCaller:
@@ -88,7 +88,7 @@ class Service:
 
 
 class ServiceCaller:
-    """Executes the operations of one lane."""
+    """Executes the operations of one workload client against the cluster."""
 
     def __init__(self, client: Client, through: dict[int, Client]) -> None:
         self._client = client
@@ -142,7 +142,7 @@ async def _completion(request: Value, call: Callable[[], Awaitable[Answer]]) -> 
 
 
 def failed(outcome: EndType, request: Value, error: str, detail: str, attempts: int, node: int) -> Completion:
-    """Return the completion of an operation that got no response."""
+    """Return the outcome to record in the history for an operation that got no response."""
     value: dict[str, Any] = {"request": request, "error": error, "detail": detail, "attempts": attempts}
     return Completion(outcome, value | ({"node": node} if node else {}))
 

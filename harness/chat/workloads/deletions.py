@@ -35,7 +35,7 @@ Probe: TypeAlias = Callable[[Client], Awaitable[bool]]
 
 @dataclass
 class DeletionLog:
-    """The deletions of a run."""
+    """The state of a run's deletion checks, including the first read that found deleted data."""
 
     idle_users: list[int] = field(default_factory=list)
     """The ids of otherwise unused users, who own the chats to be deleted."""
@@ -47,7 +47,7 @@ class DeletionLog:
 
 
 class Deletions:
-    """Deletes chats and accounts, then probes for them."""
+    """Deletes chats and accounts, then checks that no node still returns them."""
 
     def __init__(self, caller: ServiceCaller, log: DeletionLog, rng: random.Random, token: str = "") -> None:
         """``token`` authenticates user lookups if the cluster requires a login."""

@@ -30,7 +30,7 @@ PAGE = 250
 
 @dataclass
 class MarkerLog:
-    """The markers of a run, by user and chat."""
+    """The highest acknowledged position of each user's read marker in each chat, and the first violation."""
 
     acknowledged: dict[tuple[int, int], int] = field(default_factory=dict)
     moves: int = 0
@@ -38,7 +38,7 @@ class MarkerLog:
     """Describes the first marker that moved back; empty if none did."""
 
     def note(self, user_id: int, chat_id: int, before: int, shown: int) -> None:
-        """Check the marker in a response against ``before``, the position acknowledged before the request."""
+        """Record the marker position ``shown``, and a violation if it is below ``before``, which was acknowledged."""
         if shown < before and not self.violation:
             self.violation = (
                 f"the read marker of user {user_id} in chat {chat_id} went back: it is at message {shown}, after a "

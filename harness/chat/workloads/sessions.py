@@ -137,7 +137,7 @@ class SessionLog:
 
 
 class SessionCaller:
-    """A ``harness.run.recorded_calls.Caller`` that runs one lane's operations in sessions."""
+    """A ``harness.run.recorded_calls.Caller`` that runs one workload client's operations in login sessions."""
 
     def __init__(
         self,

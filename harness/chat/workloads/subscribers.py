@@ -248,7 +248,7 @@ def describe_delivery(user_id: int, event: Event) -> str:
 
 
 def delivery_error(received: Sequence[Event], user_id: int, logs: Logs) -> str:
-    """Describe the first error in the received messages, which may be incomplete; empty if there is none."""
+    """Describe the first wrong delivery, or return "". Messages that have not arrived yet are not errors."""
     intervals = {chat_id: memberships_of(user_id, log) for chat_id, log in logs.items()}
     newest: dict[int, int] = {}
     position = 0
