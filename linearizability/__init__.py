@@ -54,7 +54,7 @@ alone, so it cannot use the table in ``telegraft.compat``."""
 
 
 class _MovedModules:
-    """Import hook that resolves the keys of ``_MOVED`` on demand, each to the same object as its current name."""
+    """Import hook that makes each former module name in ``_MOVED`` an alias of the module's current name."""
 
     def find_spec(self: Any, fullname: str, path: object = None, target: object = None) -> ModuleSpec | None:
         package, _, name = fullname.partition(".")

@@ -89,7 +89,8 @@ OPTIONS = (
 
 @dataclass(frozen=True, slots=True)
 class Arguments:
-    """The parsed command line; see ``OPTIONS``. An empty string means not given. Reports quote ``program``."""
+    """The parsed command line; see ``OPTIONS``. An empty string means that the option was not given. ``program`` is the
+    name of the command as it is printed in reports."""
 
     history: Path
     model: str = ""
@@ -129,7 +130,7 @@ def run(arguments: Arguments) -> ExitCode:
 
 
 def _guarded(arguments: Arguments, work: Callable[[], _Outcome]) -> _Outcome:
-    """Turn any crash into the verdict unknown. By default Python would exit with 1, which means invalid."""
+    """Run ``work``, and report a crash as the verdict unknown. Python's own exit code, 1, would mean invalid."""
     try:
         return work()
     except KeyboardInterrupt:
@@ -343,7 +344,7 @@ def _text_report(
 
 
 def _likely_initial_value(model: Model[Any], recorded: History) -> str:
-    """Return, as JSON, the number or string that a register returned before any write; else ""."""
+    """Return, as JSON, a number or string that was read from a register before any write, or "" if there is none."""
     if not isinstance(model, Register):
         return ""
     written_from = min((op.call for op in recorded.operations if op.input[0] != "read"), default=None)

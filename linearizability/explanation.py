@@ -73,7 +73,7 @@ class Finding(NamedTuple):
 
     @classmethod
     def of(cls, found: Contradiction, before: StateBefore | None = None) -> Finding:
-        """Convert the contradiction from a fast check or a monitor."""
+        """Return the finding for a contradiction that a fast check or a monitor found."""
         return cls(found.words, found.operations, found.is_minimal, found.anomaly, found.clock_error, before)
 
     def result(
@@ -170,7 +170,7 @@ def _explain(model: Model[Any], violation: Violation, limits: Limits) -> Finding
 
 
 def explain_by_state(model: Model[Any], before: StateBefore, violation: Violation) -> Finding:
-    """Explain a violation by the state before the offending reply."""
+    """Explain a violation by the states that the object could have had before the first impossible reply."""
     core = tuple(sorted((*before.causes, before.offending), key=by_call))
     text = model.explain(core) or _describe_state_before(model, before, violation)
     return Finding(text, core, True, model.classify(core), before=before, core_is_of_state=True)

@@ -61,7 +61,7 @@ FastCheck: TypeAlias = Callable[[Sequence[Operation], Callable[[], None]], "Fast
 
 
 def decided(result: FastResult | None) -> FastResult | None:
-    """Return the result if it is valid or invalid. The verdict unknown means the same as None."""
+    """Return ``result`` if its verdict is valid or invalid, and None otherwise."""
     return None if result is None or result.verdict is Verdict.UNKNOWN else result
 
 
@@ -81,7 +81,8 @@ class Monitor(Protocol):
         """Record a call, as pending or with its final outcome. May raise ``HistoryError`` for an unknown operation."""
 
     def ended(self, operation: Operation, /) -> None:
-        """Record a completion. An operation without a return may still take effect; of a failed one, use the index."""
+        """Record that an operation has ended. If it has no return time, it may still take effect. If it failed, rely
+        only on its index."""
 
     if TYPE_CHECKING:  # a real property would keep subclasses from assigning the attribute
 

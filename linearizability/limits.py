@@ -91,7 +91,7 @@ class _TickingList(list[Item]):
 
 
 def interruptible_like(items: list[Item], given: Sequence[object]) -> list[Item]:
-    """Return ``items`` as a list that ticks during iteration if ``given`` does; see ``Limits.interruptible``."""
+    """Return ``items``, as a list that checks the limits during iteration if ``given`` is such a list."""
     return _TickingList(items, given.tick) if isinstance(given, _TickingList) else items
 
 
@@ -116,7 +116,7 @@ class Limits:
         return self.clock() - self.started_s
 
     def tick(self) -> None:
-        """Read the clock, and periodically the memory. Raise ``Exhausted`` at a limit."""
+        """Check the deadline, and periodically the memory cap. Raise ``Exhausted`` if either is reached."""
         if self.deadline_s is not None and self.elapsed_s() >= self.deadline_s:
             raise Exhausted(f"the deadline of {self.deadline_s:g} s was reached")
         self._until_sample -= 1
@@ -129,7 +129,7 @@ class Limits:
         self.tick()
 
     def count_configuration(self) -> None:
-        """Count one stored configuration. Raise ``Exhausted`` at a limit."""
+        """Add one to the number of stored search configurations. Raise ``Exhausted`` at a limit."""
         self.configurations += 1
         self._until_sample -= 1
         if self.configurations % CONFIGURATIONS_PER_CLOCK_CHECK == 0 or self._until_sample <= 0:

@@ -115,7 +115,7 @@ def _ignored_replies(model: Model[Any], keyed: Keyed | None, operations: Sequenc
 
 
 def _is_informative(name: str, op: Operation) -> bool:
-    """Return whether a reply is more than an acknowledgment, and is ignored by the model by default."""
+    """Return whether a reply that the model ignores by default says more than that the request succeeded."""
     (f, sent), reply = op.input, op.output
     if type(reply) is bool:
         return reply and name == "set"

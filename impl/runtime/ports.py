@@ -40,7 +40,7 @@ def port_conflict(host: str, port: int) -> str:
 
 
 def holder(port: int) -> str:
-    """Describe what is using a port and what to do about it, as "in use by ...: ..."."""
+    """Return a message that starts with "in use by", names what is using the port, and says how to free it."""
     tables = (table.read_text(encoding="ascii") for table in SOCKET_TABLES if table.exists())
     rows = (line.split() for table in tables for line in table.splitlines())
     states = {row[3] for row in rows if len(row) > 3 and row[1].endswith(f":{port:04X}")}  # by local address

@@ -27,8 +27,9 @@ PARENT_POLL_S = 0.5
 def sigterm_as_interrupt() -> Iterator[None]:
     """Handle SIGTERM like Ctrl-C within this block. Main thread only.
 
-    A background command of a shell script inherits an ignored SIGINT, and keeps ignoring it. But trio unwinds its tasks
-    cleanly only with Python's default SIGINT handler, so the handler is installed and the signal is blocked instead.
+    A command that a shell script starts in the background inherits an ignored SIGINT. Because trio unwinds its tasks
+    cleanly only with Python's default SIGINT handler, that handler is then installed, and SIGINT is blocked instead of
+    ignored.
     """
     interrupts = {signal.SIGINT}
     is_ignored = signal.getsignal(signal.SIGINT) is signal.SIG_IGN

@@ -30,7 +30,10 @@ def encode_line(value: msgspec.Struct) -> bytes:
 
 
 def decode_line(file: Path, content: bytes, kind: type[T], what: str, *, oldest: int, newest: int) -> T:
-    """Decode file content. Raises ``FormatTooNew``, ``FormatTooOld``, or ``LogDamaged`` that names ``what``."""
+    """Verify the checksum in a file's content, and decode its JSON as ``kind``.
+
+    Raises ``FormatTooNew``, ``FormatTooOld`` or ``LogDamaged``, whose message refers to the file as ``what``.
+    """
     line, _, checksum_line = content.partition(b"\n")
     if checksum_line != _checksum_line(line):
         raise LogDamaged(file, 0, f"{what} does not match its checksum")

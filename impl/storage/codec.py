@@ -193,7 +193,7 @@ def decode_segment_header(data: bytes) -> tuple[SegmentHeader, int, int]:
 
 
 def frame_seed(identity: Identity) -> int:
-    """Return the CRC seed for this log, which makes frames of other logs invalid in it."""
+    """Return the initial value for this log's frame CRCs, so that a frame from another log fails its CRC check."""
     return crc32c(_encoder.encode((identity.cluster, identity.node_id, identity.group, identity.incarnation)))
 
 

@@ -48,14 +48,14 @@ class AlreadyLocked(Exception):
 
 
 class DiskFile(Protocol):
-    """An open file. Offsets and sizes in bytes."""
+    """An open file that can be written. All offsets and sizes are in bytes."""
 
     def write(self, offset: int, data: bytes) -> None:
-        """Write all of ``data`` at ``offset``, growing the file if need be. Not durable yet."""
+        """Write all of ``data`` at ``offset``, growing the file if needed. It is durable only after ``sync``."""
         ...
 
     def truncate(self, size_bytes: int) -> None:
-        """Drop everything from ``size_bytes`` on. Not durable yet."""
+        """Shorten the file to ``size_bytes``. The change is durable only after ``sync``."""
         ...
 
     def allocate(self, size_bytes: int) -> None:
@@ -70,7 +70,7 @@ class DiskFile(Protocol):
         ...
 
     def close(self) -> None:
-        """Close the file. Makes nothing durable."""
+        """Close the file without syncing it."""
         ...
 
 
@@ -94,7 +94,7 @@ class Disk(Protocol):
         ...
 
     def read_ahead(self, path: Path) -> None:
-        """Hint that ``read_file`` will read this file next, with no write before, so it can be prefetched."""
+        """Hint that ``read_file`` reads this file next and that it is not written before, so it can be prefetched."""
         ...
 
     def read_at(self, path: Path, offset: int, size_bytes: int) -> bytes:
@@ -121,7 +121,7 @@ class Disk(Protocol):
         ...
 
     def sync_directory(self, path: Path) -> None:
-        """Make the names in this directory durable: files and directories made, renamed and removed."""
+        """Make the creation, renaming and removal of this directory's files and subdirectories durable."""
         ...
 
     def lock(self, path: Path) -> DiskLock:
@@ -172,7 +172,7 @@ class RealLock:
 
 
 class RealDisk:
-    """The operating system's files."""
+    """The implementation of ``Disk`` on the operating system's file system."""
 
     def __init__(self) -> None:
         self._ahead: dict[Path, _ReadAhead] = {}
@@ -261,7 +261,7 @@ class _ReadAhead:
         self._thread.start()  # returns once the thread releases the GIL: it has its buffer and waits for the disk
 
     def _read(self) -> None:
-        """Read in one call: after each call this thread must wait for the GIL, which the caller rarely releases."""
+        """Read the file in one system call, because this thread waits a long time for the GIL after each call."""
         try:
             with suppress(OSError):
                 content = os.read(self._descriptor, self._size_bytes)

@@ -106,7 +106,7 @@ class EntriesLost(StorageError):
 
 
 class SnapshotNeeded(StorageError):
-    """The log starts after ``base_index``, and no snapshot covers the entries before."""
+    """The log starts after ``base_index``, and no snapshot covers the earlier entries."""
 
     def __init__(self, directory: Path, base_index: int) -> None:
         super().__init__(
@@ -173,7 +173,7 @@ class OrphanedNodeFiles(StorageError):
 
 
 class AlreadyFormatted(StorageError):
-    """The directory belongs to the node ``found`` already."""
+    """The directory cannot be formatted, because it already belongs to the node ``found``."""
 
     def __init__(self, directory: Path, found: str) -> None:
         super().__init__(
@@ -183,7 +183,7 @@ class AlreadyFormatted(StorageError):
 
 
 class FormatTooOld(StorageError):
-    """``file`` was written by an earlier release, in format ``found``; this one reads from ``supported`` on."""
+    """``file`` has the format ``found``, which is older than ``supported``, the oldest that this release reads."""
 
     def __init__(self, file: Path, found: int, supported: int) -> None:
         super().__init__(
@@ -194,7 +194,7 @@ class FormatTooOld(StorageError):
 
 
 class FormatTooNew(StorageError):
-    """``file`` was written by a later release, in format ``found``; this one reads up to ``supported``."""
+    """``file`` has the format ``found``, which is newer than ``supported``, the newest that this release reads."""
 
     def __init__(self, file: Path, found: int, supported: int) -> None:
         super().__init__(
@@ -229,7 +229,7 @@ class DirectoryInUse(StorageError):
 class disk_operation:
     """Context manager that converts ``OSError`` to ``StorageFailed``.
 
-    It runs several times per batch, and a generator-based one would take three times as long.
+    It is a class because it runs several times per batch, and ``contextmanager`` would take three times as long.
     """
 
     __slots__ = ("_file", "_operation")

@@ -10,7 +10,8 @@ the whole directory, including the chat state. The lock ends with its process, s
   before they connect, so only this id exposes one that was initialized twice (see ``peer_pins``). It is new in format
   3; a format 2 directory is upgraded at its next start.
 - ``has_accounts`` records that the cluster was bootstrapped by a release with accounts. Initial members get it when
-  formatted; joining nodes learn it from peers. Without it, clients may support only the user id header.
+  formatted; joining nodes learn it from peers. Without it, the cluster may have older clients that identify themselves
+  only by the user id header.
 """
 
 from __future__ import annotations
@@ -193,7 +194,7 @@ def check_identity(disk: Disk, directory: Path, identity: Identity) -> None:
 
 
 def sync_parents(disk: Disk, directory: Path) -> None:
-    """Make the directory's path durable; this process or an interrupted one may have just created it."""
+    """Sync the directory's parents, since this process or an interrupted one may have just created the path."""
     for above in directory.parents:
         with disk_operation("sync", above):
             try:

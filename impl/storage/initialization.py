@@ -141,7 +141,7 @@ def last_quarantine_number(names: list[str]) -> int:
 
 
 def _remove_partial_format(disk: Disk, directory: Path) -> None:
-    """Remove the files of an interrupted formatting. The draft of the identity is last: it marks the interruption."""
+    """Remove the files of an interrupted formatting. The identity draft, which marks that state, is removed last."""
     remove_draft(disk, directory / DRAFT_NAME)
     remove_draft(disk, directory / segment_name(FIRST_SEQUENCE))
     sync_directory(disk, directory)

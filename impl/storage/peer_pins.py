@@ -66,9 +66,9 @@ class Pins:
         return next((pin.directory_id for pin in self.all if pin[:2] == (node_id, incarnation)), "")
 
     def new_pins(self, own: Pin, reported: Iterable[Pin] = ()) -> list[Pin]:
-        """Return the unrecorded pins among a connecting peer's own (``own``) and those it reports (``reported``).
+        """Return the pins that are not recorded yet, out of a connecting peer's ``own`` pin and those it reports.
 
-        Reported pins are taken only within the per-node limit; only the peer's own pin can evict an older one.
+        A reported pin is skipped if its node has reached ``MAX_PINS_PER_NODE``; only ``own`` can evict an older pin.
         """
         found: list[Pin] = []
         count = Counter(pin.node_id for pin in self.all)
@@ -80,7 +80,7 @@ class Pins:
         return found
 
     def add(self, new_pins: Sequence[Pin]) -> None:
-        """Record new pins durably. Raises ``DiskFull``, without effect, and ``StorageFailed``."""
+        """Record new pins durably. Raises ``DiskFull``, which changes nothing, or ``StorageFailed``."""
         remembered = [*self.all, *new_pins]
         for node_id in {pin.node_id for pin in new_pins}:
             of_the_node = [pin for pin in remembered if pin.node_id == node_id]

@@ -41,7 +41,7 @@ _HEADER_BYTES = SEGMENT_PREAMBLE_BYTES + MAX_SEGMENT_BODY_BYTES + 8
 
 
 class SetAside(msgspec.Struct, frozen=True):
-    """The result of ``set_aside``."""
+    """The result of a quarantine: the folder with the moved files, and the node's identity before and after."""
 
     folder: Path  # the quarantine folder
     before: Identity

@@ -63,14 +63,14 @@ class LogEnd:
         return self._run_terms[-1] if self._run_terms else self.base_term
 
     def term_at(self, index: int) -> int | None:
-        """Return the term at an index between the base and ``last_index``, or None in a gap."""
+        """Return the term at an index from the base to ``last_index``, or None if its segment was removed."""
         if index == self.base_index:
             return self.base_term
         run = bisect_right(self._run_indexes, index)
         return self._run_terms[run - 1] if run else None
 
     def drops(self, base: Base) -> bool | None:
-        """Return whether this base drops all entries, or None if it lies in a gap."""
+        """Return whether a new base would discard all entries, or None if the term at its index is unknown."""
         if base.index > self.last_index:
             return True
         term = self.term_at(base.index)

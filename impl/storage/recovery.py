@@ -58,7 +58,7 @@ _ZEROS = bytes(64 * 1024)
 
 
 class Tail(msgspec.Struct, frozen=True):
-    """The end of the log in its newest segment."""
+    """The location of the log's end: the newest segment, its used size and its last frame."""
 
     name: str
     size_bytes: int  # up to the end of the last frame; the rest is torn or zero
@@ -146,13 +146,13 @@ class Recovery:
         self._broken = (path, offset, problem) if problem and end_of_data(data, offset) > offset else None
 
     def _report_broken_segment(self) -> None:
-        """Raise ``LogDamaged`` if the previous segment ended in an invalid frame, which explains a discontinuity."""
+        """Raise ``LogDamaged`` if the previous segment ended in an invalid frame, the likely cause of a mismatch."""
         if self._broken is not None:
             path, offset, problem = self._broken
             raise self._damage(path, offset, f"{problem}, and later segments exist")
 
     def _read_header(self, path: Path, data: bytes, *, first: bool) -> tuple[int, int]:
-        """Check the header against the log so far. Return its end offset and the CRC it chains to."""
+        """Check that a segment's header continues the log. Return its end offset and its ``previous_crc``."""
         try:
             header, header_end, crc = decode_segment_header(data)
         except UnsupportedFormat as other:
@@ -183,7 +183,7 @@ class Recovery:
         return header_end, header.previous_crc
 
     def _check_torn(self, path: Path, data: bytes, offset: int, problem: str) -> None:
-        """Record the length of the torn tail. Raise ``LogDamaged`` if a torn last frame cannot explain it."""
+        """Record the length of the torn tail. Raise ``LogDamaged`` if the data cannot be one incomplete frame."""
         end = end_of_data(data, offset)
         self.torn_bytes = end - offset
         if not self.torn_bytes:
@@ -239,7 +239,7 @@ class Recovery:
 def segment_header(
     identity: Identity, first_sequence: int, previous_crc: int, end: LogEnd, size_bytes: int
 ) -> SegmentHeader:
-    """Return the header for a segment of at least ``size_bytes`` that starts at ``end``."""
+    """Return the header for a new segment of ``size_bytes`` that continues a log whose state is ``end``."""
     return SegmentHeader(
         cluster=identity.cluster,
         node_id=identity.node_id,

@@ -1,4 +1,4 @@
-"""Reserve disk space so that votes and bases can be written on a full disk.
+"""Reserve disk space so that a node can still record a vote or compact its log on a full disk.
 
 Segments are preallocated, but with copy-on-write (btrfs, ZFS, file system snapshots, reflinks) every write still needs
 new blocks. If a frame without entries, a frame with a base or a rewrite during recovery fails for lack of space, one
@@ -42,7 +42,7 @@ class Reserve:
         """Whether a write has used the reserve, and not all files are complete again."""
 
     def open(self) -> None:
-        """Find the files of an earlier process. Raises ``StorageFailed``."""
+        """Find the reserve files that an earlier process left, and note if one was used. Raises ``StorageFailed``."""
         for path in list(self._missing):
             with disk_operation("read", path):
                 try:
@@ -56,7 +56,7 @@ class Reserve:
                 self.is_spent = True
 
     def make(self) -> None:
-        """Make the files that are missing. Raises ``DiskFull`` and ``StorageFailed``."""
+        """Create the reserve files that are missing or were used. Raises ``DiskFull`` or ``StorageFailed``."""
         while self._missing:
             path = self._missing[-1]
             remove_draft(self._disk, path)
@@ -65,7 +65,7 @@ class Reserve:
         self.is_spent = False
 
     def release(self) -> bool:
-        """Truncate one reserve file. Return False if none is left. Raises ``StorageFailed``."""
+        """Free space by truncating one reserve file. Return False if none is left. Raises ``StorageFailed``."""
         if not self._kept:
             return False
         self.is_spent = True

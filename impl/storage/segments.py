@@ -4,8 +4,8 @@ A segment is created as a draft (a temporary file): zero-filled to its full size
 then renamed. So a named segment is always complete, and a full disk fails only the draft. Later writes need no more
 space, except on copy-on-write file systems (see ``reserved_space``).
 
-Entries are replaced only at the end of the log, so segments hold ascending index ranges, of which the upper ends are
-tracked. Segments are removed oldest first, once their range ends at or below the base.
+Entries are replaced only at the end of the log, so segments hold ascending index ranges. Each range's end is tracked.
+Segments are removed oldest first, once their range ends at or below the base.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ RESERVE_PART = 8
 
 
 class Segment(msgspec.Struct):
-    """One file of the log."""
+    """The name, size and range of entries of one segment file of the log."""
 
     name: str
     first_sequence: int
@@ -47,7 +47,7 @@ class Segment(msgspec.Struct):
 
 
 class Segments:
-    """All files of the log, oldest first."""
+    """The in-memory list of the log's segment files, oldest first."""
 
     def __init__(self) -> None:
         self.files: list[Segment] = []
@@ -55,7 +55,7 @@ class Segments:
         """The last segment; unset before the first ``begin``."""
 
     def begin(self, segment: Segment) -> None:
-        """Add an empty segment. If the newest is empty too, it has the same name and is replaced."""
+        """Add a new, empty segment. If the newest segment is also empty, the new one replaces it under its name."""
         if self.files and not self.newest.frames:
             self.files.pop()
         self.files.append(segment)

@@ -34,7 +34,7 @@ FOOTER_BYTES = PREFIX_BYTES + 16
 
 
 class Header(msgspec.Struct, frozen=True, array_like=True):
-    """The cluster and group of the state, and the last entry in it."""
+    """A snapshot file's header: its format, its cluster and Raft group, and the last log entry that it covers."""
 
     format: int
     cluster: str
@@ -103,7 +103,7 @@ def intact_bytes(disk: Disk, path: Path) -> int:
 
 
 def verify_snapshot(disk: Disk, path: Path) -> None:
-    """Read a whole snapshot file. Raises ``SnapshotDamaged``, ``FormatTooNew`` and ``OSError``."""
+    """Verify the checksums of a whole snapshot file. Raises ``SnapshotDamaged``, ``FormatTooNew`` or ``OSError``."""
     for _ in payload(disk, path):
         pass
 

@@ -41,7 +41,7 @@ class Links(Generic[L]):
         self._others: dict[NodeId, tuple[Address, L]] = {}  # former peers and strangers, the oldest link first
 
     def set_peers(self, peers: Mapping[NodeId, Address]) -> None:
-        """Replace the set of peers. Links to former peers linger."""
+        """Replace the set of peers. Links to former peers stay open until ``end_linger`` is called."""
         for peer, (address, link) in list(self._peers.items()):
             if peer not in peers:
                 del self._peers[peer]
@@ -59,7 +59,7 @@ class Links(Generic[L]):
                 self._peers[peer] = entry or (address, self._make(peer, address))
 
     def add_stranger(self, stranger: NodeId, address: Address) -> None:
-        """Open a link to a stranger, replacing any existing one."""
+        """Open a link to a node that is not a peer, replacing any existing link to it."""
         self.forget(stranger)
         self._put(stranger, address, self._make(stranger, address))
 

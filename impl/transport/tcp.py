@@ -125,7 +125,7 @@ class LinkStatistics(msgspec.Struct, frozen=True):
 
 
 class NetworkStatistics(msgspec.Struct, frozen=True):
-    """All links, and the bytes received since the start of the process."""
+    """The statistics of each link, the bytes received from each node, and the number of rejected streams."""
 
     links: dict[NodeId, LinkStatistics]
     received_bytes: dict[NodeId, int]
@@ -141,7 +141,7 @@ class _Inbound(NamedTuple):
 
 @dataclass(eq=False)
 class _Link:
-    """The sending side of one direction: a bounded queue and the task that empties it."""
+    """The outbound connection to one node: a bounded queue of messages and the task that sends them."""
 
     _introduce: Callable[[NodeId], Hello]
     _peer: NodeId
@@ -170,7 +170,7 @@ class _Link:
         return queued
 
     def queue(self, message: WireMessage) -> bool:
-        """Queue a message for ``push``. Return False if it was dropped."""
+        """Queue a message for a later ``push``, without waking the sender task. Return False if it was dropped."""
         if not self._up:
             self._dropped += 1
             return False
@@ -263,7 +263,7 @@ class _Link:
         return [str(address[0]) for *_, address in found]
 
     async def _use(self, stream: PeerStream) -> None:
-        """Send on one stream until it breaks."""
+        """Send queued messages on one stream until it breaks."""
         async with stream, trio.open_nursery() as nursery:
             _enable_keepalive(stream)
             self._up = True
@@ -426,7 +426,7 @@ class TcpNetwork:
         )
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Serve until canceled. Raises ``AddressUnusable`` if the address cannot be listened on."""
+        """Accept streams and run the links until canceled. Raises ``AddressUnusable`` if listening fails."""
         host, port = self._listen
         try:
             listeners = await trio.open_tcp_listeners(port, host=host)
@@ -494,8 +494,8 @@ class TcpNetwork:
                         self._links.forget(source)
 
     async def _send_refusal(self, stream: PeerStream, reader: _Reader, source: NodeId) -> None:
-        """Send the refusal, and read until the other side has closed: unread bytes would make the kernel reset the
-        connection, and the refusal could be lost."""
+        """Send this node's ``Hello`` to a rejected node, and read until that node closes the stream. Unread bytes would
+        make the kernel reset the connection, and the ``Hello`` could be lost."""
         with trio.move_on_after(REFUSAL_TIMEOUT_S), suppress(trio.BrokenResourceError, trio.ClosedResourceError):
             await stream.send_all(encode(self._introduce(source)))
             if isinstance(stream, trio.SocketStream):
@@ -537,7 +537,8 @@ class TcpNetwork:
         return message
 
     def _accept(self, hello: Hello, inbound: _Inbound) -> NodeId:
-        """Make this its source's only stream. Raises ``BadFrame`` for a stranger with no address."""
+        """Register an inbound stream, cancel any earlier one from the same node, and return the node's id. Raises
+        ``BadFrame`` if the node is not a peer and has no address."""
         source = hello.source
         link = self._links.to(source)
         if link is not None:

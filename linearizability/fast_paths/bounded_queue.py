@@ -102,7 +102,8 @@ def check(
 
 
 def _capacities(operations: Sequence[Operation], puts: Sequence[Operation], takes: Sequence[Operation]) -> range:
-    """Return the capacities to try: from the greatest certain length to the least upper bound at a rejection."""
+    """Return the capacities to try: at least the greatest length that the queue certainly reached, and at most the
+    length that it can have had whenever it rejected an enqueue."""
     certain = [op for op in operations if op.outcome is OK]
     for op in certain:
         if op.input[0] == "capacity" and op.output is not UNKNOWN:

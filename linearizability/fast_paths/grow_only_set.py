@@ -38,7 +38,7 @@ METHOD = "grow-only-set"
 
 
 class Bound(NamedTuple):
-    """A bound on one instant of the chain, and the operation that sets it."""
+    """A time bound on when the elements of a level were added, and the operation that sets it."""
 
     instant: float
     operation: Operation | None
@@ -132,7 +132,7 @@ def _schedule(levels: list[Level], uninformative: list[Operation]) -> list[Opera
 
 
 def _with_witnesses(levels: list[Level], suspects: list[Operation]) -> list[Operation]:
-    """Return the suspects and, for each addition among them, a read that establishes its level."""
+    """Return the ``suspects`` plus, for each addition among them, a read of the smallest result with its element."""
     return suspects + [read[0] for op in suspects for added, read in levels if read and op in added]
 
 

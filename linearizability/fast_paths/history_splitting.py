@@ -24,7 +24,7 @@ from linearizability.history import UNKNOWN, Operation, Outcome
 
 @dataclass(slots=True)
 class Span:
-    """Summary of one value's operations. ``balance`` is puts minus takes."""
+    """The first return and last call among one value's operations, and its puts minus its takes (``balance``)."""
 
     first_return: float = NEVER
     last_call: float = -NEVER

@@ -17,7 +17,7 @@ from linearizability.history import Operation
 
 
 class Requirement(NamedTuple):
-    """Requirement that an operation finds its value alone at a level from ``first`` to ``last``."""
+    """The range of levels, ``first`` to ``last``, that an operation spans. At one, its value must be unblocked."""
 
     first: int
     last: int
@@ -103,7 +103,7 @@ class StabbingTree:
         self._remove(self._places[required.operation.index, required.value])
 
     def _next(self, level: int, begin: int, after: int) -> int | None:
-        """Return the first index in [begin, after) whose last level is at least ``level``."""
+        """Return the first index in [begin, after) of a requirement that ends at ``level`` or later, or None."""
         node, last = begin + self._size, self._last
         if begin >= after:
             return None
@@ -168,7 +168,7 @@ class CoverageTree:
         return least, node - self._size
 
     def mark_processed(self, level: int) -> None:
-        """Mark the level as processed."""
+        """Exclude a level from later results of ``least_covered``."""
         least, node = self._least, level + self._size
         least[node] = self.NONE
         while node > 1:
@@ -204,7 +204,7 @@ class CoverageTree:
         return found
 
     def uncover(self, value: int) -> None:
-        """Remove the cover of an eliminated value."""
+        """Remove a value from the counts of all levels that it covers."""
         first, after = self._covers[value]
         if first == after:
             return

@@ -43,7 +43,7 @@ class Conflict(NamedTuple):
 
 
 def deadline_conflict(grouped: ValueHistory, late: MissedDeadline, names: Vocabulary) -> Conflict:
-    """Describe a value that was still present when another was returned or the collection was found empty."""
+    """Return the conflict for a value that no take removed before another was returned or the collection was empty."""
     lifetime, blocked = grouped.lifetimes[late.number], late.demand.operation
     reason = f"no operation can have {names.was_taken} {literal(lifetime.value)} before operation {blocked.index}"
     if blocked.input[0] == "empty":
@@ -82,13 +82,13 @@ def cite_puts(found: Contradiction, history: Sequence[Operation], names: Vocabul
 
 
 def is_short(history: Sequence[Operation]) -> bool:
-    """Return whether the history should be left to the general explanation."""
+    """Return whether the history is short enough for ``linearizability.explanation`` to explain it instead."""
     return len(history) <= MAX_SHORT_HISTORY
 
 
 def minimize(model: Model[Any], history: Sequence[Operation], found: Refutation, names: Vocabulary) -> Contradiction:
-    """Minimize the contradiction among the operations on the suspects' values. Uses the general search, which
-    can handle operations of unknown value."""
+    """Return a minimal contradiction among the operations on the values that ``found`` involves. This uses the general
+    search, which can handle operations of unknown value."""
     values = {value_of(op, names) for op in found.suspects}
     related = [op for op in history if op.input[0] != "empty" and value_of(op, names) in values]
     last = max((op for op in related if op.outcome is Outcome.OK), key=end)
@@ -135,8 +135,8 @@ def select_core(
 
 
 class _Presence(NamedTuple):
-    """A value that the operations in ``by`` prove present from ``present_from`` to ``present_until``. ``stays``: not
-    reported as taken."""
+    """A value that the operations in ``by`` prove to be present from ``present_from`` to ``present_until``. ``stays``
+    is true if no response reports the value as taken."""
 
     lifetime: Lifetime
     present_from: float

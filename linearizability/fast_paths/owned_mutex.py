@@ -106,7 +106,7 @@ def _refused_while_free(op: Operation, before: Hold | None) -> FastResult:
 
 
 def _classify(operations: Sequence[Operation], tick: Callable[[], None]) -> MutexHistory | None:
-    """Classify the operations; return None if the assumptions do not hold."""
+    """Group the operations into a ``MutexHistory``, or return None if this fast path does not apply to them."""
     history = MutexHistory([], [], [], [])
     holding: dict[Process, Operation] = {}
     ended: dict[Process, float] = {}

@@ -1,4 +1,4 @@
-"""Assign takes without a response to the values that they must have removed.
+"""Assign takes (dequeues or pops) that have no response to the values that they must have removed.
 
 Such a take may have removed any value not reported as taken, at any time from its call on. A value has a *deadline* if
 it was certainly present and would have come out before another value that was peeked or taken.
@@ -21,8 +21,8 @@ from linearizability.history import OK, Operation
 
 
 class Demand(NamedTuple):
-    """Requirement that an operation's value is next at an instant between ``after`` and ``by``. All values of greater
-    ``rank`` must be gone by then."""
+    """The requirement that an operation's value is the next to come out at some instant from ``after`` to ``by``. All
+    values of greater ``rank`` must have been removed by then."""
 
     rank: float
     after: float
@@ -39,7 +39,7 @@ class UntakenValue(NamedTuple):
 
 
 class MissedDeadline(NamedTuple):
-    """A value that no take can have removed in time for ``demand``."""
+    """A violation: no take can have removed the value with index ``number`` in time for ``demand``."""
 
     number: int
     demand: Demand
@@ -48,7 +48,7 @@ class MissedDeadline(NamedTuple):
 def assignments(
     grouped: ValueHistory, rank_below: Sequence[float], rank_above: Sequence[float]
 ) -> Iterator[tuple[Sequence[Lifetime] | MissedDeadline, bool]]:
-    """Yield alternative assignments of takes to the remaining values, each with whether its failure is conclusive.
+    """Yield ways to assign unanswered takes to values, each with whether its failure proves the history invalid.
 
     A value must be taken before another if its ``rank_above`` exceeds the other's ``rank_below``. Both are indexed by
     lifetime.
@@ -86,7 +86,7 @@ def _demands(grouped: ValueHistory, ranks: Sequence[float]) -> list[Demand]:
 
 
 def _earliest_demands(demands: Sequence[Demand], remaining: Sequence[UntakenValue]) -> dict[int, Demand]:
-    """Map the index of each remaining value that has a deadline to the demand that sets it."""
+    """Return, by value index, the demand with the earliest deadline for each value in ``remaining`` that has one."""
     if not remaining:
         return {}
     starts = sorted(demand.after for demand in demands)
@@ -142,7 +142,8 @@ def assign_takes(
 
 
 def earliest_removals(lifetimes: Sequence[Lifetime], unanswered: Sequence[Operation]) -> list[Lifetime]:
-    """Remove every value as early as any take could have. If this is not linearizable, no assignment is."""
+    """Return the lifetimes with each value that is not reported as taken removed by the earliest possible take. If this
+    is not linearizable, then no assignment of takes to values is."""
     found = list(lifetimes)
     for number, lifetime in enumerate(lifetimes):
         take = lifetime.take

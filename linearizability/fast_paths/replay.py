@@ -18,7 +18,7 @@ from linearizability.history import OK, Operation
 
 
 class Collection(Protocol):
-    """A sequential collection. None stands for no value."""
+    """The interface of a sequential collection on which an order is replayed. None stands for no value."""
 
     def put(self, value: Hashable) -> None:
         """Insert a value."""
@@ -35,7 +35,7 @@ class Collection(Protocol):
 
 
 class Fifo:
-    """First in, first out."""
+    """A sequential queue: first in, first out."""
 
     def __init__(self) -> None:
         self._inside: deque[Hashable] = deque()
@@ -52,7 +52,7 @@ class Fifo:
 
 
 class Lifo(Fifo):
-    """Last in, first out."""
+    """A sequential stack: last in, first out."""
 
     def __init__(self) -> None:
         super().__init__()

@@ -44,7 +44,7 @@ def check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResu
 
 
 def _common_order(operations: Sequence[Operation]) -> list[Operation] | None:
-    """Guess the common order (absent, add, present, remove, absent); return None if the history has another form."""
+    """Return the operations in the usual order (misses, add, hits, remove, misses), or None if they do not fit it."""
     hits: list[Operation] = []
     misses: list[Operation] = []
     add = remove = None

@@ -108,7 +108,8 @@ def stack_order(grouped: ValueHistory, tick: Callable[[], None]) -> list[Operati
 
 
 class _StackSweep:
-    """State of the sweep. Times are event indices; heaps hold negated times, so the latest comes first."""
+    """The state of the single pass over a stack's events, whose indices serve as times. The heaps hold negated times,
+    so that the latest comes first."""
 
     def __init__(self, grouped: ValueHistory) -> None:
         self._lifetimes, self._empty = grouped.lifetimes, grouped.empty
@@ -162,7 +163,7 @@ class _StackSweep:
                 return
 
     def _push_time(self, value: int) -> int:
-        """Return the latest push time of a value that is inside, excluding the spans of other values."""
+        """Return the latest time at which a value on the stack can be pushed outside all other push-to-pop spans."""
         time = self._returned[value]
         span = bisect_right(self._begins, time) - 1
         return self._begins[span] if span >= 0 and time < self._ends[span] else time

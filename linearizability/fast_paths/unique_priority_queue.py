@@ -169,7 +169,7 @@ def build_order(history: LevelHistory, ranks: Sequence[int], tick: Callable[[], 
 
 
 def _blocking_values(lifetimes: Sequence[Lifetime], ranks: Sequence[int], required: Requirement) -> Conflict:
-    """Return the value of an operation that cannot be placed, with the fewest values that block it."""
+    """Return the conflict between an unplaceable operation's value and the fewest values that block it."""
     lifetime = lifetimes[required.value]
     op = required.operation
     lower_ranked = [other for other, rank in zip(lifetimes, ranks, strict=True) if rank < ranks[required.value]]

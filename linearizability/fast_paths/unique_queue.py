@@ -113,7 +113,7 @@ def _find_contradiction(
 def _minimize(
     model: Model[Any], operations: Sequence[Operation], suspects: Sequence[Operation], draft: Contradiction
 ) -> Contradiction:
-    """Minimize the contradiction among the operations on the suspects' values."""
+    """Return a minimal form of the contradiction ``draft``, using only operations on the values of ``suspects``."""
     found = replace(
         minimize(model, operations, Refutation(list(suspects), draft.words), QUEUE), offending=draft.offending
     )
@@ -193,7 +193,8 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
 
 
 def _take_assignments(grouped: ValueHistory) -> Iterator[tuple[Sequence[Lifetime], bool]]:
-    """Yield alternative assignments of the dequeues without a response, each with whether its failure is conclusive."""
+    """Yield ways to assign the dequeues that have no response to values. Each comes with a flag that is true if its
+    failure proves the history invalid."""
     lifetimes, unanswered = grouped.lifetimes, grouped.unanswered
     untaken = [n for n, p in enumerate(lifetimes) if p.certain_take is None]
     untaken.sort(key=lambda number: lifetimes[number].present_from)

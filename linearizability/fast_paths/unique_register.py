@@ -54,7 +54,7 @@ class Zone(NamedTuple):
         return self.reads[0].output if self.write is None else self.write.input[1]
 
     def evidence(self) -> list[Operation]:
-        """Return the write, a read that proves it, and the operations with the first return and the last call."""
+        """Return the operations that define the zone: the write, one read, the first to return and the last called."""
         operations = [*([self.write] if self.write is not None else []), *self.reads]
         ends = min(operations, key=end)
         calls = max(operations, key=lambda op: op.call)

@@ -151,7 +151,7 @@ def _with_earlier_deadlines(
 def _advance_deadline(
     grouped: ValueHistory, lifetimes: Sequence[Lifetime], subset: Sequence[int], deadlines: dict[int, Demand]
 ) -> list[int]:
-    """Advance the deadline of one conflicting value. Return its index in a list, empty if the pops suffice for none."""
+    """Give one value of ``subset`` an earlier deadline, and return ``[its index]``; ``[]`` if no pop can meet one."""
     ends = [end(op) for number in subset for op in lifetimes[number].operations() if op.input[0] != STACK.puts]
     earlier: list[tuple[float, int]] = []
     for number in subset:
@@ -188,7 +188,7 @@ class PlacedOperation(NamedTuple):
 
 
 def eliminate(history: LevelHistory, tick: Callable[[], None]) -> tuple[list[int], list[int]]:
-    """Return the eliminated values, in order, and the remaining ones."""
+    """Repeatedly remove a value that can lie below all others. Return the removed values, in order, and the rest."""
     levels = CoverageTree(history)
     unmet = StabbingTree(history.requirements)
     by_value = StabbingTree(sorted(history.requirements, key=lambda required: (required.value, required.first)))
@@ -272,8 +272,8 @@ def conflicting_subset(history: LevelHistory, left: Sequence[int]) -> list[int]:
 
 
 def closures(history: LevelHistory, left: Sequence[int], starts: Sequence[int]) -> list[list[int]]:
-    """Return a conflicting set for each start value: its closure under "covers one of the operations of". ``left``
-    holds the values that could not be eliminated."""
+    """Return a conflicting set for each value in ``starts``: that value and, transitively, values that block an
+    operation of a member. ``left`` holds the values that could not be eliminated."""
     values = set(left)
     blocked: dict[int, list[Requirement]] = {}
     for required in history.requirements:

@@ -90,7 +90,7 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
 
 
 def _match(adds: Sequence[Operation], after: list[float], by: list[float]) -> dict[int, Operation]:
-    """Return a maximum matching of positions to additions: each position gets the earliest return that fits."""
+    """Return a maximum matching of positions to additions. Each position gets the fitting one that returns first."""
     waiting = sorted(adds, key=lambda op: (op.call, op.index))
     ready: list[tuple[float, int, Operation]] = []
     found: dict[int, Operation] = {}

@@ -41,7 +41,7 @@ QUEUE = Vocabulary("queue", "enqueue", "dequeue", "enqueued", "dequeued")
 
 @dataclass(slots=True, init=False, eq=False)
 class Lifetime:
-    """The lifetime of one value in a collection."""
+    """The put, take and peeks of one value in a collection, and the period in which it was certainly present."""
 
     put: Operation
     take: Operation | None  # the operation that removed it, if any

@@ -195,7 +195,7 @@ class Scanner:
             self._complete(lambda: _parse_atom(kind, token), line, forms)
 
     def _is_required(self) -> bool:
-        """Return whether the current value is under one of the record's ``keys``."""
+        """Return whether the current value must be well-formed: False only under a record key outside ``keys``."""
         record = next((frame for frame in self._stack if frame.opened == "{"), None)
         if self._keys is None or record is None or len(record.items) % 2 == 0:
             return True
@@ -320,7 +320,7 @@ def _parse_number(token: str) -> Any:
 
 
 def _map_key(value: Any, namespace: str, strings: Collection[str]) -> Any:
-    """Convert a keyword key to a string, adding the map's namespace. It stays a keyword if that is in ``strings``."""
+    """Convert a keyword key to a string with the map's namespace, unless that string is already among ``strings``."""
     if not isinstance(value, Keyword):
         return value
     name = value.name

@@ -121,7 +121,7 @@ _cached_value = lru_cache(maxsize=256)(_value)
 
 
 def _from_early(line: int, record: dict[str, Any]) -> dict[str, Any]:
-    """Translate a client's record of an early log, in place."""
+    """Convert a client's record from the early etcd log layout to the standard form, in place, and return it."""
     record["index"] = record["time"] = line
     kind, f = record["type"], record["f"]
     if kind == "ok" and f in ("write", "cas"):

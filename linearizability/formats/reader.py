@@ -156,7 +156,7 @@ class RecordReader(ABC):
     def _complete(
         self, line: int, time: int, process: Process, f: str, outcome: Outcome, output: Any, repeated: Any
     ) -> Operation:
-        """Complete a call and return its operation. ``repeated`` is the request, or ``NOT_REPEATED``.
+        """Complete a call and return its operation. ``repeated`` is the echoed request, or ``NOT_REPEATED``.
 
         Raise ``HistoryError`` if the process has no open call, or that call has another name, another request or a
         later start.

@@ -61,13 +61,13 @@ class Bounds:
                 not_after[least] = op.ret
 
     def place(self, position: int, append: Append) -> None:
-        """Add the bounds from an append at a position."""
+        """Record that ``position`` was written between the call and the return of ``append``."""
         self.written_after(position, append.op.call)
         if append.op.ret is not None:
             self.written_by(position, append.op.ret)
 
     def observe(self, observation: Observation) -> None:
-        """Add the bounds from one observation."""
+        """Record that the entries an operation saw were written by its return, and later ones after its call."""
         self.written_after(observation.most + 1, observation.op.call)
         if observation.op.ret is not None:
             self.written_by(observation.least, observation.op.ret)

@@ -75,7 +75,7 @@ class Presence(NamedTuple):
 
 
 class Flaw(NamedTuple):
-    """Marks a reply that is impossible in every state of the log."""
+    """An operation whose reply is impossible in every state of the log, and the reason (``words``)."""
 
     op: Operation
     words: str

@@ -35,7 +35,7 @@ class Binding:
     """A one-to-one map of positions and messages. ``at[p]`` is None for an unbound position; ``at[0]`` is unused."""
 
     def __init__(self, size: int, appended: Iterable[Hashable]) -> None:
-        """Start empty, for positions up to ``size`` and the messages in ``appended``."""
+        """Create an empty binding for positions up to ``size``. ``appended`` holds all appended messages."""
         self.at: list[Hashable | None] = [None] * (size + 1)
         self.position_of: dict[Hashable, int] = {}
         self.append_at: list[Append | None] = [None] * (size + 1)  # the appends whose replies report a position
@@ -65,7 +65,7 @@ class SparseBinding(Binding):
 
 
 def length_claimed(claims: Claims) -> int:
-    """Return the greatest length that the claims prove."""
+    """Return the length that the log must have reached according to the claims."""
     appended = max((append.position for append in claims.appends), default=0)
     return max(appended, max((observation.least for observation in claims.observations), default=0))
 

@@ -133,7 +133,7 @@ def _explain_misplaced(operations: Sequence[Operation], claims: Claims, violatio
 
 
 def explain_bounds_conflict(violation: BoundsConflict) -> _Explanation:
-    """Return the core, anomaly class, reason and minimality for the largest conflict between time bounds."""
+    """Explain the largest conflict between time bounds: its operations, anomaly class, reason, and whether minimal."""
     claims, bounds = violation.claims, violation.bounds
     excess = [early - late for early, late in zip(bounds.earliest, bounds.latest, strict=True)]
     position = max(range(len(excess)), key=excess.__getitem__)
@@ -169,7 +169,7 @@ def _explain_pair(claims: Claims, not_yet: BoundSource, already: BoundSource) ->
 
 
 def _explain_later_append(operations: Sequence[Operation], prefix: Prefix, claims_of: ClaimsOf) -> _Explanation | None:
-    """Explain a length that includes an entry whose append was called later, if such an entry is known."""
+    """Explain a reply that counts an entry whose append was called only afterward. Return None if there is none."""
     claims = claims_of(operations)
     end = prefix.offending.ret
     if claims is None or end is None:
@@ -186,7 +186,7 @@ def _explain_later_append(operations: Sequence[Operation], prefix: Prefix, claim
 
 
 def _explain_count(violation: TooLong | Predicate | Unplaced, claims: Claims) -> tuple[Sequence[Operation], str, str]:
-    """Return the operations involved, the class and the reason, if the number of appends or a predicate is at fault."""
+    """Return the operations, anomaly class and reason for too few appends, a lost append or a false predicate."""
     if isinstance(violation, TooLong):
         op, length = violation
         reason = f"{_name(op)} saw at least {length} entries when only {len(claims.appends)} appends had been called"

@@ -32,7 +32,7 @@ class Prefix(NamedTuple):
 
 
 def _relaxed(op: Operation) -> Operation:
-    """Return the operation with an unknown outcome, so that it claims only its call."""
+    """Return a copy of the operation with an unknown outcome and no reply, so that only its call is known."""
     return replace(op, ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN)
 
 
@@ -126,7 +126,8 @@ def upper_bound_source(claims: Claims, position_of: Mapping[Hashable, int], posi
 
 
 def position_source(claims: Claims, source: BoundSource, other: BoundSource) -> Operation | None:
-    """Return the operation that shows the position of a bound's message; None if one of the two claims shows it."""
+    """Return the operation whose reply shows the position of the message behind the bound ``source``. Return None if
+    ``source`` or ``other`` already shows that position."""
     claim = source.claim
     if isinstance(claim, Observation):
         if claim.about is None:

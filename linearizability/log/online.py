@@ -247,7 +247,7 @@ class _RunningBounds:
         self._build()
 
     def not_yet(self, position: int, instant: int) -> bool:
-        """Record that the position was written no earlier than ``instant``. Return whether that can be."""
+        """Record that the position was written no earlier than ``instant``. Return False on a conflict."""
         if self._not_before.get(position, -NO_BOUND) < instant:
             self._not_before[position] = instant
             self._reserve(position)
@@ -255,7 +255,7 @@ class _RunningBounds:
         return instant <= -self._latest.up_to(self._capacity + 1 - position)
 
     def already(self, position: int, instant: int) -> bool:
-        """Record that the position was written no later than ``instant``. Return whether that can be."""
+        """Record that the position was written no later than ``instant``. Return False on a conflict."""
         if self._not_after.get(position, NO_BOUND) > instant:
             self._not_after[position] = instant
             self._reserve(position)

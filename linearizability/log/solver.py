@@ -165,7 +165,7 @@ def _decide(claims: Claims, trials_left: Iterator[int]) -> Solution | Violation 
 def _try_conditional_append(
     claims: Claims, conditional: Append, position: int, trials_left: Iterator[int]
 ) -> Solution | Violation | None:
-    """Solve with a conditional append of unknown outcome in its only possible hole, and then without it."""
+    """Solve assuming that a conditional append of unknown outcome took ``position``; failing that, without it."""
     found: Solution | Violation | None = None
     others = [c for c in claims.conditional if c[0] is not conditional]
     for placed in ([conditional._replace(position=position)], []):
@@ -182,7 +182,8 @@ def _try_conditional_append(
 def _resolve_presences(
     claims: Claims, position_of: Mapping[Hashable, int], unlocated: set[Hashable]
 ) -> Claims | Absent | None:
-    """Return the claims with presences converted to observations; None if one is about an unlocated message."""
+    """Return the claims with each ``Presence`` converted to an ``Observation``, or an ``Absent`` violation. Return None
+    if one concerns an appended message whose position is unknown."""
     observations = list(claims.observations)
     for presence in claims.presences:
         op, message, holds = presence
@@ -212,7 +213,8 @@ class _Assignment:
     def complete(
         self, bounds: Bounds, observations: list[Observation], undecided: Sequence[OpenPredicate]
     ) -> Solution | Violation | None:
-        """Solve, given propagated bounds, observations for the decided predicates, and the undecided ones.
+        """Choose ranges for the ``undecided`` predicates, and solve. ``bounds`` must be propagated, and
+        ``observations`` must include those of the decided predicates.
 
         Each predicate that has one possible range is decided and adds its bounds, until nothing changes.
         """
@@ -254,7 +256,7 @@ class _Assignment:
         return first.predicate
 
     def _try_longer(self, pending: OpenPredicate) -> Solution | Violation | None:
-        """Solve from the start for each range of a predicate that may hold beyond the claimed length."""
+        """Rerun the solver for each range of a predicate that may hold at a length beyond the proven one."""
         others = [p for p in self.claims.predicates if p is not pending.predicate]
         for chosen in pending.ranges:
             if next(self.trials_left, None) is None:
@@ -328,7 +330,7 @@ def _by_call(observations: Iterable[Observation]) -> list[Observation]:
 
 
 class Change(NamedTuple):
-    """A length from which a predicate has the value ``holds``, until the next change."""
+    """A log length at which a predicate takes the value ``holds``, which it keeps until the next change."""
 
     length: int
     holds: bool

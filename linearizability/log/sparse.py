@@ -81,7 +81,7 @@ def by_rank(appends: Sequence[Append], windows: Sequence[Window]) -> Claims | Co
 
 
 def _placeholder(point: int, rank: int) -> Append:
-    """Return the placeholder append for a point without a message."""
+    """Return a stand-in append, which may happen at any time, for a reported index that has no message."""
     op = Operation(PLACEHOLDER, PLACEHOLDER, -NO_BOUND, None, None, outcome=Outcome.UNKNOWN)
     return Append(op, ("no message", point), rank)
 

@@ -15,7 +15,7 @@ log = structlog.get_logger()
 
 
 class ErrorLog:
-    """Logs errors as warnings with the message ``event``, suppressing repeats."""
+    """Logs TLS errors as warnings with the message ``event``, and suppresses repeated ones."""
 
     def __init__(self, event: str) -> None:
         self._event = event

@@ -41,7 +41,7 @@ def expiry_time(certificate: Path) -> datetime | None:
 
 
 class Expiry:
-    """The expiry of the certificate that a node uses now."""
+    """Tracks when a node's current certificate expires, and logs warnings as that time approaches."""
 
     def __init__(self, certificate: Path) -> None:
         self._certificate = certificate

@@ -42,7 +42,7 @@ USER_KINDS = ("direct", "invite", "uninvite", "remove", "owner", "moderator", "m
 
 
 def subject_of(message: Message) -> int:
-    """Return the id of the user that a message is about, or 0."""
+    """Return the id of the user that an event such as a membership change refers to, or 0 for other messages."""
     return int(message.text) if message.kind in USER_KINDS else 0
 
 
@@ -112,7 +112,7 @@ class ChatList:
             self.show(ids[(ids.index(self.open.id) + step) % len(ids)])
 
     def load_older(self) -> None:
-        """Ask for earlier messages of the open chat."""
+        """Ask the background task to load earlier messages of the open chat."""
         self._wants_older = True
         self._refresh_needed.notify()
 
@@ -132,7 +132,7 @@ class ChatList:
     # --- Updates ---
 
     async def run(self, chat_id: int | None) -> None:
-        """Join ``chat_id`` if given, and follow all chats until canceled."""
+        """Join ``chat_id`` if given, and keep all chats up to date until canceled."""
         if chat_id is not None:
             await self.retry(self._client.join, chat_id)
         async with (

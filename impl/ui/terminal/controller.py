@@ -75,7 +75,7 @@ def now() -> datetime:
 
 
 class PendingMessage(NamedTuple):
-    """A message, or another entry, that is not acknowledged yet."""
+    """A message or other change to a chat that the user has entered and no node has acknowledged yet."""
 
     chat_id: int
     text: str
@@ -289,7 +289,7 @@ class Controller:
             self._enqueue(last[0], "/delete", partial(self._client.delete, *last))
 
     async def _find(self, words: str) -> None:
-        """Show the newest message that has all these words; without words, the next older one."""
+        """Show the newest message that contains all of ``words``. If empty, show the last search's next match."""
         others = "" if words else "else "
         words, before = (words, ID_MAX) if words else self._last_search
         if not words:

@@ -18,7 +18,7 @@ PROMPT = "> "
 
 
 class Row(NamedTuple):
-    """A message, event or notice."""
+    """One item in the message area: a message, a chat event or a local notice."""
 
     at: datetime
     name: str  # the author; empty for events and notices
@@ -35,7 +35,7 @@ class Tab(NamedTuple):
 
 
 class View(NamedTuple):
-    """Everything on the screen."""
+    """The content to display on the screen, before it is rendered as lines."""
 
     title: str
     state: str  # connection status
@@ -75,7 +75,7 @@ class ScrollPosition:
 
 
 def _lines_after(heights: Sequence[Height], at: datetime) -> int:
-    """Return the number of lines in rows after ``at``."""
+    """Return the number of screen lines taken by the rows whose timestamp is later than ``at``."""
     return sum(height.lines for height in heights if height.at > at)
 
 

@@ -98,7 +98,7 @@ async def _run_ui(session: Client, username: str, chat_id: int | None) -> list[s
 
 
 def handle_key(controller: Controller, key: str) -> None:
-    """Handle one key."""
+    """Apply a key press: quit, switch chats, scroll, or edit and submit the input line."""
     match key:
         case "ctrl-c" | "ctrl-d":
             controller.has_ended.set()

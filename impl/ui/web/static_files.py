@@ -52,7 +52,7 @@ def assets() -> dict[str, Asset]:
 
 
 def routes(urls: Callable[[], Iterable[str]]) -> list[Route]:
-    """Return the routes. ``urls`` returns the node URLs that the web UI may connect to."""
+    """Return the routes for the web UI's page and assets. ``urls`` returns the node URLs it may connect to."""
 
     async def page(request: Request) -> Response:
         policy = POLICY.format(urls=" ".join(sorted(set(filter(None, urls())))))
