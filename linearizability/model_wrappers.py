@@ -155,7 +155,8 @@ def _copy(state: Any) -> Any:
 
 
 def fast_check_of(model: Model[Any]) -> FastCheck:
-    """Return the model's fast check. An invalidated one (``overrides``) may only return orders that pass a replay."""
+    """Return the model's fast check. If a subclass changed the rules that it assumes (see ``overrides``), only its
+    valid verdicts are used, and only if their order passes a replay."""
 
     def replayed(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         found = model.fast_check(operations, tick)

@@ -1,7 +1,8 @@
 """Writes to a standard stream that may be a full disk or a closed pipe.
 
-By default a failed write ends in a traceback and exit code 1, which means *invalid*. Python also retries the write at
-exit, which would replace the exit code. Characters that the stream cannot encode are written as escapes.
+By default a failed write ends in a traceback and exit code 1, which would be mistaken for the verdict *invalid*. Python
+also retries the write at exit, which would replace the exit code. Characters that the stream cannot encode are written
+as escapes.
 """
 
 from __future__ import annotations

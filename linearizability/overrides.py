@@ -1,8 +1,9 @@
 """Disables the inherited optimizations of a subclass that overrides a built-in model's ``init`` or ``step``.
 
 Fast checks, online checks and monitors hard-code their model's rules and never call ``step``, so they are *invalidated*
-for a subclass with other rules, such as a lossy queue. So are ``about``, ``leads_to`` and ``prepares``. Partitioning by
-key or element is still inherited, because it defines what a state is.
+for a subclass with other rules, such as a lossy queue. The hints ``about``, ``leads_to`` and ``prepares`` are
+invalidated too. Partitioning by key or element is still inherited, because ``init`` and ``step`` work on the state of
+one partition.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ _BUILT_IN_METHODS: set[object] = set()
 
 
 def built_in(cls: Class) -> Class:
-    """Class decorator: register the methods that ``cls`` defines as written for the built-in rules."""
+    """Class decorator: mark the methods of ``cls`` as built-in, which means they assume its ``init`` and ``step``."""
     _BUILT_IN_METHODS.update(filter(callable, vars(cls).values()))
     return cls
 
@@ -66,22 +67,22 @@ def has_built_in_partition(model: Model[Any]) -> bool:
 
 
 def fast_whole_of(model: Model[Any]) -> FastCheck:
-    """Return ``model.fast_whole``, or a check that never decides if that is invalidated."""
+    """Return ``model.fast_whole``, or a check that never decides if a subclass changed the rules that it assumes."""
     if is_invalidated(model, type(model).fast_whole):
         return lambda operations, tick: None
     return lambda operations, tick: decided(model.fast_whole(operations, tick))
 
 
 def online_of(model: Model[Any]) -> Monitor | None:
-    """Return ``model.online()``, or None if that is invalidated."""
+    """Return ``model.online()``, or None if a subclass changed the rules that it assumes."""
     return None if is_invalidated(model, type(model).online) else model.online()
 
 
 def about_of(model: Model[Any], operation: Operation) -> tuple[Hashable, int] | None:
-    """Return ``model.about(operation)``, or None if that is invalidated."""
+    """Return ``model.about(operation)``, or None if a subclass changed the rules that it assumes."""
     return None if is_invalidated(model, type(model).about) else model.about(operation)
 
 
 def monitor_of(model: Model[Any]) -> Monitor | None:
-    """Return ``model.new_monitor()``, or None if that is invalidated."""
+    """Return ``model.new_monitor()``, or None if a subclass changed the rules that it assumes."""
     return None if is_invalidated(model, type(model).new_monitor) else model.new_monitor()

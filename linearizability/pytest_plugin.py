@@ -5,8 +5,8 @@
         threads = [threading.Thread(target=counter.add, args=(1,)) for _ in range(4)]
         ...
 
-A violation fails the test. So does an undecided check, or an object on which no call completed, because such a test
-proves nothing. Calls still in progress may or may not have happened, so a test should join its threads.
+A violation fails the test. The test also fails if the check is undecided or no call on an object completed, because
+such a test proves nothing. Calls still in progress may or may not have happened, so a test should join its threads.
 """
 
 from __future__ import annotations

@@ -222,7 +222,7 @@ class Recorded:
         return f"<recorded {self._subject!r}>"
 
     def _context_call(self, name: str, method: str, *raised: Any) -> Any:
-        """Enter or exit a ``with`` statement, recorded as a call of the lock's ``method``, without a reply."""
+        """Call ``__enter__`` or ``__exit__``, and record it without a reply as a call of the lock's ``method``."""
         found = getattr(self._subject, name)
         operation = self._recording.operation_of(method) if hasattr(self._subject, method) else None
         if operation is None:
@@ -251,7 +251,7 @@ def copied(value: Any) -> Any:
 
 
 def _request_value(call: Callable[..., Any], args: tuple[Any, ...], named: dict[str, Any]) -> Any:
-    """Return the value to record. Arguments become positional if possible, so it does not depend on call style."""
+    """Return a call's arguments as one value. Keyword arguments become positional where possible, for uniformity."""
     if named:
         with suppress(TypeError, ValueError):  # wrong arguments, which the call itself reports, or no known signature
             bound = inspect.signature(call).bind(*args, **named)

@@ -67,9 +67,9 @@ class Result:
     ``operations`` counts the operations checked, without failed ones. ``reason`` explains the verdict. If unknown,
     ``progress`` says how far the check got. ``warnings`` list what the model ignored or may have misread. If invalid:
 
-    * ``core``: partitioned operations that cannot all be true, in call order; ``reason`` says whether alone or given
-      all other replies. With ``core_is_minimal``, none can be removed. With ``core_is_of_state``, they are instead the
-      offending operation and the calls that produced the state before it.
+    * ``core``: operations of one partition that contradict each other, in call order; ``reason`` says whether they do
+      so by themselves or only given all other replies. With ``core_is_minimal``, none can be removed. With
+      ``core_is_of_state``, they are instead the offending operation and the calls that produced the state before it.
     * ``explained_order``: an order of the invalid partition that explains every reply before ``offending``. Empty if it
       was not found, or not sought in a long history.
     * ``states``: the distinct states that such orders lead to (see ``Model.describe_state``). Empty if there are too
@@ -108,7 +108,7 @@ def describe_check(result: Result) -> str:
 
 
 def reason_lines(result: Result) -> list[str]:
-    """Return the reason and the progress of a result, without the text that they share."""
+    """Return a result's reason and progress as lines of text, merged into one if the progress repeats the reason."""
     why = result.reason.removeprefix(NO_VERDICT)
     if result.progress.startswith(why):
         return [result.reason + result.progress.removeprefix(why)]

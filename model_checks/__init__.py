@@ -1,1 +1,1 @@
-"""Does the code follow the specification? Only this package and the harness use both."""
+"""Checks that the implementation follows the specification. Only this package and the harness import both."""

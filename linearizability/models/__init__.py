@@ -58,7 +58,7 @@ def names() -> list[str]:
 
 
 def find(name: str, *, replies: str = "") -> Model[Any]:
-    """Return a new instance of the named model. ``replies`` is the meaning of update replies, as in ``--replies``.
+    """Return a new instance of the named model. ``replies`` is a value of the ``--replies`` option.
 
     An entry point must load to a callable without arguments that returns a ``Model``; it is imported only here. Raise
     ``ModelError`` if the name is unknown, the plug-in fails to load, or ``replies`` does not apply.

@@ -83,7 +83,7 @@ class Bank(Model[Balances]):
 
 
 def _effect(op: Operation) -> Effect:
-    """Return an operation's effect on each balance and on their sum, which has the name None."""
+    """Return an operation's effect on each account's balance and on the sum of all, which is keyed by None."""
     f, value = op.input
     has_reply = op.output is not UNKNOWN
     if f == "read":

@@ -25,7 +25,7 @@ from linearizability.values import as_integer, literal, name_operation
 
 
 class BoundedState(NamedTuple):
-    """The values in the queue, its capacity if known, and the ``most`` values that it has held."""
+    """The values in the queue, its capacity if known, and the greatest length that it has had (``most``)."""
 
     values: tuple[Hashable, ...] = ()
     capacity: int | None = None
@@ -68,7 +68,7 @@ class BoundedQueue(Collection[BoundedState]):
         return replace(rewritten, output=UNKNOWN) if is_open else rewritten
 
     def about(self, operation: Operation) -> None:
-        """Return None, because values compete for capacity."""
+        """Return None: values share the capacity, so no operation can be attributed to a single value."""
 
     def new_monitor(self) -> Monitor | None:
         is_plain = (self.puts, self.takes) == (Queue.puts, Queue.takes)
@@ -109,7 +109,7 @@ class BoundedQueue(Collection[BoundedState]):
         return bool(input[0] == self.puts)
 
     def fast_check(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-        """Use the check of a plain queue, unless a rejected enqueue or a known capacity matters."""
+        """Decide as for a plain queue. If capacity may matter, only try to find a valid order, or return None."""
         for op in operations:
             if op.input[0] in ("full", "capacity") or (
                 op.input[0] == self.puts and op.output is UNKNOWN and op.outcome is Outcome.OK
@@ -136,7 +136,7 @@ LENGTH = "the queue length"
 
 
 class BoundedQueueMonitor:
-    """Monitors the values as an unbounded queue, and the length as a total.
+    """Monitors a bounded queue: its values as in an unbounded queue, and its length with a ``Totals`` monitor.
 
     The capacity exceeds the minimum length at any accepted enqueue, and is at most the maximum length at any rejected
     one.

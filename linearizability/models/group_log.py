@@ -137,7 +137,7 @@ def _length_bounds(op: Operation) -> Mapping[Hashable, LengthBounds]:
 
 
 def _claims(operations: Sequence[Operation]) -> Claims | None:
-    """Return the claims about lengths, or None unless every entry has a known position."""
+    """Return what the replies imply about the log's length, or None unless every entry has a known position."""
     members = _Members.of(operations)
     if members is None:
         return None
@@ -169,7 +169,7 @@ def _claims(operations: Sequence[Operation]) -> Claims | None:
 
 
 def _add_claim(claims: Claims, op: Operation, length: int | None, ranges: Sequence[Range], text: str) -> None:
-    """Add a predicate to ``claims``, or an exact length if the reply names one at which the predicate holds."""
+    """Add the claim that the log's length was in ``ranges``, or was exactly ``length`` if the reply gave one."""
     if length is not None and any(r.least <= length <= r.most for r in ranges):
         claims.observations.append(Observation(op, length, length))
     else:

@@ -28,7 +28,7 @@ def require_initial(is_valid: bool, name: str, initial: Any, advice: str) -> Non
 
 
 def match_values(given: Any, operations: Sequence[Operation]) -> Any:
-    """Convert the elements of a list or the values of a dict to their recorded form. Return others unchanged."""
+    """Replace a list's elements or a dict's values with their form in the history. Return other types unchanged."""
     if isinstance(given, dict):
         return dict(zip(given, match_values(list(given.values()), operations), strict=True))
     if not isinstance(given, list | tuple) or not any(isinstance(value, str | list | dict) for value in given):
@@ -50,7 +50,7 @@ def match_values(given: Any, operations: Sequence[Operation]) -> Any:
 
 
 def match_keys(given: Any, keys: Iterable[Any]) -> Any:
-    """Convert the keys of a dict to their recorded form. Return other values unchanged."""
+    """Replace the keys of a dict with their form in the history. Return other types unchanged."""
     if not isinstance(given, Mapping):
         return given
     recorded = dict.fromkeys(map(as_key, keys))

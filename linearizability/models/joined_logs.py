@@ -142,7 +142,7 @@ def _projections(operations: Sequence[Operation]) -> dict[Hashable, list[Operati
 
 
 def _has_unlocated(claims: Claims, found: Solution) -> bool:
-    """Return whether the solver chose the position of an append that no reply locates."""
+    """Return whether the solution contains an append whose position no reply reveals."""
     reported = {a.message for a in claims.appends if a.position}
     shown = {message for observation in claims.observations for message in observation.shown}
     return any(append.message not in reported and append.message not in shown for append in found.order)
@@ -174,7 +174,7 @@ def _contradiction(chain: Chain, recorded: Mapping[int, Operation]) -> Contradic
 
 
 def _is_inner_append(operations: Sequence[Operation], n: int) -> bool:
-    """Return whether operation ``n`` of a chain is an append between two appends to the same log."""
+    """Return whether operation ``n`` and both of its neighbors in the list are appends to the same log."""
     if n in (0, len(operations) - 1):
         return False
     before, here, after = (op.input for op in operations[n - 1 : n + 2])

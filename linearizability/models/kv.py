@@ -5,7 +5,8 @@ All take ``("get", key)``, ``("put", (key, value))`` and ``("cas", (key, (old, n
 
 ``kv`` adds ``("append", (key, value))``, and a missing key holds the empty string. Each key is a partition, in which
 inputs are rewritten to ``("get", None)``, ``("put", value)``, ``("append", value)`` and ``("cas", (old, new))``.
-``kv-whole`` gives the same verdicts without partitioning, except during ``--follow``; it shows what that costs.
+``kv-whole`` gives the same verdicts without partitioning, except during ``--follow``; it exists to show how much slower
+that is.
 
 ``map`` adds ``("delete", key)`` and ``("put_if_absent", (key, value))``. A missing key holds null, and putting null
 deletes. A delete returns true if the key existed, false if not, and null if that is not known. Each key is a partition,
@@ -44,7 +45,7 @@ MAX_VALUE_CHARACTERS = 40
 
 @built_in
 class _StringStore(Model[State]):
-    """The methods that do not depend on whether a state is one key or the whole store."""
+    """The base class of the models ``kv``, whose state is one key's value, and ``kv-whole``."""
 
     def match_initial(self, initial: Any, operations: Sequence[Operation]) -> Any:
         return match_keys(initial, keys_in(operations, KV_OPERATIONS))

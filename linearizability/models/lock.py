@@ -94,8 +94,8 @@ LEASE_OPERATIONS = ("acquire", "renew", "release")
 class LeaseState(NamedTuple):
     """The state of a fenced lock or lease. ``in_force`` means that the newest token is valid.
 
-    If ``is_seen``, that token is ``latest``. Otherwise its reply was lost: it is at least ``latest`` and not in
-    ``excluded``.
+    If ``is_seen``, that token is ``latest``. Otherwise the reply with the token was lost, and the token is at least
+    ``latest`` and not in ``excluded``.
     """
 
     latest: float = -math.inf
@@ -104,7 +104,7 @@ class LeaseState(NamedTuple):
     excluded: frozenset[int] = frozenset()
 
     def without(self, token: int) -> LeaseState:
-        """Return the state after learning that the unseen token is not ``token``."""
+        """Return the state after learning that the newest token, whose reply was lost, is not ``token``."""
         latest, excluded = self.latest, self.excluded | {token}
         while latest in excluded:
             latest += 1

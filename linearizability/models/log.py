@@ -166,7 +166,7 @@ class Log(Model[Entries]):
 
 @built_in
 class Logs(Log):
-    """Many logs; each value of a history is ``[name of the log, value]``."""
+    """Models several named logs. Each operation's value is ``[name of the log, value]``."""
 
     name = "logs"
 

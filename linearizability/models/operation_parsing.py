@@ -44,7 +44,7 @@ def is_word(output: Any, word: str) -> bool:
 
 
 def is_acknowledgment(output: Any, sent: Any) -> bool:
-    """Return whether a reply acknowledges the update that sent ``sent``, or is unknown."""
+    """Return whether ``output`` is unknown or means success, as the reply to an update with the value ``sent``."""
     if output is None or output is True or output is UNKNOWN or equal(output, sent):
         return True
     if isinstance(output, dict):
@@ -82,7 +82,7 @@ def reject_reply(op: Operation, expected: str) -> None:
 
 
 def require_acknowledgment(op: Operation, sent: Any, false_means: str = "") -> None:
-    """Raise ``HistoryError`` unless the reply acknowledges the update. ``false_means`` is only for the message."""
+    """Raise ``HistoryError`` unless the reply means success. ``false_means`` explains a false reply in the error."""
     if not is_acknowledgment(op.output, sent):
         reject_reply(op, f"{ACKNOWLEDGMENTS} for success" + (f", or false {false_means}" if false_means else ""))
 
@@ -128,8 +128,10 @@ def keys_in(operations: Sequence[Operation], known: tuple[str, ...]) -> Iterator
 
 
 def reject_misread_keys(operations: Sequence[Operation], known: tuple[str, ...]) -> None:
-    """Raise ``HistoryError`` for a get or delete, such as of ``[key, null]``, whose key is unlike all written keys.
-    Such a request finds nothing, so it would hide every lost write."""
+    """Raise ``HistoryError`` if a get or delete seems to have a malformed key, for example ``[key, null]``.
+
+    The key of such a request matches no written key, so it would find nothing and hide every lost write.
+    """
     suspects = [op for op in operations if type(op.input[1]) in AMBIGUOUS and op.input[0] in KEY_ONLY]
     suspects = [op for op in suspects if not (isinstance(op.input[1], dict) and "key" in op.input[1])]
     if not suspects:

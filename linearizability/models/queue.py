@@ -32,7 +32,7 @@ EMPTY = "empty"
 
 @built_in
 class Collection(Model[State]):
-    """The base class of models with the operations named by ``puts`` and ``takes``, and ``peek``."""
+    """The base class of queue and stack models. ``puts`` and ``takes`` name their insert and remove operations."""
 
     puts: str
     takes: str

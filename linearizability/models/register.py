@@ -115,7 +115,7 @@ class CasRegister(Register):
         return {WHOLE: operations}
 
     def about(self, operation: Operation) -> None:
-        """Return None, because a compare-and-set ties two values together."""
+        """Return None: a compare-and-set involves two values, so operations cannot be grouped by value."""
 
     def step(self, state: Hashable, input: Any, output: Any) -> Iterable[Hashable]:
         f, value = input

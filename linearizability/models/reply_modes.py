@@ -31,7 +31,7 @@ CONDITIONAL = ("cas", "put_if_absent")
 class Updates(NamedTuple):
     """A model's update operations, and the meanings that their replies can have.
 
-    ``observe`` takes a state and a partitioned input, and returns the value that replies describe, of type ``kind``.
+    ``observe(state, input)`` extracts from a partition's state the value that a reply reports, of type ``kind``.
     """
 
     names: tuple[str, ...]
@@ -73,7 +73,7 @@ class Reply(NamedTuple):
 
 @built_in
 class WithReplies(ModelWrapper):
-    """Gives a built-in model's update replies a ``meaning``. Raises ``ModelError`` if it does not apply."""
+    """Wraps a built-in model to check update replies by ``meaning``. Raises ``ModelError`` if that is unsupported."""
 
     def __init__(self, model: Model[Any], meaning: str) -> None:
         super().__init__(model)

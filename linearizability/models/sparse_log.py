@@ -124,7 +124,7 @@ def _length_bounds(op: Operation) -> Mapping[Hashable, LengthBounds]:
 
 
 def _parse_operations(operations: Sequence[Operation]) -> tuple[list[Append], list[Window]] | None:
-    """Return the appends and the read windows in call order, or None if the fast check does not apply."""
+    """Return the appends and the ranges that reads saw, in call order, or None if the fast check does not apply."""
     appends: list[Append] = []
     windows: list[Window] = []
     for op in operations:
@@ -139,7 +139,7 @@ def _parse_operations(operations: Sequence[Operation]) -> tuple[list[Append], li
 
 
 def _with_positions(order: Sequence[Operation], windows: Sequence[Window]) -> list[Operation]:
-    """Fill in the observed position of each append, and drop operations that are not in the history."""
+    """Return ``order`` without placeholder operations, and with missing append positions taken from reads."""
     seen = {message: position for window in windows for position, message in window.shown}
     return [
         replace(op, output=seen[key_of(op.input[1])]) if op.input[0] == "append" and type(op.output) is not int else op
@@ -149,7 +149,7 @@ def _with_positions(order: Sequence[Operation], windows: Sequence[Window]) -> li
 
 
 def _contradiction(found: Any, appends: Sequence[Append], windows: Sequence[Window]) -> Contradiction | None:
-    """Convert the solver's finding to a contradiction, or return None to leave that to ``explanation``."""
+    """Convert the solver's finding to a ``Contradiction``, or return None to use the generic explanation."""
 
     def first_reporter(position: int, message: Hashable) -> Operation | None:
         reporters = [a.op for a in appends if (a.position, a.message) == (position, message)]

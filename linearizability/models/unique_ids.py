@@ -24,7 +24,7 @@ Issued: TypeAlias = frozenset[Hashable]
 
 @built_in
 class UniqueIds(Model[Issued]):
-    """The state is the set of all identifiers so far."""
+    """Models an identifier generator. The state is the set of identifiers generated so far."""
 
     name = "unique-ids"
 

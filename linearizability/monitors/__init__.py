@@ -1,4 +1,4 @@
-"""Monitors for the built-in models; see ``fast_check.Monitor``."""
+"""Monitors: cheap incremental checks that find common violations of the built-in models (``fast_check.Monitor``)."""
 
 from __future__ import annotations
 

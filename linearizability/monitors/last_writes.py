@@ -1,8 +1,8 @@
 """Monitors registers and strings: a value that is read must have been written, and not certainly overwritten.
 
 A write is *overwritten* for a read if, between its return and the read's call, another operation started and completed
-that wrote something or read another value. Of the operations completed before the read, only the last one called with
-another value matters, so two are kept per register.
+that wrote something or read another value. Of the operations that completed before the read and have a different value,
+only the one called last matters, so the monitor keeps two operations per register.
 
 If all acknowledged writes of a value are overwritten, the read needs a write whose reply was lost. That write has then
 taken effect by the read's return, so each lost write excuses one reappearance of its value. A read waits while a write
@@ -23,8 +23,8 @@ from linearizability.values import name_operation
 
 
 class Access(NamedTuple):
-    """What an operation ``found`` in a register and ``wrote`` to it, each ``UNKNOWN`` if nothing. ``is_certain`` means
-    that the write took place if the operation did."""
+    """The value that an operation ``found`` in a register and the value that it ``wrote``; ``UNKNOWN`` if there is
+    none. ``is_certain`` means that the write took place if the operation did."""
 
     found: Hashable = UNKNOWN
     wrote: Hashable = UNKNOWN
@@ -117,7 +117,10 @@ class LastWrites:
             self._latest[key] = (first, *[each for each in rest if each[1] != first[1]][:1])
 
     def _check_read(self, value: _ValueState, read: Operation, between: Operation | None) -> None:
-        """Check a read of ``value``, or defer it. ``between`` completed before the read, with another value."""
+        """Record a violation if ``read`` cannot have seen ``value``; defer the check while a write of it is pending.
+
+        ``between``, if given, is an operation with a different value that completed before the read.
+        """
         last = value.last
         if between is None:
             is_available = value.is_initial or last is not None

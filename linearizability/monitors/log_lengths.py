@@ -1,4 +1,4 @@
-"""Monitors logs: no operation may find a log shorter than one that returned before its call left it.
+"""Monitors logs: once an operation has returned, no operation called later may see a shorter log than it did.
 
 This finds stale reads, entries lost from the end of a log, and reused positions. Contents are not checked.
 """
@@ -18,7 +18,7 @@ from linearizability.values import name_operation
 
 
 class LengthBounds(NamedTuple):
-    """The bounds that a reply puts on a log's last position: ``at_most`` before it and ``at_least`` after it."""
+    """A reply's bounds on a log's last position: ``at_most`` before the operation, and ``at_least`` after it."""
 
     at_most: float = math.inf
     at_least: int = 0

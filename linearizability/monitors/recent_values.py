@@ -26,7 +26,7 @@ RECENT_EVENTS = 600
 
 
 class ValueWindow:
-    """All operations on values that are recent or still present, and those that may concern any value.
+    """Keeps the operations on values recently used or still in the collection, and those whose value is unknown.
 
     With ``keeps_all``, which is set as soon as ``Model.about`` returns None, nothing is dropped.
     """

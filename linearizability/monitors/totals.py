@@ -1,10 +1,10 @@
 """Monitors sums: a reply must lie between the minimum and the maximum that the total can have had.
 
 A total is the difference of two *flows* that only grow: everything added and everything subtracted. At any instant a
-flow is at most what was requested and at least what was acknowledged. A reply raises the lower bounds for good: a high
-total means that much was added, a low one that much was subtracted. This can prove that calls with lost replies took
-effect; they then count as acknowledged. Amounts are treated as divisible, so a total within the bounds may still be
-impossible.
+flow is at most what was requested and at least what was acknowledged. A reply raises the lower bounds permanently: a
+high total means that much was added, a low one that much was subtracted. This can prove that calls with lost replies
+took effect; they then count as acknowledged. Amounts are treated as divisible, so a total within the bounds may still
+be impossible.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class Effect(NamedTuple):
 
 
 class LowerBound(NamedTuple):
-    """A lower bound of a flow, and the last reply that raised it."""
+    """A lower bound on the amount added to or subtracted from a total, and the last reply that raised the bound."""
 
     amount: float = 0
     reply: Operation | None = None

@@ -82,7 +82,7 @@ def follow(
 
 
 class _Stop(BaseException):
-    """Aborts a search past the handlers for model errors, with the reason to stop or with a read error."""
+    """Aborts a search with a stop reason or a read error. As a ``BaseException`` it bypasses model error handlers."""
 
     def __init__(self, end: StopReason | Exception) -> None:
         self.end = end
@@ -180,7 +180,7 @@ class Tail:
         return self._reader.next_instant if self._reader is not None else 0
 
     def incomplete_reason(self) -> str:
-        """Return why some bytes that were read are not records yet, or "" if there are none."""
+        """Return why some of the bytes read cannot be parsed as records yet, or "" if all were parsed."""
         if not self._buffer.strip():
             return ""
         if self._reader is None and b"\n" in self._buffer:

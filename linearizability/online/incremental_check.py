@@ -63,7 +63,7 @@ UNITS_PER_STEP = 5
 
 
 class WorkBudget(Limits):
-    """Limits a search to the work units that are ``remaining``, and calls ``on_work`` whenever some are spent."""
+    """Search limits that raise ``Exhausted`` after ``remaining`` units of work. Each charge calls ``on_work``."""
 
     def __init__(self, on_work: Callable[[], object] = lambda: None) -> None:
         super().__init__(lambda: 0.0, None, max_bytes=None)
@@ -184,13 +184,13 @@ class IncrementalCheck:
         return self._frontier_at(checkpoint), [op for op, is_return in events if not is_return]
 
     def _events_between(self, start: int, end: int) -> list[tuple[Operation, bool]]:
-        """Return the events in this range with the latest form of their operations, without failed ones."""
+        """Return (operation as last reported, is a return) for each event in a range, omitting failed operations."""
         events = self._events[start - self._first : end - self._first]
         reported = [(self._operations[index], is_return) for index, is_return in events]
         return [(op, is_return) for op, is_return in reported if op.outcome is not Outcome.FAIL]
 
     def _advance(self, settled: int, end: int, allowed: int) -> bool:
-        """Make checkpoints up to the event ``settled`` within a budget. Return False if that reveals a violation."""
+        """Add checkpoints up to event number ``settled``, in ``allowed`` work units. Return False on a violation."""
         self._limits.remaining = allowed
         while settled - self._checkpoints[-1][0] >= STRIDE and self._limits.remaining > 0:
             start = self._checkpoints[-1][0]
@@ -265,7 +265,7 @@ class IncrementalCheck:
         return explain_order(frontier.steps.model, order, (), offending, NO_LIMITS, frontier.states()), operations
 
     def _counterexample_from(self, checkpoint: tuple[int, Frontier | None], is_lazy: bool) -> Counterexample | None:
-        """Replay from a checkpoint up to the violation. Return None if a lazy frontier misses it."""
+        """Replay from a checkpoint and return the counterexample, or None if a lazy (approximate) replay finds none."""
         frontier = self._frontier_at(checkpoint, is_lazy=is_lazy)
         start_states = frontier.states()
         events = self._events[checkpoint[0] - self._first :]

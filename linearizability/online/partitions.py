@@ -3,8 +3,9 @@
 ``PartitionMonitors`` get each operation at once, even during a search. ``PartitionChecks`` get it between searches.
 
 A partition starts with an ``IncrementalCheck``. If it has too many possible orders, it falls back to a ``Recheck``,
-which runs ``check`` with its fast paths: on the recent values if the model implements ``about``, else on the whole
-partition. A model without ``projections`` is a single partition that is always rechecked.
+which runs ``check`` with its fast paths: on the operations on recent values if the model implements ``Model.about``,
+else on the whole partition. If the model cannot assign single operations to partitions (``Model.projections``), the
+history is one partition that is always rechecked.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from linearizability.verdict import PartitionResult, Result, Verdict
 
 
 class InitialOperations:
-    """Splits the operations that establish the ``initial`` value of ``check`` by partition, and caches them."""
+    """Builds and caches, for each partition, the operations that set the object to its ``initial`` value."""
 
     def __init__(self, model: Model[Any], initial: Any) -> None:
         self.value = initial
@@ -93,7 +94,7 @@ class PartitionMonitors:
         return None
 
     def _project(self, op: Operation) -> Mapping[Hashable, Operation]:
-        """Return the projections of an operation. One that ties partitions together disables the monitors."""
+        """Return an operation's form in each of its partitions. If it merges partitions, disable the monitors."""
         if self._is_unsplit:
             return {WHOLE: op}
         projected = self._model.projections(op)
@@ -161,7 +162,7 @@ class PartitionChecks:
                 check.add(op if isinstance(check, Recheck) and not check.is_projected else own)
 
     def _project(self, op: Operation) -> dict[Hashable, Operation]:
-        """Return the projections of an operation, and merge the partitions that it ties together."""
+        """Return an operation's form in each of its partitions, after merging any partitions that it connects."""
         projected = self._model.projections(op) if self._is_split else None
         if projected is None:
             if self._is_split:
@@ -179,7 +180,7 @@ class PartitionChecks:
         return {whole: next(iter(projected.values()))} if whole in self._joined else dict(projected)
 
     def is_any_violated(self, settled: Callable[[], Sequence[Operation]]) -> bool:
-        """Check the partitions that changed. ``settled`` returns all operations added so far."""
+        """Return whether a partition that changed is invalid. ``settled`` returns all operations added so far."""
         changed, self._changed = self._changed, {}
         return any(self.is_violated(label, settled) for label in changed)
 
@@ -201,7 +202,7 @@ class PartitionChecks:
         return check.is_violated()
 
     def _new_recheck(self, label: Hashable, settled: Sequence[Operation]) -> Recheck:
-        """Build the recheck of a partition from all operations so far."""
+        """Return a new ``Recheck`` for a partition, filled with the partition's operations so far."""
         operations = Limits(self._clock, math.inf, max_bytes=None).interruptible(settled)  # keeps the file being read
         own = {op.index: projected[label] for op in operations if label in (projected := self._project(op))}
         recorded = [op for op in operations if op.index in own]
@@ -234,9 +235,10 @@ class PartitionChecks:
 
 
 class Recheck:
-    """Runs ``check`` on all operations in a window, which are projected (``is_projected``) or as recorded.
+    """Checks a partition from scratch each time, by running ``check`` on all operations in a ``ValueWindow``.
 
-    After a violation, ``result`` holds the verdict with its explanation.
+    With ``is_projected`` the operations are in their per-partition form; otherwise they are as recorded. After a
+    violation, ``result`` holds the verdict with its explanation.
     """
 
     def __init__(self, window: ValueWindow, check: Callable[[Sequence[Operation]], Result], is_projected: bool) -> None:
@@ -255,7 +257,7 @@ class Recheck:
 
 
 class _OnePartition(ModelWrapper):
-    """Checks operations that are already projected on the partition ``label``."""
+    """A model wrapper for operations that were already converted to their form in the partition ``label``."""
 
     def __init__(self, model: Model[Any], label: Hashable) -> None:
         super().__init__(model)

@@ -2,14 +2,14 @@
 
 Theory of operation
 -------------------
-Two mechanisms get every call and completion (``partitions``). *Monitors* are cheap and find common violations.
-*Checks* search for an order; each is followed by a pause at least as long, so they use at most half of the time. A
-search can take very long, so the file is read on for the monitors while it runs. A model's online check
+Two mechanisms get every call and completion (``partitions``). *Monitors* are cheap and find common violations. *Checks*
+search for an order; each is followed by a pause at least as long, so they use at most half of the time. A search can
+take very long, so the watcher keeps reading the file and feeding the monitors while it runs. A model's online check
 (``Model.online``) is a monitor that is thorough enough to replace the searches.
 
-Only *settled* operations are checked. A call that returned at the latest instant read still counts as pending: the
-next line may hold a call at the same instant, and intervals are closed. In a history without times every record has
-its own instant, so a reply is settled as soon as it is read.
+Only *settled* operations are checked. A call that returned at the latest instant read still counts as pending: the next
+line may hold a call at the same instant, and intervals are closed. In a history without times every record has its own
+instant, so a reply is settled as soon as it is read.
 
 All this assumes that records are in time order. Once one is not, a later line may hold a call from any time in the
 past, which could explain any reply. From then on nothing is settled, and only the complete file has a verdict.
@@ -52,7 +52,7 @@ BASE_CONFIGURATIONS, CONFIGURATIONS_PER_OPERATION = 100_000, 5
 
 
 class _ExplanationTimeout(BaseException):
-    """Aborts an attempt at a better reason. It is no ``Exception``, so handlers for model errors let it pass."""
+    """Aborts a slow search for an explanation. As a ``BaseException`` it bypasses model error handlers."""
 
 
 class Watcher:
@@ -104,7 +104,7 @@ class Watcher:
                 self._unsettled.append(op)
 
     def advance(self, instant: int) -> None:
-        """Settle the replies before ``instant``, because no earlier record can follow."""
+        """Release the replies before ``instant`` for checking; no record with an earlier time can follow."""
         if instant > self._now:
             for op in self._unsettled:
                 self._dispatch(op)
@@ -134,7 +134,7 @@ class Watcher:
             self.contradiction = replace(contradiction, words=reason)
 
     def _search_clock(self) -> float:
-        """Return the time for a running check. Also read more of the file, or time out an explanation, when due."""
+        """Return the time to a running check. When due, also read more of the file or abort a slow explanation."""
         if self._is_searching and self._clock() >= self._next_read_s:
             self.read_more()
             self._next_read_s = self._clock() + MONITOR_INTERVAL_S
@@ -162,7 +162,7 @@ class Watcher:
         return is_violated and not self.unordered_line  # lines were read during the search
 
     def check_while_idle(self, history: Callable[[], History | None]) -> str:
-        """Check the unsettled replies when the file stops growing, and return what their verdict is waiting for.
+        """Check the held-back replies when the file stops growing. Return a message on why the verdict must wait.
 
         Return "" if they are valid so far, or if they give a ``contradiction`` that no later record can explain.
         """

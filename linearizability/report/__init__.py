@@ -6,7 +6,7 @@
     model, history = models.find("log"), formats.read("history.jsonl")
     write_report(Path("report.html"), model, history, check(model, history.operations))
 
-``html_document``, ``line_plot`` and ``formatting`` are also the kit for the project's other pages.
+``html_document``, ``line_plot`` and ``formatting`` are also used to build the project's other HTML pages.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ def write_report(
 ) -> None:
     """Atomically write the report of ``result``, the verdict on ``history``. Raises ``OSError``.
 
-    ``command`` is the shell command of the check without the file and ``--model``; the reproduction quotes it.
+    ``command`` is the check command, without the file and ``--model``, that the report shows for reproducing it.
     """
     write_atomically(target, page.render(model, history, result, command))
 

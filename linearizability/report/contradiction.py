@@ -47,7 +47,7 @@ class Row:
 
 
 class Strip(NamedTuple):
-    """A labeled interval above the rows, for a fault or a leader."""
+    """A labeled time interval, drawn above the operations, in which a fault was active or a node was the leader."""
 
     color: str
     label: str
@@ -65,7 +65,7 @@ class Precedence(NamedTuple):
 
 
 def precedences(rows: Sequence[Row]) -> list[Precedence]:
-    """Return the transitive reduction of the real-time order of the rows."""
+    """Return the pairs of rows in which one ended before the other began, omitting pairs implied by transitivity."""
     order = {
         (i, j): later.call - earlier.end
         for i, earlier in enumerate(rows)

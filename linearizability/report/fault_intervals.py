@@ -59,7 +59,7 @@ class FaultPairing:
         self._faults: list[Fault] = []
 
     def add(self, at: int, family: str, value: Any) -> None:
-        """Add a record. An unrecognized value becomes an instant. Raise ``ValueError`` if its nodes are not a list."""
+        """Add a fault record; an unrecognized one has zero duration. Raise ``ValueError`` for invalid nodes."""
         fields: Mapping[str, Any] = value if isinstance(value, Mapping) else {}
         nodes = fields.get("nodes") or []
         if not isinstance(nodes, Sequence) or isinstance(nodes, str):

@@ -124,7 +124,7 @@ MAX_DECIMALS = 9
 
 @dataclass(frozen=True, slots=True)
 class Clock:
-    """Formats a history's times. ``tick_ns`` is 0 if it has no timestamps and counts a ``unit``, lines or records."""
+    """Formats a history's times. Without timestamps, ``tick_ns`` is 0 and time is counted in lines or records."""
 
     tick_ns: int = 1
     unit: str = "line"
@@ -138,7 +138,7 @@ class Clock:
         return f"{at * self.tick_ns / NS_PER_S:.{decimals}f} s" if self.tick_ns else f"{self.unit} {at}"
 
     def decimals_for(self, span: int) -> int:
-        """Return the decimals of a second that resolve a thousandth of ``span`` ticks, and at least 3."""
+        """Return how many decimal places of a second (at least 3) resolve a thousandth of ``span`` ticks."""
         span_s = max(span, 1) * (self.tick_ns or 1) / NS_PER_S
         return min(MAX_DECIMALS, max(MIN_DECIMALS, 2 - floor(log10(span_s))))
 

@@ -56,7 +56,7 @@ _QUOTED_OR_PERIOD = re.compile(r"""(?<!\w)'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|(?
 
 
 def term(anomaly: str, number: int = 1) -> str:
-    """Return the standard term for ``number`` anomalies of a class, such as ``stale reads``."""
+    """Return the display name of an anomaly class, in the plural unless ``number`` is 1: ``stale reads``."""
     name = anomaly.replace("-", " ").replace("_", " ")
     return TERMS.get(anomaly, (name, f"{name}s"))[number != 1]
 
@@ -90,7 +90,7 @@ class FaultContext(NamedTuple):
 
 
 def faults_at(faults: Sequence[Fault], core: Sequence[Operation], origin: int = 0) -> FaultContext:
-    """Describe the faults during the operations of a nonempty ``core``.
+    """Describe the faults that were active during the contradicting operations ``core``, which must not be empty.
 
     ``faults`` are sorted by start, with times relative to ``origin``.
     """

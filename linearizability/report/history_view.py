@@ -116,11 +116,11 @@ class HistoryView:
 
     @property
     def name(self) -> str:
-        """The history's file name, without the folder, so that the page does not depend on it."""
+        """The history's file name. The folder is omitted so that the report is the same wherever the file is."""
         return Path(self.history.source).name or "a history"
 
     def ticks(self, at: int) -> int:
-        """Convert a timestamp of the history to the page's time."""
+        """Convert a timestamp of the history to the time shown in the report, which is relative to ``origin``."""
         return at - self.origin
 
     @cached_property
@@ -162,7 +162,7 @@ class HistoryView:
 
     @cached_property
     def faults(self) -> tuple[Fault, ...]:
-        """The faults, in the page's time. One with invalid nodes is shown without them."""
+        """The fault intervals, with times relative to ``origin``. A malformed list of nodes is shown as text."""
         pairing = FaultPairing()
         for record in self.history.faults:
             try:
@@ -173,7 +173,7 @@ class HistoryView:
 
     @cached_property
     def leaders(self) -> tuple[Leadership, ...]:
-        """The observed leaders, in the page's time. Observations without node and term are ignored."""
+        """The leader intervals, with times relative to ``origin``. Records without a node or term are ignored."""
         seen = []
         for record in self.history.observations:
             value = record.value
@@ -198,7 +198,7 @@ class HistoryView:
 def infer_clients(processes: Collection[int], unknown: Collection[Process]) -> int | None:
     """Infer the smallest number of clients that explains the process numbers; None if there is none.
 
-    With c clients, every process p >= c must follow a process p - c that is in ``unknown``: it had an unknown outcome.
+    With c clients, every process p >= c replaces process p - c, which must be in ``unknown`` (had an unknown outcome).
     """
     numbers = sorted(processes)
     dense = next((i for i, number in enumerate(numbers) if number != i), len(numbers))  # clients count from 0

@@ -27,7 +27,7 @@ class Line(NamedTuple):
 
 
 class Axis(NamedTuple):
-    """Labeled ``ticks``, the first and last of which are the ends, and the function that maps values to a scale."""
+    """A plot axis. It spans from the first to the last of its labeled ``ticks``; ``scale`` transforms values."""
 
     ticks: Sequence[tuple[float, str]]
     scale: Callable[[float], float] = float

@@ -9,7 +9,7 @@ Conflicting bounds would make the lines cross. The plot is less exact than the c
 nothing or not finished, so the lines cross only where the operations named by the verdict conflict, and otherwise just
 meet.
 
-The claims come from ``Model.logs``. If they disagree on a message's position, the first is used.
+The appends and reads to plot come from ``Model.logs``. If they disagree on a message's position, the first is used.
 """
 
 from __future__ import annotations
@@ -65,14 +65,14 @@ class LogPlot:
 
     @property
     def crosses(self) -> bool:
-        """Whether no length is possible at some time."""
+        """Whether the lower bound on the length exceeds the upper bound at some time, which shows a violation."""
         both = zip(self.earliest, self.latest, strict=True)
         return any(early is not None and late is not None and early > late for early, late in both)
 
 
 def build_plot(name: str, claims: Claims, core: Collection[int] | None = None) -> LogPlot:
-    """Build the plot of one log. The lines cross only where the operations with indices in ``core`` conflict, or, if
-    ``core`` is None, wherever any operations do."""
+    """Build the plot of one log. Its lower and upper bounds cross only where the operations with indices in ``core``
+    conflict, or, if ``core`` is None, wherever any operations do."""
     position_of = _positions(claims)
     claimed = max([*position_of.values(), *(read.least for read in claims.observations)], default=0)
     size = min(claimed, len(claims.appends) + MAX_EXTRA_POSITIONS)
@@ -104,7 +104,7 @@ _Lines: TypeAlias = tuple[Sequence[int], Sequence[int]]
 
 
 def _lines(size: int, appends: Sequence[tuple[Append, int]], reads: Sequence[Observation]) -> _Lines:
-    """Compute the lines for positions 1 to ``size`` from these operations."""
+    """Return the earliest and the latest times at which positions 1 to ``size`` can have been written."""
     bounds = Bounds(size)
     called: dict[int, int] = {}
     for append, position in appends:
@@ -120,8 +120,8 @@ def _lines(size: int, appends: Sequence[tuple[Append, int]], reads: Sequence[Obs
 
 
 def _limit_crossings(of_core: _Lines, earliest: Sequence[int], latest: Sequence[int]) -> _Lines:
-    """Make the lines meet where they cross and those of ``of_core`` do not. Pointwise minima and maxima keep them
-    nondecreasing."""
+    """Return the two lines, adjusted to just meet where they cross unless the lines ``of_core`` cross there too.
+    Pointwise minima and maxima keep them nondecreasing."""
     possible = [min(early, max(late, own)) for early, late, own in zip(earliest, latest, of_core[0], strict=True)]
     certain = [max(late, min(early, own)) for early, late, own in zip(possible, latest, of_core[1], strict=True)]
     return possible, certain

@@ -1,13 +1,14 @@
 """Shrinks an invalid history to a small one that reproduces the same violation.
 
-The operations of a core are a violation by themselves, but possibly a different one: without the first nineteen of
-twenty appends, a read that missed the last one is primarily a read of values that nobody wrote. A violation is the same
-if it has the same class. Without a class, its core must contain two operations from the original core or from the
-sources of its values, each of which is possible by itself.
+The operations that the verdict names as contradicting each other (the *core*) are a violation by themselves, but
+possibly a different one: without the first nineteen of twenty appends, a read that missed the last one is primarily a
+read of values that nobody wrote. A violation is the same if it has the same class. If it has no class, its core must
+contain two operations that are each possible alone, and that belong to the original core or are updates that mention
+that core's values.
 
-The candidates are the core alone; the core with the updates that mention its values; with the last few updates; and
-with all. Each is minimized by delta debugging, and the first that shows the same violation is returned. If none does
-within ``MAX_WORK``, the result is the entire prefix if that is short, and otherwise the core alone.
+The candidates are the core alone, and the core plus: the updates that mention its values, the last few updates, or all.
+Each is minimized by delta debugging, and the first that shows the same violation is returned. If none does within
+``MAX_WORK``, the result is the entire prefix if that is short, and otherwise the core alone.
 
 Every result has been written as JSON Lines, parsed again and found invalid, because that format cannot express
 everything (such as ok without a recorded response). Limits count work, not time, so the result is deterministic.
@@ -103,7 +104,7 @@ def reproduction(model: Model[Any], history: History, result: Result) -> Reprodu
 
 
 def _sources(core: Sequence[Operation], updates: Sequence[Operation]) -> tuple[list[Operation], list[Operation]]:
-    """Return the last update that mentions each value of the core, and some earlier ones."""
+    """Return two lists: the last update that mentions each value in ``core``, and a few earlier such updates."""
     values = {value for op in core for value in _scalars((_value(op), op.output))}
     earlier: list[Operation] = []
     last: list[Operation] = []
@@ -134,7 +135,7 @@ def _scalars(value: Any) -> Iterator[str | int | float]:
 
 
 def _minimize(trials: _Trials, kept: Sequence[Operation]) -> Reproduction | None:
-    """Remove as many non-core operations as possible. Return None if the violation differs or too many remain."""
+    """Shrink ``kept`` by delta debugging. Return None if it shows a different violation or stays too long."""
 
     def attempt(operations: Sequence[Operation]) -> Reproduction | None:
         candidate = trials.check(operations)
@@ -274,7 +275,7 @@ def to_json_lines(operations: Sequence[Operation]) -> tuple[str, bool]:
 
 
 def _process_numbers(operations: Sequence[Operation]) -> dict[Process, int]:
-    """Number the processes: integers keep their value, and named processes get the next ones."""
+    """Map each process to a number: integers keep their value, and named processes get the following numbers."""
     processes = dict.fromkeys(op.process for op in operations)
     numbers: dict[Process, int] = {process: process for process in processes if isinstance(process, int)}
     first = max(numbers.values(), default=-1) + 1

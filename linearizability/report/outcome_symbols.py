@@ -1,4 +1,4 @@
-"""The outcomes that reports distinguish, and their symbols in the lanes and the latency plot.
+"""The outcomes that reports distinguish, and their symbols in the per-client timeline and the latency plot.
 
 To the checker a rejection is an ordinary response, but a report that can recognize rejections shows them separately. A
 pending call is drawn as unknown. Shapes carry the meaning, and colors repeat it.
@@ -43,7 +43,7 @@ _POINTS = {
 
 
 def bar(outcome: DisplayOutcome) -> str:
-    """Return the legend symbol of an outcome in the lanes."""
+    """Return the legend symbol of an outcome in the per-client timeline."""
     return f'<svg class="swatch" viewBox="0 0 22 13" aria-hidden="true">{_BARS[outcome]}</svg>'
 
 

@@ -43,7 +43,7 @@ NO_REPRODUCTION = note("No short history was found that shows this violation. To
 
 
 def render(model: Model[Any], history: History, result: Result, command: str = "telegraft check") -> str:
-    """Return the report as an HTML document. The reproduction quotes ``command`` as the way to run the check."""
+    """Return the report as an HTML document. ``command`` is the check command shown for reproducing a violation."""
     view = _view(model, history, result)
     logs, has_core = _logs(model, history, result), bool(result.core)
     is_invalid = result.verdict is Verdict.INVALID
@@ -89,7 +89,7 @@ def _logs(model: Model[Any], history: History, result: Result) -> list[log_lengt
 
 
 def rows_of(model: Model[Any], result: Result, origin: int = 0) -> list[Row]:
-    """Return the core as rows described by the model, with times relative to ``origin``."""
+    """Return a ``Row`` for each of the result's contradicting operations, with times relative to ``origin``."""
     return [
         Row(
             index=op.index,
@@ -144,7 +144,7 @@ def banner(view: HistoryView, result: Result, violations: Mapping[str, int]) -> 
 
 
 def contradiction(model: Model[Any], view: HistoryView, result: Result, command: str) -> str:
-    """Return the sections with the contradiction and its reproduction; empty without a core."""
+    """Return the sections that show the contradicting operations and how to reproduce them; "" if there are none."""
     if not result.core:
         return ""
     rows = rows_of(model, result, view.origin)
@@ -212,7 +212,7 @@ def partitions(model: Model[Any], result: Result) -> str:
 
 
 def valid_prefix(model: Model[Any], result: Result) -> str:
-    """Return a collapsed table of the order that explains every reply before the offending one, with the states."""
+    """Return a collapsed HTML table of a valid order up to the first impossible reply, with each step's states."""
     offending, order = result.offending, result.explained_order
     if offending is None or not order:
         return ""

@@ -1,7 +1,7 @@
 """Assigns CSS colors to fault families, operation kinds and nodes.
 
-The colors refer to variables in ``base.css``, so that SVG and canvas drawings agree in light and dark mode. Labels,
-shapes and patterns repeat every meaning.
+The colors refer to variables in ``base.css``, so that SVG and canvas drawings agree in light and dark mode. Nothing is
+conveyed by color alone: labels, shapes or patterns show the same information.
 """
 
 from __future__ import annotations

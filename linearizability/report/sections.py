@@ -105,7 +105,7 @@ def copy_button(element_id: str) -> str:
 
 
 def statement(text: str) -> str:
-    """Return one statement of the banner, with all but its first line collapsed."""
+    """Return the HTML of one paragraph of the verdict banner, with all but its first line collapsed."""
     first, _, rest = text.strip().partition("\n")
     if not rest:
         return f'<p class="more">{escaped(sentence(first))}</p>'
@@ -135,7 +135,7 @@ def _strips(view: HistoryView, start: int, end: int) -> list[Strip]:
 
 
 def timeline(view: HistoryView, logs: Sequence[LogPlot], has_core: bool) -> str:
-    """Return the controls and canvases of the charts, including the length of ``logs``."""
+    """Return the HTML controls and canvases of the charts, including a plot of the length of each of ``logs``."""
     if not view.operations:
         return note("No operation was recorded.")
     outcomes, kinds = view.outcomes, view.kind_colors.items()

@@ -91,7 +91,7 @@ class Frontier:
         self._current: Configurations = {(0, self.steps.initial()): [(0, None)]}
 
     def copy(self, *, is_lazy: bool = True) -> Frontier:
-        """Return an independent frontier with the same configurations and empty orders."""
+        """Return an independent frontier with the same configurations, but without the orders that led to them."""
         other = copy(self)
         other._is_lazy = is_lazy
         other._updates, other._reads = dict(self._updates), dict(self._reads)
@@ -102,7 +102,7 @@ class Frontier:
         return other
 
     def _renumber(self) -> None:
-        """Discard the states and classes that are no longer needed."""
+        """Rebuild the step cache with only the states and operation classes that are still in use."""
         self._unknown_steps_cache = {}
         states = self.steps.states
         steps = self.steps = Steps(self.steps.model, self.steps.tick)
@@ -206,7 +206,7 @@ class Frontier:
     def advanced(
         self, events: Iterable[tuple[Operation, bool]], found: Iterable[tuple[int, list[int], list[int]]]
     ) -> Frontier:
-        """Return the frontier after more events, with configurations that a search has found.
+        """Return a copy that is advanced past ``events``, with the configurations ``found`` by another search.
 
         An event is an operation and whether it returns. ``found`` has the format of ``configurations``.
         """
@@ -238,7 +238,7 @@ class Frontier:
         return backwards[::-1]
 
     def _returning_earlier(self) -> dict[int, int]:
-        """Map the bit of each ok open update to the mask of equal ok ones that return before it."""
+        """Map each open update with outcome ok, as a bit, to the mask of identical ones that return before it."""
         if len({number for _, number, _ in self._updates.values()}) == len(self._updates):
             return {}
         found: dict[int, int] = {}
@@ -269,7 +269,7 @@ class Frontier:
         return bool(found[0] & ~mask or found[1] & ~used)
 
     def _undominated(self, found: Configurations) -> Configurations:
-        """Drop each configuration that another one reaches by a single operation, which can happen later."""
+        """Drop each configuration that another one can still reach later by applying a single operation."""
         kept: Configurations = {}
         by_mask: dict[int, list[tuple[int, Variants]]] = {}
         open_operations = (*self._reads.values(), *self._updates.values())
@@ -299,7 +299,8 @@ class Frontier:
         )
 
     def _reaches_through(self, number: int, before: int, state: int, less: Variants, variants: Variants) -> bool:
-        """Like ``_reaches``, but through an open operation, which unlimited unknown ones may enable."""
+        """Like ``_reaches``, but first apply an open operation of class ``number``. An unknown operation may precede it
+        if enough of those are unused (``_is_unlimited``)."""
         if any(self._reaches(after, state, less, variants) for after in self.steps.after(number, before)):
             return True
         return any(
@@ -310,7 +311,7 @@ class Frontier:
         )
 
     def _unknown_steps(self, state: int) -> dict[int, tuple[int, list[int]]]:
-        """Map each other state that an unknown operation leads to, to the mask and classes of such operations."""
+        """Map each new state reachable by one unknown operation to the mask and classes of such operations."""
         found = self._unknown_steps_cache.get(state)
         if found is None:
             found = self._unknown_steps_cache[state] = {}
@@ -335,7 +336,8 @@ def _lowest(bits: int) -> int:
 def _add(found: Configurations, mask: int, state: int, used: int, trail: Trail | None, max_count: int) -> bool:
     """Add a configuration unless one that used a subset of its unknown operations exists. Return whether it was added.
 
-    More than ``max_count`` that differ only in these operations are merged into one that used their intersection.
+    If more than ``max_count`` configurations differ only in the unknown operations used, they are merged into one that
+    used the intersection.
     """
     variants = found.get((mask, state))
     if variants is None:
@@ -355,7 +357,7 @@ def _add(found: Configurations, mask: int, state: int, used: int, trail: Trail |
 def feed(frontier: Frontier, operations: Sequence[Operation], budget: Limits | None = None) -> Operation | None:
     """Feed a partition, in call order, to a frontier. Return the operation with the first unexplained return, if any.
 
-    With ``budget``, the frontier's limits, raise ``Exhausted`` early if it grows wide or keeps creating new states.
+    If its limits are given as ``budget``, raise ``Exhausted`` early when it grows wide or keeps creating new states.
     """
     position = 0
     max_count = budget.max_configurations if budget is not None else 0

@@ -158,7 +158,7 @@ class Timeline:
         self._next, self._free = place, free
 
     def _order_equal_moves(self, moves: tuple[Move, ...]) -> tuple[Move, ...]:
-        """Constrain equal ok operations to take effect in return order. Exchanging them invalidates no order."""
+        """Make identical ok operations take effect in return order. They are interchangeable, so this is safe."""
         before: dict[int, int] = {}  # by place
         same_class: dict[int, int] = {}  # by class
         for slot_bit, class_number, place, _ in sorted(moves, key=lambda move: self._ends[move[2]]):
@@ -276,7 +276,7 @@ class Search:
         return True
 
     def _enter(self, position: int, mask: int, state: int, used: int, trail: Trail | None) -> bool:
-        """Settle a configuration and push it. Return whether it is new or ends the search."""
+        """Apply a configuration's legal reads and returns, and push it. Return whether it is new or ends the search."""
         returns, lookahead = self.timeline.returns, self._lookahead
         table, compute = self.steps.table, self.steps.compute
         while True:
@@ -346,8 +346,8 @@ class Search:
     def _may_be_next(self, position: int, mask: int, state: int, changed: int, spare: int, unknown: int) -> bool:
         """Return whether an unknown operation of this class may have to take effect next.
 
-        It need not if it prepares no possible next operation, or if an open ok operation can lead to ``changed``
-        instead.
+        The answer is False if no possible next operation depends on it (``Model.prepares``), or if an open ok operation
+        with the same request can lead to the state ``changed`` instead.
         """
         timeline, steps = self.timeline, self.steps
         _, branching, eager, _ = timeline.returns[position]
@@ -387,7 +387,7 @@ class Search:
         return False
 
     def _is_dominated(self, key: int, before: int | list[int], used: int) -> bool:
-        """Return whether a dominating configuration was already entered. If not, record this one."""
+        """Return whether this configuration was seen with a subset of its unknown operations. If not, record it."""
         if isinstance(before, int):
             if before & used == before:
                 return True
@@ -500,7 +500,7 @@ class Lookahead:
         return tuple(found)
 
     def _watch(self, return_number: int) -> WatchedRead | None:
-        """Return the read that ends at this return with its rescuers, or None if it may have too many."""
+        """Return the read at this return with the updates that could make it legal; None if there may be too many."""
         timeline, rescues, operations = self._timeline, self._model.rescues, self._timeline.operations
         op = operations[timeline.returning[return_number]]
         assert op.ret is not None

@@ -50,11 +50,8 @@ SMALL_CORE = 2
 
 @dataclass(frozen=True, slots=True)
 class Core:
-    """Operations that cannot all be correct.
-
-    ``is_minimal``: each was shown to be necessary. ``is_open_world``: they contradict each other whatever else
-    happened.
-    """
+    """Operations that cannot all be correct. ``is_minimal`` means that each was shown to be necessary, and
+    ``is_open_world`` that they contradict each other whatever else happened."""
 
     operations: tuple[Operation, ...]
     is_minimal: bool
@@ -110,7 +107,7 @@ def quick_core(
 
 
 def _finish(trials: _Trials, core: Core) -> Core:
-    """Return a core with its operations as recorded. Minimize it again if it ends after the prefix of the trials."""
+    """Return the core with its operations as recorded, minimized again if one returned after ``trials.last``."""
     recorded = {op.index: op for op in trials.operations}
 
     def as_recorded(found: Core) -> Core:
@@ -151,7 +148,7 @@ def until(operations: Sequence[Operation], offending: Operation) -> list[Operati
 
 
 def optional(op: Operation) -> Operation:
-    """Return the operation with an unknown outcome and output, so that it claims only its interval."""
+    """Return the operation with an unknown outcome and output: it may take effect within its interval, or never."""
     return Operation(op.index, op.process, op.call, op.ret, op.input, UNKNOWN, Outcome.UNKNOWN)
 
 
@@ -183,7 +180,7 @@ class _Trials:
         }
 
     def record_consistent(self, order: Sequence[Operation]) -> None:
-        """Record that the operations of a known order, with all uncertain ones, are consistent."""
+        """Record that the operations in ``order``, plus all of uncertain outcome, do not contradict each other."""
         uncertain = [op for op in self.prefix if op.outcome is not Outcome.OK]
         self._valid.append(frozenset(op.index for op in (*order, *uncertain)))
 
@@ -239,7 +236,7 @@ def _best_of_both_directions(trials: _Trials, known: Sequence[Operation] = ()) -
 def _shrink(
     trials: _Trials, pool: Sequence[Operation], known: Sequence[Operation] = (), below: int | None = None
 ) -> Core:
-    """Return a core of ``known``, which belong to every core, and ``pool``. Together they must be contradictory.
+    """Return a core: ``known`` plus the necessary operations of ``pool``. The two together must be contradictory.
 
     At a limit, or if the core would reach the size ``below``, return it with the rest of the pool, as not minimal.
     """

@@ -162,7 +162,8 @@ class ResumedSearch(Search):
         self._arrived = kept
 
     def _reaches(self, before: int, state: int, classes: Sequence[int], unknown: int) -> bool:
-        """Return whether operations of these classes, and any of these unknown ones, lead from one state to another."""
+        """Return whether one operation of each of ``classes``, in some order and with any of the operations in the mask
+        ``unknown``, can lead from ``before`` to ``state``."""
         self.limits.count_configuration()
         if not classes and before == state:
             return True

@@ -160,7 +160,7 @@ def _fast_order(
 
 
 def _is_invalid_by(fast_check: FastCheck, operations: Sequence[Operation], suspect: Operation, limits: Limits) -> bool:
-    """Return whether an invalid history is provably invalid by the return of the suspect.
+    """Return whether an invalid history is provably already invalid at the time when ``suspect`` returns.
 
     The last return of a contradiction can be too early: only a later reply may prove that a value was still there.
     """
@@ -306,7 +306,8 @@ def _suffix(replay: _Replay, updates: Sequence[Operation], wanted: States) -> li
 def _blocking_calls(replay: _Replay, suffix: Sequence[Operation], offending: Operation) -> list[Operation]:
     """Return calls whose removal makes the offending reply possible, if there are any.
 
-    The result is one call, or else it marks the boundary of the shortest such run of the oldest or newest calls.
+    If removing one call suffices, return it. Otherwise find the shortest run of oldest or newest calls that suffices,
+    and return the run's first call and the remaining call next to the run.
     """
 
     def is_possible_without(first: int, last: int) -> bool:

@@ -7,8 +7,8 @@ dictionary lookup. Operations share a class only if no model can distinguish the
 is checked before each call of ``step`` and after each state that it yields.
 
 ``step`` must return a collection of states, and two mistakes look like one: a string, and Porcupine's ``(ok, state)``
-pair, which would make every reply legal. Either can be intended (a flipped coin is in ``(False, True)``), so a result
-is rejected only if it cannot be:
+pair, which would make every reply legal. Either can be intended (a coin flip has the states ``(False, True)``), so a
+result is rejected only in these cases:
 
 * A boolean is not a state if the other states are numbers or collections, unless the request or reply contains one.
 * If every step of the order found returns such a pair, and reading them as ``(ok, state)`` forbids that order, the
@@ -94,7 +94,7 @@ class Steps:
         return found
 
     def can_replace(self, unknown: int, other: int) -> bool:
-        """Return whether the first class is the second one's request without a reply, and so can replace it."""
+        """Return whether operation class ``unknown`` has the same request as class ``other``, and no known reply."""
         return self._requests[unknown] == self._requests[other] and self._examples[unknown].output is UNKNOWN
 
     def after(self, class_number: int, state_number: int) -> tuple[int, ...]:
@@ -135,7 +135,7 @@ class Steps:
 
 
 class CachingSteps(Steps):
-    """``Steps`` that also caches classes by operation, for explanations, which search the same operations often."""
+    """A ``Steps`` that also caches each operation's class, since explanations search the same operations often."""
 
     def __init__(self, model: Model[Any], tick: Callable[[], None]) -> None:
         super().__init__(model, tick)

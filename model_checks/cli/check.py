@@ -137,7 +137,7 @@ def check_command(
 def free_cores() -> int:
     """Estimate the number of idle cores from the load average; at least one.
 
-    Workers synchronize at every level, so one that waits for a core delays all others.
+    Workers synchronize after each level of the search, so one that waits for a CPU core delays all others.
     """
     cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
     try:

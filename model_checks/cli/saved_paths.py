@@ -139,7 +139,7 @@ def read_path(file: File) -> tuple[ModelInstance, Path]:
 
 
 def find_model(profile: str, size: Literal["ci", "deep"] = "ci") -> ModelInstance:
-    """Return the model of a profile in one size. Raises ``LookupError`` with a message that lists all profiles."""
+    """Return a profile's model in the given size. Raises ``LookupError``, listing all profiles, if it is unknown."""
     try:
         found = profiles.find(profile)
         return ModelInstance(found.name, found.specification, found.constants(size, {}))

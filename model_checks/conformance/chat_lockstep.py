@@ -52,8 +52,8 @@ SPEC_TYPES: dict[type, type] = {}
 
 
 def pair_with_spec(kind: Any) -> None:
-    """Add a struct and those in its fields to ``SPEC_TYPES``. Raises ``AssertionError`` unless the specification has
-    a type with the same name and the same fields."""
+    """Map a struct type, and those nested in its fields, to their specification types in ``SPEC_TYPES``. Raises
+    ``AssertionError`` unless the specification has a type with the same name and the same fields."""
     for inner in get_args(kind):
         pair_with_spec(inner)
     if not isinstance(kind, type) or not issubclass(kind, msgspec.Struct) or kind in SPEC_TYPES:
@@ -137,7 +137,7 @@ class LogicalResponse(NamedTuple):
 
 
 class LogicalState(NamedTuple):
-    """The part of the state that can be compared."""
+    """The chat state in a common form, in which the specification and the database are compared."""
 
     users: tuple[spec.User, ...]
     chats: tuple[spec.Chat, ...]

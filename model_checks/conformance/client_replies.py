@@ -1,4 +1,4 @@
-"""Checks a core's responses to clients and to read-index requests against the specification.
+"""Checks a Raft core's responses to clients and to read-index requests against the specification.
 
 Reads have no identity in the specification, but a core returns each request's token. ``Pending`` therefore tracks a
 node's open requests. Reads are served in arrival order: the k-th read that the specification serves in a step belongs
@@ -244,7 +244,7 @@ def lease_reads(step: CoreStep) -> list[ReadResponse]:
 
 
 def check_denied(step: CoreStep, left: Iterable[Reader]) -> None:
-    """Check that a read index is denied exactly if the node takes no reads, or stepped down with it pending."""
+    """Check that the node denies exactly the read-index requests that it cannot accept or drops on stepping down."""
     expected = Counter(reader for reader in left if isinstance(reader, ReadIndexId))
     event = step.event
     if isinstance(event, events.Receive) and isinstance(event.message, ReadIndex):
@@ -265,7 +265,11 @@ def check_denied(step: CoreStep, left: Iterable[Reader]) -> None:
 
 
 def check_changes(pending: Pending, step: CoreStep) -> Pending:
-    """Check that a change ends with its final configuration, a transfer with an election, and both on step-down."""
+    """Check the responses to membership changes and leadership transfers, and return the requests still pending.
+
+    A change completes when its final configuration commits, and a transfer when the term rises. Neither may stay
+    pending after the leader steps down.
+    """
     event, effects, refused = step.event, step.effects, step.refused
     if isinstance(event, events.Reconfigure):
         if step.changes is (event.token in refused):

@@ -1,4 +1,4 @@
-"""Checks that the specification allows every step that a core takes.
+"""Checks that the specification allows every step that a Raft core (the implementation's I/O-free logic) takes.
 
 ``Lockstep`` receives each step of each core: the event, the effects and the observable state afterward. It derives the
 matching action (``step_check``), takes it in a shadow state of the specification (``shadow_state``) and compares the
@@ -62,7 +62,7 @@ class Lockstep(ShadowState):
         after: Observed,
         action: Action | None,
     ) -> str:
-        """Return why a step cannot be this action (None means a stutter), or "" if it can. Changes nothing."""
+        """Return why a step cannot be ``action`` (None stands for no action), or "" if it can. Changes nothing."""
         step = StepCheck(self, node_id, event, effects, after, self.hidden.get(node_id, HiddenState()))
         before = self.saved(node_id)
         try:

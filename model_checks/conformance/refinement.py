@@ -34,7 +34,7 @@ from spec.raft.state import Log
 
 
 def configuration(config: CoreConfiguration) -> state.Configuration:
-    """Convert a configuration. Learners are the non-voting members that are not leaving."""
+    """Convert a core's membership to the specification's. Learners are non-voting members that are not leaving."""
     staying = {member.node_id for member in config.members} - set(config.leaving)
     return state.Configuration(config.voters, config.outgoing, tuple(sorted(staying - set(config.voters))))
 

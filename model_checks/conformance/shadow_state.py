@@ -302,7 +302,7 @@ class ShadowState:
             self.global_checks += 1
 
     def check_global_properties(self, node_id: NodeId) -> None:
-        """Evaluate the global properties now. Raises ``NotRefined``."""
+        """Evaluate every ``Always`` property on the whole cluster's state. Raises ``NotRefined`` if one fails."""
         for property_ in self.properties:
             if isinstance(property_, Always) and not property_.holds(self.constants, self.state):
                 raise NotRefined(node_id, "the end", f"{property_.name} ({property_.source}) does not hold")

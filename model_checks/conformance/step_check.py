@@ -36,7 +36,7 @@ from spec.raft.state import Action, Read, Server
 
 @dataclass(slots=True)
 class StepCheck:
-    """One step of one core, and the same step in the specification."""
+    """Checks one step of a Raft core by taking the same step in the specification and comparing the results."""
 
     shadow: ShadowState
     node_id: NodeId
@@ -157,7 +157,7 @@ class StepCheck:
         self.take("Receive", sent)
 
     def readers(self) -> Sequence[client_replies.Reader]:
-        """Return the readers that this event makes wait for a read index, if the node is a leader."""
+        """Return the client reads or follower requests in this event that a leader must give a read index."""
         match self.event:
             case events.Read(tokens, lease):
                 done = {one.token for one in self.effects.refused}
@@ -183,7 +183,7 @@ class StepCheck:
         return newer and not message.transfer and self.hidden_before.promised
 
     def chunk_stored(self, index: int, *, complete: bool) -> None:
-        """Take the action for a stored snapshot chunk.
+        """Take the specification action, if any, that corresponds to the node having stored a snapshot chunk.
 
         The core responds to the sender of the last chunk if that belongs to the same snapshot. It installs a complete
         snapshot regardless of the sender.

@@ -75,7 +75,8 @@ def _explore(predicate: Callable[..., bool], budget_s: float) -> Exploration:
     failing: Arguments | None = None
 
     def path(arguments: BoundArguments) -> bool | None:
-        """Evaluate the contract, or return None out of bounds. Symbols are decided here, while forking is possible."""
+        """Evaluate the contract on one execution path, or return None if a precondition is false. Symbolic results are
+        made concrete here, while CrossHair can still fork the path."""
         for condition in conditions.pre:
             assert condition.evaluate is not None
             if not condition.evaluate(arguments.arguments):

@@ -73,7 +73,7 @@ class StateBrowser:
         return Path(tuple(states), tuple(actions))
 
     def choices_of(self, path: Path) -> list[int]:
-        """Return the choices that follow a path; for a lasso, up to its last state."""
+        """Return the choices that reproduce ``path``. If it ends in a cycle, the step that closes it is omitted."""
         specification, constants = self.model.specification, self.model.constants
         choices = [self.initial.index(path.states[0])]
         for state, action in zip(path.states, path.actions[: len(path.states) - 1], strict=False):
@@ -84,7 +84,7 @@ class StateBrowser:
     # --- next steps -----------------------------------------------------------------------------------------------
 
     def next_steps(self, path: Path, known: Set[str] = frozenset()) -> Iterator[NextStep]:
-        """Yield every enabled action, omitting properties already ``known`` to be violated or reached."""
+        """Yield a step per enabled action. Properties in ``known`` are not reported again as violated or reached."""
         specification, constants = self.model.specification, self.model.constants
         before = path.states[-1]
         for number, action in enumerate(specification.actions(constants, before)):
@@ -108,7 +108,7 @@ class StateBrowser:
         return [answer for answer in explanations if answer.enablement is Enablement.DISABLED]
 
     def query(self, path: Path, text: str) -> Explanation | str:
-        """Return whether the action with this text is enabled and why not, or an error message if it is invalid."""
+        """Parse ``text`` as an action and explain whether it is enabled after ``path``, or return the parse error."""
         try:
             action = vocabulary_of(self.model, path.states, path.actions).action(text)
         except NotationError as error:

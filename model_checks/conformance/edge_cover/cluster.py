@@ -36,7 +36,7 @@ SNAPSHOT = b"snapshot"
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """A core, and the state of its driver."""
+    """A Raft core, and the simulated state of the driver that would perform its I/O."""
 
     core: Core
     hidden: HiddenState
@@ -143,7 +143,7 @@ class Trial:
         )
 
     def do(self, event: Event) -> bool:
-        """Feed the core an event. Return whether the step was a specification action rather than a stutter."""
+        """Feed the core an event. Return whether the step corresponds to any action of the specification."""
         if isinstance(event, ChunkStored):
             self.node = replace(self.node, incoming=None if event.complete else self.node.incoming)
             self._remember(event.base)

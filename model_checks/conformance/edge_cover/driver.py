@@ -132,7 +132,7 @@ def attempts(features: Features, state: State, cluster: Cluster, action: Action)
 
 
 def wait(trial: Trial) -> bool:
-    """Tick until the core takes an action. Return whether it did."""
+    """Send clock ticks to the core until it takes a specification action. Return whether it did."""
     return any(trial.do(Tick(0)) for _ in range(MAX_WAIT_TICKS))
 
 
@@ -195,7 +195,7 @@ class Failure:
 
 @dataclass(slots=True)
 class Cover:
-    """The edges covered by a run, which stops at the first ``failure``."""
+    """The result of an edge-cover run: the edges covered and missed, and the ``failure`` that stopped it, if any."""
 
     graph: Graph
     covered: set[Edge] = field(default_factory=set)
@@ -207,7 +207,7 @@ class Cover:
 
 
 def cover(graph: Graph, core_class: type[Core] = Core) -> Cover:
-    """Drive cores over the graph, keeping at most ``MAX_VARIANTS`` clusters per state."""
+    """Drive cores over the graph and return the edges covered. Each state keeps at most ``MAX_VARIANTS`` clusters."""
     run = _Run(graph, core_class)
     run.enqueue(0, run.setup.cluster())
     while run.queue and run.cover.failure is None:
@@ -226,7 +226,7 @@ class _Run:
         self.results: dict[object, TrialResult] = {}  # the cache of trials
 
     def enqueue(self, s: StateId, cluster: Cluster) -> None:
-        """Queue a cluster that reached a state, unless that state has enough variants."""
+        """Queue a cluster that reached state ``s``, unless ``s`` has an equivalent one or ``MAX_VARIANTS`` already."""
         unspecified = tuple(map(_unspecified, cluster.nodes))
         known = self.unspecified.setdefault(s, set())
         if unspecified not in known and len(known) < MAX_VARIANTS:
@@ -269,7 +269,7 @@ class _Run:
             self.cover.instead[s, action] = instead
 
     def send_late(self, s: StateId, cluster: Cluster, action: Action, t: StateId) -> None:
-        """Send a message that a leader omitted in an earlier state."""
+        """Cover the edge from ``s`` to ``t`` if it sends a message that the leader produced earlier but held back."""
         sent = self.new_message(s, t)
         if sent in cluster.unsent:
             self.cover.covered.add((s, action.name, t))
@@ -307,7 +307,7 @@ class _Run:
         return self.results[key]
 
     def follow(self, s: StateId, cluster: Cluster, i: Id, result: TrialResult) -> None:
-        """Cover the edges of a path, and keep a cluster for each state in which it may end."""
+        """Mark the edges that a trial took as covered, and queue a cluster for each state in which it may end."""
         reached = {s: None}
         for action in result.path:
             if action.name == "AppendEntries":
@@ -336,7 +336,7 @@ class _Run:
     def cover_ignored_message(
         self, s: StateId, state: State, cluster: Cluster, result: TrialResult, action: Action
     ) -> None:
-        """Cover a receipt that changed no server: a stutter for lockstep, but the graph drops the message."""
+        """Cover the edge of a received message that changes no server and is only removed from the network."""
         t = self.graph.edges[s][action]
         after = self.graph.state(t)
         if after.servers == state.servers and not result.sent:

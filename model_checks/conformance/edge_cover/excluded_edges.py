@@ -26,7 +26,7 @@ NO_ATTEMPT = "no way to try it"
 
 
 class MissedEdge(NamedTuple):
-    """An action that was attempted but not taken, with the specification server and the matching node."""
+    """An action that a core did not take when attempted, with that node and its state in the specification."""
 
     constants: Constants
     server: Server
@@ -59,7 +59,7 @@ def peer_was_removed(edge: MissedEdge) -> bool:
 
 
 def other_append_is_due(edge: MissedEdge) -> bool:
-    """Return whether a different append is due.
+    """Return whether the core would now send a different AppendEntries than the one on this edge, or none.
 
     The core sends from the known or assumed end of the follower's log: as many entries as fit, or none while a probe is
     pending. No append is due during a snapshot transfer.
@@ -80,7 +80,7 @@ def other_append_is_due(edge: MissedEdge) -> bool:
 
 
 def needs_no_snapshot(edge: MissedEdge) -> bool:
-    """Return whether no chunk is due: the follower needs none, one is in flight, or the last one was lost."""
+    """Return whether no snapshot chunk is due: the follower needs none, one is in flight, or the last was lost."""
     progress = edge.core.progress.get(edge.arguments[0])
     if progress is None or progress.snapshot is not None or not progress.reachable:
         return True
@@ -201,6 +201,6 @@ BY_DESIGN: dict[tuple[str, str], Reason] = {
 
 
 def is_intended(edge: MissedEdge, instead: str) -> bool:
-    """Return whether the outcome has a reason that applies here."""
+    """Return whether ``BY_DESIGN`` has an applicable reason why the core did ``instead`` rather than take the edge."""
     reason = BY_DESIGN.get((edge.action.name, instead))
     return reason is not None and reason.holds(edge)

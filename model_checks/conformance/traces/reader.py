@@ -274,7 +274,7 @@ class NodeTrace:
         self._life, self._seq = line.life, line.seq
 
     def rest(self) -> Iterator[Line]:
-        """Read the next record and all that follow."""
+        """Yield all remaining records, consuming the file."""
         if self.next is not None:
             yield self.next
         yield from self._lines

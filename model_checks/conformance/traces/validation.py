@@ -40,7 +40,7 @@ from spec.raft.state import Action
 
 
 class Refusal(NamedTuple):
-    """A candidate action, and the guard that failed or the first difference that it causes."""
+    """An action that a recorded step might have been, and the failed guard or difference that rules it out."""
 
     action: str
     why: str
@@ -102,7 +102,7 @@ class StopKind(Enum):
 
 @dataclass(slots=True)
 class Stop:
-    """The next record of a node, and why it cannot be taken."""
+    """The record at which validation of a node's trace stopped, and the reason."""
 
     node: NodeId
     explained: int
@@ -128,7 +128,7 @@ def verdict_of(stops: list[Stop]) -> tuple[Verdict, str]:
 
 
 def diagnose_waits(stops: list[Stop], traces: list[NodeTrace], awaited_by_node: dict[NodeId, Message]) -> None:
-    """Update the stop of each waiting node with whether its message is ever sent. Consumes the senders' traces."""
+    """Note in each waiting node's ``Stop`` whether the awaited message is ever sent. Consumes the senders' traces."""
     by_node = {trace.node: trace for trace in traces}
     senders = {message.source for message in awaited_by_node.values()}
     later = _sent_later([trace for trace in traces if trace.node in senders])
@@ -167,7 +167,7 @@ def _sent_later(senders: list[NodeTrace]) -> dict[tuple[NodeId, Hashable], str]:
 
 
 def identity(message: Message) -> Hashable:
-    """Return the key that identifies a message: its content, or for a chunk, its snapshot."""
+    """Return the key that identifies a message: the message itself or, for a snapshot chunk, its snapshot."""
     if isinstance(message, InstallSnapshot):
         return (message.source, message.target, message.term, message.base.index, message.round)
     return message
@@ -232,7 +232,7 @@ def validate(
 
 
 class Search:
-    """The search for an interleaving."""
+    """Interleaves the records of all nodes so that each message is sent before it is received, and checks them."""
 
     def __init__(self, scan: Scan, on_progress: Callable[[int, int], None], seed: int) -> None:
         self.scan = scan
@@ -245,7 +245,7 @@ class Search:
         self._turn = seed
 
     def run(self) -> str:
-        """Take records until none is ready. Return why the verdict is unknown, or ""."""
+        """Validate records until none can proceed. Return the reason if that leaves the verdict unknown, else ""."""
         traces = self.scan.nodes
         progressed = True
         while progressed:
@@ -257,7 +257,7 @@ class Search:
         return ""
 
     def _follow(self, trace: NodeTrace) -> bool:
-        """Take one node's records while they are ready. Return whether any was taken."""
+        """Validate a node's records until one fails or awaits an unsent message. Return whether any passed."""
         before = self.explained
         while trace.next is not None and not trace.problem and trace.failure is None:
             if isinstance(trace.next.body, StepRecord) and self.awaited(trace.next.body) is not None:
