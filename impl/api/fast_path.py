@@ -71,7 +71,7 @@ _JSON = header_lines(encoded([("Content-Type", "application/json")]))
 
 
 class _PlainMessage(msgspec.Struct, forbid_unknown_fields=True, gc=False):
-    """A text-only ``NewMessage``, which parses five times as fast."""
+    """A message body that has only ``text``. It parses five times as fast as the full ``NewMessage`` model."""
 
     text: Annotated[str, msgspec.Meta(min_length=1, max_length=TEXT_MAX_CHARACTERS)]
 
@@ -83,7 +83,7 @@ _id_counter = count(int.from_bytes(os.urandom(GENERATED_ID_BYTES), "big"))
 
 
 def make_request_id() -> str:
-    """Return the next id from a randomly seeded counter, which avoids a system call per request. Do not use it for
+    """Return a new request id from a randomly seeded counter, which avoids a system call per request. Do not use it for
     transaction ids, which must be unguessable."""
     return (next(_id_counter) & _ID_MASK).to_bytes(GENERATED_ID_BYTES).hex()
 
@@ -113,7 +113,7 @@ class ParsedHeaders:
 
 
 class FastPath:
-    """Handles the plain form of ``send``, ``send_many`` and ``read``. Implements ``FastPathHandler``."""
+    """A ``FastPathHandler`` that serves ordinary ``send``, ``send_many`` and ``read`` requests without Starlette."""
 
     def __init__(
         self,
@@ -242,7 +242,7 @@ async def _raise(error: NotDone) -> bytes:
 
 
 def _count_strings(body: bytes) -> int:
-    """Count the strings in a JSON text, including keys. Return -1 if the count is unreliable."""
+    """Return the number of strings in a JSON text, including keys, or -1 if the text has two backslashes in a row."""
     if b"\\" not in body:
         return body.count(b'"') // 2
     return -1 if b"\\\\" in body else (body.count(b'"') - body.count(b'\\"')) // 2

@@ -24,8 +24,6 @@ from impl.http.responses import encoded
 
 
 class ApiMiddleware:
-    """ASGI middleware around the router."""
-
     def __init__(
         self,
         app: ASGIApp,

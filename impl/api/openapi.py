@@ -31,8 +31,6 @@ PATH = "/v1/openapi.json"
 
 
 class OpenApiEndpoints(EndpointGroup):
-    """The endpoints that serve the OpenAPI document."""
-
     @Operation("GET", PATH, is_public=True, cache_control="no-cache")
     async def openapi(self) -> bytes:
         """Get this OpenAPI document."""
@@ -105,7 +103,7 @@ def document() -> bytes:
 
 
 def template(path: str) -> str:
-    """Convert a Starlette path to an OpenAPI path template by removing convertors."""
+    """Convert a Starlette path to an OpenAPI path template: ``{txn_id:path}`` becomes ``{txn_id}``."""
     return _CONVERTOR.sub("}", path)
 
 
@@ -159,7 +157,7 @@ def _headers(*names: str) -> dict[str, Any]:
 
 
 def _links(operation: Operation) -> dict[str, Any]:
-    """Return OpenAPI links from ids in the response to path parameters, such as ``chat_id`` to ``chat``."""
+    """Return OpenAPI links to the operations whose path takes an id from this operation's response."""
     models = operation.responses
     named = {
         field.removesuffix("_id")

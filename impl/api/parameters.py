@@ -115,7 +115,7 @@ CallerForIds = Annotated[int | None, Parameter(_identify_for_ids, (_USER,), _CAL
 
 
 def _path_id(name: str, unknown: Callable[[str], Problem], kind: problems.Kind) -> Parameter:
-    """Declare an id path parameter. ``unknown`` builds the 404 problem for a malformed id."""
+    """Return the ``Parameter`` for an id in the path. ``unknown`` builds the 404 problem for a malformed id."""
 
     def read(request: Request) -> int:
         text: str = request.path_params[name]
@@ -197,7 +197,7 @@ def _page(request: Request) -> commands.Page:
 
 
 def _sequence_number(name: str, excludes: set[str], advice: str) -> Parameter:
-    """Declare an optional sequence number that cannot be combined with the parameters ``excludes``."""
+    """Return an optional query ``Parameter`` for a sequence number, which is invalid with any of ``excludes``."""
 
     def read(request: Request) -> int | None:
         if name not in request.query_params:

@@ -19,15 +19,15 @@ class RateLimiter:
     """A rate limiter for one kind of action, such as logins to an account."""
 
     def __init__(self, burst: int, refill_s: float, kind: Kind = TOO_MANY_ATTEMPTS) -> None:
-        """Allow bursts of ``burst`` actions and refill one every ``refill_s`` (0 disables the limit). ``kind`` is the
-        problem type to raise."""
+        """Allow bursts of ``burst`` actions, and one more action every ``refill_s`` seconds (0 disables the limit).
+        ``kind`` is the type of the ``Problem`` that is raised when the limit is exceeded."""
         self._refill_s = refill_s
         self._depth_s = burst * refill_s
         self._kind = kind
         self._full_at: dict[str | int, float] = {}
 
     def count(self, key: str | int, actions: int = 1) -> None:
-        """Consume tokens, or raise ``Problem`` (429) without consuming any if the limit is exceeded."""
+        """Take one token per action from the key's bucket. If it has too few, take none and raise ``Problem`` (429)."""
         if not self._refill_s:
             return
         now = current_time()
@@ -49,6 +49,6 @@ class RateLimiter:
 
 
 def user_write_limiter(per_s: int) -> RateLimiter:
-    """Create a node's limiter of ``per_s`` writes per user (0: unlimited). The burst always fits a full batch."""
+    """Return a limiter of ``per_s`` writes per second and user (0: unlimited). Its burst fits the largest batch."""
     burst = max(round(per_s * WRITE_BURST_S), BATCH_MAX_MESSAGES)
     return RateLimiter(burst, 1 / per_s if per_s else 0.0, TOO_MANY_WRITES)

@@ -61,8 +61,8 @@ class Disconnected(Exception):
 
 
 async def require_no_body(request: Request) -> None:
-    """Raise ``Problem`` (400) if the request has a body other than ``{}`` or ``null``, which generic clients always
-    send. Also raises ``Disconnected``."""
+    """Raise ``Problem`` (400) if the request has a body. ``{}`` and ``null`` count as no body, because generic clients
+    always send one of them. Raises ``Disconnected`` if the client disconnects."""
     try:
         body = await read_body(request)
     except Problem as problem:  # too large or too slow, so not empty
@@ -142,7 +142,8 @@ def validation_problem(details: Iterable[ErrorDetails]) -> Problem:
 
 
 def _reject_duplicate_keys(body: bytes) -> None:
-    """Raise ``Problem`` (400) for duplicate keys, of which one would silently win (RFC 8259, section 4)."""
+    """Raise ``Problem`` (400) if a JSON object repeats a key, because parsers drop all but one of its values (RFC 8259,
+    section 4)."""
 
     def check(pairs: list[tuple[str, Any]]) -> None:
         names = [name for name, _ in pairs]
@@ -176,7 +177,7 @@ def _field_error(type_: str, loc: tuple[int | str, ...], msg: str, ctx: dict[str
 
 
 def _malformed_json(body: bytes, model: type[BaseModel], error: str) -> Problem:
-    """Return a 400 problem with the position, or 422 if the only error is a lone surrogate."""
+    """Return the problem for an unparsable body: 400 with the position, or 422 if a lone surrogate is the cause."""
     try:
         value = json.loads(body.decode("utf-8"))
     except (ValueError, RecursionError):

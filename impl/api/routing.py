@@ -48,7 +48,7 @@ class Parameter(NamedTuple):
 
 @dataclass(eq=False)
 class Operation:
-    """The decorator that declares a method as an API operation, and the resulting declaration."""
+    """A decorator that declares a method as an API operation. The instance then holds the operation's metadata."""
 
     method: str
     path: str  # Starlette syntax, which allows convertors: {txn_id:path}

@@ -44,10 +44,10 @@ def accept_of(key: str) -> str:
 
 
 class WebSocket:
-    """The WebSocket of one client."""
+    """The server side of one client's WebSocket: it executes the client's sends and pushes new messages to it."""
 
     def __init__(self, subscriber: Subscriber, send: Send) -> None:
-        """Use ``send`` to execute the messages in each frame."""
+        """Deliver what ``subscriber`` reads, and call ``send`` to post the messages that the client sends."""
         self._subscriber = subscriber
         self._send = send
         self._credits = 0

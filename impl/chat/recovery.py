@@ -69,8 +69,8 @@ M = TypeVar("M", bound=ChatStateMachine)
 
 
 class LogExtent(NamedTuple):
-    """The range of the node's log: entries ``base_index + 1`` to ``last_index``. ``term_at`` also accepts
-    ``base_index``."""
+    """The range of the node's log: entries ``base_index + 1`` to ``last_index``. ``term_at`` returns the term of any of
+    these entries, or of the entry ``base_index``."""
 
     base_index: int
     last_index: int
@@ -78,7 +78,7 @@ class LogExtent(NamedTuple):
 
 
 def applied_in(path: str | Path, origin: Origin) -> int:
-    """Return the applied index of the database at ``path``; 0 if it is missing, corrupt or of another origin.
+    """Return the applied index of the database at ``path``; 0 if it is missing, corrupt or another node's.
 
     Raises ``StateUnusable`` if the file is temporarily unreadable, for example because another program has locked it.
     """
@@ -171,7 +171,7 @@ def _mismatch(path: str | Path, log: LogExtent, applied_index: int, applied_term
 
 
 def _set_aside(disk: Disk, file: Path) -> None:
-    """Rename the database and its auxiliary files, replacing those set aside before."""
+    """Add ``SET_ASIDE_SUFFIX`` to the names of the database and its auxiliary files, replacing any earlier ones."""
     aside = file.with_name(file.name + SET_ASIDE_SUFFIX)
     remove_database(disk, aside)
     for suffix in ("", *AUXILIARY_SUFFIXES):

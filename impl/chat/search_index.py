@@ -88,8 +88,7 @@ class SearchIndex:
     """One node's search index. Calls from any thread are serialized."""
 
     def __init__(self, database: Path | None) -> None:
-        """Keep the index next to the state's file ``database``, or in memory if that is None. It is opened on first
-        use."""
+        """Place the index next to the file ``database``, or in memory if that is None. It is opened on first use."""
         self._path = None if database is None else database.with_name(database.name + SUFFIX)
         self._connection: sqlite3.Connection | None = None
         self._lock = threading.RLock()  # shutdown may close the index during a search
@@ -102,7 +101,7 @@ class SearchIndex:
                 self._connection = None
 
     def answer(self, state: sqlite3.Connection, query: SearchQuery) -> FoundMessages | None:
-        """Index the next batch of messages. Return the results if the index has caught up, or None to be called again.
+        """Index a batch of new messages, then run the search. Return None if more remain to be indexed: call again.
 
         ``state`` must be a consistent view. Raises ``sqlite3.Error``; the next call rebuilds a damaged file.
         """
@@ -267,12 +266,12 @@ def _edit_text(state: sqlite3.Connection, message_id: int) -> str:
 
 
 def _last_erasure(state: sqlite3.Connection) -> int:
-    """Return the index of the last entry that deleted texts without leaving a message, or 0."""
+    """Return the log index of the last ``DeleteChat`` or ``ForgetTexts`` that deleted texts, or 0."""
     return int(state.execute("SELECT coalesce(max(log_index), 0) FROM forgotten").fetchone()[0])
 
 
 def _message(state: sqlite3.Connection, message_id: int, edit_id: int | None, readable: frozenset[int]) -> Found | None:
-    """Return a message as last edited, or None if its chat is not readable."""
+    """Return a message with its latest edit applied, or None if its chat is not in ``readable``."""
     select = "SELECT chat_id, seq, message_id, kind, author, txn_id, text FROM messages WHERE message_id = ?"
     chat_id, seq, _, kind, author, txn_id, text = state.execute(select, (message_id,)).fetchone()
     if chat_id not in readable:

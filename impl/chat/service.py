@@ -19,8 +19,8 @@ class ChatService(Protocol):
     async def execute(self, command: Command, *, timeout_s: float, consistency: Consistency = "linearizable") -> Reply:
         """Execute a write on the leader, or a query at the given ``consistency``, and return the response.
 
-        The node stamps ``proposed_id``. Raises ``NotDone`` or, for writes only, ``OutcomeUnknown``, within
-        ``timeout_s`` seconds.
+        The node fills in ``proposed_id``. The call ends within ``timeout_s`` seconds, if necessary by raising
+        ``NotDone`` or, for writes only, ``OutcomeUnknown``.
         """
         ...
 
@@ -45,21 +45,21 @@ def leadership_of(service: ChatService) -> Callable[[], Leadership]:
 
 
 def users_refused_by(service: ChatService) -> Callable[..., bool]:
-    """Return the optional method ``refuses_users``: whether the service trusts user ids but is reachable from other
-    machines. Its keyword ``is_forwarded`` means that the request came through a proxy."""
+    """Return the service's ``refuses_users`` method, or a default that returns False. The method tells whether to
+    refuse users because login is not required, yet other hosts or a proxy (``is_forwarded``) reach the node."""
     return getattr(service, "refuses_users", lambda *, is_forwarded: False)
 
 
 def overload(service: ChatService, count: int) -> NotDone | None:
-    """Return the error with which to reject ``count`` writes, or None. Call it before parsing a large request, to keep
-    rejections cheap. Uses the optional method of the same name."""
+    """Return the error with which to reject ``count`` writes if the service is overloaded, or else None. Call it before
+    parsing a large request, to keep rejections cheap. Uses the service's ``overload`` method, if it has one."""
     method = getattr(service, "overload", None)
     error: NotDone | None = None if method is None else method(count)
     return error
 
 
 async def search(service: ChatService, query: SearchQuery, *, timeout_s: float) -> FoundMessages:
-    """Return one page of matching messages that the user may read, using the optional method of the same name.
+    """Return one page of matching messages that the user may read, using the service's optional ``search`` method.
 
     Authenticate the user with ``MaySearch`` first. Raises ``NotDone``.
     """
@@ -75,9 +75,9 @@ Outcome: TypeAlias = Reply | NotDone | OutcomeUnknown
 
 
 async def execute_many(service: ChatService, sends: Sequence[Write], *, timeout_s: float) -> Sequence[Outcome]:
-    """Execute several sends, with or without a session, and return their outcomes in order.
+    """Execute several ``Send`` commands, with or without a session, and return their outcomes in order.
 
-    Sends to one chat take effect in order. A service may batch them with the optional method of the same name.
+    Sends to one chat take effect in order. A service may batch them by providing its own ``execute_many`` method.
     """
     method = getattr(service, "execute_many", None) or partial(execute_each, service)
     return await method(sends, timeout_s=timeout_s)

@@ -40,7 +40,7 @@ assert (TIME_MAX_MS << TIME_SHIFT) + (GROUP_MAX << SEQUENCE_BITS) + SEQUENCE_MAX
 
 
 class SnowflakeOutOfRange(ValueError):
-    """An id, or one of its parts, does not fit its bits."""
+    """An id, or one of its parts, is negative or too large for the bits reserved for it."""
 
 
 class Parts(NamedTuple):
@@ -92,9 +92,8 @@ class Snowflakes:
         self._first = encode(0, group, 0)  # rejects an invalid group now instead of at the first command
 
     def next(self, after: int = 0) -> int:
-        """Return an id greater than ``after`` and than every id generated so far.
+        """Return an id greater than both ``after`` and every id generated so far, even if the clock is behind.
 
-        A new leader passes its last applied id as ``after``, so that ids keep increasing even if its clock is behind.
         Raises ``SnowflakeOutOfRange`` if the clock is past ``LAST_DAY`` or no id is left above ``after``.
         """
         since_epoch_ms = max(self._clock_ms() - EPOCH_MS, 0)

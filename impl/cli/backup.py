@@ -1,4 +1,4 @@
-"""``telegraft backup``: saves a snapshot of a running or stopped node. Only a complete file gets the name."""
+"""``telegraft backup``: saves a snapshot of a running or stopped node. The file appears only once it is complete."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ async def download(api: NodeApi, file: Path, *, fresh: bool) -> tuple[int, int]:
 @contextmanager
 def _draft_of(file: Path) -> Iterator[RealFile]:
     """Yield a temporary file next to ``file``, readable only by its owner because it holds all messages. On success,
-    sync, verify and rename it; on error, remove it."""
+    sync and verify it and rename it to ``file``; on error, remove it."""
     disk = RealDisk()
     draft = file.with_name(file.name + ".part")
     try:
@@ -93,8 +93,8 @@ def _draft_of(file: Path) -> Iterator[RealFile]:
 def save(config: NodeConfig, file: Path) -> Snapshot:
     """Write a stopped node's applied state to a new snapshot file, leaving no file on error.
 
-    This works without a quorum, which an online backup needs to verify the operator's token. Raises ``StorageError``,
-    ``StateUnusable`` and ``OSError``.
+    Unlike an online backup, which needs a quorum to verify the operator's token, this works without one. Raises
+    ``StorageError``, ``StateUnusable`` and ``OSError``.
     """
     disk = RealDisk()
     with (
@@ -110,7 +110,7 @@ def save(config: NodeConfig, file: Path) -> Snapshot:
 
 
 def main(file: Path, cluster: str, config: Path | None, *, fresh: bool) -> int:
-    """Run ``telegraft backup`` and return the exit status. With ``config``, read that stopped node's directory."""
+    """Run ``telegraft backup`` and return the exit status. With ``config``, read that stopped node's files instead."""
     if file.exists():
         return print_error(f"{file} exists: choose another name")
     if config is None:

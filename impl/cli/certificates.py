@@ -123,7 +123,7 @@ class Authority:
 def _draft(
     subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey, *, is_ca: bool
 ) -> x509.CertificateBuilder:
-    """Begin a certificate with the validity period, constraints and key usage of a CA or of a node."""
+    """Return a certificate builder with the validity period, constraints and key usage of a CA or of a node."""
     now = datetime.now(UTC)
     usage = x509.KeyUsage(
         digital_signature=not is_ca,

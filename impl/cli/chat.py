@@ -44,7 +44,7 @@ def main(urls: list[str], username: str, chat_id: int | None) -> int:
 
 
 async def all_nodes(urls: list[str], timeout_s: float) -> list[str]:
-    """Return ``urls`` followed by the other nodes' URLs. Retry for ``timeout_s``, then raise the client's error."""
+    """Ask the cluster for its nodes' URLs and return them after ``urls``. Retry for ``timeout_s``, then raise."""
     give_up_s = trio.current_time() + timeout_s
     is_reported = False
     async with Client(urls, timeout_s=FIND_TIMEOUT_S) as client:

@@ -30,10 +30,10 @@ def cluster_view_instructions(url: str) -> str:
 
 
 class ConnectionHints:
-    """Prints the connection hints once, after every node has been tried and a majority is up."""
+    """Prints how to connect to a local cluster, once every node has attempted to start and a majority is up."""
 
     def __init__(self, urls: Mapping[int, str], *, has_program: bool = False) -> None:
-        """Take the URLs of all nodes by id. ``has_program`` adds a hint for a state-machine plug-in."""
+        """``urls`` maps each node id to its URL. ``has_program`` adds a hint for a state-machine plug-in."""
         self._has_program = has_program
         self._urls = urls
         self._tried: set[int] = set()
@@ -41,7 +41,7 @@ class ConnectionHints:
         self._is_printed = False
 
     def tried(self, node_id: int, *, is_up: bool) -> None:
-        """Record whether a node has started."""
+        """Record whether a node's start succeeded, and print the hints if they are now due."""
         self._tried.add(node_id)
         if is_up:
             self._up.add(node_id)

@@ -56,8 +56,8 @@ POLL_S = 0.05
 
 
 def node_command(config: Path) -> list[str]:
-    """Return the command line of a node that exits with this process. ``-P`` prevents modules in the current directory
-    from shadowing ours."""
+    """Return the command line that runs a node until this process exits. Python's ``-P`` option prevents modules in the
+    current directory from shadowing ours."""
     command = [sys.executable, "-P", "-m", "impl", "node", "--config", str(config)]
     return [*command, "--end-with-parent", "--parent-id", str(os.getpid())]
 
@@ -71,7 +71,7 @@ async def _keep_running(
     restart: bool,
     trace: bool,
 ) -> None:
-    """Supervise one node, restarting it if ``restart`` is set. Return when it stays down."""
+    """Run one node's process, restarting it if ``restart`` is set. Return once it will not be started again."""
     worked = False
     reported = ""  # the last reported exit reason; cleared when the node becomes ready
     config_file, log = folder / "node.toml", folder / "node.log"
@@ -119,7 +119,7 @@ async def _keep_running(
 
 
 async def _until_ports_are_free(config: NodeConfig, hints: ConnectionHints) -> None:
-    """Wait until the node's ports are free, reporting each change in what occupies them."""
+    """Wait until the node's ports are free, and print what occupies them whenever that changes."""
     reported = ""
     pause_s = PORT_PAUSE_MIN_S
     while why := port_in_use(config):
@@ -159,7 +159,7 @@ async def run(
     tls: bool = False,
     state_machine: Path | None = None,
 ) -> None:
-    """Create or resume the cluster and supervise it until a signal. Ports that were not given are None."""
+    """Create or resume a local cluster and supervise it until SIGTERM or SIGINT. A port of None means the default."""
     if not initial_members(data_dir):
         ports = http_port or DEFAULT_HTTP_PORT, peer_port or DEFAULT_PEER_PORT
         bootstrap(data_dir, nodes, *ports, tls=tls, state_machine=state_machine)
@@ -207,7 +207,7 @@ async def run(
 
 
 def main(nodes: int, data_dir: Path, http_port: int | None, peer_port: int | None, **options: Any) -> int:
-    """Call ``run`` and return the exit status."""
+    """Run ``telegraft cluster up`` and return the exit status."""
     try:
         trio.run(partial(run, nodes, data_dir, http_port, peer_port, **options))
     except Exception as raised:

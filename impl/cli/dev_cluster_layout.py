@@ -126,8 +126,8 @@ def check_ports(configs: Mapping[int, Mapping[str, Any]], http_port: int, peer_p
 
 
 def port_in_use(config: NodeConfig) -> str:
-    """Describe what occupies one of the node's addresses, or return an empty string. The node itself reports all other
-    errors with an address."""
+    """Describe what occupies the node's HTTP or peer port, or return an empty string if both are free. Other errors
+    with an address are left for the node to report when it starts."""
     for use, address in (("http", config.http), ("peer", config.peer)):
         with suppress(OSError):
             if taken := port_conflict(*parse_address(address)):
@@ -149,7 +149,8 @@ def ephemeral_port_warning(configs: Mapping[int, NodeConfig]) -> str:
 
 
 def resume(data_dir: Path, nodes: int, http_port: int | None, peer_port: int | None) -> dict[int, NodeConfig]:
-    """Load a cluster's configurations. Raises ``ClusterError`` for conflicting options, and ``ConfigError``."""
+    """Load an existing cluster's node configurations. Raises ``ConfigError``, or ``ClusterError`` if the command-line
+    options conflict with them."""
     check_folders(data_dir, nodes)
     configs = {node_id: load_config(node_folder(data_dir, node_id) / "node.toml") for node_id in range(1, nodes + 1)}
     for option, given, use in (("--http-port", http_port, "http"), ("--peer-port", peer_port, "peer")):

@@ -34,7 +34,8 @@ MEMBER_FIELDS = ("node_id", "incarnation", "peer", "url")
 
 
 class ClusterAdmin:
-    """Membership operations through one node. They report progress to ``say`` and raise ``OperatorError``.
+    """Changes a cluster's membership through one node's API. Methods report progress to ``say`` and raise
+    ``OperatorError``.
 
     Unless ``force`` is set, the leader rejects a change that would leave no reachable quorum (``no-quorum``).
     """
@@ -111,7 +112,6 @@ class ClusterAdmin:
         await self._once_caught_up(node_id, give_vote)
 
     async def remove(self, node_id: int) -> None:
-        """Remove a member from the cluster."""
         group = await self.look()
         require_member(group, node_id)
         if voters_of(group) == [node_id]:
@@ -168,7 +168,7 @@ class ClusterAdmin:
         )
 
     async def _once_caught_up(self, node_id: int, change: Callable[[Json], Awaitable[None]]) -> None:
-        """Apply ``change`` once the member has caught up, retrying if it stops responding."""
+        """Call ``change`` once the member has caught up. If the leader finds that it lags again, wait and retry."""
         deadline = trio.current_time() + CATCH_UP_TIMEOUT_S
         is_reported = False
         while True:
@@ -236,7 +236,7 @@ class ClusterAdmin:
                 raise
 
     async def _check_incarnation(self, member: Json) -> None:
-        """Raise ``OperatorError`` if the node is reachable and its incarnation differs from the member's."""
+        """Raise ``OperatorError`` if the running node has another data directory than the cluster recorded for it."""
         if not member["url"]:
             return
         try:

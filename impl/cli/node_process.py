@@ -76,7 +76,7 @@ FATAL_ERRORS = (StorageFailed, DiskFull, SnapshotMissing, ProtocolViolation, Unu
 
 
 class SteadyClock:
-    """Unix time in milliseconds: the wall clock at startup, advanced by the monotonic clock.
+    """A clock that returns Unix milliseconds and never jumps: the wall clock at startup plus monotonic time.
 
     Timestamps determine when stored responses expire, so a jump of the wall clock must not affect a running leader.
     """

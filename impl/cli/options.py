@@ -44,7 +44,7 @@ def token() -> str:
 
 
 def operate(url: str, work: Callable[[NodeApi], Awaitable[T]], *, in_session: bool = True) -> T:
-    """Run ``work`` against a cluster and return its result. On error, print a message and exit."""
+    """Call ``work`` with an API client for the node at ``url`` and return its result. On error, print it and exit."""
     import trio
 
     from impl.client.connections import open_http

@@ -107,7 +107,7 @@ def _all_or_nothing(target: Path) -> Iterator[None]:
 
 
 def _content(directory: Path) -> list[Path]:
-    """List a directory, ignoring ``lost+found`` and the lock file, which formatting leaves behind on a full disk."""
+    """List a directory, ignoring ``lost+found`` and the lock file, which ``telegraft init`` leaves on a full disk."""
     return [path for path in directory.iterdir() if path.name not in (LOST_AND_FOUND, LOCK_FILE)]
 
 
@@ -135,7 +135,7 @@ def check_backup(disk: Disk, backup: Path) -> Header:
 
 
 def members_of(config: NodeConfig, backup: Path) -> Configuration:
-    """Return the new cluster's configuration, with incarnations derived from its name and the backup's digest."""
+    """Return the new cluster's membership. Data directory ids derive from the cluster name and the backup's digest."""
     with backup.open("rb") as file:
         digest = hashlib.file_digest(file, lambda: hashlib.blake2b(digest_size=32)).digest()
     group = initial_configuration(config.voters)

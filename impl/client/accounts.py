@@ -45,5 +45,5 @@ Credentials: TypeAlias = Callable[[int], Mapping[str, str]]
 
 
 def user_header(user_id: int) -> dict[str, str]:
-    """Return the ``Telegraft-User`` header, which a development cluster trusts."""
+    """Return the ``Telegraft-User`` header, which identifies the user to a cluster that does not require login."""
     return {USER_HEADER: str(user_id)}

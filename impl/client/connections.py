@@ -49,7 +49,7 @@ def _tls_of_environment() -> ssl.SSLContext | None:
 
 
 def client_tls_context() -> ssl.SSLContext:
-    """Return the TLS context for connections that bypass this module. Raises ``CertificateUnusable``."""
+    """Return the environment's TLS context, for callers that open their own sockets. Raises ``CertificateUnusable``."""
     return _tls_of_environment() or ssl.create_default_context()
 
 

@@ -38,7 +38,7 @@ _pages: dict[int, tuple[commands.Messages, bytes]] = {}
 
 
 def listed(chat: commands.ChatSummary | commands.OwnChat) -> dict[str, Any]:
-    """Return the fields of a ``ListedChat``."""
+    """Return a chat's fields as keyword arguments for the response model ``ListedChat``."""
     other = str(chat.user_id) if chat.user_id else None
     return {
         "chat_id": str(chat.chat_id),
@@ -54,22 +54,22 @@ def own_chat(chat: commands.OwnChat) -> OwnChat:
 
 
 def sent(reply: commands.Posted) -> bytes:
-    """Encode a ``Sent`` body."""
+    """Encode the JSON response to a sent message (schema ``Sent``)."""
     return b'{"seq":%d,"message_id":"%d","as_of":%d}' % (reply.seq, reply.message_id, reply.as_of)
 
 
 def sent_batch(outcomes: Iterable[bytes]) -> bytes:
-    """Encode a ``SentBatch`` body from already encoded outcomes."""
+    """Encode the JSON response to a batch of messages (schema ``SentBatch``) from already encoded outcomes."""
     return b'{"outcomes":[%b]}' % b",".join(outcomes)
 
 
 def sent_batch_item(reply: commands.Posted) -> bytes:
-    """Encode a ``SentOfBatch`` item."""
+    """Encode the outcome of one successfully sent message of a batch as JSON (schema ``SentOfBatch``)."""
     return b'{"status":201,"seq":%d,"message_id":"%d","as_of":%d}' % (reply.seq, reply.message_id, reply.as_of)
 
 
 def message_page(reply: commands.Messages) -> bytes:
-    """Encode a ``MessagePage`` body."""
+    """Encode a page of one chat's messages as JSON (schema ``MessagePage``)."""
     cached = _pages.get(id(reply.items))
     if cached is not None and cached[0].items is reply.items and cached[0].as_of == reply.as_of:
         return cached[1]
@@ -85,17 +85,17 @@ def message_page(reply: commands.Messages) -> bytes:
 
 
 def event(chat_id: int, message: commands.Message) -> bytes:
-    """Encode an ``Event``."""
+    """Encode a message together with its chat id as JSON (schema ``Event``)."""
     return b'{"chat_id":"%d",%b' % (chat_id, _message_item(message)[1:])
 
 
 def event_page(events: Iterable[bytes], position: int, more: bool) -> bytes:
-    """Encode a ``News`` body from already encoded events."""
+    """Encode a page of new messages for a subscriber as JSON (schema ``News``) from already encoded events."""
     return b'{"items":[%b],"position":"%d","more":%b}' % (b",".join(events), position, _json(more))
 
 
 def found_page(reply: commands.FoundMessages) -> bytes:
-    """Encode a ``FoundPage`` body."""
+    """Encode a page of search results or mentions as JSON (schema ``FoundPage``)."""
     items = b",".join([event(found.chat_id, found.message) for found in reply.items])
     cursor = b'"%d"' % reply.next if reply.next else b"null"
     return b'{"items":[%b],"as_of":%d,"next":%b}' % (items, reply.as_of, cursor)
@@ -103,7 +103,7 @@ def found_page(reply: commands.FoundMessages) -> bytes:
 
 @lru_cache(MESSAGE_CACHE_SIZE)
 def _message_item(message: commands.Message) -> bytes:
-    """Encode a ``MessageItem``."""
+    """Encode one message as JSON (schema ``MessageItem``)."""
     text, about = message.text, b""
     if message.kind in commands.ABOUT:
         number, _, text = text.partition(" ")

@@ -51,7 +51,7 @@ class AnotherPassword(Body):
 
 
 class ClosedAccount(Body):
-    """Confirms closing an account. Its data is permanently deleted, except for its messages."""
+    """Confirmation for closing an account. The account's data is permanently deleted, except for its messages."""
 
     password: AnyPassword = Field("", description="The caller's password; empty if none is set.")
 
@@ -126,7 +126,7 @@ class Credits(Body):
 
 
 class MemberBody(Body):
-    """One member of the requested configuration."""
+    """One node in the requested cluster membership."""
 
     node_id: int = Field(ge=1, le=MAX_NODE_ID)
     incarnation: Id = Field(description="The data directory's id, from the node's /v1/status.")
@@ -135,7 +135,7 @@ class MemberBody(Body):
 
 
 class ClusterChange(Body):
-    """The complete requested configuration. Unlisted members are removed, and non-voters are learners."""
+    """The complete requested cluster membership. Unlisted nodes are removed, and non-voting members are learners."""
 
     expected_index: int = Field(ge=0, le=ID_MAX, description="The cluster's current `configuration_index`.")
     expected_term: int = Field(ge=0, le=ID_MAX, description="The cluster's current `configuration_term`.")

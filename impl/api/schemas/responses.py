@@ -124,7 +124,7 @@ class RolePage(Roles):
 
 
 class MembershipChanged(Body):
-    """The chat changed, and a message in it records the change."""
+    """The request changed the chat, and the message `seq` in that chat records the change."""
 
     chat_id: Id
     changed: Literal[True] = True
@@ -250,7 +250,7 @@ class Status(Body):
 
 
 class MemberState(Body):
-    """One member as the leader sees it."""
+    """The role and replication progress of one cluster member, as the leader sees them."""
 
     node_id: int
     incarnation: Id
@@ -297,7 +297,8 @@ class FieldError(BaseModel):
 
 
 class ProblemDetails(BaseModel):
-    """An error (RFC 9457). `type` never changes; `reason` and `as_of` describe a state-machine rejection."""
+    """An error response (RFC 9457). `type` is a stable identifier of the kind of error. `reason` and `as_of` give
+    details if the state machine rejected the request."""
 
     type: str
     title: str

@@ -57,7 +57,7 @@ def is_write(command: Command) -> TypeGuard[Write]:
 
 
 def stamped(command: W, proposed_id: int) -> W:
-    """Return the command with the id that the leader proposes for it."""
+    """Return a copy of the command with ``proposed_id`` set: its *stamp*, a time-based id that the leader chooses."""
     if isinstance(command, WriteInSession):
         return msgspec.structs.replace(command, command=stamped(command.command, proposed_id))
     return msgspec.structs.replace(command, proposed_id=proposed_id)
@@ -91,7 +91,7 @@ _VERSION_BY_TYPE = {kind: declared.since for kind, declared in DECLARATIONS.item
 
 
 def schema_of(command: Command) -> int:
-    """Return the first schema version that knows the command and its field values, or ``UNKNOWN``."""
+    """Return the lowest schema version that supports the command and its field values, or ``UNKNOWN``."""
     version = _VERSION_BY_TYPE.get(type(command))
     if version is not None:
         return version

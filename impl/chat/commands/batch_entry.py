@@ -25,14 +25,14 @@ _MARK: Final = bytes((BATCH_SCHEMA,))
 
 
 class BatchEntry(msgspec.Struct, frozen=True, array_like=True):
-    """A batch entry: several writes, in order."""
+    """Several writes that share one log entry and are applied in order."""
 
     commands: tuple[Write, ...]
     proposed_id: int = 0
 
 
 def can_batch(commands: Iterable[Write]) -> bool:
-    """Return whether every node that can read a batch entry also knows these commands."""
+    """Return whether these commands may share a log entry: none may be newer than the batch format itself."""
     return max(map(schema_of, commands), default=0) <= BATCH_SCHEMA
 
 

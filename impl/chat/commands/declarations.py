@@ -41,7 +41,7 @@ MessageKind: TypeAlias = (
 
 
 class Values(NamedTuple):
-    """The first schema version that knows each value of a field.
+    """Maps each value of a command's field to the schema version that introduced it.
 
     ``Values({"reply": 2, "pin": 5})`` describes a field with a fixed set of values, and ``Values({0: 1}, others=5)`` a
     field that version 5 added with the default 0.
@@ -52,7 +52,7 @@ class Values(NamedTuple):
 
 
 class Route(NamedTuple):
-    """The HTTP request that executes a command; ``impl.client.requests`` fills it in."""
+    """A template of the HTTP request for a command, which ``impl.client.requests`` fills with the command's fields."""
 
     template: str
     """The method and the path, with field names in braces. ``{page}`` expands to the paging parameters, ``{options}``
@@ -65,7 +65,7 @@ class Route(NamedTuple):
 
 
 class Declaration(NamedTuple):
-    """The facts about a command type that do not follow from its fields."""
+    """The metadata of a command type: its schema version, reply types and HTTP routes."""
 
     since: int  # the first schema version that knows the type
     replies: tuple[type, ...]  # besides ``Rejected``
@@ -112,7 +112,7 @@ class CreateChat(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
 @_declare(2, replies.ChatCreated | replies.ChatFound, Route("PUT /v1/users/{user_id}/chat"))
 class OpenDirect(msgspec.Struct, frozen=True, array_like=True, tag=62):
-    """Find or create the direct chat of the actor and another user."""
+    """Find or create the direct (one-to-one) chat between the calling user, ``actor``, and another user."""
 
     actor: int
     txn_id: str
@@ -244,7 +244,7 @@ class ReadMessages(msgspec.Struct, frozen=True, array_like=True, tag=6):
 
 
 class Page(msgspec.Struct, frozen=True, array_like=True):
-    """A page of a list that is ordered by id: at most ``limit`` items with ids above ``after``."""
+    """Selects one page of a list that is ordered by id: at most ``limit`` items with ids above ``after``."""
 
     after: int
     limit: int
@@ -285,7 +285,7 @@ class FindUser(msgspec.Struct, frozen=True, array_like=True, tag=10):
     Route("GET /v1/sync?since={position}&chat={only_chat}"),
 )
 class CatchUp(msgspec.Struct, frozen=True, array_like=True, tag=40):
-    """Read at most ``limit`` messages that the actor has not seen yet, in log order."""
+    """Read at most ``limit`` messages of the actor's chats that follow the message id ``position``, in log order."""
 
     actor: int
     position: int  # the id of the last message seen
@@ -337,7 +337,7 @@ class MakeToken(msgspec.Struct, frozen=True, array_like=True, tag=30):
 
 @_declare(2, replies.Done, internal=True)
 class UseSession(msgspec.Struct, frozen=True, array_like=True, tag=13):
-    """Record the use of a session that sends only queries."""
+    """Mark a session as recently used, so that it does not expire while it sends only queries."""
 
     session_id: int
     proposed_id: int = 0
@@ -375,7 +375,7 @@ class CloseAccount(msgspec.Struct, frozen=True, array_like=True, tag=36):
 
 @_declare(2, replies.Done | replies.DoneInPart, Route("DELETE /v1/chats/{chat_id}"))
 class DeleteChat(msgspec.Struct, frozen=True, array_like=True, tag=37):
-    """Delete a chat, or a bounded part of it. Owner and administrators only."""
+    """Delete a chat. A long chat needs several commands (``DoneInPart``). Owner and administrators only."""
 
     actor: int
     chat_id: int
@@ -389,8 +389,8 @@ class DeleteChat(msgspec.Struct, frozen=True, array_like=True, tag=37):
     Route("DELETE /v1/users/{user_id}/messages"),
 )
 class ForgetTexts(msgspec.Struct, frozen=True, array_like=True, tag=38):
-    """Erase a user's texts in a bounded number of messages after the message id ``after``. That user and administrators
-    only."""
+    """Erase the texts of a user's messages, scanning a bounded number of messages after the message id ``after``. Only
+    that user and administrators may do so."""
 
     actor: int
     user_id: int
@@ -446,7 +446,7 @@ class SetRegistration(msgspec.Struct, frozen=True, array_like=True, tag=39):
 
 @_declare(2, replies.Done, internal=True)
 class AskForSessions(msgspec.Struct, frozen=True, array_like=True, tag=24):
-    """Require login. This is the first command of a new cluster that other hosts can reach."""
+    """Make login mandatory. This is the first command of a new cluster that other hosts can reach."""
 
     claim: str  # a digest of the secret that makes the first administrator
     proposed_id: int = 0
@@ -454,7 +454,7 @@ class AskForSessions(msgspec.Struct, frozen=True, array_like=True, tag=24):
 
 @_declare(2, replies.Done, Route("POST /v1/administrators"))
 class ClaimAdministration(msgspec.Struct, frozen=True, array_like=True, tag=25):
-    """Become the first administrator."""
+    """Make the actor the first administrator, if ``claim`` matches the secret created with the cluster."""
 
     actor: int
     claim: str
@@ -513,7 +513,7 @@ AccountQuery: TypeAlias = FindAccount | FindSession | ListSessions | MayOperate
 
 @_declare(2, replies.MarkerMoved, Route("PUT /v1/chats/{chat_id}/marker", {"read": "seq"}))
 class MoveMarker(msgspec.Struct, frozen=True, array_like=True, tag=50):
-    """Record that the actor has read the chat up to this message."""
+    """Advance the actor's read marker in a chat to the message with the sequence number ``seq``."""
 
     actor: int
     chat_id: int
@@ -553,7 +553,7 @@ class ListRoles(msgspec.Struct, frozen=True, array_like=True, tag=57):
     2, replies.Messages, Route("GET /v1/chats/{chat_id}/messages?around={seq}&limit={limit}&consistency={consistency}")
 )
 class ReadAround(msgspec.Struct, frozen=True, array_like=True, tag=58):
-    """Read at most ``limit`` messages around the sequence number ``seq``, as last edited."""
+    """Read at most ``limit`` messages centered on the sequence number ``seq``, with their edits applied."""
 
     actor: int
     chat_id: int
@@ -606,7 +606,7 @@ class CustomQuery(msgspec.Struct, frozen=True, array_like=True, tag=71):
 
 @_declare(2, replies.CustomDigests, Route("GET /v1/state-machine/digests"))
 class ListCustomDigests(msgspec.Struct, frozen=True, array_like=True, tag=72):
-    """List the digests of the effects that recent plug-in commands had on this node."""
+    """List this node's digests of the effects of recent plug-in commands, for comparison with other nodes."""
 
 
 CustomQueries: TypeAlias = CustomQuery | ListCustomDigests

@@ -14,7 +14,7 @@ ABOUT = ("reply", "edit", "delete", "react")
 
 
 class Message(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """One entry of a chat's log; ``seq`` is dense from 1."""
+    """One message in a chat. ``seq`` numbers the messages of a chat from 1, without gaps."""
 
     seq: int
     message_id: int
@@ -25,7 +25,7 @@ class Message(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     @property
     def sent_at(self) -> datetime:
-        """The time of the leader's stamp, in UTC."""
+        """The time at which the leader accepted the message, in UTC, as encoded in the message id."""
         return datetime.fromtimestamp((EPOCH_MS + (self.message_id >> TIME_SHIFT)) / 1000, UTC)
 
     @property
@@ -35,7 +35,7 @@ class Message(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     @property
     def remark(self) -> str:
-        """The text without the leading sequence number of the message that it refers to."""
+        """The text of the message. For a reply, edit or reaction, the leading sequence number is removed."""
         return self.text.partition(" ")[2] if self.kind in ABOUT else self.text
 
 
@@ -65,7 +65,7 @@ class ChatCreated(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
 
 class ChatFound(msgspec.Struct, frozen=True, array_like=True, tag=60):
-    """The direct chat already existed."""
+    """The reply to ``OpenDirect`` if the two users already have a direct chat."""
 
     chat_id: int
     as_of: int  # of the directory
@@ -80,7 +80,7 @@ class Posted(msgspec.Struct, frozen=True, array_like=True, tag=3):
 
 
 class Unchanged(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """The command had nothing to change, such as a join by a member."""
+    """The reply to a command that had nothing to change, such as ``Join`` from a user who is already a member."""
 
     as_of: int
 
@@ -108,8 +108,8 @@ class Rejected(msgspec.Struct, frozen=True, array_like=True, tag=8):
 
 
 def masks_stored_response(reply: object) -> bool:
-    """Return whether a reply, or any in a tuple, rejects the session before stored responses are consulted. If an
-    earlier attempt may have been applied, the outcome is then unknown."""
+    """Return whether the reply, or any reply in a tuple, rejects a missing or ended session. That check precedes the
+    lookup of stored responses, so such a reply does not tell whether an earlier attempt was applied."""
     if isinstance(reply, tuple):
         return any(map(masks_stored_response, reply))
     return isinstance(reply, Rejected) and reply.reason in ("session-ended", "session-needed")
@@ -127,11 +127,11 @@ class SessionOpened(msgspec.Struct, frozen=True, array_like=True, tag=10):
 
 
 class Done(msgspec.Struct, frozen=True, array_like=True, tag=11):
-    """The state is as requested, whether or not the command had to change it."""
+    """The reply to a command that succeeded, whether or not it had to change the state."""
 
 
 class DoneInPart(msgspec.Struct, frozen=True, array_like=True, tag=14):
-    """Repeat the command for the rest. ``next`` is the ``after`` of the next ``ForgetTexts``."""
+    """The reply to an unfinished deletion. Repeat the command; for ``ForgetTexts``, pass ``next`` as ``after``."""
 
     next: int
 
@@ -154,7 +154,7 @@ class Session(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Sessions(msgspec.Struct, frozen=True, array_like=True, tag=13):
-    """The sessions that have not expired."""
+    """The reply to ``FindSession`` and ``ListSessions``: the matching sessions that have not expired."""
 
     items: tuple[Session, ...]  # ascending by session id
     time_ms: int  # log time
@@ -185,7 +185,7 @@ class Roles(msgspec.Struct, frozen=True, array_like=True, tag=57):
 
 
 class Found(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A message from one of the user's chats."""
+    """One result of a search or of a list of mentions: a message and the id of its chat."""
 
     chat_id: int
     message: Message
@@ -210,7 +210,7 @@ class Event(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Missed(msgspec.Struct, frozen=True, array_like=True, tag=40):
-    """The messages that a subscriber has not seen yet."""
+    """The reply to ``CatchUp``: messages that a subscriber has not seen yet, and the position to continue from."""
 
     events: tuple[Event, ...]
     position: int  # of a subscriber that has seen these events
@@ -221,7 +221,7 @@ class Missed(msgspec.Struct, frozen=True, array_like=True, tag=40):
 
 
 class Granted(msgspec.Struct, frozen=True, array_like=True, tag=53):
-    """The change was made, or the request is permitted."""
+    """The reply to a successful ``SetProfile`` or ``MaySearch``."""
 
     as_of: int
 

@@ -1,1 +1,1 @@
-"""The chat as an application of the generic node (``impl.node``)."""
+"""Runs the chat service on the application-independent Raft node of ``impl.node``."""

@@ -65,7 +65,8 @@ log = structlog.get_logger()
 
 
 class AuthBootstrap:
-    """Makes a new, reachable cluster require logins, and restricts a reachable one that does not."""
+    """Makes login mandatory in a new cluster that other hosts can reach, and refuses users if such a cluster does not
+    require login."""
 
     def __init__(self, node: Node[AnyMachine], disk: Disk, snapshots: SnapshotStore) -> None:
         self._node = node
@@ -79,11 +80,12 @@ class AuthBootstrap:
 
     @property
     def has_accounts(self) -> bool:
-        """Whether a release with accounts is known to have bootstrapped the cluster."""
+        """Whether the cluster is known to have been created by a release that supports password accounts."""
         return self._snapshots.has_accounts
 
     async def record_peer(self, hello: Hello) -> None:
-        """Adopt a peer's ``has_accounts`` flag, in the identity file and for new snapshots. Raises ``DiskFull``."""
+        """If the peer reports ``has_accounts``, set that flag in this node's identity file and future snapshots. Raises
+        ``DiskFull``."""
         if hello.has_accounts and not self.has_accounts:
             await self._node.run_blocking(note_accounts, self._disk, self._node.config.data_dir)
             self._snapshots.has_accounts = True
@@ -109,12 +111,12 @@ class AuthBootstrap:
         return self._recent[0]
 
     def check(self, command: Write | BatchEntry) -> None:
-        """Raise ``NotDone`` for a write that arrives before the bootstrap is complete."""
+        """Raise ``NotDone`` for a write that arrives before a new, reachable cluster has made login mandatory."""
         if self._may_be_new and self._is_new and not isinstance(command, AskForSessions):
             raise NotDone("not-ready", "the cluster is being bootstrapped; retry shortly")
 
     def refuses_users(self, *, is_forwarded: bool = False) -> bool:
-        """Return whether to reject users because a development cluster is exposed, directly or through a proxy."""
+        """Return whether to refuse users because login is not required, yet other hosts or a proxy reach the node."""
         if not (self.is_reachable or is_forwarded) or not self._snapshots.has_accounts:
             return False
         return not self._machine.needs_sessions and not self._is_new
@@ -126,7 +128,7 @@ class AuthBootstrap:
         return self._may_be_new
 
     async def run(self) -> None:
-        """Background task: while the cluster is new, require logins if this node leads. Then log the auth mode."""
+        """Background task: make login mandatory if this node leads a new cluster, then log whether it is required."""
         while self._is_new:
             if self._node.driver.core.role == "leader":
                 await self._require_login()
@@ -153,8 +155,8 @@ class AuthBootstrap:
             pass  # the next attempt has the same secret, so it changes nothing if this one succeeds
 
     def _ensure_secret(self) -> str:
-        """Return the stored secret, whose earlier attempt may still commit, or store a new one. Raises
-        ``StorageError``."""
+        """Return the secret for claiming the first administrator, creating its file if needed. An existing secret is
+        reused, because an earlier proposal with it may still commit. Raises ``StorageError``."""
         secret = self._read_secret()
         if not secret:
             secret = new_secret()
@@ -162,7 +164,7 @@ class AuthBootstrap:
         return secret
 
     def _read_secret(self) -> str:
-        """Return the stored secret; empty if this node never attempted the bootstrap. Raises ``StorageError``."""
+        """Return the first-administrator secret from its file, or "" if there is none. Raises ``StorageError``."""
         with disk_operation("read", self._file), suppress(FileNotFoundError):
             return self._disk.read_file(self._file).decode().strip()
         return ""

@@ -47,7 +47,7 @@ log = structlog.get_logger()
 
 
 def origin_of(identity: Identity) -> Origin:
-    """Return the owner that a node's ``chat.db`` must name."""
+    """Return the cluster, Raft group and incarnation that the ``chat.db`` of this node must record."""
     return Origin(identity.cluster, identity.group, identity.incarnation)
 
 
@@ -121,7 +121,7 @@ def is_disk_full(error: Exception, database: Path | None = None) -> bool:
 
 
 def _can_grow(database: Path) -> bool:
-    """Return whether a file can grow beyond the size of both the database and its journal."""
+    """Return whether the disk accepts a temporary file that is larger than both the database and its -wal file."""
     length = 0
     for file in (database, database.with_name(database.name + "-wal")):
         with suppress(OSError):

@@ -1,4 +1,4 @@
-"""Runs the chat's periodic jobs: erasing deleted data from files, advancing log time, and SQLite checkpoints."""
+"""Runs the chat's periodic jobs: erasing deleted data from files, advancing the replicated clock, and checkpoints."""
 
 from __future__ import annotations
 
@@ -41,12 +41,12 @@ async def run_checkpoints(node: Node[AnyMachine]) -> None:
 
 
 async def advance_log_time(node: Node[AnyMachine], clock_ms: Callable[[], int]) -> None:
-    """Background task: on the leader, keep log time advancing in an idle cluster so that sessions expire.
+    """Background task: on the leader, keep the replicated clock running in an idle cluster so that sessions expire.
 
-    The state machine reads no clock. It sums the intervals between entry stamps, capped at ``LOG_TIME_STEP_MS`` each so
-    that a leader with a wrong clock does little harm. Days without writes would thus count as one hour. So, if any
-    session exists, the leader proposes a no-op about once an hour: ``UseSession`` for a session that does not exist.
-    Time without a leader still counts as one hour at most.
+    The state machine reads no real clock. Its *log time* is the sum of the intervals between entry timestamps, each
+    capped at ``LOG_TIME_STEP_MS`` so that a leader with a wrong clock does little harm. Days without writes would thus
+    count as one hour. So, if any session exists, the leader proposes a no-op about once an hour: ``UseSession`` for a
+    session that does not exist. Time without a leader still counts as one hour at most.
     """
     while True:
         await trio.sleep(LOG_TIME_CHECK_S)
@@ -83,7 +83,7 @@ class LogEraser:
             await self.erase_once()
 
     async def erase_once(self) -> None:
-        """Remove old entries from the log and its files."""
+        """Start a new log segment, delete superseded snapshots, and compact away the entries older than ``age_ms``."""
         self._node.persistence.begin_file()
         await self._node.snapshotter.remove_older()
         index = self._last_expired_index()
@@ -100,7 +100,7 @@ class LogEraser:
         return applied.start - 1 + bisect_left(applied, oldest_kept, key=lambda index: self._stamp(index, applied))
 
     def _stamp(self, index: int, applied: range) -> int:
-        """Return an entry's stamp. No-op and configuration entries use the previous stamp, or else the next."""
+        """Return an entry's time-based id. An entry without a command uses the previous command's, or the next's."""
         for near in chain(range(index, applied.start - 1, -1), range(index + 1, applied.stop)):
             (entry,) = self._node.driver.core.log.slice(near, near)
             if entry.payload and entry.kind == NORMAL:

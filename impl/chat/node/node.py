@@ -1,4 +1,4 @@
-"""Implements ``ChatService`` on the generic node: id stamping, batch entries, subscriptions and search."""
+"""Implements ``ChatService`` on the generic Raft node, adding id generation, batching, subscriptions and search."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ log = structlog.get_logger()
 
 
 class ChatStatistics(NodeStatistics, frozen=True):
-    """The node's statistics, plus those of the chat."""
+    """The generic node's statistics, plus those of the chat's state machine and subscriptions."""
 
     machine: StateMachineStatistics
     subscriptions: SubscriptionStatistics
@@ -185,7 +185,7 @@ class ChatNode:
             raft.close()
 
     async def _stop_process_on_exit(self) -> None:
-        """Kill the state machine's process, if any, on cancellation, so that it cannot block shutdown."""
+        """On cancellation, abort the plug-in or state-machine process, if any, so that it cannot block shutdown."""
         if (process := self.raft.machine.plugin) is not None:
             try:
                 await trio.sleep_forever()
@@ -193,7 +193,7 @@ class ChatNode:
                 process.abort()
 
     async def hand_over(self, timeout_s: float) -> None:
-        """Prepare for shutdown: send subscribers to other nodes, and transfer leadership."""
+        """Prepare for shutdown: end subscriptions so that clients move to other nodes, and transfer leadership."""
         self.subscriptions.close("stopping")
         await self.raft.hand_over(timeout_s)
 
@@ -246,7 +246,7 @@ class ChatNode:
         )
 
     def _to_entry(self, command: Write | BatchEntry) -> bytes:
-        """Stamp a command with a new id and encode it. Raises ``NotDone`` if it must not be proposed now."""
+        """Return a command's log payload, with a new proposed id. Raises ``NotDone`` if it must not be proposed now."""
         self._auth.check(command)
         self._versions.check(command)
         try:
@@ -281,7 +281,7 @@ class ChatNode:
 
 
 class SearchWorker:
-    """Updates and queries the search index on its own thread, while entries are applied and queries answered.
+    """Updates and queries the search index on its own thread, so that searches do not block the state machine.
 
     Searches run one at a time, so a user who searches constantly delays only other searches. If a search times out
     while it is indexing new messages, the next one continues from there.
@@ -322,7 +322,7 @@ class SearchWorker:
 
 
 def _open_reader(machine: AnyMachine) -> sqlite3.Connection | ReaderProxy | sqlite3.Error:
-    """Open a reader on the current state. An error is returned, because raising it here would stop the node."""
+    """Return a read-only view of the current state, or the SQLite error: raising it here would stop the node."""
     try:
         return machine.open_reader()
     except sqlite3.Error as error:

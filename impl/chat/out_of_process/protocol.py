@@ -76,14 +76,14 @@ class MarkCorrupt(msgspec.Struct, array_like=True, tag=5):
 
 
 class Pin(msgspec.Struct, array_like=True, tag=6):
-    """Commit, and pin the current state for a later ``Read``. The response is ``Pinned``."""
+    """Commit, and keep a read-only view of the current state for a later ``Read``. The response is ``Pinned``."""
 
     is_snapshot: bool  # True: for export; False: for search
 
 
 class Read(msgspec.Struct, array_like=True, tag=7):
-    """Read a pinned state. The response is a series of ``SnapshotBlock`` frames, or a ``SearchResult`` for each later
-    ``Search``."""
+    """Read the view that ``Pin`` created. The response is a series of ``SnapshotBlock`` frames, or a ``SearchResult``
+    for each later ``Search``."""
 
     number: int
 
@@ -143,7 +143,7 @@ class SearchResult(msgspec.Struct, array_like=True, tag=7):
 
 
 class Failed(msgspec.Struct, array_like=True, tag=8):
-    """The exception that the state machine raised."""
+    """The response to a request that raised an exception in the state machine: its type, message and error code."""
 
     kind: str
     message: str
@@ -200,7 +200,7 @@ response_decoder: Final[msgspec.msgpack.Decoder[Response]] = msgspec.msgpack.Dec
 
 
 class Channel(Generic[T]):
-    """One end of a framed connection. Not thread-safe, except for ``abort``."""
+    """One end of a socket that carries length-prefixed frames. Not thread-safe, except for ``abort``."""
 
     def __init__(self, connection: socket.socket, decoder: msgspec.msgpack.Decoder[T]) -> None:
         self._connection = connection

@@ -139,7 +139,7 @@ class StateMachineProxy(BaseStateMachine):
     # --- the connection ------------------------------------------------------------------------------------------
 
     def acquire(self) -> None:
-        """Connect to the process and make it release the database until ``open``. Raises ``StateUnusable``."""
+        """Connect to the process and make it close the database until ``open`` is called. Raises ``StateUnusable``."""
         while self._channel is None:
             if self._shutdown_timer is not None:
                 raise Disconnected
@@ -161,7 +161,7 @@ class StateMachineProxy(BaseStateMachine):
             channel.close()
 
     def _with_retries(self, work: Callable[[Channel[Response]], T]) -> T:
-        """Bring the process up to date and run ``work``, retrying if the process exits."""
+        """Call ``work`` with the connection. If the process exits, reconnect, resend uncommitted entries and retry."""
         while True:
             self.acquire()
             channel = self._channel
@@ -181,7 +181,7 @@ class StateMachineProxy(BaseStateMachine):
         return self._with_retries(lambda channel: channel.call(request))
 
     def _resume(self, opened: protocol.Opened) -> None:
-        """Resume from the applied index that the process reports."""
+        """Decide which entries to resend, from the applied index that the process reports on opening the database."""
         reached = opened.status.statistics.applied_index
         begin = reached if self._committed_index is None else self._committed_index
         if not begin <= reached <= begin + self._replied:
@@ -241,7 +241,7 @@ class StateMachineProxy(BaseStateMachine):
         return replies
 
     def _send(self, channel: Channel[Response], end: int) -> None:
-        """Send those of the first ``end`` entries that the process has not applied yet."""
+        """Send the uncommitted entries before position ``end`` that the process lacks, and collect the replies."""
         sent, credit_bytes, failed = self._applied, self._credit_bytes, None
         in_flight: deque[int] = deque()  # sizes of unacknowledged frames
         while in_flight or (sent < end and failed is None):
@@ -327,15 +327,15 @@ class StateMachineProxy(BaseStateMachine):
         self.open(self.origin)
 
     def open_snapshot(self) -> ReaderProxy:
-        """Pin the current state for export. The caller must close the result."""
+        """Return a fixed view of the current state, to export as a snapshot. The caller must close it."""
         return self._pin(is_snapshot=True)
 
     def open_reader(self) -> ReaderProxy:
-        """Pin the current state for searching. Close the result promptly."""
+        """Return a fixed view of the current state, for searching. The caller must close it promptly."""
         return self._pin(is_snapshot=False)
 
     def _pin(self, *, is_snapshot: bool) -> ReaderProxy:
-        """Pin the current state, and open a separate connection to read it."""
+        """Make the process keep a fixed view of the current state, and open a separate connection to read it."""
         pinned = self._call(protocol.Pin(is_snapshot))
         channel = None
         try:
@@ -366,10 +366,10 @@ class StateMachineProxy(BaseStateMachine):
 
 
 class ReaderProxy:
-    """A state that the process has pinned, for one export or for searches. Use it from one thread, and close it."""
+    """A fixed view of the other process's state, for one export or for searches. Use it in one thread and close it."""
 
     def __init__(self, channel: Channel[Response] | None, applied_index: int) -> None:
-        """Wrap a connection to the pinned state, or None if the process was unreachable."""
+        """Wrap the connection that reads the view. ``channel`` is None if the process was unreachable."""
         self._channel = channel
         self.applied_index: Final = applied_index
 
@@ -390,7 +390,7 @@ class ReaderProxy:
         return total
 
     def answer(self, query: SearchQuery) -> FoundMessages | None:
-        """Run one step of a search in the process. Return the results, or None if its index has not caught up."""
+        """Run ``SearchIndex.answer`` in the process. Return the results, or None if messages remain to be indexed."""
         try:
             found: FoundMessages | None = self._call(protocol.Search(query)).found
         except Disconnected as error:

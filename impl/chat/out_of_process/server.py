@@ -49,7 +49,7 @@ def address_of(database: Path) -> str:
 
 
 class StateMachineServer:
-    """Serves one database to one node at a time."""
+    """Executes a node's requests on the state machine of one database. Only one node is served at a time."""
 
     def __init__(self, database: Path, machine_class: type[ChatStateMachine] = ChatStateMachine) -> None:
         self._database = database

@@ -101,7 +101,7 @@ def permits(session: Session, request: commands.PlainWrite | commands.PlainQuery
 
 
 def record_use(state: State, now_ms: int, session_id: int) -> None:
-    """Record the use of an open session, at most once in ``USE_STEP_MS``."""
+    """Update the session's last-use time, unless it was updated within the last ``USE_STEP_MS``."""
     session = load_session(state, session_id)
     if session is None or now_ms - session.used_ms <= USE_STEP_MS:
         return
@@ -133,7 +133,7 @@ def may_administer(state: State, user_id: int) -> bool:
 
 
 def load_auth_mode(state: State) -> None:
-    """Set ``needs_sessions`` and ``claim`` from the tables, after a database was opened, installed or rolled back."""
+    """Reload whether login is required (``needs_sessions``) and the first-administrator digest (``claim``)."""
     state.claim = next((claim for (claim,) in state.database.conn.execute("SELECT claim FROM claims")), "")
     state.needs_sessions = bool(state.claim or load_administrators(state))
 
@@ -184,7 +184,7 @@ def make_token(state: State, progress: Progress, command: commands.MakeToken, _s
 
 
 def _existing_session(state: State, secret: str) -> SessionOpened | None:
-    """Return the session that an earlier attempt opened with this secret, or None."""
+    """Return the reply for the session that an earlier attempt opened with this secret, or None."""
     row = state.database.conn.execute("SELECT session_id FROM sessions WHERE secret = ?", (secret,)).fetchone()
     return None if row is None else SessionOpened(row[0])
 
@@ -289,7 +289,7 @@ def set_registration(state: State, _progress: Progress, command: commands.SetReg
 
 
 def is_registration_closed(state: State, session_id: int) -> bool:
-    """Return whether registration is closed and the session is not an administrator's."""
+    """Return whether this session is barred from registering users: registration is closed to non-administrators."""
     row = state.database.conn.execute("SELECT 1 FROM closed_names WHERE name = ?", (EVERY_NAME,)).fetchone()
     session = load_session(state, session_id) if row is not None and session_id else None
     return row is not None and (session is None or session.user_id not in load_administrators(state))

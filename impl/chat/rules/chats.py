@@ -280,7 +280,7 @@ def look_up_users(state: State, query: commands.LookUpUsers) -> Reply:
 
 
 def _select_users(state: State, column: str, values: Iterable[int | str]) -> commands.Users:
-    """Return the users that have one of these values in a column, in the order of the values."""
+    """Return the users whose ``column`` equals one of ``values``, in the order of ``values``."""
     select = f"""
         SELECT user_id, username, coalesce(name, ''), coalesce(about, '')
         FROM users LEFT JOIN profiles USING (user_id) WHERE {column} = ?

@@ -1,4 +1,4 @@
-"""Defines the state that the rules work on, and the lookups that all of them share."""
+"""Defines the state that the command handlers work on, and the lookups that all of them share."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class State(Protocol):
-    """The parts of ``ChatStateMachine`` that the rules use. For a write, the caller has begun a transaction."""
+    """The parts of ``ChatStateMachine`` that command handlers use. For a write, the caller has begun a transaction."""
 
     database: Database
     cache: TableCache
@@ -52,7 +52,7 @@ class OnChat(Protocol):
 
 
 class Membership(msgspec.Struct, frozen=True, gc=False):
-    """A user's relation to a chat, against which a command on that chat is checked."""
+    """What authorizes a command on a chat: whether the user exists and is a member, and the chat's length."""
 
     user_exists: bool
     as_of: int  # the length of the chat's log, 0 for a chat that does not exist
@@ -65,7 +65,7 @@ def is_transaction(command: Write) -> TypeGuard[Transaction]:
 
 
 def is_on_chat(command: Command) -> TypeGuard[OnChat]:
-    """Return whether the command concerns a single chat, as opposed to the directory of users and chats."""
+    """Return whether the command concerns a single chat, that is, whether it has a ``chat_id``."""
     return type(command) in ON_CHAT
 
 

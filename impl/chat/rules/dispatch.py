@@ -66,8 +66,8 @@ MAX_SCANNED_IN_PLACE: Final = 1000
 
 
 def advance_time(progress: Progress, proposed_id: int) -> None:
-    """Advance log time by the interval from the greatest stamp so far to ``proposed_id``, but by at most
-    ``LOG_TIME_STEP_MS``."""
+    """Advance log time, the replicated clock, by the interval from the latest timestamp so far to the one in
+    ``proposed_id``, but by at most ``LOG_TIME_STEP_MS``."""
     stamp_ms = proposed_id >> TIME_SHIFT
     passed_ms = stamp_ms - progress.stamp_ms
     if passed_ms > 0:
@@ -76,7 +76,8 @@ def advance_time(progress: Progress, proposed_id: int) -> None:
 
 
 def execute(state: State, progress: Progress, command: Write, scope: bytes, proposed_id: int) -> Reply:
-    """Authorize and apply one write. ``proposed_id`` is the stamp of its entry."""
+    """Authorize and apply one write, and return its reply. ``scope`` is its idempotency key, and ``proposed_id`` is the
+    id that the leader proposed for its entry."""
     session_id, request = in_session(command)
     reply: Reply | None = accounts.check_caller(state, progress.time_ms, session_id, request)
     if reply is None:
@@ -102,14 +103,14 @@ def _lacks_actor(state: State, request: Any) -> bool:
 
 
 def _rejects_registration(state: State, progress: Progress, scope: bytes, session_id: int) -> bool:
-    """Return whether registration is closed for this caller. A retry still gets its stored response."""
+    """Return whether to reject a registration because it is closed. A retry with a stored response is not rejected."""
     if not accounts.is_registration_closed(state, session_id):
         return False
     return idempotency.stored_response(state, scope, idempotency.horizon_ms(progress)) is None
 
 
 def _execute_once(state: State, progress: Progress, command: Transaction, scope: bytes, proposed_id: int) -> Reply:
-    """Return the response stored in this scope, or else apply the command and store its response."""
+    """Return the response stored under the idempotency key ``scope``, or apply the command and store its response."""
     body = body_of(command)
     stored = idempotency.stored_response(state, scope, idempotency.horizon_ms(progress))
     if stored is not None:
@@ -130,7 +131,7 @@ def _execute_once(state: State, progress: Progress, command: Transaction, scope:
 
 
 def run_transaction(state: State, progress: Progress, command: Transaction, new_id: int) -> Reply:
-    """Run the handler of a transaction that has no stored response."""
+    """Check membership and run the handler of a write whose transaction id has not been seen before."""
     handler = HANDLERS[type(command)]
     if not is_on_chat(command):
         return handler(state, progress, command, new_id)
@@ -161,8 +162,7 @@ HANDLERS: Final[Handlers] = {
 
 
 def query(state: State, query: commands.Query) -> Reply:
-    """Authorize a query and answer it from the applied state. The API, not this function, bounds
-    ``ReadMessages.limit``."""
+    """Authorize a query and answer it from the applied state. The caller must bound ``ReadMessages.limit``."""
     session_id, request = in_session(query)
     rejection = accounts.check_caller(state, state.progress.time_ms, session_id, request)
     return rejection or redact(state, request, _run_unstored(state, request))
@@ -194,14 +194,14 @@ def _run_unstored(state: State, query: commands.PlainQuery | commands.MoveMarker
 
 
 def _reject_outsider(membership: Membership) -> Rejected:
-    """Return the rejection for an actor who is not a member: the user is unknown, the chat is, or neither."""
+    """Return the rejection for a non-member: ``unknown-user``, ``unknown-chat`` or ``not-a-member``."""
     if not membership.user_exists:
         return Rejected("unknown-user", membership.as_of)
     return Rejected("not-a-member" if membership.as_of else "unknown-chat", membership.as_of)
 
 
 def redact(state: State, command: commands.Command, reply: Reply) -> Reply:
-    """Return the reply without the current length of a chat that the caller may not read.
+    """Return the reply with ``as_of`` reduced so that it does not reveal a chat's current length to a non-member.
 
     Stored responses keep the length: they are replicated state, which must match that of nodes of release 0.1.0.
     """
@@ -240,7 +240,7 @@ def _visible_length(state: State, chat_id: int, user_id: int, length: int) -> in
 
 
 def send_one(state: State, progress: Progress, command: Write, scope: bytes, proposed_id: int) -> Posted | None:
-    """Apply the write if it is a new plain message from a cached member. Otherwise do nothing and return None."""
+    """Fast path: apply a first-time ``Send`` whose author's membership is cached. Otherwise just return None."""
     session_id, send = in_session(command)
     if type(send) is not commands.Send or not state.cache.is_new(scope):
         return None
@@ -259,8 +259,8 @@ def send_one(state: State, progress: Progress, command: Write, scope: bytes, pro
 def send_all(
     state: State, progress: Progress, writes: Sequence[Write], scopes: Sequence[bytes], proposed_id: int
 ) -> tuple[Posted, ...] | None:
-    """Apply the writes of a non-empty batch entry at once. Do nothing and return None unless all are new plain messages
-    from one cached member, in one session, to one chat. Such messages cannot affect each other's checks."""
+    """Fast path: apply a non-empty batch at once if it has only first-time ``Send`` commands for one chat, from one
+    cached member in one session; these cannot affect each other's checks. Otherwise just return None."""
     session_id, first = in_session(writes[0])
     sends = _uniform_sends(writes, session_id)
     if sends is None or not state.cache.are_new(scopes):
@@ -288,8 +288,7 @@ def send_all(
 
 
 def _uniform_sends(writes: Sequence[Write], session_id: int) -> list[commands.Send] | None:
-    """Return the messages if all writes are messages from one user to one chat in this session (0 for none); otherwise
-    None."""
+    """Return the writes unwrapped if all are ``Send`` commands of one user, chat and session (0: none); else None."""
     sends: list[commands.Send] = []
     for command in writes:
         request: object = command

@@ -61,7 +61,7 @@ def close_account(state: State, progress: Progress, command: commands.CloseAccou
 
 
 def _exit_commands(state: State, chat_id: int, user_id: int) -> tuple[commands.Manage | commands.Leave, ...]:
-    """Return the commands with which a member hands over and leaves a chat; none for a direct chat."""
+    """Return the commands that make a user leave a chat, first passing on its ownership; none for a direct chat."""
     owner = chats.owner_of(state, chat_id)
     if not owner:  # a direct chat
         return ()

@@ -41,8 +41,8 @@ _encoder = msgspec.msgpack.Encoder()
 
 
 def _begin_body(name: str, fields: int) -> hashlib.blake2b:
-    """Return a digest of the start of a body: a msgpack array of the name and the fields, or of the name and "" if
-    there are no fields."""
+    """Return a hash object that has consumed the fixed prefix of a command's encoding, for ``body_of`` to continue. The
+    encoding is a msgpack array of the name and the fields, or of the name and "" if there are no fields."""
     beginning = _encoder.encode((name, *[None] * fields))[:-fields] if fields else _encoder.encode((name, ""))
     return hashlib.blake2b(beginning, digest_size=DIGEST_BYTES)
 
@@ -79,7 +79,7 @@ _SCOPES: Final = {kind: _scope_function(kind) for kind in get_args(Write)}
 
 
 def body_of(command: Transaction) -> bytes:
-    """Return a digest of the client's request, without the scope and the stamp, which differs between attempts."""
+    """Return a digest of a command's content, without its idempotency key or ``proposed_id``, which retries change."""
     digest = _BODIES[type(command)].copy()
     for field in BODY_FIELDS[type(command)]:
         digest.update(_encoder.encode(getattr(command, field)))
@@ -94,7 +94,7 @@ def body_of_send(text: str) -> bytes:
 
 
 def stored_response(state: State, scope: bytes, horizon_ms: int) -> StoredResponse | None:
-    """Return the response stored in this scope at or after the log time ``horizon_ms``, or None."""
+    """Return the response stored under the key ``scope``, or None if it is missing or older than ``horizon_ms``."""
     response = state.cache.response(scope)
     return None if response is None or response.time_ms < horizon_ms else response
 
@@ -109,7 +109,7 @@ def store_response(state: State, progress: Progress, scope: bytes, body: bytes, 
 
 
 def purge_expired(state: State, progress: Progress, rows_max: int) -> None:
-    """Delete the oldest expired responses: at most ``rows_max`` of single commands, and as many of batch entries."""
+    """Delete the oldest expired responses: up to ``rows_max`` for single commands, and ``rows_max`` for batches."""
     horizon = horizon_ms(progress)
     for first in (0, BATCH_INDEX_BASE):
         select = "SELECT log_index, time_ms FROM answers WHERE log_index >= ? ORDER BY log_index LIMIT ?"

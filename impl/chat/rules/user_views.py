@@ -83,8 +83,8 @@ def read_around(state: State, query: commands.ReadAround, membership: Membership
 
 
 def _with_last_edit(message: Message, edit: str | None) -> Message:
-    """Return the message, or edit, with the text of the last edit. A deleted message stays empty, even if its edits
-    have not been erased yet."""
+    """Return the message with its text replaced by that of ``edit``, the latest edit, if there is one. A deleted
+    message stays empty, even if its edits have not been erased yet."""
     if edit is None or message.kind not in ("text", "reply", "edit") or not message.remark:
         return message
     remark = edit.partition(" ")[2]

@@ -100,7 +100,7 @@ BATCH_INDEX_SHIFT: Final = 20
 
 
 class StoredResponse(msgspec.Struct, frozen=True, gc=False):
-    """The stored reply to a transaction, with the digest of its request and the log time."""
+    """A reply that is kept to answer retries, with the digest of its request and the log time when it was stored."""
 
     body: bytes
     reply: bytes  # encoded by ``encode_reply``
@@ -134,7 +134,7 @@ class TableCache:
     # --- members and lengths -----------------------------------------------------------------------------------
 
     def length_for(self, chat_id: int, user_id: int) -> int:
-        """Return the length of the chat if the user is a cached member, and otherwise 0."""
+        """Return the number of messages in the chat if the user's membership is cached, and otherwise 0."""
         return self._lengths[chat_id] if (chat_id, user_id) in self._members else 0
 
     def remember_member(self, chat_id: int, user_id: int, length: int) -> None:
@@ -166,7 +166,7 @@ class TableCache:
     # --- stored responses --------------------------------------------------------------------------------------
 
     def load_responses(self, scopes: Iterable[bytes]) -> None:
-        """Load the stored responses of these scopes, including expired ones, for the rest of the batch."""
+        """Cache the responses stored under these idempotency keys, including expired ones, until the batch ends."""
         remaining = iter(scopes)
         while chunk := tuple(islice(remaining, SCOPES_PER_SELECT)):
             if not self._new_scopes.isdisjoint(chunk):
@@ -177,13 +177,13 @@ class TableCache:
                 self._responses[scope] = StoredResponse(*response)
 
     def response(self, scope: bytes) -> StoredResponse | None:
-        """Return the response stored in this scope, even if it has expired, or None."""
+        """Return the response stored under the idempotency key ``scope``, even if it has expired, or None."""
         if scope not in self._responses:
             self.load_responses((scope,))
         return self._responses[scope]
 
     def begin_entry(self, index: int, *, is_batch: bool) -> None:
-        """Number the following responses for this log entry. A single command's response gets the entry's index.
+        """Set the row number for the responses to this log entry. A single command's response gets the entry's index.
         Responses of a batch entry get numbers from ``BATCH_INDEX_BASE`` on, which also increase with the log."""
         self._next_response = BATCH_INDEX_BASE + (index << BATCH_INDEX_SHIFT) if is_batch else index
 
@@ -196,16 +196,16 @@ class TableCache:
         self._responses[scope] = response
 
     def is_new(self, scope: bytes) -> bool:
-        """Return whether this scope was looked up in this batch and has no response, not even an expired one."""
+        """Return whether this idempotency key was looked up in this batch and has no response, even an expired one."""
         return self._responses.get(scope, UNKNOWN) is None
 
     def are_new(self, scopes: Sequence[bytes]) -> bool:
-        """Return whether these scopes are distinct and ``is_new`` holds for each."""
+        """Return whether these idempotency keys are distinct and ``is_new`` holds for each."""
         found = [self._responses.get(scope, UNKNOWN) for scope in scopes]
         return found.count(None) == len(scopes) == len(set(scopes))
 
     def add_new_response(self, scope: bytes, body: bytes, reply: bytes, time_ms: int) -> None:
-        """Buffer the response for a scope that ``is_new``."""
+        """Buffer the response for an idempotency key. ``is_new`` must hold for the key."""
         self._new_responses.append((self._next_response, bytearray(scope), bytearray(body), bytearray(reply), time_ms))
         self._new_scopes.add(scope)
         self._next_response += 1
@@ -214,7 +214,7 @@ class TableCache:
     def add_new_responses(
         self, scopes: Sequence[bytes], bodies: Sequence[bytes], replies: Sequence[bytes], time_ms: int
     ) -> None:
-        """Buffer a response for each of these scopes, which ``are_new``."""
+        """Buffer a response for each of these idempotency keys. ``are_new`` must hold for the keys."""
         numbers = range(self._next_response, self._next_response + len(scopes))
         self._next_response = numbers.stop
         self._new_responses += [
@@ -243,7 +243,7 @@ class TableCache:
             self._new_mentions += ((name, message_id, chat_id, seq) for name in names_in(text))
 
     def add_messages(self, rows: Sequence[MessageRow]) -> None:
-        """Buffer one or more rows of a single chat whose length is cached, as ``add_message`` does."""
+        """Buffer one or more messages as ``add_message`` does. All must belong to one chat whose length is cached."""
         if self._changes.is_enabled or any("@" in row[-1] for row in rows):
             for row in rows:
                 self.add_message(row)

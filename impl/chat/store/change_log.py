@@ -112,7 +112,8 @@ def _messages_from(connection: sqlite3.Connection, chat_id: int, first: int, lim
 
 
 def _first_unseen(connection: sqlite3.Connection, chat_id: int, user_id: int, position: int) -> int:
-    """Return the sequence number of a chat's first message after ``position`` and since the member joined."""
+    """Return the ``seq`` of the chat's first message that follows the id ``position`` and is not older than the user's
+    latest join."""
     # A member without a join message has been there from the beginning.
     first, last = connection.execute(
         """
@@ -134,7 +135,7 @@ def _first_unseen(connection: sqlite3.Connection, chat_id: int, user_id: int, po
 def _departures(
     connection: sqlite3.Connection, member_of: Container[int], position: int, query: CatchUp
 ) -> list[tuple[Any, ...]]:
-    """Return the messages after ``position`` that ended the user's memberships: the last of each chat, oldest first."""
+    """Return the last leave or removal message after ``position`` of each chat that the user has left, oldest first."""
     rows = connection.execute(
         f"""
         SELECT {_COLUMNS} FROM messages INDEXED BY departures

@@ -289,8 +289,8 @@ class Origin(NamedTuple):
 
 
 def lock_database(disk: Disk, path: Path) -> DiskLock:
-    """Take the lock file of the database at ``path``, which need not exist. Raises ``StateUnusable`` if another process
-    holds it."""
+    """Acquire and return the lock for the database at ``path``, which need not exist yet. Raises ``StateUnusable`` if
+    another process holds the lock."""
     lock = path.with_name(path.name + LOCK_SUFFIX)
     try:
         return disk.lock(lock)
@@ -311,7 +311,7 @@ def make_private(path: str | Path) -> None:
 
 
 def check_sqlite_version() -> None:
-    """Raise ``StateUnusable`` if SQLite is too old, in which case it would report an intact database as malformed."""
+    """Raise ``StateUnusable`` if SQLite is too old for the schema; it would report an intact database as malformed."""
     if sqlite3.sqlite_version_info < SQLITE_VERSION_MIN:
         wanted = ".".join(map(str, SQLITE_VERSION_MIN))
         raise StateUnusable(
@@ -349,7 +349,7 @@ def open_database(path: str | Path, origin: Origin = Origin(), *, check: bool = 
 
 @contextmanager
 def _reporting_corrupt_schema() -> Iterator[None]:
-    """Raise ``sqlite3.DatabaseError`` for a corrupt schema, which SQLite quotes in an undecodable message."""
+    """Convert the ``UnicodeDecodeError`` that a corrupt schema can cause into ``sqlite3.DatabaseError``."""
     try:
         yield
     except UnicodeDecodeError as error:
@@ -362,8 +362,8 @@ def _uri(path: Path, mode: str) -> str:
 
 
 def open_reader(path: Path) -> sqlite3.Connection:
-    """Open a second connection, whose read transaction pins the current state. Use it from one thread at a time. It
-    never checkpoints while the writer is open."""
+    """Open a second connection, whose read transaction keeps seeing the current state despite later writes. Use it from
+    one thread at a time. It never checkpoints while the writer is open."""
     connection = sqlite3.connect(
         _uri(path, "rw"),  # a read-only connection that is the first of its process would map a -shm file
         uri=True,
@@ -384,7 +384,7 @@ def open_reader(path: Path) -> sqlite3.Connection:
 
 @contextmanager
 def open_read_only(path: Path, *, journal: bool = True) -> Iterator[sqlite3.Connection]:
-    """Read a database that no process has open, without modifying any file. Raises ``sqlite3.Error``.
+    """Yield a connection to a database that no process has open, without modifying any file. Raises ``sqlite3.Error``.
 
     ``journal=False`` ignores the -wal file, which cannot be read on read-only media; the state may then be older.
     """
@@ -404,7 +404,7 @@ def open_read_only(path: Path, *, journal: bool = True) -> Iterator[sqlite3.Conn
 
 
 def create_tables(connection: sqlite3.Connection, origin: Origin) -> None:
-    """Create the schema, the header fields and the origin of an empty database, in the caller's transaction."""
+    """Create an empty database's tables, version markers and ``origin`` row, in the caller's transaction."""
     for statement in (*TABLES, *FORMAT_2_SCHEMA, *mentions.TABLES):
         connection.execute(statement)
     connection.execute("INSERT INTO origin VALUES (1, ?, ?, ?, 0)", origin)

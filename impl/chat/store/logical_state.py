@@ -1,4 +1,4 @@
-"""Defines the chat's logical state, its progress along the log and its rows in canonical order, and its digest.
+"""Defines the chat's logical state and its digest. That state is the log position plus all rows in canonical order.
 
 Replicas that applied the same entries hold the same rows but not the same files, so snapshots and digests are built
 from rows: the progress row, then each table in primary key order, each row as a msgpack array. Equal states thus give
@@ -40,7 +40,7 @@ END_OF_TABLE: Final = _encoder.encode(None)
 
 
 class ProgressRow(NamedTuple):
-    """The replicated columns of the table ``progress``."""
+    """The single row of the table ``progress``: the last applied entry, last id, clocks and number of users."""
 
     applied_index: int
     applied_term: int
@@ -72,7 +72,7 @@ class LogicalTable(NamedTuple):
 
 
 def _table(name: str, key_columns: int = 1, condition: str = "1", /, **columns: type) -> LogicalTable:
-    """Describe a table by its columns and their types. The first ``key_columns`` of them are its sort key."""
+    """Return a ``LogicalTable`` with these columns and types. The first ``key_columns`` columns are its sort key."""
     names = tuple(columns)
     rows = GenericAlias(list, GenericAlias(tuple, tuple(columns.values())))
     return LogicalTable(name, ", ".join(names[:key_columns]), names, msgspec.msgpack.Decoder(rows), condition)
@@ -112,21 +112,20 @@ that adding a table does not change existing digests."""
 
 
 def tables_of(connection: sqlite3.Connection) -> tuple[LogicalTable, ...]:
-    """Return the tables that make up this database's logical state."""
+    """Return the tables that this database's digest and snapshots include. Unused newer tables are left out."""
     first_rows = (connection.execute(f"SELECT 1 FROM {table.name} LIMIT 1").fetchall() for table in FORMAT_2_TABLES)
     filled = [number for number, rows in enumerate(first_rows, start=1) if rows]
     return (*LOGICAL_TABLES, *FORMAT_2_TABLES[: max(*filled, ALWAYS_IN_FORMAT_2)]) if filled else LOGICAL_TABLES
 
 
 class Rows(NamedTuple):
-    """Consecutive rows of a table: their number and their concatenated encodings."""
+    """Consecutive rows of a table: how many there are, and their concatenated msgpack encodings."""
 
     number: int
     data: memoryview
 
 
 def progress_of(connection: sqlite3.Connection) -> ProgressRow:
-    """Return the row of the table ``progress``."""
     return ProgressRow(*connection.execute(f"SELECT {', '.join(ProgressRow._fields)} FROM progress").fetchone())
 
 
@@ -145,7 +144,7 @@ def rows_of(connection: sqlite3.Connection, table: LogicalTable, horizon_ms: int
 
 
 def begin_digest(progress: ProgressRow) -> hashlib.blake2b:
-    """Begin the digest of a logical state. The rows of each table follow, and ``END_OF_TABLE`` even if it is empty."""
+    """Return a hash of the progress row. The caller adds each table's rows, if any, and then ``END_OF_TABLE``."""
     return hashlib.blake2b(_encoder.encode(tuple(progress)) + END_OF_TABLE, digest_size=DIGEST_BYTES)
 
 
@@ -200,10 +199,10 @@ class Progress(msgspec.Struct):
 
 
 def storable(some_id: int) -> int:
-    """Return the id if it fits SQLite's 64 bits, and otherwise ``NEVER_AN_ID``, which matches no row either."""
+    """Return the id if it fits SQLite's 64 bits. Otherwise return ``NEVER_AN_ID``, so that a lookup finds no row."""
     return some_id if -ID_MAX <= some_id <= ID_MAX else NEVER_AN_ID
 
 
 def bounds_of(page: Page | None) -> tuple[int, int]:
-    """Return a page's starting id and its SQL ``LIMIT``, which is negative for no limit."""
+    """Return the id after which a page starts, and its SQL ``LIMIT``, which is negative for no limit."""
     return (0, -1) if page is None else (min(max(page.after, 0), ID_MAX), min(max(page.limit, 0), ID_MAX))

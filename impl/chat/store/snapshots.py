@@ -88,7 +88,7 @@ class SnapshotUnusable(Exception):
 
 
 class Header(msgspec.Struct, frozen=True, array_like=True):
-    """The first block: the cluster, the Raft group and the progress row. A new field goes last and has a default."""
+    """A snapshot's first block: the cluster, Raft group and log position. A new field goes last and has a default."""
 
     magic: str
     format: int
@@ -103,7 +103,7 @@ class Header(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Footer(msgspec.Struct, frozen=True, array_like=True):
-    """The last block: the row count of each table, and the digest of the logical state in hex."""
+    """A snapshot's last block: the row count of each table, and the digest of the logical state in hex."""
 
     rows: tuple[int, ...]
     digest: str
@@ -182,14 +182,13 @@ def read_blocks(chunks: Iterable[bytes]) -> Iterator[Block]:
 
 
 class StateSnapshot:
-    """The state at one applied index, which one thread can read once while the machine continues.
+    """A fixed view of the state at one applied index, which one thread can export once while entries are applied.
 
-    ``ChatStateMachine.open_snapshot`` creates it. It pins disk space until it is closed or read to the end.
+    ``ChatStateMachine.open_snapshot`` creates it. The -wal file grows until it is closed or read to the end.
     """
 
     def __init__(self, connection: sqlite3.Connection, origin: Origin, horizon_ms: int) -> None:
-        """Take ownership of a connection that sees the state. Responses before the log time ``horizon_ms`` have
-        expired."""
+        """Take ownership of a connection that reads the state. Responses stored before ``horizon_ms`` are omitted."""
         self._connection = connection
         self._cursor = connection.cursor()
         self._origin = origin
@@ -311,7 +310,7 @@ IMPORT_CACHE_KIB: Final = 32 * 1024
 
 
 class PreparedState(msgspec.Struct, frozen=True):
-    """A verified, durable database built from a snapshot, which is not yet in place. ``path`` is None in memory."""
+    """A verified, synced database built from a snapshot, ready to replace the live one. ``path`` is None in memory."""
 
     origin: Origin
     progress: ProgressRow

@@ -1,1 +1,1 @@
-"""Subscriptions: delivers the messages that a node applies to its subscribers."""
+"""Delivers newly applied messages and presence updates to the clients that subscribe to them."""

@@ -60,7 +60,7 @@ SESSION_RECHECK_S: Final = 3600.0
 
 
 class SubscriptionStatistics(msgspec.Struct, frozen=True):
-    """Counters since the start of the process."""
+    """The number of subscribers, and delivery counters since the start of the process."""
 
     subscribers: int  # current subscribers (gauge)
     delivered: int  # messages, counted once per live subscriber
@@ -68,7 +68,7 @@ class SubscriptionStatistics(msgspec.Struct, frozen=True):
 
 
 class Dispatcher:
-    """Manages all subscribers of one node."""
+    """Tracks a node's subscribers and delivers each newly applied message to those who follow its chat."""
 
     def __init__(self, machine: AnyMachine, query: RunQuery) -> None:
         self.query = query
@@ -90,7 +90,7 @@ class Dispatcher:
 
     @property
     def last_id(self) -> int:
-        """The position of a subscriber that has read everything."""
+        """The greatest id assigned so far, which is the position of a subscriber that has read everything."""
         return self._machine.last_id
 
     def has_subscribers(self) -> bool:
@@ -161,7 +161,7 @@ class Dispatcher:
     # --- changes of the state machine --------------------------------------------------------------------------------
 
     def applied(self) -> None:
-        """Collect the changes of applied entries. Nearly free without subscribers."""
+        """Fetch the changes of newly applied entries and queue them for dispatch. Nearly free without subscribers."""
         if not self._machine.changes.is_enabled:
             return
         if self._machine.needs_sessions != self._needs_sessions:
@@ -192,7 +192,7 @@ class Dispatcher:
                     await trio.lowlevel.checkpoint()
 
     def dispatch(self) -> Iterable[Subscriber]:
-        """Queue the next changes for live subscribers, and return the subscribers to wake."""
+        """Deliver up to ``DISPATCH_BATCH`` pending changes to subscribers' queues. Return the subscribers to wake."""
         to_wake: dict[Subscriber, None] = {}
         for _ in range(min(len(self._pending), DISPATCH_BATCH)):
             change = self._pending.popleft()
@@ -256,7 +256,8 @@ class Dispatcher:
     # --- called by subscribers ---------------------------------------------------------------------------------------
 
     def follow(self, subscriber: Subscriber, missed: Missed) -> bool:
-        """Make a caught-up subscriber live. Return False if it must read again, e.g. after newer changes."""
+        """Switch a subscriber that has caught up to delivery through its queue. Return False if it must first read from
+        the state machine again, for example because newer changes were already dispatched."""
         if missed.index < self._dispatched_index or (subscriber.only_chat and not missed.chats):
             return False
         subscriber.is_live, subscriber.index = True, missed.index
@@ -308,7 +309,7 @@ class Dispatcher:
         return {subscriber.user_id for subscriber in self._subscribers}
 
     def live_in(self, chat_id: int) -> Iterable[Subscriber]:
-        """Return the live subscribers of a chat."""
+        """Return the subscribers of a chat that have caught up and receive its messages through their queues."""
         return self._by_chat.get(chat_id, ())
 
     def statistics(self) -> SubscriptionStatistics:

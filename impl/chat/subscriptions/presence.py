@@ -49,7 +49,7 @@ CHATS_PER_ROUND: Final = 100
 
 
 class PresenceReport(msgspec.Struct, frozen=True, array_like=True):
-    """The report of one node to the others."""
+    """A node's broadcast of which users are online or typing on that node."""
 
     has_audience: bool  # the node has presence subscribers
     here: tuple[int, ...]  # online users; bounded by the node's stream limit
@@ -62,7 +62,7 @@ class _TimedReport(NamedTuple):
 
 
 class Presence:
-    """The presence of users, as one node knows it."""
+    """Tracks who is online or typing, from local streams and other nodes' reports, and notifies subscribers."""
 
     def __init__(self, dispatcher: Subscriptions) -> None:
         self.broadcast: Callable[[bytes], None] = lambda payload: None
@@ -82,7 +82,7 @@ class Presence:
     # --- inputs ------------------------------------------------------------------------------------------------------
 
     def add(self, subscriber: Subscriber) -> None:
-        """Subscribe to presence updates."""
+        """Register a subscriber for presence updates."""
         self._audience[subscriber] = None
         self._is_needed.set()
 
@@ -97,8 +97,8 @@ class Presence:
             self._dirty_chats[chat_id] = True
 
     def on_leave(self, subscriber: Subscriber, chat_id: int) -> bool:
-        """Send an empty ``ChatPresence`` for a chat that a subscriber has lost, since no message announces a deleted
-        chat. Return False if it does not subscribe to presence."""
+        """Queue an empty ``ChatPresence`` when a subscriber loses access to a chat, because no message announces a
+        deleted chat. Return False if the subscriber does not receive presence updates."""
         if subscriber in self._audience:
             subscriber.presence_updates[chat_id] = ChatPresence(chat_id, (), ())
         return subscriber in self._audience
@@ -133,7 +133,7 @@ class Presence:
     # --- rounds ------------------------------------------------------------------------------------------------------
 
     async def run(self) -> None:
-        """Background task: broadcast and publish presence while any node has subscribers to it."""
+        """Background task: while any node has presence subscribers, send reports to peers and updates to clients."""
         while True:
             await self._is_needed.wait()
             now = trio.current_time()

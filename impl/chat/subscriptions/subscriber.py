@@ -1,4 +1,4 @@
-"""A subscriber: its position and its queue of unread messages."""
+"""Defines ``Subscriber``, which holds one client's position in the message stream and its queue of unread messages."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class SharedMessage:
         return text
 
     def evict(self) -> None:
-        """Evict the message's contents. Only subscribers that are far behind still reference it."""
+        """Free the message's text and encodings. A subscriber that still needs it rereads it from the state machine."""
         self.message = None
         self._encodings = {}
 
@@ -62,14 +62,14 @@ class ChatPresence(msgspec.Struct, frozen=True):
 
 
 class Gap(NamedTuple):
-    """The messages after ``after``, up to ``position``, were skipped."""
+    """Tells a subscriber that was far behind that the messages with ids in (``after``, ``position``] were skipped."""
 
     after: int
     position: int
 
 
 class Ended(Exception):
-    """The subscription has ended. ``reason`` is a stable code."""
+    """The subscription has ended. ``reason`` is a machine-readable code, such as ``no-leader``."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(reason)
@@ -92,7 +92,7 @@ class Subscriptions(Protocol):
 
 
 class Subscriber:
-    """A subscriber, created by ``Dispatcher.subscribe``. Close it after use."""
+    """One client's subscription to new messages, created by ``Dispatcher.subscribe``. Close it after use."""
 
     def __init__(
         self, dispatcher: Subscriptions, user_id: int, session_id: int, position: int, only_chat: int, *, skips: bool
@@ -174,7 +174,7 @@ class Subscriber:
 
     @property
     def needs_keep_alive(self) -> bool:
-        """Whether a keep-alive is due."""
+        """Whether nothing has been written to the client for ``KEEP_ALIVE_S``, so that a keep-alive is due."""
         return trio.current_time() - self.last_write_at >= KEEP_ALIVE_S
 
     async def wait(self) -> None:

@@ -21,7 +21,7 @@ ADVICE = (
 
 
 class Comparison(NamedTuple):
-    """The result of a comparison."""
+    """The result of comparing the nodes' plug-in digests: the first log entry at which they differ, if any."""
 
     compared: int  # entries known to at least two nodes
     entry: int = 0  # index of the first differing entry, or 0
@@ -68,6 +68,6 @@ def print_comparison(found: Comparison, *, as_json: bool) -> int:
 
 
 def difference(found: Comparison) -> str:
-    """Describe the difference, or return an empty string."""
+    """Describe which nodes differ at which log entry and command, or return an empty string if all agree."""
     sides = " and ".join(f"node{'s' * (len(nodes) > 1)} {', '.join(map(str, nodes))}" for nodes in found.nodes)
     return f"At log entry {found.entry} {sides} differ. The command: {found.command}" if found.entry else ""

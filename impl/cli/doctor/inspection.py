@@ -47,7 +47,7 @@ Verdict: TypeAlias = Literal["healthy", "torn tail", "damaged", "not formatted",
 
 
 class SegmentReport(msgspec.Struct):
-    """One log segment. Indexes and terms are 0 if it has no entries."""
+    """What the inspection found in one log segment file. Indexes and terms are 0 if it has no entries."""
 
     name: str
     first_index: int = 0
@@ -60,7 +60,7 @@ class SegmentReport(msgspec.Struct):
 
 
 class SnapshotReport(msgspec.Struct):
-    """One snapshot file, complete or partial."""
+    """What the inspection found in one snapshot file, which may be complete or partial."""
 
     name: str
     size_bytes: int
@@ -71,7 +71,7 @@ class SnapshotReport(msgspec.Struct):
 
 
 class CertificateReport(msgspec.Struct):
-    """One certificate file from the node's configuration."""
+    """The days until expiry of one certificate file that the node's configuration names."""
 
     file: str
     days: int | None  # until expiry; None if unreadable
@@ -109,7 +109,7 @@ class Report(msgspec.Struct):
 
 
 class Inspection(Recovery):
-    """Reads a log without keeping its entries."""
+    """A log recovery that only summarizes each segment, instead of keeping the entries in memory."""
 
     def __init__(self, directory: Path, names: list[str], read: Callable[[Path], bytes], identity: Identity) -> None:
         super().__init__(directory, names, read, identity)
@@ -222,7 +222,7 @@ def _examine_log(disk: RealDisk, directory: Path, report: Report) -> None:
 
 
 def _check_snapshots(directory: Path, report: Report) -> None:
-    """Update the verdict if a snapshot is corrupt or none covers the compacted part of the log."""
+    """Mark the report as damaged if a snapshot is corrupt or none covers the compacted part of the log."""
     begin = report.base.index if report.base is not None else 0
     complete = sorted((one for one in report.snapshots if one.complete), key=lambda one: one.name)
     damaged = next((one for one in complete if one.problem), None)
@@ -254,7 +254,7 @@ def _check_snapshots(directory: Path, report: Report) -> None:
 
 
 def _examine_pins(disk: RealDisk, directory: Path, report: Report) -> None:
-    """Check the file of pinned peer incarnations. Log corruption takes precedence in the report."""
+    """Report corruption in the file that records each peer's data directory id, unless other damage was found."""
     try:
         report.pins = len(Pins(disk, directory).all)
     except LogDamaged as error:

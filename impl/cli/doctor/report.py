@@ -1,4 +1,4 @@
-"""``telegraft doctor``: reports on a data directory, or sets a corrupt one aside."""
+"""``telegraft doctor``: reports on a data directory, or moves the files of a corrupt one into a quarantine folder."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ EXIT_STATUS: dict[Verdict, int] = {
 
 
 def describe_members(configuration: Configuration) -> str:
-    """Describe the members of a configuration."""
+    """Return a one-line list of the voters and learners of a Raft configuration."""
     if not configuration.members:
         return "no members yet"
     words = f"voters {', '.join(map(str, configuration.voters))}"
@@ -40,7 +40,6 @@ def describe_members(configuration: Configuration) -> str:
 
 
 def format_report(report: Report) -> list[str]:
-    """Format the report as text lines."""
     lines = [f"{report.directory}: {report.verdict}"]
     if report.identity is not None:
         directory = report.directory_id or "without an id"
@@ -97,7 +96,7 @@ def format_report(report: Report) -> list[str]:
 
 
 def access(report: Report) -> str:
-    """Describe the authentication mode."""
+    """Return the report's sentence on whether the node requires login or trusts user ids."""
     if report.needs_sessions:
         return "login is required"
     if report.has_accounts and report.is_reachable:
