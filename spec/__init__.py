@@ -1,1 +1,1 @@
-"""The specification: pure values and functions of the standard library alone, for people to read and tools to run."""
+"""Executable specifications of Raft and the chat: pure values and functions that use only the standard library."""

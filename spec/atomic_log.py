@@ -23,7 +23,7 @@ from spec.raft.state import State as Cluster
 
 
 class Constants(NamedTuple):
-    """The constants of a model of this specification alone."""
+    """The parameters for model-checking the atomic log on its own, without a Raft cluster."""
 
     entries: tuple[Entry, ...] = ()  # that may be appended
     max_log: int = 3
@@ -48,7 +48,7 @@ def actions(constants: Constants, state: State) -> list[Action]:
 
 
 def step(constants: Constants, state: State, action: Action) -> State:
-    """Return the log with one entry more. Raises ``Disabled``."""
+    """Return the state after appending and applying the action's entry. Raises ``Disabled`` for other actions."""
     if action.name != "Append":
         raise Disabled(f"there is no action {action.name}")
     return State((*state.log, action.entry), apply_entries(state.machine, (action.entry,)))
@@ -70,7 +70,7 @@ def within(constants: Constants, state: State) -> str | None:
 
 
 def from_cluster(cluster: Cluster) -> State:
-    """Return the state that corresponds to a state of the cluster."""
+    """Return the atomic log state that a Raft cluster's state maps to: its committed entries, applied in order."""
     log = tuple(one.entry for one in cluster.history.committed)
     return State(log, apply_entries(Machine(), log))
 
@@ -85,8 +85,7 @@ def steps_between(before: Cluster, after: Cluster) -> list[Action] | None:
 
 
 def refined_by(before: Cluster, after: Cluster) -> bool:
-    """Return whether a step of the cluster is a sequence of appends here, and every server has applied a prefix of the
-    log."""
+    """Return whether a cluster step only appends to the atomic log, and every server has applied a prefix of it."""
     appends = steps_between(before, after)
     if appends is None:
         return False

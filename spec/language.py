@@ -61,8 +61,10 @@ class EachStep(NamedTuple):
 
 
 class EachServerStep(NamedTuple):
-    """A step invariant of one server at a time: ``holds(constants, id, before, action, after)`` for every server of
-    every step. It must hold of a server that the step does not change, so that these need not be looked at."""
+    """A step invariant of one server: ``holds(constants, id, before, action, after)`` for each server in each step.
+
+    It must be true for any server that the step leaves unchanged, so that the checker can skip those servers.
+    """
 
     name: str
     source: str
@@ -70,7 +72,7 @@ class EachServerStep(NamedTuple):
 
 
 class Sometimes(NamedTuple):
-    """``holds(constants, state)`` must be true in at least one state, or the model proves nothing."""
+    """A reachability goal: ``holds(constants, state)`` must be true in some state, or the model proves nothing."""
 
     name: str
     source: str
@@ -78,7 +80,7 @@ class Sometimes(NamedTuple):
 
 
 class SometimesStep(NamedTuple):
-    """``holds(constants, id, before, action, after)`` must be true of at least one step of one server."""
+    """A reachability goal: ``holds(constants, id, before, action, after)`` must be true for some server's step."""
 
     name: str
     source: str
@@ -107,7 +109,7 @@ Property: TypeAlias = (
 
 
 def orders_of(kinds: Sequence[Hashable]) -> Iterator[tuple[int, ...]]:
-    """Yield every permutation of 1, 2, ... that maps each number to one of the same kind, the identity first."""
+    """Yield, identity first, each permutation of 1..n that only exchanges numbers with equal ``kinds`` entries."""
 
     def extended(names: tuple[int, ...]) -> Iterator[tuple[int, ...]]:
         if len(names) == len(kinds):
@@ -121,7 +123,7 @@ def orders_of(kinds: Sequence[Hashable]) -> Iterator[tuple[int, ...]]:
 
 
 class Group(NamedTuple):
-    """Some of the actions, and the positions of the parts of a state that these actions read and write.
+    """A named subset of the actions, with the positions of the state parts that these actions read and write.
 
     See ``model_checks.explorer.specification.Grouped``.
     """

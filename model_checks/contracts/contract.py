@@ -27,7 +27,7 @@ def bug(name: str, owner: object, attribute: str, wrong: Callable[[Any], Any]) -
 
 
 class Contract(NamedTuple):
-    """A predicate to verify, with the injected bugs that it must refute."""
+    """A predicate to verify by symbolic execution, with injected bugs that must each make it fail."""
 
     predicate: Callable[..., bool]
     source: str  # where the rule is from
@@ -50,7 +50,7 @@ UNKNOWN = "unknown"
 
 
 class Exploration(NamedTuple):
-    """The result of one exploration."""
+    """The result of symbolically executing one contract, with or without an injected bug."""
 
     outcome: str
     paths: int = 0  # completed paths within the bounds

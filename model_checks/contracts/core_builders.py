@@ -26,12 +26,12 @@ def entries(terms: Sequence[int], first: int = 1, payload: bytes = OWN_PAYLOAD) 
 
 
 def spec_log(terms: Sequence[int], payload: bytes = OWN_PAYLOAD) -> state.Log:
-    """Return a specification log with these terms."""
+    """Return a log, in the specification's format, whose entries have these terms."""
     return tuple(state.Entry(term, payload) for term in terms)
 
 
 def contents(log: RaftLog) -> state.Log:
-    """Return the entries after the log's base as a specification log."""
+    """Return the entries that have not been compacted away, as a log in the specification's format."""
     return tuple(state.Entry(entry.term, entry.payload) for entry in log.slice(log.base.index + 1, log.last_index))
 
 
@@ -47,7 +47,7 @@ def follower(
     commit_index: int = 0,
     log_base: Base | None = None,
 ) -> Core:
-    """Return server 1 of three, just started, with entries of these terms after the base ``log_base``."""
+    """Return server 1 of three, just started. Entries with ``terms`` follow the compaction point ``log_base``."""
     log_base = log_base or base(0, 0)
     return Core(
         Settings(node_id=1, voters=VOTERS, election_ticks=3, heartbeat_ticks=1),

@@ -1,4 +1,4 @@
-"""Contracts for the length of write-ahead log frames. Their bytes are beyond symbolic execution."""
+"""Contracts for the length of write-ahead log frames. Their contents are too complex for symbolic execution."""
 
 from __future__ import annotations
 

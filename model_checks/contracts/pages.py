@@ -23,7 +23,7 @@ class FakeStateMachine:
         self.cache: Any = SimpleNamespace(pages={}, remember_page=lambda place, messages: None)
 
     def execute(self, statement: str, parameters: tuple[int, int, int]) -> list[tuple[object, ...]]:
-        """Emulate ``seq > after ORDER BY seq LIMIT limit``."""
+        """Emulate the SQL query for a page of messages: ``seq > after ORDER BY seq LIMIT limit``."""
         _, after, limit = parameters
         assert limit >= 0  # SQLite treats a negative limit as no limit
         rows = [(seq, seq, "text", 1, "txn", "") for seq in range(1, LENGTH + 1) if after < seq]

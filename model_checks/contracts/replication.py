@@ -1,4 +1,4 @@
-"""Contracts for a leader's ``next`` and ``match`` indexes of a follower."""
+"""Contracts for the ``next`` and ``match`` indexes that a leader keeps for each follower."""
 
 from __future__ import annotations
 

@@ -21,7 +21,7 @@ from spec.language import Eventually
 
 @dataclass(frozen=True, slots=True)
 class Arrow:
-    """A message event. ``what`` is "sends", "receives", "reads" (stays in flight), "lost" or "doubled"."""
+    """One event of a message: "sends", "receives", "reads" (received but still in flight), "lost" or "doubled"."""
 
     what: str
     source: str
@@ -112,7 +112,8 @@ def _step(narration: Narration, path: Behavior, number: int, moved: Traffic, sta
 
 
 def _names(statuses: Iterable[Status], outcome: Outcome, since: int) -> tuple[str, ...]:
-    """Return the properties that got this status at this step. Liveness is excluded: only a loop violates it."""
+    """Return the names of the properties that got ``outcome`` at step ``since``. Liveness properties are excluded,
+    because a loop violates them, not a single step."""
     return tuple(
         status.checked.name
         for status in statuses
@@ -132,7 +133,7 @@ def changes(narration: Narration, before: Any, after: Any) -> list[Change]:
 
 
 def arrows(narration: Narration, moved: Traffic) -> list[Arrow]:
-    """Return the traffic of a step in display order: incoming, lost and duplicated messages, then sent ones."""
+    """Return a step's message events in display order: incoming, lost and duplicated messages, then sent ones."""
     ordered = (
         ("reads", moved.read),
         ("receives", moved.received),
@@ -149,7 +150,7 @@ def arrow(narration: Narration, what: str, message: Any) -> Arrow:
 
 
 def _lanes(narration: Narration, steps: tuple[Step, ...], lifetimes: list[Flight]) -> list[Any]:
-    """Return the participants: servers first, then all others in order of appearance."""
+    """Return the ids of the sequence diagram's participants: servers first, then others in order of appearance."""
     ends = [end for flight in lifetimes for end in narration.ends(flight.message) or ()]
     actors = [step.actor_id for step in steps if step.actor_id is not None]
     return list(dict.fromkeys([*narration.servers(), *ends, *actors]))

@@ -25,7 +25,7 @@ class Enablement(StrEnum):
 
 
 class Explanation(NamedTuple):
-    """Whether an action is enabled. ``reason`` is the failed guard or another remark."""
+    """Whether an action is enabled. ``reason`` says why it is not, or which bound it would exceed."""
 
     action: Any
     enablement: Enablement
@@ -58,7 +58,7 @@ def explain_action(model: ModelInstance, state: Any, action: Any) -> Explanation
 
 
 def vocabulary_of(model: ModelInstance, states: Iterable[Any], actions: Iterable[Any]) -> Vocabulary:
-    """Return a vocabulary with example actions from this path and from near the initial states."""
+    """Return an action parser that takes its examples from this path and from near the initial states."""
     specification, constants = model.specification, model.constants
     names = Narration(specification, constants).action_names()
     enabled = [action for state in states for action in specification.actions(constants, state)]

@@ -18,7 +18,7 @@ from model_checks.explorer.result import Behavior
 
 @dataclass(frozen=True, slots=True)
 class Traffic:
-    """The messages that one step sent, received, lost or duplicated, with repetitions."""
+    """The messages that one step sent, received, lost or duplicated. Each copy of a message is listed."""
 
     sent: tuple[Any, ...] = ()
     received: tuple[Any, ...] = ()
@@ -40,7 +40,7 @@ class Flight:
 
 
 def traffic(narration: Narration, before: Any, action: Any, after: Any) -> Traffic:
-    """Return the traffic of one step."""
+    """Return the messages that one step sent, received, lost or duplicated."""
     old, new = narration.in_flight(before), narration.in_flight(after)
     sent, gone = new - old, old - new
     subject = narration.message_of(action, old)

@@ -189,7 +189,7 @@ class Vocabulary:
     """
 
     def __init__(self, specification: Any, actions: Iterable[Any] = (), names: Iterable[str] = ()) -> None:
-        """Start with example ``actions`` and the action ``names`` that the specification declares."""
+        """Create a parser from example ``actions`` and the action ``names`` that the specification declares."""
         self._names = frozenset(names)
         self._classes: dict[str, type] = {}
         self._actions: dict[str, Any] = {}
@@ -203,7 +203,7 @@ class Vocabulary:
             self.learn_classes(action)
 
     def learn_classes(self, value: Any) -> None:
-        """Register the classes of a value and of everything in it."""
+        """Register the record classes that occur in a value, so that the parser can construct them."""
         fields = fields_of(value)
         if fields is not None:
             self._classes.setdefault(type(value).__name__, type(value))
@@ -310,7 +310,7 @@ class Vocabulary:
 
 
 def _classes_in(module: ModuleType) -> list[type]:
-    """Return the value classes that a module defines or imports."""
+    """Return the named tuples, dataclasses and enums that a module defines or imports."""
     return [
         value
         for value in vars(module).values()
@@ -365,7 +365,7 @@ def _check_size(number: float) -> float:
 
 
 def _source(node: ast.expr, text: str) -> str:
-    """Return the source text of a node. Slicing, unlike unparsing, works at any depth."""
+    """Return an AST node's source text, truncated. It is cut from ``text``, as unparsing fails on deep nesting."""
     return _truncate(ast.get_source_segment(text.strip(), node) or text)
 
 
@@ -390,7 +390,7 @@ def _with_parameters(example: Any, values: list[Any]) -> Any:
 
 
 def _assign_to_fields(kind: type, fields: list[str], held: str, positional: list[Any]) -> dict[str, Any]:
-    """Assign each positional value to the next field of its type, and the rest to ``held``."""
+    """Assign each positional value to the next field of matching type; the rest go into the field named ``held``."""
     defaults = getattr(kind, "_field_defaults", {})
     rest = list(positional)
     given: dict[str, Any] = {}

@@ -69,7 +69,7 @@ def banner(trace: Trace) -> str:
 
 
 def opening_step(trace: Trace) -> int:
-    """Return the step to show first: that of the violation, or the last one for a liveness property."""
+    """Return the step to show first: the violating step, the last step for liveness, or step 1 if none violates."""
     if not trace.violated:
         return min(1, len(trace.steps))
     first = trace.violated[0]

@@ -35,7 +35,7 @@ RECREATE_HINT = "restore the original, or create a new one with `telegraft model
 
 
 class PathFileError(Exception):
-    """The file is not a path file or does not match the specification. ``step`` is the first that differs."""
+    """The file is not a path file, or no longer matches the specification starting at step number ``step``."""
 
     def __init__(self, message: str, step: int | None = None) -> None:
         super().__init__(message if step is None else f"step {step}: {message}")
@@ -48,7 +48,7 @@ class StepRecord(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class PathRecord(msgspec.Struct, forbid_unknown_fields=True):
-    """The file's schema. ``constants`` hold JSON scalars, or the notation text of other values."""
+    """The schema of a path file. Constants that are not JSON scalars are stored as text (see ``notation``)."""
 
     format: str
     profile: str
@@ -109,7 +109,7 @@ def _encode_constants(constants: Any) -> dict[str, int | bool | str | None]:
 
 
 def _header_digest(record: PathRecord) -> str:
-    """Return the digest of the header, excluding ``violated``, which is recomputed."""
+    """Return the digest of the file's header. The ``violated`` field is excluded because it is recomputed."""
     constants = [f"{name}={json.dumps(value)}" for name, value in record.constants.items()]
     loop = json.dumps([record.loop, record.stays])
     return digest_of(record.format, record.profile, record.specification, loop, *constants)

@@ -154,7 +154,7 @@ def describe_failure(constants: Any, checked: Property, before: Any, action: Any
 def predicate_calls(
     checked: Property, before: Any, action: Any, state: Any
 ) -> Iterator[tuple[tuple[int, ...], tuple[Any, ...]]]:
-    """Yield the servers and arguments of each call of the property's predicate for a state or step."""
+    """Yield (server ids, arguments) for each predicate call that is needed to check a state or step."""
     match checked:
         case EachServer():
             yield from (((i,), (i, server)) for i, server in enumerate(state.servers, 1))

@@ -118,7 +118,7 @@ class Diagram:
             top += height
 
     def svg(self) -> str:
-        """Return the lane headings followed by the rows."""
+        """Return the diagram as two SVG elements: the lane headings, then the rows."""
         names = "".join(
             f'<text x="{_n(self._lanes[id_])}" y="21" text-anchor="middle">{_truncate(name, NAME_COLUMNS)}</text>'
             for id_, name in self._trace.lanes

@@ -40,7 +40,7 @@ class ModelInstance(NamedTuple):
     constants: Any
 
     def specification_name(self) -> str:
-        """Return the name stored in path files: the released name of the module, or of the object's class."""
+        """Return the specification's module or class name as spelled in a release, for storing in path files."""
         if isinstance(self.specification, ModuleType):
             return released_name(self.specification.__name__)
         kind = type(self.specification)
@@ -51,11 +51,11 @@ class NarrationHooks(Protocol):
     """Optional methods that make a specification's traces more readable. None affects the explorer's results."""
 
     def server_names(self, constants: Any) -> Mapping[Any, str]:
-        """Return the display name of each server id, in lane order."""
+        """Return the display name of each server id, in the left-to-right order of the sequence diagram."""
         ...
 
     def in_flight(self, constants: Any, state: Any) -> Iterable[Any]:
-        """Return the messages in flight in a state, repeating duplicates."""
+        """Return the messages in flight in a state, listing a duplicated message once per copy."""
         ...
 
     def message_ends(self, constants: Any, message: Any) -> tuple[Any, Any]:
@@ -83,7 +83,7 @@ class NarrationHooks(Protocol):
         ...
 
     def absent_action_names(self, constants: Any) -> Iterable[str]:
-        """Return the names of actions that only other models have; ``step`` names the guard that forbids them."""
+        """Return the names of the actions that these constants turn off. ``step`` rejects them with a reason."""
         ...
 
 
@@ -109,7 +109,7 @@ class Log(NamedTuple):
 
 
 class Narration:
-    """Presents one specification, through its ``NarrationHooks`` methods or by convention."""
+    """Extracts a specification's servers, messages and actors for display, by ``NarrationHooks`` or convention."""
 
     def __init__(self, specification: Any, constants: Any, first_state: Any = None) -> None:
         self._specification = specification
@@ -135,7 +135,7 @@ class Narration:
         return {}
 
     def servers(self) -> list[Any]:
-        """Return the server ids known in advance, in lane order."""
+        """Return the ids of the servers that the specification declares, in sequence diagram order."""
         return list(self._names)
 
     def server_name(self, id_: Any) -> str:
@@ -160,7 +160,7 @@ class Narration:
         return frozenset() if self._override("in_flight") else frozenset({"messages"})
 
     def in_flight(self, state: Any) -> Counter[Any]:
-        """Count the messages in flight. Values without a source and destination are not messages."""
+        """Return the messages in flight with their counts. Values without a source and destination are ignored."""
         for known, counted in self._counted:
             if known is state:
                 return counted
@@ -182,7 +182,7 @@ class Narration:
         return found
 
     def ends(self, message: Any) -> tuple[Any, Any] | None:
-        """Return (source, destination), or None if the value is not a message."""
+        """Return a message's (source, destination), or None if the value is not a message."""
         if override := self._override("message_ends"):
             try:
                 source, dest = override(self._constants, message)
@@ -267,7 +267,7 @@ class Narration:
         return action_text(action, elided=message) if override is None else str(override(self._constants, action))
 
     def action_names(self) -> list[str]:
-        """Return the action names that the specification declares, including those of its other models."""
+        """Return the action names that the specification declares, including those that the constants turn off."""
         names: set[str] = set()
         for override in (self._override("action_names"), self._override("absent_action_names")):
             names.update(() if override is None else override(self._constants))

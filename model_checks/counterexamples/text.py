@@ -43,7 +43,7 @@ def headlines(story: Trace) -> list[str]:
 
 
 def opening(story: Trace) -> list[str]:
-    """Return the headlines, each followed by the details of its violation."""
+    """Return the first lines of a trace: one headline per violated property, each followed by its details."""
     if not story.violated:
         return headlines(story)
     return [line for status in story.violated for line in (_violation(status), *missed_lines(status))]
@@ -72,7 +72,7 @@ def constants_text(constants: Any) -> str:
 
 
 def ending(story: Trace) -> str:
-    """Describe how a lasso continues, or return "" for a finite path."""
+    """Return a sentence that says how a looping path repeats forever, or "" for a finite path."""
     if story.path.loop is None:
         return ""
     if story.path.stutters:

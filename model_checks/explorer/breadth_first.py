@@ -41,11 +41,11 @@ class Communicator:
     size = 1
 
     def agree(self, parts: list[tuple[int, Any]]) -> list[tuple[int, Any]]:
-        """Return the new parts of all processes, in the same order in each."""
+        """Exchange newly discovered state parts, and return those of all processes in the same order in each."""
         return parts
 
     def share(self, reached: dict[str, set[Key]]) -> dict[str, set[Key]]:
-        """Send each state to its owner, and return the states that this process owns."""
+        """Send each state to the process that owns it, and return the states that this process owns."""
         return reached
 
     def add_up(self, level: Level) -> Level:
@@ -55,7 +55,7 @@ class Communicator:
 
 @dataclass(eq=False)
 class BreadthFirst(BaseSearch):
-    """A breadth-first search that stores full states. ``levels`` holds only this process's share."""
+    """A breadth-first search that stores full states. ``levels`` holds only the states that this process owns."""
 
     communicator: Communicator = field(default_factory=Communicator)
     levels: list[list[Key]] = field(default_factory=list)
@@ -72,7 +72,7 @@ class BreadthFirst(BaseSearch):
         return path_through_orbits(self.system, chain_to(self.system, self.levels, finding.key), finding.action, shows)
 
     def run(self, fork: Callable[[BreadthFirst], None] | None = None) -> None:
-        """Run the search, or continue it in a forked worker. ``fork`` is called before each level until it forks."""
+        """Run or, in a forked worker, resume the search. ``fork`` is called before each level until workers exist."""
         if not self.levels:
             self._start()
         while not self.last.violations:

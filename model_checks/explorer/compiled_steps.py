@@ -55,7 +55,7 @@ HASH_MULTIPLIER = 0x9E3779B1
 
 
 class Move(NamedTuple):
-    """One step of a group, valid for every state with the same key."""
+    """One step of an action group: ``difference`` is added to any packed state that has the same group key."""
 
     action: Any
     difference: int
@@ -63,7 +63,7 @@ class Move(NamedTuple):
 
 
 class CachedMoves:
-    """The cached moves of one pass for one key, and the number of states that used them."""
+    """The cached moves of one ``Pass`` for one key, and the number of states that used them."""
 
     __slots__ = ("cut", "differences", "generated", "uses")
 
@@ -85,7 +85,7 @@ class CachedMoves:
 
 
 class MoveTable:
-    """The moves of a group, by key."""
+    """The cached moves of one action group, keyed by the state bits that the group reads."""
 
     __slots__ = ("group", "mask", "moves", "shifts")
 
@@ -97,7 +97,7 @@ class MoveTable:
 
 
 class Pass(NamedTuple):
-    """Groups that share one pass over a level. The first group covers the parts of all others."""
+    """Action groups that are expanded in one scan of a level. The first one uses every part that the others use."""
 
     mask: int
     tables: list[MoveTable]
@@ -105,7 +105,7 @@ class Pass(NamedTuple):
 
 
 def plan_passes(tables: Sequence[MoveTable]) -> list[Pass]:
-    """Assign each group to the pass of the first widest group that contains it."""
+    """Combine action groups into passes: each joins the first largest group whose state parts include its own."""
     by_host: dict[MoveTable, Pass] = {}
     for table in tables:
         hosts = (other for other in tables if other.mask & table.mask == table.mask)
@@ -139,7 +139,7 @@ class GroupedSystem:
         self.servers = self._count_servers(states[0]) if states else 0
 
     def _count_servers(self, state: State) -> int:
-        """Return how many leading parts are the state's ``servers``, which can be checked separately, or 0."""
+        """Return the number of servers if they are the state's first parts and so can be checked singly, else 0."""
         servers = getattr(state, "servers", None)
         if isinstance(servers, tuple) and self.specification.split(self.constants, state)[: len(servers)] == servers:
             return len(servers)
@@ -289,7 +289,8 @@ class GroupedSystem:
         return total & FINGERPRINT_MASK
 
     def owned(self, keys: Iterable[int], worker: int, workers: int) -> list[int]:
-        """Return the worker's keys, chosen by the first part only: most steps keep it and so stay in one worker."""
+        """Return the keys that this worker owns. Only a state's first part decides the owner: most steps leave that
+        part unchanged, so most successors stay in the same worker."""
         return [key for key in keys if ((key & ID_MASK) * HASH_MULTIPLIER >> WIDTH) % workers == worker]
 
     # For properties of parts
@@ -297,7 +298,8 @@ class GroupedSystem:
     def group_moves(
         self, frontier: Collection[int], done: dict[int, set[int]]
     ) -> Iterator[tuple[MoveTable, int, Move]]:
-        """Yield the moves from the frontier, once per key. ``done`` holds the keys of earlier calls."""
+        """Yield each group's moves from the frontier, once per group key. Keys in ``done`` are skipped, and new ones
+        are added to it."""
         for k, table in enumerate(self._tables):
             seen = done.setdefault(k, set())
             fresh = set(map(table.mask.__and__, frontier)) - seen

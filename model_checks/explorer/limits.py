@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 
 class OutOfTime(Exception):
-    """Raised on a deadline or interrupt. Unfinished work is discarded."""
+    """Raised when a search passes its deadline or is interrupted. Unfinished work is discarded."""
 
 
 def never_interrupted() -> bool:

@@ -39,7 +39,7 @@ class Edge(NamedTuple):
 
 @dataclass(slots=True)
 class Node:
-    """A state in which ``holds`` is false."""
+    """A state in which the liveness property's goal, ``holds``, is false."""
 
     key: Key
     edges: list[Edge] = field(default_factory=list)  # to other such states
@@ -47,7 +47,7 @@ class Node:
 
 
 class Graph:
-    """The states in which ``holds`` is false, and that can follow a state in which ``after`` is true."""
+    """The graph of states that wait for a liveness goal: ``after`` has been true, and ``holds`` false ever since."""
 
     def __init__(self, system: System, property_: Eventually, keys: Collection[Key], clock: Clock) -> None:
         self.nodes: list[Node] = []
@@ -85,7 +85,7 @@ class Graph:
                     node.edges.append(Edge(action, target, fair))
 
     def fair_component(self) -> list[int] | None:
-        """Return a fair component, if any. Ties go to the one whose state has the smallest encoding."""
+        """Return a strongly connected component that has a fair cycle (chosen deterministically), or None."""
         found = [component for component in components(self.nodes) if self._is_fair(component)]
         return min(found, key=lambda component: min(map(self._encoding, component)), default=None)
 
@@ -177,7 +177,7 @@ def components(nodes: Sequence[Node]) -> Iterator[list[int]]:
 def violating_lasso(
     system: System, property_: Eventually, keys: Collection[Key], path_to: Callable[[Key], Path], clock: Clock
 ) -> Path | None:
-    """Return a lasso that violates the liveness property, or None. ``path_to(key)`` supplies the prefix."""
+    """Return a looping path that violates the liveness property, or None. ``path_to`` finds the path to a state."""
     graph = Graph(system, property_, keys, clock)
     component = graph.fair_component()
     if component is None:

@@ -22,7 +22,8 @@ StepPredicate = Callable[[Any, Any, Any], bool]
 
 
 def chain_to(system: System, levels: Sequence[list[Key]], target: Key) -> list[Key]:
-    """Return one state per level, each with a step into the orbit of the next, ending with ``target``."""
+    """Return a shortest sequence of states that ends with ``target``, in which each has a step to the next state or to
+    one symmetric to it."""
     depth = next(n for n, level in enumerate(levels) if target in level)
     chain = [target]
     for level in reversed(levels[:depth]):
@@ -31,7 +32,7 @@ def chain_to(system: System, levels: Sequence[list[Key]], target: Key) -> list[K
 
 
 def _predecessors(system: System, level: list[Key], target: Key) -> list[Key]:
-    """Return the states of the level that have a step into the target's orbit."""
+    """Return the states of the level that have a step to the target or to a state symmetric to it."""
     found = system.expand(level)
     canonical = system.canonical(set().union(*found.values()))
     if target not in canonical:
@@ -43,14 +44,14 @@ def _predecessors(system: System, level: list[Key], target: Key) -> list[Key]:
 
 
 def smallest(system: System, keys: Sequence[Key]) -> Key:
-    """Return the key whose state has the smallest encoding."""
+    """Pick one key deterministically: the one whose state has the smallest ``canonical_bytes``."""
     if not keys:
         raise AssertionError("a visited state has no predecessor in the previous level")
     return min(keys, key=lambda key: canonical_bytes(system.decode(key)))
 
 
 def _steps_into(system: System, key: Key, orbit: Key) -> list[Successor]:
-    """Return the steps from a state into an orbit, ordered by the encoding of their actions."""
+    """Return the steps from ``key`` to any state symmetric to ``orbit``, ordered by their actions' encodings."""
     steps = (step for step in system.steps(key) if step.key is not None and orbit in system.canonical({step.key}))
     return sorted(steps, key=lambda step: canonical_bytes(step.action))
 

@@ -23,7 +23,7 @@ from spec.language import Always, EachPair, EachServer, EachServerStep, EachStep
 
 
 class Finding(NamedTuple):
-    """A state, or a step from it, that violates a property or reaches a ``Sometimes`` or ``SometimesStep``."""
+    """A state, or a step from it, that violates a property or satisfies a reachability goal (``Sometimes``)."""
 
     property_index: int
     key: Key
@@ -142,12 +142,12 @@ class PropertyChecker:
         return lambda before, action, after: not step_holds(each, constants, before, action, after)
 
     def record_reached(self, findings: Sequence[Finding]) -> None:
-        """Record the first of these findings for each ``Sometimes`` and ``SometimesStep`` among them."""
+        """Mark the reachability goals in these findings as reached, keeping the smallest finding for each."""
         for index in dict.fromkeys(each.property_index for each in findings):
             self.reached[index] = min((each for each in findings if each.property_index == index), key=self._order)
 
     def first_violation(self, violations: Iterable[Finding]) -> Finding | None:
-        """Return the violation to report, if any."""
+        """Return the violation to report (lowest property index, then smallest state encoding), or None."""
         return min(violations, key=self._order, default=None)
 
     def _order(self, each: Finding) -> tuple[int, bytes, bytes]:

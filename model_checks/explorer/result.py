@@ -54,7 +54,7 @@ class Behavior(NamedTuple):
 
 
 def to_behavior(path: Path) -> Behavior:
-    """Unroll a path, repeating the state that a lasso returns to and dropping a stuttering step."""
+    """Convert a path to a ``Behavior``: append the state that its loop returns to, or drop a stuttering step."""
     if path.loop is None:
         return Behavior(path.states, path.actions, None, False)
     if path.actions[-1] is None:
@@ -78,7 +78,7 @@ class Cut(NamedTuple):
 
 
 class Witness(NamedTuple):
-    """Whether a ``Sometimes`` was reached. The path is the shortest if the search was breadth-first."""
+    """Whether a ``Sometimes`` property was reached, and by which path (a shortest one in breadth-first search)."""
 
     name: str
     reached: bool
@@ -113,7 +113,7 @@ class Result:
 
     @property
     def word(self) -> str:
-        """Return "EXHAUSTIVE" or "BOUNDED"."""
+        """Return "EXHAUSTIVE" if every state of the model was visited, and otherwise "BOUNDED"."""
         return "EXHAUSTIVE" if self.exhaustive else "BOUNDED"
 
     @property

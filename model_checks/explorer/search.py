@@ -60,12 +60,12 @@ class BaseSearch(ABC):
         self.on_progress(Progress(self.distinct, queue, self.depth, self.clock.seconds))
 
     def _state_limit(self) -> str | None:
-        """Return the reason to stop if ``max_states`` is reached."""
+        """Return the reason to stop if ``max_states`` is reached, and otherwise None."""
         limit = self.limits.max_states
         return f"{limit:,} states" if limit is not None and self.distinct >= limit else None
 
     def _depth_limit(self, depth: int) -> str | None:
-        """Return the reason to stop if ``depth`` reaches ``max_depth``."""
+        """Return the reason to stop if ``depth`` reaches ``max_depth``, and otherwise None."""
         limit = self.limits.max_depth
         return f"depth {limit}" if limit is not None and depth >= limit else None
 
@@ -78,7 +78,7 @@ class PathSearch(BaseSearch):
     _trail: list[Successor] = field(default_factory=list)  # the current path; its first step has no action
 
     def _is_new(self, key: Key) -> bool:
-        """Count a state, and return whether it (under symmetry, its orbit) is seen for the first time."""
+        """Return whether neither this state nor a symmetric one was seen before. If so, record it as seen."""
         (canonical,) = self.system.canonical({key})
         if canonical in self._seen:
             return False

@@ -63,7 +63,7 @@ class Simulation(PathSearch):
                 self.by_action[name_of(step.action)] += 1
 
     def _draw(self, steps: list[Successor]) -> Successor | None:
-        """Draw a step by weight, or return None if none can be taken."""
+        """Choose a random step, weighted by action name, or return None if none can be taken."""
         by_name: dict[str, list[Successor]] = {}
         for step in steps:
             name = name_of(step.action)

@@ -21,7 +21,7 @@ Part = Hashable
 
 
 class Specification(Protocol):
-    """See ``spec.language``. ``constants`` is a frozen value."""
+    """The five functions of every specification, described in ``spec.language``. ``constants`` is immutable."""
 
     def initial(self, constants: Any) -> Iterable[Any]: ...
 
@@ -36,10 +36,10 @@ class Specification(Protocol):
 
 @runtime_checkable
 class Grouped(Protocol):
-    """A specification whose states split into parts and whose actions form groups."""
+    """A specification whose states split into parts, and whose actions form groups that each use only some parts."""
 
     def split(self, constants: Any, state: Any) -> tuple[Any, ...]:
-        """Return the parts of a state. Their number is constant."""
+        """Return the parts of a state. Every state has the same number of parts."""
         ...
 
     def join(self, constants: Any, parts: tuple[Any, ...]) -> Any:
@@ -51,7 +51,7 @@ class Grouped(Protocol):
     def group_steps(
         self, constants: Any, group: Group, parts: tuple[Any, ...]
     ) -> Iterable[tuple[Any, tuple[Any, ...]]]:
-        """Yield each enabled action of the group with the resulting parts. The groups partition ``actions``."""
+        """Yield each enabled action of the group with the resulting parts. Every action is in exactly one group."""
         ...
 
     def part_within(self, constants: Any, position: int, part: Any) -> str | None:
@@ -61,7 +61,7 @@ class Grouped(Protocol):
 
 @runtime_checkable
 class Symmetric(Protocol):
-    """A specification whose states can be permuted."""
+    """A specification in which permuting the servers or values of a state gives an equivalent state."""
 
     def permutations(self, constants: Any) -> Iterable[Any]:
         """Return all permutations as hashable values, including the identity."""
@@ -71,7 +71,7 @@ class Symmetric(Protocol):
 
 
 class SymmetricParts(Protocol):
-    """The counterpart of ``Symmetric`` for ``Grouped``."""
+    """A symmetric ``Grouped`` specification, whose states are permuted one part at a time."""
 
     def permutations(self, constants: Any) -> Iterable[Any]: ...
 

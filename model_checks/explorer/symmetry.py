@@ -42,7 +42,7 @@ class Memo(dict[int, Any]):
 
 
 class Orbits:
-    """Assigns ids to parts orbit by orbit, and canonicalizes states."""
+    """Maps packed states to one representative per orbit (a set of states that differ only by a permutation)."""
 
     def __init__(
         self,
@@ -52,7 +52,7 @@ class Orbits:
         ids: Sequence[Mapping[Part, int]],
         number: Callable[[int, Part], int],
     ) -> None:
-        """``ids`` holds the ids of the parts by position, and ``number`` adds a new part to it."""
+        """``ids`` maps each known state part to its id, per position. ``number`` assigns an id to a new part."""
         if not hasattr(specification, "permute_part"):
             raise ExplorerError("this specification does not define permute_part; run without symmetry")
         self._spec = specification
@@ -96,7 +96,7 @@ class Orbits:
         return self._ids[where][image] << where * self._width
 
     def _classify_positions(self, key: int) -> None:
-        """Derive from any one state which positions are fixed, and how each permutation moves the others."""
+        """Work out from one sample state which part positions never move, and where permutations put the others."""
         mappings = []
         for permutation in self._permutations:
             parts = [(k, self._parts[k][key & self._masks[k]]) for k in range(self._positions)]
@@ -133,7 +133,7 @@ class Orbits:
         return found
 
     def _sorting_permutations(self, ranked: int) -> tuple[Tables, ...]:
-        """Return the permutations that sort these ranks, with tables for the moving positions first."""
+        """Return the permutations that sort the parts by rank, each as lookup tables with moving positions first."""
         ranks = self._unpack_ranks(ranked)
         pattern = tuple(map(sorted(set(ranks)).index, ranks))
         known = self._by_pattern.get(pattern)
@@ -148,7 +148,7 @@ class Orbits:
         return known
 
     def _minimizing_permutations(self, ranked_and_fixed: int) -> tuple[Tables, ...]:
-        """Return the rank-sorting permutations that minimize the fixed parts."""
+        """Among the permutations that sort the parts by rank, return those that minimize the non-moving parts."""
         ranks = self._unpack_ranks(ranked_and_fixed)
         fixed = [ranked_and_fixed & self._masks[k] for k in self._fixed]
         sorting = self._sorting[ranked_and_fixed & ~self._fixed_mask]

@@ -108,7 +108,7 @@ class Tally:
 
 
 def agree_locally(parts: list[tuple[int, Any]]) -> list[tuple[int, Any]]:
-    """Return the parts unchanged: a single process has no other to agree with."""
+    """Return the new state parts unchanged: the default for a single process, which has nothing to exchange."""
     return parts
 
 
@@ -128,7 +128,7 @@ class System(Protocol):
     is_symmetric: bool  # keys stand for orbits
 
     def initial(self) -> list[Key]:
-        """Return the distinct initial states within the bounds, not canonicalized."""
+        """Return the distinct initial states within the bounds, without symmetry reduction."""
         ...
 
     def steps(self, key: Key) -> list[Successor]: ...
@@ -140,7 +140,7 @@ class System(Protocol):
         ...
 
     def tally(self) -> Tally:
-        """Return the steps that ``expand`` has counted so far."""
+        """Return the numbers of steps that ``expand`` has generated so far, by action name and exceeded bound."""
         ...
 
     def canonical(self, keys: set[Key]) -> set[Key]: ...

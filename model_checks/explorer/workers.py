@@ -51,7 +51,7 @@ def peak_bytes() -> int:
 
 
 def can_fork() -> bool:
-    """Return whether forking is safe. A child would inherit other threads' locks and never release them."""
+    """Return whether forking is available and safe. With several threads, a child could inherit a held lock."""
     try:
         threads = len(os.listdir("/proc/self/task"))  # includes threads that Python did not start
     except OSError:
@@ -131,7 +131,7 @@ class PipeCommunicator(Communicator):
                 mine += theirs
 
     def send_results(self, search: BreadthFirst, before: Tally) -> None:
-        """In the other workers, answer ``gather``. ``before`` holds the steps that were counted before the fork."""
+        """Send this worker's results to worker 0's ``gather``, minus the steps counted ``before`` the fork."""
         with _detecting_lost_workers():
             levels = search.levels if pickle.loads(self._pipes[0].recv_bytes()) else []
             tally = search.system.tally()
@@ -187,7 +187,7 @@ class WorkerPool:
 
 
 def _join(worker: int, ends: Sequence[Pipes], search: BreadthFirst) -> PipeCommunicator:
-    """Close the other workers' pipes, drop their states, and give the search this worker's communicator."""
+    """Set up this process as one worker: close the others' pipes, drop their states and return its communicator."""
     for one, pipes in enumerate(ends):
         if one != worker:
             for pipe in pipes.values():

@@ -64,7 +64,7 @@ def bug(source: str, *targets: tuple[object, str]) -> Callable[[Wrapper], Wrappe
 
 @bug("V1", (Durability, "batch"))
 def vote_not_persisted(original: Original, self: Durability, hard_state: HardState) -> Any:
-    """The vote is not written."""
+    """A node's vote is not written to disk."""
     return original(self, HardState(hard_state.term, NOBODY))
 
 
@@ -126,13 +126,13 @@ def pre_votes_counted_as_votes(original: Original, self: Core, message: RequestV
 
 @bug("V7", (Core, "hears_leader"))
 def leader_helps_candidates(original: Original, self: Core) -> bool:
-    """A leader votes for others."""
+    """An active leader grants votes to candidates instead of ignoring their requests."""
     return self.leader is None and original(self)
 
 
 @bug("V8", (RaftLog, "is_up_to_date"))
 def up_to_date_by_length_first(original: Original, self: RaftLog, last_index: int, last_term: int) -> bool:
-    """The longer log wins, whatever its last term is."""
+    """In an election, the longer log counts as more up to date, whatever its last term is."""
     return (last_index, last_term) >= (self.last_index, self.last_term)
 
 
@@ -179,7 +179,7 @@ def transfer_refused(original: Original, self: Core, message: RequestVote) -> No
 
 @bug("P7", (Core, "_become_pre_candidate"))
 def no_pre_vote(original: Original, self: Core) -> None:
-    """A partitioned node rejoins with a higher term."""
+    """Pre-voting is skipped, so a partitioned node rejoins with a higher term."""
     self._become_candidate(transfer=False)
 
 
@@ -238,7 +238,7 @@ def commit_counts_older_terms(original: Original, self: Leader) -> None:
 
 @bug("R2", (Leader, "maybe_commit"))
 def commit_stops_at_older_terms(original: Original, self: Leader) -> None:
-    """Entries of an older term are never committed, nor is what follows them."""
+    """A leader never commits entries of an older term, or any entries after them."""
     if self._log.term_at(self._core.commit_index + 1) == self.term:
         original(self)
 
@@ -266,7 +266,7 @@ def truncate_on_every_append(original: Original, self: Follower, entries: Sequen
 
 @bug("R6", (Follower, "append_entries"))
 def commit_to_last_index(original: Original, self: Follower, message: AppendEntries) -> None:
-    """A follower commits the end of its log, which was not compared with the leader's."""
+    """A follower commits entries at the end of its log that it has not checked against the leader's log."""
     original(self, message)
     if message.term == self._core.term:
         self._core.advance_commit(min(message.leader_commit, self._log.last_index))
@@ -308,7 +308,7 @@ def window_not_emptied(original: Original, self: Progress, next_index: int) -> N
 
 @bug("R14", (Leader, "_send_append"))
 def lost_probe_not_repeated(original: Original, self: Leader, peer: NodeId, entries: tuple[Entry, ...]) -> None:
-    """A lost probe is never retried."""
+    """A lost append that probes where a follower's log matches the leader's is never resent."""
     progress = self.progress[peer]
     if progress.replicating or not progress.probe_pending:
         original(self, peer, entries)
@@ -324,7 +324,7 @@ def proposals_never_settled(original: Original, self: Leader, proposals: Sequenc
 
 @bug("R19", (Core, "follow"))
 def second_leader_followed(original: Original, self: Core, term: int, source: NodeId) -> None:
-    """Two leaders of one term are not noticed."""
+    """A node follows a second leader in the same term instead of reporting a protocol violation."""
     self.leader_id = source
     original(self, term, source)
 
@@ -377,7 +377,7 @@ def stable_not_cut_by_truncation(original: Original, self: RaftLog, entries: Seq
 
 @bug("D9", (Core, "_counts"))
 def wiped_node_counts(original: Original, self: Core, source: NodeId, incarnation: int) -> bool:
-    """A node that lost its disk votes and acknowledges as before."""
+    """The votes and acknowledgements of a node that lost its disk still count toward a quorum."""
     return self.configuration.member(source) is not None
 
 
@@ -441,7 +441,7 @@ def piece_not_sent_again(original: Original, self: Leader) -> None:
 
 @bug("N11", (RaftLog, "base_at"))
 def configuration_index_of_the_snapshot(original: Original, self: RaftLog, index: int) -> Any:
-    """After a snapshot, changes that start from the right configuration are refused."""
+    """A snapshot records the wrong configuration index, so valid membership changes are refused afterward."""
     return replace(original(self, index), configuration_index=index)
 
 
@@ -487,7 +487,7 @@ def removed_leader_leads_on(original: Original, self: Leader) -> None:
 
 @bug("M6", *QUORUM_FUNCTIONS)
 def majority_of_the_union(original: Original, configuration: Configuration, counted: Any) -> Any:
-    """A joint configuration needs one majority of old and new voters together."""
+    """A joint configuration accepts one majority of all voters instead of separate old and new majorities."""
     union = tuple({*configuration.voters, *configuration.outgoing})
     return original(replace(configuration, voters=union, outgoing=()), counted)
 
@@ -530,7 +530,7 @@ def old_append_confirms_reads(original: Original, self: Follower, message: Appen
 
 @bug("C3", (ReadIndexRequests, "answered"))
 def late_read_index_believed(original: Original, self: ReadIndexRequests, context: int) -> Any:
-    """The response to a follower's earlier read-index request serves its later reads."""
+    """A follower serves reads with a late response to a read-index request that it sent before they arrived."""
     return original(self, self._context)
 
 
@@ -586,7 +586,7 @@ def response_bug(change: Callable[[Effects], None]) -> None:
 
 @response_bug
 def read_at_0(effects: Effects) -> None:
-    """A read may be served before anything is applied."""
+    """Every read gets read index 0, so it may be served before anything is applied."""
     effects.reads = [replace(ready, index=0) for ready in effects.reads]
 
 
@@ -598,11 +598,11 @@ def read_not_told(effects: Effects) -> None:
 
 @response_bug
 def accepted_at_1(effects: Effects) -> None:
-    """Every proposal is reported at index 1."""
+    """Every proposal is reported as accepted at log index 1."""
     effects.accepted = [replace(accepted, index=1) for accepted in effects.accepted]
 
 
 @response_bug
 def completed_without_index(effects: Effects) -> None:
-    """A completed change is reported at index 0."""
+    """Every completed change is reported with log index 0 instead of its real index."""
     effects.completed = [replace(completed, index=0) for completed in effects.completed]

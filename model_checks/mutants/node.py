@@ -31,7 +31,7 @@ from model_checks.mutants.demo_bugs import DEMONSTRATED
 
 
 async def _skipping_one_message(original: Original, self: Subscriber, limit: int) -> Sequence[SharedMessage] | Gap:
-    """Skip the first message after a reconnecting subscriber's position."""
+    """Skip the first message that a reconnecting subscriber should receive."""
     reconnects = self.position > 0 and not self._has_begun
     found: Sequence[SharedMessage] | Gap = await original(self, limit)
     return found[1:] if reconnects and not isinstance(found, Gap) else found
@@ -92,7 +92,7 @@ class _SpeculativeStateMachine:
         self._machine = ChatStateMachine.open(":memory:")
 
     def catch_up(self) -> tuple[Sequence[Entry], Sequence[EntryReply]]:
-        """Apply the new entries and return them with their responses, or nothing if a snapshot replaced some."""
+        """Apply new log entries and return them with their responses. Return none if some were already compacted."""
         log, machine = self._core.log, self._machine
         if log.base.index > machine.applied_index:
             return (), ()

@@ -21,7 +21,7 @@ MAX_MANAGERS = 10
 
 @dataclass(frozen=True)
 class Profile:
-    """A named model. The ``ci`` size is explored in seconds; ``deep_takes`` describes the cost of ``deep``."""
+    """A named model in two sizes: ``ci`` is explored in seconds, and ``deep`` takes as long as ``deep_takes`` says."""
 
     name: str
     about: str  # one line
@@ -32,7 +32,7 @@ class Profile:
     adjustable: tuple[str, ...] = ()  # fields of the constants that have a command-line option
 
     def constants(self, size: Size, given: Mapping[str, Any]) -> Any:
-        """Return the constants of a size with ``given`` overrides. Raises ``ExplorerError`` for an invalid override."""
+        """Return this size's constants, overridden by ``given``. Raises ``ExplorerError`` for an invalid override."""
         for name in given:
             if name not in self.adjustable:
                 known = ", ".join(option(each) for each in self.adjustable) or "none"

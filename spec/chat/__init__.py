@@ -73,7 +73,7 @@ def initial() -> State:
 
 
 def apply(state: State, command: Command) -> tuple[State, Reply]:
-    """Apply one command. Total and pure; a query returns the state unchanged."""
+    """Return the new state and the response for any command, without side effects. Queries keep the state."""
     if isinstance(command, Query):
         return state, query(state, command)
 
@@ -92,7 +92,7 @@ def apply(state: State, command: Command) -> tuple[State, Reply]:
 
 
 def write(state: State, command: Write, new_id: int) -> tuple[State, Reply]:
-    """Apply a write that has no stored response."""
+    """Execute a write that is not a retry of a stored transaction, and return the new state and the response."""
     if isinstance(command, CreateUser):
         if command.username in state.closed_names or any(u.username == command.username for u in state.users):
             return state, Rejected("username-taken", len(state.users))
@@ -179,7 +179,7 @@ def write(state: State, command: Write, new_id: int) -> tuple[State, Reply]:
 
 
 def manage(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[State, Reply]:
-    """Apply a member's ``Manage`` command to another user."""
+    """Remove, uninvite or assign a role to a user, if the acting member's rank allows it."""
     kind, user = command.kind, command.user_id
     rank, is_member = rank_of(chat, command.actor), user in chat.members
     if rank <= rank_of(chat, user) or (kind in ROLES and rank < 2):
@@ -253,8 +253,8 @@ def visible_reply(state: State, command: Command, reply: Reply) -> Reply:
 
 
 def known_length(chat: Chat, user_id: int, length: int) -> int:
-    """Return how much of a chat's ``length`` a user may know: all for a member, up to the leave or removal for a former
-    member, and 0 for anyone else."""
+    """Return the chat length that a user may learn: ``length`` for a member, the number of the message that ended the
+    membership for a former member, and 0 for anyone else."""
     for message in reversed(chat.messages[:length]):
         if departing_user(message) == user_id:
             return message.seq
@@ -356,19 +356,19 @@ def scope_of(command: Write) -> tuple[int | str, ...]:
 
 
 def body_of(command: Write) -> Write:
-    """Return the command without its stamp, which differs between retries."""
+    """Return the command without its ``proposed_id``, which differs between retries."""
     return command._replace(proposed_id=0)
 
 
 def as_of_subject(state: State, command: Write) -> int:
-    """Return the ``as_of`` of the command's subject: its chat or the directory."""
+    """Return the ``as_of`` for a response to the command: its chat's length or, without a chat, the user count."""
     if isinstance(command, CreateUser | CreateChat | OpenDirect):
         return len(state.users)
     return chat_of(state, command.chat_id).as_of
 
 
 def advance_time(state: State, stamp_ms: int) -> State:
-    """Advance log time by at most one step, never backward, and drop expired stored responses."""
+    """Advance log time by 0 to ``LOG_TIME_STEP_MS``, following ``stamp_ms``, and drop expired stored responses."""
     passed_ms = max(stamp_ms - state.stamp_ms, 0)
     now_ms = state.time_ms + min(passed_ms, LOG_TIME_STEP_MS)
     kept = tuple(a for a in state.responses if a.time_ms >= now_ms - RETENTION_MS)

@@ -78,7 +78,7 @@ class MakeToken(NamedTuple):
 
 
 class UseSession(NamedTuple):
-    """Record a use of a session whose requests do not otherwise change the state."""
+    """Mark a session as recently used, so that it does not expire while it only makes read requests."""
 
     session_id: int
     proposed_id: int = 0
@@ -94,7 +94,7 @@ class SetPassword(NamedTuple):
 
 
 class ResetPassword(NamedTuple):
-    """Set a user's password without the old one, and end all of the user's sessions. For administrators."""
+    """Let an administrator set a user's password without the old one. All of the user's sessions end."""
 
     actor: int
     user_id: int
@@ -112,7 +112,7 @@ class CloseAccount(NamedTuple):
 
 
 class DeleteChat(NamedTuple):
-    """Delete a chat. For its owner, and for administrators."""
+    """Delete a chat. Only its owner and administrators may do so."""
 
     actor: int
     chat_id: int
@@ -154,7 +154,7 @@ class SetAdministrator(NamedTuple):
 
 
 class SetRegistration(NamedTuple):
-    """Close or reopen registration. For administrators, who can always register users."""
+    """Close or reopen registration. Only administrators may do so, and they can always register users."""
 
     actor: int
     is_open: bool
@@ -162,14 +162,14 @@ class SetRegistration(NamedTuple):
 
 
 class AskForSessions(NamedTuple):
-    """Require sessions. The first command of a new cluster that others can reach."""
+    """Make login mandatory. This is the first command of a new cluster that is reachable from other machines."""
 
     claim: str
     proposed_id: int = 0
 
 
 class ClaimAdministration(NamedTuple):
-    """Become the first administrator."""
+    """Make the actor the first administrator, if ``claim`` matches the one set by ``AskForSessions``."""
 
     actor: int
     claim: str
@@ -177,25 +177,25 @@ class ClaimAdministration(NamedTuple):
 
 
 class FindAccount(NamedTuple):
-    """Find the hash to check a password against."""
+    """Query for a user's id and password hash by username, in order to verify a password."""
 
     username: str
 
 
 class FindSession(NamedTuple):
-    """Find the session to check a token against."""
+    """Query for an open session by id, in order to verify a token."""
 
     session_id: int
 
 
 class ListSessions(NamedTuple):
-    """The actor's own open sessions."""
+    """Query for the actor's own open sessions."""
 
     actor: int
 
 
 class MayOperate(NamedTuple):
-    """Whether the actor may change the cluster's membership and copy its data."""
+    """Query whether the actor may change the cluster's membership and copy its data."""
 
     actor: int
 
@@ -241,11 +241,11 @@ class SessionOpened(NamedTuple):
 
 
 class Done(NamedTuple):
-    """The state is as the command requested, whether or not anything changed."""
+    """Response: the state is now as the command requested, whether or not anything changed."""
 
 
 class DoneInPart(NamedTuple):
-    """Partial completion: repeat the command for the rest. ``next`` is the ``after`` of the next ``ForgetTexts``."""
+    """Response: one batch is done; repeat the command. A repeated ``ForgetTexts`` passes ``next`` as ``after``."""
 
     next: int
 
@@ -256,7 +256,7 @@ class Account(NamedTuple):
 
 
 class Sessions(NamedTuple):
-    """Open sessions."""
+    """Response to ``FindSession`` and ``ListSessions``: the matching open sessions and the current log time."""
 
     items: tuple[Session, ...]  # ascending by session id
     time_ms: int  # log time

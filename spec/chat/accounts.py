@@ -100,7 +100,7 @@ def initial() -> State:
 
 
 def apply(state: State, command: Command) -> tuple[State, Reply]:
-    """Apply one command. Total and pure; a query returns the state unchanged."""
+    """Return the new state and the response for any command, without side effects. Queries keep the state."""
     request = command.command if isinstance(command, InSession) else command
     if isinstance(request, chat.Write | AccountWrite | PersonalWrite):
         state = state._replace(chat=chat.advance_time(state.chat, request.proposed_id >> chat.TIME_SHIFT))

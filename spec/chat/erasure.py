@@ -59,7 +59,7 @@ def leave_commands(subject: chat.Chat, user_id: int) -> tuple[chat.Write, ...]:
 
 
 def delete_chat(state: State, command: DeleteChat) -> tuple[State, Reply]:
-    """Delete the last messages of a chat, and the chat itself once none is left."""
+    """Delete one batch of a chat's newest messages, and the chat itself once no message is left."""
     subject = chat.chat_of(state.chat, command.chat_id)
     if not subject.as_of:
         return state, Done()

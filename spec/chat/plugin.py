@@ -59,5 +59,5 @@ def apply(state: State, command: Command, program: Program) -> tuple[State, Repl
 
 
 def query(state: State, request: str, program: Program) -> Reply | Error:
-    """Answer a query."""
+    """Return the program's response to a query, discarding any changes that it makes to the rows."""
     return program(dict(state.rows), request)

@@ -28,7 +28,7 @@ WITHOUT_SPACES = re.compile(
 
 
 class Hit(NamedTuple):
-    """A message that was found."""
+    """A message that matches a search, with its current text."""
 
     chat_id: int
     message_id: int
@@ -56,7 +56,7 @@ def search(service: chat.State, actor: int, query: str) -> tuple[Hit, ...]:
 
 
 def texts_of(subject: chat.Chat) -> Iterator[Hit]:
-    """Return the current text of each text and reply in a chat."""
+    """Return a ``Hit`` with the latest text for each undeleted text message and reply in a chat."""
     now: dict[int, str] = {}
     for message in subject.messages:
         number, _, remark = message.text.partition(" ")

@@ -54,7 +54,7 @@ def scope_allows(
 
 
 def record_use(state: State, session: Session) -> State:
-    """Record a use if the last recorded one is older than ``USE_STEP_MS``."""
+    """Set the session's last-use time to now, if the recorded one is older than ``USE_STEP_MS``."""
     if state.chat.time_ms - session.used_ms <= USE_STEP_MS:
         return state
     now = session._replace(used_ms=state.chat.time_ms)

@@ -8,7 +8,7 @@ from typing import NamedTuple, TypeAlias
 
 
 class Message(NamedTuple):
-    """One entry of a chat's log. ``seq`` is dense from 1; ``message_id`` is unique, and grows with seq."""
+    """One entry of a chat's log. ``seq`` counts from 1 without gaps; ``message_id`` is unique and grows with it."""
 
     seq: int
     message_id: int
@@ -84,7 +84,7 @@ class OpenDirect(NamedTuple):
 
     @property
     def text(self) -> str:
-        """The text of the message in the log."""
+        """The text of the message that this command appends: the other user's id."""
         return str(self.user_id)
 
 
@@ -103,7 +103,7 @@ class Leave(NamedTuple):
 
 
 class MakePrivate(NamedTuple):
-    """Let only invited users join from now on; present members may leave and rejoin. For owner and moderators."""
+    """Let only invited users and current members join or rejoin a chat. Only its owner and moderators may do so."""
 
     actor: int
     chat_id: int
@@ -120,7 +120,7 @@ class Invite(NamedTuple):
 
     @property
     def text(self) -> str:
-        """The text of the message in the log."""
+        """The text of the message that this command appends: the invited user's id."""
         return str(self.user_id)
 
 
@@ -144,7 +144,7 @@ class Manage(NamedTuple):
 
     @property
     def text(self) -> str:
-        """The text of the message in the log."""
+        """The text of the message that this command appends: the affected user's id."""
         return str(self.user_id)
 
 
@@ -184,12 +184,12 @@ class SendAbout(NamedTuple):
 
     @property
     def text(self) -> str:
-        """The text of the message in the log."""
+        """The text of the message that this command appends: the referenced message's number, then the remark."""
         return f"{self.seq} {self.remark}"
 
 
 class ReadMessages(NamedTuple):
-    """The messages with ``seq > after``, the oldest first, at most ``limit`` of them."""
+    """Query for at most ``limit`` messages of a chat with ``seq > after``, oldest first."""
 
     actor: int
     chat_id: int
@@ -215,21 +215,21 @@ class ListMembers(NamedTuple):
 
 
 class ListChats(NamedTuple):
-    """The chats of which the actor is a member."""
+    """Query for the chats of which the actor is a member."""
 
     actor: int
     page: Page | None = None
 
 
 class LookUpUsers(NamedTuple):
-    """The users with these ids."""
+    """Query for the users with these ids."""
 
     actor: int
     user_ids: tuple[int, ...]
 
 
 class FindUser(NamedTuple):
-    """The user with this name. It has no actor: a client that has lost its user's id has only the name."""
+    """Query for the user with this name. It needs no actor, so that a client can recover its own lost user id."""
 
     username: str
 
@@ -255,14 +255,14 @@ class ChatCreated(NamedTuple):
 
 
 class ChatFound(NamedTuple):
-    """The direct chat already existed."""
+    """Response to ``OpenDirect`` if the direct chat already existed."""
 
     chat_id: int
     as_of: int  # of the directory
 
 
 class Posted(NamedTuple):
-    """A message was appended: the reply to send, and to a join or leave that changed something."""
+    """Response to a command that appended a message to a chat, such as a send, join or leave."""
 
     seq: int
     message_id: int

@@ -60,7 +60,7 @@ class State(NamedTuple):
 
 
 class MoveMarker(NamedTuple):
-    """The actor has read the chat up to this message."""
+    """Record that the actor has read the chat up to message number ``seq``."""
 
     actor: int
     chat_id: int
@@ -69,14 +69,14 @@ class MoveMarker(NamedTuple):
 
 
 class ListOwnChats(NamedTuple):
-    """The chats of which the actor is a member, and what is new in each."""
+    """Query for the actor's chats, each with its counts of unread messages and mentions."""
 
     actor: int
     page: Page
 
 
 class ListMentions(NamedTuple):
-    """Messages of others that mention the actor, the newest first: a page of those with ids below ``before``."""
+    """Query for a page of others' messages that mention the actor and have ids below ``before``, newest first."""
 
     actor: int
     before: int
@@ -84,7 +84,7 @@ class ListMentions(NamedTuple):
 
 
 class ListRoles(NamedTuple):
-    """The owner and the moderators of a chat of which the actor is a member."""
+    """Query for the owner and the moderators of a chat of which the actor is a member."""
 
     actor: int
     chat_id: int
@@ -92,9 +92,9 @@ class ListRoles(NamedTuple):
 
 
 class ReadAround(NamedTuple):
-    """The messages around the one with the number ``seq``, as they are now: at most ``limit`` of them.
+    """Query for at most ``limit`` messages around message number ``seq``, with their latest edits applied.
 
-    The message is in their middle, except near an end of the chat: there the page is as long as any other.
+    The page is centered on that message. Near either end of the chat, the page is shifted rather than shortened.
     """
 
     actor: int
@@ -116,7 +116,7 @@ PersonalWrite: TypeAlias = MoveMarker | SetProfile
 
 
 class MaySearch(NamedTuple):
-    """Whether the actor may search its chats. ``spec.chat.search`` defines the results."""
+    """Query whether the actor may search its chats. ``spec.chat.search`` defines the search results."""
 
     actor: int
 
@@ -128,7 +128,7 @@ PersonalQuery: TypeAlias = MaySearch | ListOwnChats | ListMentions | ListRoles |
 
 
 class MarkerMoved(NamedTuple):
-    """The marker is now at or past the requested message."""
+    """Response to ``MoveMarker``: the read marker is now at or past the requested message."""
 
     read: int  # where it is now
     as_of: int  # of the chat
@@ -157,7 +157,7 @@ class Roles(NamedTuple):
 
 
 class Found(NamedTuple):
-    """A message out of one of the user's chats."""
+    """A message that mentions the user, with the id of its chat."""
 
     chat_id: int
     message: Message
@@ -170,7 +170,7 @@ class FoundMessages(NamedTuple):
 
 
 class Granted(NamedTuple):
-    """The command was applied, or the actor has the requested permission."""
+    """Response to ``SetProfile`` (the profile was saved) or ``MaySearch`` (the actor may search)."""
 
     as_of: int  # of the directory
 
@@ -185,7 +185,7 @@ class User(NamedTuple):
 
 
 class Users(NamedTuple):
-    """``chat.Users`` with profiles, as the caller gets it."""
+    """Response to a user lookup: ``chat.Users`` with each user's profile added."""
 
     items: tuple[User, ...]
     as_of: int
@@ -220,7 +220,7 @@ def write(state: State, service: chat.State, command: PersonalWrite) -> tuple[St
 
 
 def reject_non_member(service: chat.State, actor: int, subject: chat.Chat, chat_id: int) -> Rejected | None:
-    """Return the rejection, as the caller sees it, of a members-only request about a chat, or None."""
+    """Return None if the actor is a member of the chat, and otherwise the rejection as the actor may see it."""
     rejection = chat.reject_unknown(service, actor, chat_id)
     if rejection is None and actor not in subject.members:
         rejection = Rejected("not-a-member", subject.as_of)
@@ -256,7 +256,7 @@ def with_profiles(state: State, found: chat.Users) -> Users:
 
 
 def own_chat(state: State, subject: chat.Chat, user_id: int, username: str) -> OwnChat:
-    """Return a member's view of a chat."""
+    """Return a chat's summary for one member, with the read marker and the unread and mention counts."""
     read = marker_of(state, user_id, subject.chat_id)
     new = subject.messages[max(read, subject.as_of - UNREAD_WINDOW) :]
     unread = sum(m.author != user_id and m.kind in ("text", "reply") and not chat.is_deleted(m) for m in new)

@@ -74,7 +74,7 @@ def update_history(
 
 
 def count_action(history: History, action: Action) -> History:
-    """Count rare actions, so that a model can bound their number per behavior."""
+    """Return the history with its restart, loss or request counter incremented, so that models can bound them."""
     match action.name:
         case "Restart":
             return history._replace(restarts=history.restarts + 1)

@@ -53,8 +53,8 @@ def has_committed(step: Step) -> bool:
 
 
 def reconfigure(step: Step, voters: tuple[Id, ...], learners: tuple[Id, ...]) -> None:
-    """Begin a membership change. Only one may be in progress, and none before the leader has committed an entry of its
-    own term (the correction of 2015)."""
+    """Begin a membership change. Only one may be in progress, and none may begin before the leader has committed an
+    entry of its own term (Ongaro's 2015 correction to the dissertation)."""
     server, current = step.server, step.configuration
     require(step.features.membership, "membership is fixed in this model")
     require(server.role == LEADER, "only a leader changes the membership")
@@ -67,8 +67,8 @@ def reconfigure(step: Step, voters: tuple[Id, ...], learners: tuple[Id, ...]) ->
 
 
 def configuration_committed(step: Step) -> None:
-    """After a joint configuration is committed, the leader appends the final one. After the final one is committed, the
-    leader forgets the progress of removed members; a leader that is removed itself steps down later."""
+    """React to a committed configuration: after a joint one, append the final one; after the final one, forget the
+    progress of removed members. A leader that was itself removed steps down in a later action."""
     current = step.configuration
     if current.outgoing:
         append(step, final(current))
@@ -82,14 +82,15 @@ def configuration_committed(step: Step) -> None:
 
 
 def recipients(step: Step) -> tuple[Id, ...]:
-    """Return the replication targets: all members, and those before the last change, which must learn of it."""
+    """Return the servers to replicate to: all other members, plus those that the last change removed, so that they
+    learn of their removal."""
     before = configuration_before_change(step.server.log, step.constants.configuration)
     return tuple(sorted({*all_members(step.configuration), *all_members(before)} - {step.id}))
 
 
 def is_counted_member(step: Step, j: Id) -> bool:
-    """Return whether responses from ``j`` count. Those of members do, and at a leader so do those of removed members
-    until their removal is committed."""
+    """Return whether this server processes responses from ``j``: it does if ``j`` is a member, and a leader also does
+    if the removal of ``j`` is not committed yet."""
     server = step.server
     leaving = server.role == LEADER and configuration_index(server.log) > server.commit_index
     return j in (recipients(step) if leaving else all_members(step.configuration))

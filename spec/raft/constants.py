@@ -65,12 +65,12 @@ class Constants(NamedTuple):
 
     @property
     def configuration(self) -> Configuration:
-        """The initial configuration."""
+        """The initial cluster membership."""
         return Configuration(self.voters or tuple(range(1, self.servers + 1)))
 
     @property
     def has_rounds(self) -> bool:
-        """Whether leaders ask a quorum to confirm them."""
+        """Whether leaders run heartbeat rounds to confirm their leadership, as reads and leases require."""
         return self.features.reads or self.features.leases
 
     @property

@@ -187,8 +187,8 @@ def durable_log(constants: Constants, server: Server) -> Log:
 def committed_is_durable(constants: Constants, state: State) -> Problems:
     """Every committed entry is on the disks of a quorum, and stays there (5.4.3 assumes it).
 
-    Once the joint configuration is committed and the final one is in the leader's log, the final one decides alone,
-    also on the entries between the two.
+    During a membership change, once the joint configuration is committed and the final one is in the leader's log, a
+    quorum of the final configuration suffices, even for the entries between the two.
     """
     committed = atomic_log(state)
     deciding = state.history.deciding or constants.configuration
@@ -209,9 +209,9 @@ def committed_is_durable(constants: Constants, state: State) -> Problems:
 
 @no_violations
 def terms_ascend(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> Problems:
-    """Along a log terms never fall, and none is above the server's own (dissertation, appendix B).
+    """Terms never decrease along a log, and none exceeds the server's current term (dissertation, appendix B).
 
-    Only the part of the log that may have changed is looked at: committed entries have their own property.
+    Only the part of the log that may have changed is checked; other properties cover the committed entries.
     """
     if after.log is before.log:
         return
@@ -263,14 +263,14 @@ def next_above_match(constants: Constants, i: Id, server: Server) -> Problems:
 
 @no_violations
 def term_monotonic(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> Problems:
-    """currentTerm "increases monotonically" (figure 2); a crash may take a term that was not durable."""
+    """currentTerm "increases monotonically" (figure 2), except that a crash may lose a term that was not durable."""
     if action.name != "Restart" and after.current_term < before.current_term:
         yield f"server {i} was in term {before.current_term} and is in term {after.current_term}"
 
 
 @no_violations
 def one_vote_per_term(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> Problems:
-    """Within a term a vote, once given, stands (5.2)."""
+    """A server never changes or withdraws its vote within a term (5.2)."""
     same_term = action.name != "Restart" and after.current_term == before.current_term
     if same_term and before.voted_for not in (NOBODY, after.voted_for):
         now = f"and now for {server_text(after.voted_for)}"
@@ -279,7 +279,7 @@ def one_vote_per_term(constants: Constants, i: Id, before: Server, action: Actio
 
 @no_violations
 def durable_promises(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> Problems:
-    """The term on the disk never goes back, crash or not, and neither does a vote in it (figure 2)."""
+    """Even across crashes, the term on disk never decreases and the vote on disk in a term stays (figure 2)."""
     old: Image | Server = before.disk[0] if constants.features.fsync else before
     new: Image | Server = after.disk[0] if constants.features.fsync else after
     if new.current_term < old.current_term:
@@ -322,8 +322,8 @@ def linearizable_reads(constants: Constants, state: State) -> Problems:
 
 @no_violations
 def leases_exclude_leaders(constants: Constants, i: Id, one: Server, j: Id, other: Server) -> Problems:
-    """While a leader holds a lease nobody else leads a later term (dissertation 6.4.1), so no newer entry can be
-    committed than those that its reads see."""
+    """While a leader holds a lease, no other server leads a later term (dissertation 6.4.1), so its lease reads cannot
+    miss a committed entry."""
     for (holder_id, holder), (rival_id, rival) in (((i, one), (j, other)), ((j, other), (i, one))):
         if holder.role == rival.role == LEADER and holder.lease > 0 and rival.current_term > holder.current_term:
             lease = f"a lease of term {holder.current_term} for {holder.lease} more ticks"
@@ -355,13 +355,13 @@ def exactly_once(constants: Constants, i: Id, server: Server) -> Problems:
 
 
 def atomic_log(state: State) -> Log:
-    """Return the single log that the cluster's state maps to."""
+    """Return the cluster's committed entries as one log, the abstraction that ``spec.atomic_log`` specifies."""
     return tuple(one.entry for one in state.history.committed)
 
 
 @no_violations
 def machine_follows_atomic_log(constants: Constants, state: State) -> Problems:
-    """The state machine of every server is that of the atomic log, up to the server's commit index."""
+    """Every server's state machine equals the result of applying the committed log up to its commit index."""
     committed = atomic_log(state)
     for i, server in enumerate(state.servers, 1):
         expected = apply_entries(Machine(), committed[: server.commit_index])
@@ -374,7 +374,7 @@ def machine_follows_atomic_log(constants: Constants, state: State) -> Problems:
 
 @no_violations
 def refines_atomic_log(constants: Constants, before: State, action: Action, after: State) -> Problems:
-    """Every step leaves the atomic log unchanged or appends, and every server's state machine is a prefix of it."""
+    """A step can only append to the cluster's committed log, and every server has applied a prefix of that log."""
     if refined_by(before, after):
         return
     old, new = atomic_log(before), atomic_log(after)
@@ -429,7 +429,7 @@ def lease_held(constants: Constants, state: State) -> bool:
 
 
 def leader_replaced(constants: Constants, state: State) -> bool:
-    """A leader whose lease is over has a successor, and does not know it."""
+    """Two servers consider themselves leader: the older one's lease expired, and it has not heard of the newer."""
     return sum(server.role == LEADER for server in state.servers) > 1
 
 
@@ -442,7 +442,7 @@ def read_by_lease(constants: Constants, i: Id, before: Server, action: Action, a
 
 
 def leadership_transferred(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
-    """The server that the leader asked to stand for election does so."""
+    """A server starts an election because the leader asked it to, with ``TimeoutNow``."""
     return action.name == "Receive" and isinstance(action.arguments[0], TimeoutNow) and after.role == CANDIDATE
 
 
@@ -451,7 +451,7 @@ def chunk_acknowledged(constants: Constants, i: Id, before: Server, action: Acti
 
 
 def command_repeated(constants: Constants, state: State) -> bool:
-    """A command is committed twice: the case that sessions exist for."""
+    """The same command is committed twice, so client sessions must filter out the duplicate."""
     values = [entry.value for entry in atomic_log(state) if entry.value != "no-op"]
     return len(set(values)) < len(values)
 
@@ -464,7 +464,8 @@ def pre_vote_refused(constants: Constants, i: Id, before: Server, action: Action
 
 
 def fair(constants: Constants, action: Action) -> Hashable | None:
-    """Return an action's fairness class. Each kind of step of each server, and each message, has its own."""
+    """Return the fairness class of an action, or None if it need never happen. Each server's kinds of steps and each
+    message have their own class, so that none of them can be postponed forever."""
     match action.name:
         case "Receive" | "Fsync" | "Install" | "BeginRound" | "SendSnapshot":
             return action
@@ -497,7 +498,7 @@ def newest_leaders(state: State) -> Iterator[tuple[Id, Server]]:
 
 @no_violations
 def committed_everything(constants: Constants, state: State) -> Problems:
-    """The newest leader has committed its whole log, or there is another one by now."""
+    """The leader of the newest term, if there is one, has committed its whole log."""
     for i, server in newest_leaders(state):
         if len(server.log) > server.commit_index:
             pending = entry_at(server.log, server.commit_index + 1)
@@ -529,7 +530,7 @@ ModelFilter = Callable[[Constants], bool]
 
 
 def _with(*features: str) -> ModelFilter:
-    """Select the models that have any of these features."""
+    """Return a predicate on constants that is true for models with any of these features enabled."""
     return lambda constants: any(getattr(constants.features, feature) for feature in features)
 
 

@@ -38,7 +38,7 @@ def action_names(constants: Constants) -> Sequence[str]:
 
 
 def absent_action_names(constants: Constants) -> Sequence[str]:
-    """Return the names of the actions that only other models have; ``step`` names the guard that disables them."""
+    """Return the names of the actions that these constants turn off. ``step`` rejects them with a reason."""
     return [name for name, is_present in _actions_present(constants).items() if not is_present]
 
 
@@ -160,7 +160,7 @@ def permutations(constants: Constants) -> Iterator[tuple[Id, ...]]:
 
 
 def permute_part(constants: Constants, permutation: tuple[Id, ...], position: int, part: Any) -> tuple[int, Any]:
-    """Return a part's position and content after a renaming."""
+    """Return the new position and content of a state part after the server ids are permuted."""
     renaming = Renaming(permutation)
     if position < constants.servers:
         return permutation[position] - 1, renaming.server(part)

@@ -30,9 +30,12 @@ def fsync(step: Step, writes: int) -> None:
 
 
 def restart(step: Step, image: int, commit_index: int) -> None:
-    """The server crashes and restarts from its disk. With ``fsync`` that is the durable image or any later one that
-    reached the disk, and without it all persistent state. Everything else is lost. The server may know that entries up
-    to ``commit_index`` are committed, if it had applied them or its snapshot holds them (raft.tla: none)."""
+    """Crash the server and restart it from its disk, losing all volatile state.
+
+    With the ``fsync`` feature, it recovers ``disk[image]``: the durable contents, or those after a pending write.
+    Without it, all persistent state survives. ``commit_index`` is the commit index after the restart; it may cover only
+    entries that the server had applied or that its snapshot holds (in raft.tla it is always 0).
+    """
     server = step.server
     require(step.features.restarts, "no server crashes in this model")
     require(0 <= image < max(len(server.disk), 1), "the disk has no such image")

@@ -34,7 +34,7 @@ from spec.raft.step_builder import Step, follow, require
 
 
 def timeout(step: Step) -> None:
-    """The election timeout has passed, and no message of a leader has arrived."""
+    """Handle an election timeout: start a pre-vote if the model has pre-votes, and otherwise an election."""
     server = step.server
     require(server.role != LEADER, "a leader does not wait for another one")
     require(may_campaign(step), "only a voter of a configuration that may still be in force stands for election")
@@ -55,7 +55,7 @@ def timeout(step: Step) -> None:
 
 
 def campaigns_in_model(constants: Constants, i: Id, term: int) -> bool:
-    """Return whether a model lets this server stand for election, in this term."""
+    """Return whether the model's constants allow server ``i`` to be a candidate in this term."""
     standing = constants.standing
     if not standing:
         return True
@@ -74,8 +74,7 @@ def may_campaign(step: Step) -> bool:
 
 
 def start_election(step: Step, *, transfer: bool = False) -> None:
-    """Become a candidate in the next term, vote for itself and ask the others for their votes (figure 2,
-    Candidates)."""
+    """Become a candidate in the next term, with its own vote, and request the other votes (figure 2, Candidates)."""
     step.become(
         role=CANDIDATE,
         current_term=step.server.current_term + 1,
@@ -123,9 +122,9 @@ def become_leader(step: Step) -> None:
 
 
 def hears_from_leader(step: Step) -> bool:
-    """Return whether this server may have heard from a leader within the minimum election timeout. A restarted server
-    assumes that it did. Without clocks, that may be any server of a model with restarts, and otherwise one that knows a
-    leader."""
+    """Return whether this server may have heard from a leader within the minimum election timeout. In a model without
+    clocks, this is true if the server knows a leader or if the model has restarts, because a restarted server assumes
+    that it has just heard from one."""
     server = step.server
     if server.role == LEADER:
         return True
@@ -154,8 +153,8 @@ def receive_request_vote(step: Step, message: RequestVoteRequest) -> None:
 
 
 def disregard(step: Step, message: RequestVoteRequest) -> None:
-    """A server that hears from a leader ignores requests for votes (dissertation 4.2.3). It refuses the vote only to a
-    pre-candidate and to a candidate of its own term; other candidates get no answer."""
+    """Dismiss a vote request because this server has recently heard from a leader (dissertation 4.2.3). Pre-vote
+    requests and requests of the server's own term get a refusal; others get no response."""
     require(isinstance(message, RequestVoteRequest), "only a request for a vote is disregarded")
     require(step.features.pre_vote or step.features.leases, "without pre-votes or leases every request is considered")
     require(message.term > step.server.current_term - (not message.pre_vote), "a request of an older term is answered")
@@ -188,8 +187,7 @@ def receive_request_vote_response(step: Step, message: RequestVoteResponse) -> N
 
 
 def transfer(step: Step, j: Id) -> None:
-    """The leader asks another voter to stand for election, and gives up its own lease: the other may win at any
-    time."""
+    """Ask voter ``j`` to start an election, and give up the leader's lease, because ``j`` may win at any time."""
     server = step.server
     require(step.features.transfer, "leadership is not transferred in this model")
     require(server.role == LEADER, "only a leader transfers its leadership")
@@ -216,7 +214,7 @@ def step_down(step: Step) -> None:
 
 
 def abandon(step: Step) -> None:
-    """A server gives up an election, or the leader that it follows, and waits: it may not stand for election now."""
+    """Give up the current election or forget the current leader, and wait as a follower without campaigning."""
     server = step.server
     require(server.role != LEADER, "a leader steps down instead")
     require(server.role != FOLLOWER or server.leader != NOBODY, "it already waits for a leader")

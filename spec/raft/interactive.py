@@ -28,13 +28,13 @@ DEFAULT = Constants()
 
 
 class Cluster(NamedTuple):
-    """``Cluster()`` has three new servers; ``new_cluster`` makes a cluster of any other model."""
+    """An immutable cluster to step by hand. ``Cluster()`` has three new servers; ``new_cluster`` builds others."""
 
     constants: Constants = DEFAULT
     state: State = raft.initial(DEFAULT)[0]
 
     def take(self, name: str, server: Id, *arguments: object) -> Cluster:
-        """Apply any action of a server, or raise ``Disabled``."""
+        """Return the cluster after ``server`` takes the action with this name, or raise ``Disabled``."""
         action = Action(name, server, arguments)
         return self._replace(state=raft.step(self.constants, self.state, action))
 

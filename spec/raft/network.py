@@ -26,7 +26,7 @@ def by_link(message: Message) -> tuple[Id, Id]:
 
 
 def canonical_order(constants: Constants, messages: tuple[Message, ...]) -> tuple[Message, ...]:
-    """Return the messages in canonical order."""
+    """Sort messages so that equivalent networks are equal: by link and, with ``reordering``, also by content."""
     return tuple(sorted(messages, key=by_content if constants.features.reordering else by_link))
 
 

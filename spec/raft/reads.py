@@ -21,8 +21,7 @@ def read_request(step: Step) -> None:
 
 
 def begin_round(step: Step) -> None:
-    """Begin a round: appends that the leader sends from now on carry its number, and answers to them confirm the
-    leader."""
+    """Begin a heartbeat round: later appends carry its number, and responses to them confirm the leadership."""
     require(step.constants.has_rounds, "there are no reads in this model")
     require(step.server.role == LEADER, "only a leader is confirmed")
     start_round(step)
@@ -38,7 +37,7 @@ def start_round(step: Step) -> None:
 
 
 def confirm_reads(step: Step) -> None:
-    """Answer the reads whose round a quorum has confirmed. The lease lasts from the beginning of that round."""
+    """Answer the reads whose heartbeat round a quorum has confirmed, and renew the lease from that round's start."""
     server, constants = step.server, step.constants
     confirmed = quorum_index(step.configuration, with_item(server.acked, step.id, server.round))
     step.served.extend(read for read in server.reads if read.round <= confirmed)

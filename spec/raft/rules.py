@@ -20,8 +20,8 @@ def is_majority(voters: Collection[Id], agreeing: Iterable[Id]) -> bool:
 
 
 def is_quorum(configuration: Configuration, agreeing: Collection[Id]) -> bool:
-    """Return whether a majority of the voters agree and, if the configuration is joint, also of the outgoing ones
-    (section 6)."""
+    """Return whether a majority of the voters agree, and in a joint configuration also a majority of the outgoing
+    voters (section 6)."""
     return is_majority(configuration.voters, agreeing) and (
         not configuration.outgoing or is_majority(configuration.outgoing, agreeing)
     )
@@ -40,7 +40,7 @@ def quorum_index(configuration: Configuration, reached: Sequence[int]) -> int:
 
 
 def term_at(log: Log, index: int) -> int:
-    """Return the term of the entry at ``index``; 0 before the first (raft.tla, LastTerm and prevLogTerm)."""
+    """Return the term of the entry at ``index``, or 0 for index 0 (raft.tla, LastTerm and prevLogTerm)."""
     return log[index - 1].term if index else 0
 
 
@@ -49,8 +49,8 @@ def last_term(log: Log) -> int:
 
 
 def is_up_to_date(last_log_term: int, last_log_index: int, own_last_term: int, own_last_index: int) -> bool:
-    """Return whether a candidate's log is at least as up-to-date as the voter's own (5.4.1): the later last term wins;
-    of the same term, the longer log."""
+    """Return whether a candidate's log is at least as up-to-date as the voter's own (5.4.1). The log with the later
+    last term is more up-to-date; if the last terms are equal, the longer one is."""
     if last_log_term != own_last_term:
         return last_log_term > own_last_term
     return last_log_index >= own_last_index
@@ -88,8 +88,7 @@ def common_length(logs: Sequence[Log]) -> int:
 
 
 def stable_index(disk: Sequence[Image]) -> int:
-    """Return the index up to which the log is durable: all images on the disk agree up to there, so every crash leaves
-    it."""
+    """Return the index up to which the log survives any crash: the common prefix of all possible disk contents."""
     return common_length([image.log for image in disk])
 
 
@@ -137,14 +136,14 @@ def all_members(configuration: Configuration) -> tuple[Id, ...]:
 
 
 def joint(current: Configuration, voters: tuple[Id, ...], learners: tuple[Id, ...]) -> Configuration:
-    """Return the first configuration of a change: joint, unless only learners change."""
+    """Return the configuration that starts a membership change. It is joint unless only the learners change."""
     if voters == current.voters:
         return Configuration(voters, (), learners)
     return Configuration(voters, current.voters, learners)
 
 
 def final(configuration: Configuration) -> Configuration:
-    """Return the configuration that follows a joint one."""
+    """Return the configuration that ends a membership change: the joint one without its outgoing voters."""
     return Configuration(configuration.voters, (), configuration.learners)
 
 

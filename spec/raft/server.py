@@ -31,8 +31,8 @@ from spec.raft.step_builder import Step, StepResult, require
 
 
 def apply_action(constants: Constants, i: Id, server: Server, action: Action, committed: int) -> StepResult:
-    """Apply an action of server ``i``, or raise ``Disabled``. Reads record ``committed``, the number of entries that
-    the cluster has committed."""
+    """Apply an action of server ``i``, or raise ``Disabled``. ``committed`` is the number of entries that the cluster
+    has committed; a read records it so that its linearizability can be checked."""
     rule = RULES.get(action.name)
     require(rule is not None, f"no server has an action {action.name}")
     assert rule is not None

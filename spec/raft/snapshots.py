@@ -42,7 +42,7 @@ def send_snapshot(step: Step, j: Id) -> None:
 
 
 def receive_install_snapshot(step: Step, message: InstallSnapshot) -> None:
-    """Figure 13. The snapshot is kept aside; ``Install`` is a step of its own, and a crash may happen in between."""
+    """Hold a received snapshot (figure 13) for a separate ``Install`` step, so that a crash can come in between."""
     if not accept_leader(step, message):
         return
     if message.last_included_index <= step.server.commit_index:
@@ -52,8 +52,8 @@ def receive_install_snapshot(step: Step, message: InstallSnapshot) -> None:
 
 
 def install(step: Step) -> None:
-    """The snapshot replaces the log up to its index. Later entries stay if they follow from it (figure 13, rules 6 to
-    8)."""
+    """Replace the log with the received snapshot up to its index. Later entries are kept only if the log matches the
+    snapshot's last entry (figure 13, rules 6 to 8)."""
     server = step.server
     message = server.receiving
     require(message is not None, "no snapshot was received")
@@ -74,7 +74,7 @@ def install(step: Step) -> None:
 
 
 def store(step: Step) -> None:
-    """The snapshot is complete on the disk and survives a crash, but the log does not begin with it yet."""
+    """Save the received snapshot to disk, where it survives a crash, without installing it in the log yet."""
     server = step.server
     require(step.features.chunks, "snapshots are not chunked in this model")
     message = server.receiving

@@ -36,7 +36,7 @@ class Configuration(NamedTuple):
 
 
 class Command(NamedTuple):
-    """A client's request under its serial number (dissertation 6.3): applied once, however often it is in the log."""
+    """A client's request, identified by its serial number (dissertation 6.3). It is applied at most once."""
 
     client: int
     number: int
@@ -63,7 +63,7 @@ class Machine(NamedTuple):
 
 
 class Image(NamedTuple):
-    """The content of a disk, now or once a write is durable: figure 2, "persistent state on all servers"."""
+    """One version of a server's disk contents, durable or pending: figure 2, "persistent state on all servers"."""
 
     current_term: int
     voted_for: Id
@@ -72,7 +72,7 @@ class Image(NamedTuple):
 
 
 class Read(NamedTuple):
-    """A pending read. ``floor``: how many entries were committed when it was asked for; for the properties only."""
+    """A pending read. ``floor``, used only by properties, is the number of entries committed when it was requested."""
 
     round: int  # the round that has to be confirmed; 0: not begun
     read_index: int  # at which it will be answered
@@ -80,7 +80,7 @@ class Read(NamedTuple):
 
 
 class Server(NamedTuple):
-    """One server. The first group of fields survives a restart, the others do not."""
+    """The state of one server. The fields up to ``snapshot`` survive a restart; the others do not."""
 
     current_term: int
     voted_for: Id = NOBODY
@@ -119,7 +119,7 @@ class Server(NamedTuple):
 
 
 def _message_repr(message: Any) -> str:
-    """The message without ``mtype``, which is the name of its class."""
+    """Return a message's ``repr`` without the ``mtype`` field, which only repeats the class name."""
     fields = ", ".join(f"{name}={getattr(message, name)!r}" for name in message._fields if name != "mtype")
     return f"{type(message).__name__}({fields})"
 
@@ -180,7 +180,7 @@ class AppendEntriesResponse(NamedTuple):
 
 
 class InstallSnapshot(NamedTuple):
-    """The whole snapshot at once. ``log`` is the prefix that it stands for: for the properties, like ``Server.log``."""
+    """A message with a whole snapshot. ``log`` holds the entries that it replaces, so properties can check them."""
 
     source: Id
     dest: Id
@@ -248,7 +248,7 @@ class Served(NamedTuple):
 
 
 class History(NamedTuple):
-    """History variables for the properties, as in raft.tla."""
+    """Past events that no server remembers, recorded to check properties (raft.tla's history variables)."""
 
     elections: tuple[tuple[int, Id], ...] = ()  # (term, leader), ascending
     committed: tuple[Committed, ...] = ()

@@ -31,7 +31,8 @@ Held: TypeAlias = "tuple[tuple[int, Message], ...]"
 
 
 def sort_held(held: Held) -> Held:
-    """Sort by write and receiver. Messages to the same server keep their order; no other order matters."""
+    """Sort the messages that wait for an fsync by the write that they wait for, then by receiver. Messages to the same
+    server keep their order; no other order matters."""
     return tuple(sorted(held, key=lambda one: (one[0], one[1].dest)))
 
 
@@ -41,7 +42,7 @@ def require(condition: bool, guard: str) -> None:
 
 
 class Step:
-    """One action of server ``id`` in progress."""
+    """Accumulates the effects of one action of server ``id``: its new state, sent messages and answered reads."""
 
     def __init__(self, constants: Constants, i: Id, server: Server, committed: int) -> None:
         self.constants = constants
@@ -68,7 +69,7 @@ class Step:
         return stable_index(self.server.disk) if self.features.fsync else len(self.server.log)
 
     def outcome(self) -> StepResult:
-        """Write the changed persistent state to the disk, and hold back the messages that depend on it."""
+        """Return the step's result, with changed persistent state as a pending write that dependent messages await."""
         server = self.server
         if not self.features.fsync:
             return StepResult(server, (*self.gated, *self.sent), tuple(self.served))

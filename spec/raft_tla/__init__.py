@@ -129,7 +129,7 @@ def election_safety(c: Constants, i: int, s: Server, j: int, t: Server) -> bool:
 
 
 def log_matching(c: Constants, i: int, s: Server, j: int, t: Server) -> bool:
-    """Up to the last index where both have an entry of the same term, the logs are the same."""
+    """Two logs are identical up to the last index at which their entries have the same term."""
     same = max((k for k, (a, b) in enumerate(zip(s.log, t.log, strict=False), 1) if a.term == b.term), default=0)
     return s.log[:same] == t.log[:same]
 

@@ -113,7 +113,7 @@ class Permutation(NamedTuple):
 
 
 def permutations(c: Constants) -> Iterator[Permutation]:
-    """Yield all permutations, the identity first."""
+    """Yield every combination of a permutation of the servers and one of the values, the identity first."""
     for servers in orders(range(1, c.servers + 1)):
         for values in orders(range(1, c.values + 1)):
             yield Permutation(servers, values)

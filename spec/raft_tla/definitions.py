@@ -162,7 +162,7 @@ def restart(c: Constants, a: Action, s: Server, messages: Messages) -> After:
 
 
 def timeout(c: Constants, a: Action, s: Server, messages: Messages) -> After:
-    """Start an election. The server's own vote also requires a message."""
+    """Start an election. As in raft.tla, the server must request even its own vote with a message."""
     if s.state == LEADER:
         raise Disabled("a leader does not wait for another one")
     return (
@@ -195,7 +195,7 @@ def client_request(c: Constants, a: Action, s: Server, messages: Messages) -> Af
 
 
 def advance_commit_index(c: Constants, a: Action, s: Server, messages: Messages) -> After:
-    """Commit the entries of a quorum, if the last of them is of this term (section 3.6.2); else change nothing."""
+    """Commit the entries that a quorum holds, but only if the last of them is of this term (section 3.6.2)."""
     if s.state != LEADER:
         raise Disabled("only a leader counts the servers that have an entry")
 
@@ -252,7 +252,7 @@ def received(a: Action) -> Message:
 
 
 def update_term(c: Constants, a: Action, s: Server, messages: Messages) -> After:
-    """Adopt a newer term, leaving the message to be handled."""
+    """Adopt a message's newer term and become a follower. The message stays in flight for a later step."""
     m = received(a)
     if m.mterm <= s.current_term:
         raise Disabled("only a newer term is taken over")
@@ -288,7 +288,7 @@ def handle_request_vote_response(c: Constants, a: Action, s: Server, messages: M
 
 
 def handle_append_entries_request(c: Constants, a: Action, s: Server, messages: Messages) -> After:
-    """One of five small steps: reject; step down; acknowledge; remove an entry in conflict; append the entry."""
+    """Take one step on an append request: reject it, step down, acknowledge it, or remove or append one entry."""
     m = received(a)
     assert isinstance(m, AppendEntriesRequest)
     if m.mterm > s.current_term:
