@@ -31,7 +31,7 @@ class DisplayedMessage(NamedTuple):
 
 
 class ChatLog:
-    """A contiguous suffix of a chat's log."""
+    """The most recent messages of one chat, held by a client without gaps in their sequence numbers."""
 
     def __init__(self) -> None:
         self._messages: dict[int, Message] = {}  # by number, ascending

@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 
 
 class NodeSelector:
-    """The URLs of a cluster's nodes. ``current`` is the one to try first."""
+    """Chooses which of a cluster's node URLs a client tries next. ``current`` is the one to try first."""
 
     def __init__(self, nodes: Sequence[str] | Mapping[int, str]) -> None:
         """Take a list of base URLs, or a mapping from node id to base URL. Raises ``ValueError`` if it is empty or

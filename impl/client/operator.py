@@ -61,7 +61,7 @@ def is_url_of_a_node(text: str) -> bool:
 
 
 class NodeApi:
-    """The operator API of one node. All methods raise ``OperatorError``."""
+    """A client for the administrative endpoints of one node. Its methods raise ``OperatorError`` on failure."""
 
     def __init__(self, url: str, http: httpx2.AsyncClient) -> None:
         self.url = url.rstrip("/")
@@ -70,7 +70,7 @@ class NodeApi:
         self.http = http
 
     def at(self, url: str) -> NodeApi:
-        """Return the API of another node, using the same HTTP client."""
+        """Return a ``NodeApi`` for the node at ``url`` that shares this one's HTTP client."""
         return NodeApi(url, self.http)
 
     async def status(self) -> NodeStatus:
@@ -84,7 +84,7 @@ class NodeApi:
         await self._send("POST", path, body)
 
     async def request(self, method: str, path: str, body: Json | None, headers: dict[str, str] | None = None) -> Json:
-        """Call any operation that returns a JSON object."""
+        """Send a request to any endpoint of the node and return the JSON object in its response."""
         return self._decoded(decode_object, await self._send(method, path, body, headers))
 
     def _decoded(self, decode: Callable[[bytes], Decoded], response: httpx2.Response) -> Decoded:

@@ -61,9 +61,9 @@ def request_of(command: Command, consistency: Consistency = "linearizable") -> R
 def build_request(
     kind: type, actor: int | None, fields: Mapping[str, Any], body: bytes | None = None, decode: Decode | None = None
 ) -> Request:
-    """Fill in the declared route of a command type with these field values. Raises ``Unsendable``.
+    """Return the HTTP request for a command type, built from its declared route and these field values.
 
-    ``body`` and ``decode`` are for commands whose HTTP bodies differ from their fields and replies.
+    Pass ``body`` and ``decode`` if the HTTP bodies differ from the command's fields and reply. Raises ``Unsendable``.
     """
     declared = commands.DECLARATIONS[kind]
     route = next((one for one in declared.routes if not one.when or fields[str(one.when[0])] in one.when[1:]), None)
@@ -83,7 +83,7 @@ def build_request(
 
 
 class _Placeholders:
-    """The text for each placeholder in a route's template."""
+    """Maps each placeholder in a route's URL template to its text, taken from a command's fields."""
 
     def __init__(self, fields: Mapping[str, Any]) -> None:
         self._fields = fields
@@ -99,7 +99,7 @@ class _Placeholders:
 
 
 def get(path: str, actor: int | None, decode: Decode) -> Request:
-    """Return a GET request for an operation that is not a single command."""
+    """Return a GET request for an endpoint that has no command type of its own."""
     return Request("GET", path, None, {}, actor, False, decode)
 
 
@@ -157,7 +157,7 @@ def _checked_txn_id(txn_id: str) -> str:
 
 
 def _object_of(kind: Any) -> Any:
-    """Return a reply's type in the API's JSON, where structs are objects instead of arrays."""
+    """Return the type that describes ``kind`` in the API's JSON, where structs are objects instead of arrays."""
     if get_origin(kind) is tuple:
         return tuple[_object_of(get_args(kind)[0]), ...]  # type: ignore[misc]
     if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
@@ -190,7 +190,7 @@ class _AboutList(msgspec.Struct):
 
 
 def messages(body: bytes) -> commands.Messages:
-    """Decode a page of messages. Those that refer to another message get the text that they have in the log."""
+    """Decode a page of messages. One that refers to another gets that one's number before its text, as in the log."""
     reply: commands.Messages = _plain_messages(body)
     if b'"about":' not in body:
         return reply
@@ -288,7 +288,7 @@ def plugin_reply(body: bytes) -> Any:
 
 
 def ignore_body(_body: bytes) -> None:
-    """Decode a response whose body carries no information."""
+    """Return None. This is the decoder for responses whose body carries no information."""
 
 
 def _either(flag: str, if_true: type, if_false: type) -> Decode:

@@ -76,8 +76,8 @@ TXN_ID_BITS = 128
 
 
 def _txn_ids(rng: random.Random) -> Iterator[str]:
-    """Generate transaction ids from a random prefix and a counter. They are adjacent in a node's index: among a million
-    stored ids, a fully random one costs about twice as much."""
+    """Generate transaction ids from one random prefix and a counter. Such ids are adjacent in a node's database index;
+    with a million stored ids, processing a fully random one costs about twice as much."""
     prefix = f"{rng.getrandbits(TXN_ID_BITS):0{TXN_ID_BITS // 4}x}"
     return (f"{prefix}-{number}" for number in count(1))
 
@@ -113,7 +113,7 @@ class CallCounters:
 
     @contextmanager
     def counted(self) -> Iterator[None]:
-        """Count one call."""
+        """Count the enclosed call as open while it runs, and by its outcome when it ends."""
         self._open += 1
         try:
             yield
@@ -134,7 +134,7 @@ SendOutcome: TypeAlias = Posted | RequestRejected | NotDone | OutcomeUnknown | R
 
 
 class RetryingClient:
-    """The base class of ``Client``, which executes requests with retries. Derived clients are shallow copies."""
+    """The base class of ``Client``: executes requests with retries. ``as_user`` and similar return shallow copies."""
 
     def __init__(
         self,
@@ -201,8 +201,8 @@ class RetryingClient:
         return await self._fetch(expected, request_of(command, consistency))
 
     async def _send(self, request: Request) -> object:
-        """Send a request and return its decoded response. Raises ``RequestRejected``, and otherwise as ``execute``
-        does."""
+        """Send a request with retries and return its decoded response. Raises the same errors as ``execute``, and
+        ``RequestRejected`` if the state machine rejects the request."""
         attempt, attempts, node = await self._run(request, self._timeout_s)
         if isinstance(attempt.value, Rejected):
             raise RequestRejected(attempt.value, attempts=attempts, node=node, detail=attempt.detail)
@@ -228,7 +228,7 @@ class RetryingClient:
         return self.user_id
 
     async def _run(self, request: Request, timeout_s: float, only: str | None = None) -> tuple[Attempt, int, int]:
-        """Run ``_retry`` and count it as one call."""
+        """Return the result of ``_retry``, and record it as one call in the client's statistics."""
         with self._calls.counted():
             return await self._retry(request, timeout_s, only)
 
@@ -369,7 +369,7 @@ def _number(text: str) -> int:
 
 
 def _is_final(sent: SendOutcome) -> bool:
-    """Return whether this outcome holds regardless of earlier attempts."""
+    """Return whether this is a message's definite outcome, even if an earlier attempt's outcome is unknown."""
     return isinstance(sent, Posted) or (isinstance(sent, RequestRejected) and not masks_stored_response(sent.reply))
 
 

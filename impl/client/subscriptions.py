@@ -92,8 +92,8 @@ class Events(trio.abc.AsyncResource):
         return self
 
     async def begin(self) -> int:
-        """Wait for the stream's starting position and return it. Reads made afterward leave no gap before the stream.
-        Raises as the iterator does."""
+        """Wait for the stream's starting position and return it. A read made after this call sees every message that
+        precedes the stream. Raises the same errors as iterating over the stream."""
         while self.position is None:
             await self._read()
         return self.position
@@ -106,7 +106,7 @@ class Events(trio.abc.AsyncResource):
         return event
 
     async def _read(self) -> None:
-        """Handle the next event from a node."""
+        """Read and process one server-sent event, first opening a stream if none is open."""
         if self._stream is None:
             url, self._stream = await self._open()
             self._set_link(url)
@@ -190,7 +190,7 @@ class _Stream:
         self._blocks: deque[bytes] = deque()
 
     async def next(self) -> tuple[str, int, bytes] | None:
-        """Return the name, id and data of the next event; None at the end."""
+        """Return the name, id and data of the next event, or None if the stream has ended."""
         while True:
             while not self._blocks:
                 piece = await anext(self._pieces, None)

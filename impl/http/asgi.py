@@ -44,7 +44,7 @@ class Handover:
         """Set after ``http.response.start``. Called once the application returns; the connection then closes."""
 
     def prepare(self) -> str:
-        """Claim a stream slot before the response starts. Return the reason for a refusal, or an empty string."""
+        """Reserve a slot for a streaming response before it starts. Return why none is free, or "" on success."""
         return self._connection.convert_to_stream()
 
 
@@ -62,7 +62,7 @@ class InvalidResponse(Exception):
 
 
 class AsgiCall:
-    """The ASGI call for one request."""
+    """Runs the ASGI application for one request, and implements its ``receive`` and ``send`` callbacks."""
 
     def __init__(self, connection: Connection, head: Head, body: Body) -> None:
         self._connection = connection
@@ -121,7 +121,7 @@ class AsgiCall:
         }
 
     async def _receive(self) -> Message:
-        """Return the body, in one piece unless it is large; after that, wait for a disconnect."""
+        """Implement ASGI ``receive``: return the request body (in pieces if large), then wait for a disconnect."""
         try:
             if not self._body_taken:
                 await self._connection.read_body(self._body)
@@ -188,7 +188,7 @@ class AsgiCall:
         await self._connection.stream.send(self._connection.begin_response(self._head, status, head) + framed)
 
     def _framed(self, piece: bytes, more: bool) -> bytes:
-        """Apply the transfer encoding to a piece of the body. Raises ``InvalidResponse``."""
+        """Return a piece of the response body in its transfer encoding. Raises ``InvalidResponse``."""
         if self._has_no_body:
             return b""
         if self._is_chunked:
@@ -214,7 +214,7 @@ class LazyApplication:
         self._is_built = trio.Event()
 
     async def build(self) -> None:
-        """Call ``make`` in a worker thread, propagating its exceptions."""
+        """Build the application by calling ``make`` in a worker thread. Its exceptions propagate."""
         self._app = await trio.to_thread.run_sync(self._make)
         self._is_built.set()
 

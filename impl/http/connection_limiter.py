@@ -29,7 +29,7 @@ class NoFreeSlot(Exception):
 
 
 class Slot:
-    """The slot of one connection."""
+    """One connection's claim on the limiter's capacity, with its client address and whether it is idle."""
 
     def __init__(self, stream: trio.abc.AsyncResource, address: str, limiter: ConnectionLimiter) -> None:
         self.stream = stream
@@ -82,7 +82,7 @@ class ConnectionLimiter:
         return slot
 
     def convert_to_stream(self, slot: Slot) -> str:
-        """Exchange a connection slot for a stream slot. Return the reason for a refusal, or an empty string."""
+        """Exchange a connection slot for a stream slot. Return why none is free, or "" on success."""
         if self._stream_addresses[slot.address] >= self._streams_for_address:
             return f"The address {slot.address or 'of this client'} has {self._streams_for_address:,} streams open"
         if len(self._streams) >= self._streams_max:

@@ -31,7 +31,7 @@ class Https:
         self._error_log = ErrorLog("TLS with a client failed")
 
     def stream(self, inner: trio.abc.Stream, *, send_timeout_s: float) -> ClientStream:
-        """Wrap a newly accepted connection."""
+        """Return a ``ClientStream`` that runs TLS over a newly accepted connection."""
         return _HttpsStream(inner, self, send_timeout_s)
 
     def report(self, reason: ssl.SSLError) -> None:

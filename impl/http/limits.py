@@ -1,4 +1,4 @@
-"""The limits of the HTTP API and their rationale. A request that exceeds one gets an error that names it."""
+"""Defines and explains the limits of the HTTP API. A request that exceeds a limit gets an error that names it."""
 
 from __future__ import annotations
 

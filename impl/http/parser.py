@@ -53,7 +53,7 @@ class Malformed(Exception):
 
 
 class Fields:
-    """The headers of a request, and their meaning for its body and its connection."""
+    """The parsed headers of a request, and the body length, keep-alive and ``Expect`` settings that they imply."""
 
     __slots__ = ("headers", "length", "keeps_alive", "expects_continue", "fast_path_cache")
 

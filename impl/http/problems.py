@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class Kind(NamedTuple):
-    """The constant part of a problem."""
+    """A type of API error: the HTTP status, URN and title that all of its occurrences share."""
 
     type: str
     status: int
@@ -140,7 +140,7 @@ def invalid(errors: list[tuple[str, str]]) -> Problem:
 
 
 def unknown_chat(text: str) -> Problem:
-    """Return a 404 for a malformed chat id. It has no ``as_of``, because the state machine was not consulted."""
+    """Return a 404 for a malformed chat id. It omits the log index ``as_of``, because no state was read."""
     return Problem(UNKNOWN_CHAT, f"{text[:64]!r} is not a chat id: send the decimal number from POST /v1/chats.")
 
 

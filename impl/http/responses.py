@@ -37,7 +37,7 @@ a response. If it returns ``None``, the application gets the request, so the han
 
 
 def encoded(named: Iterable[tuple[str, str]]) -> Headers:
-    """Convert headers to ASGI format."""
+    """Convert (name, value) headers to ASGI format: pairs of bytes with lowercase names."""
     return tuple((name.lower().encode("ascii"), value.encode("latin-1")) for name, value in named)
 
 

@@ -68,8 +68,8 @@ class ClientStream(trio.abc.AsyncResource):
         return b""
 
     async def pause(self) -> bool:
-        """Wait for ``wake``. Return False if the client has disconnected. A stream that cannot detect this waits for
-        ``wake`` only, and the next ``send`` fails."""
+        """Wait until ``wake`` is called or the client sends data or disconnects; return False on a disconnect. A stream
+        without a file descriptor waits only for ``wake``, and a disconnect makes its next ``send`` fail."""
         if self._readable is None:
             self._woken = trio.Event()
             await self._woken.wait()
@@ -86,7 +86,7 @@ class ClientStream(trio.abc.AsyncResource):
             self._woken.set()
 
     def receive_now(self) -> bytes | None:
-        """Like ``receive``, but return ``None`` instead of waiting, and always for a stream without a descriptor."""
+        """Like ``receive``, but return None if no data is ready or the stream has no file descriptor."""
         if self._file is None or self._file == -1:
             return None if self._file is None else b""
         try:
@@ -120,7 +120,7 @@ class ClientStream(trio.abc.AsyncResource):
             left = left[SEND_PIECE_BYTES:]
 
     async def send_last(self, data: bytes = b"") -> None:
-        """Send ``data``, if there is any, and discard further input until it closes. Takes
+        """Send any final ``data``, then discard input until the client closes the connection. Takes
         ``LINGER_TIMEOUT_S`` at most, and raises nothing if the client has disconnected."""
         with suppress(*CLOSED_ERRORS), trio.move_on_after(LINGER_TIMEOUT_S):
             await self._inner.send_all(data)
@@ -130,7 +130,7 @@ class ClientStream(trio.abc.AsyncResource):
                 pass
 
     async def aclose(self) -> None:
-        """Close; the kernel still sends what was written."""
+        """Close the connection gracefully: the kernel still sends the data that was written."""
         self._forget_file()
         await self._inner.aclose()
 

@@ -31,8 +31,8 @@ MAX_GROUP_BYTES = 2 * 1024 * 1024
 
 
 class WriteQueue:
-    """A FIFO queue of writes, by token. Uses ``OrderedDict`` because a ``dict`` is slow to find its first item after
-    many removals."""
+    """A FIFO queue of the writes that wait for room in the leader's log, keyed by request token. It uses
+    ``OrderedDict`` because a ``dict`` is slow to find its first item after many removals."""
 
     def __init__(self) -> None:
         self._waiting: OrderedDict[Token, tuple[float, bytes]] = OrderedDict()  # arrival time, payload
@@ -55,19 +55,20 @@ class WriteQueue:
         return now_s - since_s
 
     def is_full(self, now_s: float) -> bool:
-        """Return whether a new write would wait too long."""
+        """Return whether new writes must be rejected because the oldest has waited over ``LONG_WAIT_S``."""
         # Inlines ``wait_s`` to save a call per message.
         return bool(self._waiting) and now_s - next(iter(self._waiting.values()))[0] > LONG_WAIT_S
 
     def take_expired(self, now_s: float) -> list[Token]:
-        """Remove and return the writes that have waited for too long."""
+        """Remove the writes that have waited longer than ``MAX_WAIT_S``, and return their tokens."""
         late = []
         while self.wait_s(now_s) > MAX_WAIT_S:
             late.append(self._waiting.popitem(last=False)[0])
         return late
 
     def take(self, room: int, room_bytes: int = MAX_GROUP_BYTES) -> tuple[tuple[Token, bytes], ...]:
-        """Dequeue as many writes as fit the limits. The first may exceed a positive byte limit."""
+        """Remove and return the oldest writes, at most ``room`` of them and ``room_bytes`` in total. If ``room_bytes``
+        is positive, the first write is returned whatever its size."""
         if room_bytes <= 0:
             return ()
         sizes_bytes = [len(payload) for _, payload in islice(self._waiting.values(), room)]
@@ -79,7 +80,7 @@ class WriteQueue:
 
 
 def count_within_bytes(sizes_bytes: Iterable[int], limit_bytes: int) -> int:
-    """Return how many leading sizes fit within the limit; the first always counts."""
+    """Return how many items from the start fit into ``limit_bytes`` together. The first is included at any size."""
     total = count = 0
     for size_bytes in sizes_bytes:
         total += size_bytes

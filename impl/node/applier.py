@@ -69,7 +69,7 @@ log = structlog.get_logger()
 
 
 class ApplierStatistics(msgspec.Struct):
-    """Counters since the start of the process."""
+    """Counters of answered queries and restored snapshots since process start, and the current backlog."""
 
     queries: int = 0  # answered
     restored: int = 0  # snapshots restored
@@ -88,7 +88,7 @@ class _WaitingQuery(msgspec.Struct, frozen=True, order=True):
 
 @dataclass(eq=False, repr=False)
 class Applier(Generic[M]):
-    """The state machine, and the entries, queries and jobs that wait for it."""
+    """Owns the state machine, and runs the committed entries, queries and jobs that are queued for it."""
 
     machine: M
     """Other tasks may only read its properties; method calls go through ``between_batches``."""
@@ -122,11 +122,11 @@ class Applier(Generic[M]):
 
     @property
     def is_blocked_by_full_disk(self) -> bool:
-        """Whether a full disk keeps entries from being applied, so that reads that need them are rejected."""
+        """Whether a full disk prevents applying entries. Reads that need those entries are then rejected."""
         return self._disk_monitor.is_full_for(WRITER) and self.machine.applied_index < self._last_index
 
     def take(self, entries: Sequence[Entry], *, may_delay: bool = False) -> None:
-        """Apply or queue committed entries. ``may_delay`` allows a delay for batching."""
+        """Apply committed entries now or queue them. With ``may_delay`` they may wait to form a larger batch."""
         self._last_index = entries[-1].index
         is_inline = not may_delay and len(entries) <= MAX_INLINE_ENTRIES and self._is_idle
         if is_inline and not self._entries and not self._queries and self._can_run_inline(()):
@@ -144,7 +144,7 @@ class Applier(Generic[M]):
             self._has_delayed.set()
 
     def take_snapshot(self, base: Base) -> None:
-        """Schedule a restore of the received snapshot that ends at ``base``; later entries follow it."""
+        """Schedule a restore from the received snapshot that ends at ``base``, and drop the queued entries."""
         self._entries.clear()
         self._last_index = base.index
         self._snapshot = base
@@ -206,12 +206,12 @@ class Applier(Generic[M]):
             self._wake.notify()
 
     async def wait_for_commit(self) -> None:
-        """Wait until the state machine has committed since the last call returned. For one task only."""
+        """Wait until the state machine has committed a transaction since the last call. Allows one waiter only."""
         await self._committed.wait()
         self._committed = trio.Event()
 
     async def _flush_delayed(self) -> None:
-        """Background task: flush pending entries after ``MAX_BATCH_DELAY_S``."""
+        """Background task: have entries that were held back for batching applied after ``MAX_BATCH_DELAY_S``."""
         while True:
             await self._has_delayed.wait()
             await trio.sleep(MAX_BATCH_DELAY_S)
@@ -273,7 +273,7 @@ class Applier(Generic[M]):
 
     @property
     def _is_idle(self) -> bool:
-        """Whether the task is idle, so that nothing else is using the state machine."""
+        """Whether the applier's background task is idle, so that nothing else is using the state machine."""
         return self._wake.is_awaited
 
     def _can_run_inline(self, queries: Iterable[Any]) -> bool:

@@ -92,8 +92,8 @@ def open_directory(
 
 
 def check_owner(disk: Disk, config: NodeConfig) -> Identity:
-    """Return the directory's identity. Raises ``WrongIdentity``, or an error of ``check_formatted`` or
-    ``read_identity``."""
+    """Return the data directory's identity after checking that it belongs to the configured cluster and node. Raises
+    ``WrongIdentity`` if not, or an error of ``check_formatted`` or ``read_identity``."""
     found = read_identity(disk, config.data_dir)
     if found is None:
         check_formatted(disk, config.data_dir)  # raises a more specific error if it can

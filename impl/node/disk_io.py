@@ -28,13 +28,13 @@ log = structlog.get_logger()
 
 
 class RunBlocking(Protocol):
-    """Runs a blocking function and waits for it to finish, even if cancelled."""
+    """A callable that runs a blocking function and waits for it to finish, even if the caller is cancelled."""
 
     async def __call__(self, function: Callable[..., T], /, *arguments: Any) -> T: ...
 
 
 class ThreadPool:
-    """A thread pool for the node's files. In trio's shared pool, other work such as DNS lookups may hang."""
+    """A thread pool for the node's file I/O. Trio's shared pool could be exhausted by hanging DNS lookups, say."""
 
     def __init__(self, threads: int) -> None:
         self._limiter = trio.CapacityLimiter(threads)
@@ -54,7 +54,7 @@ class DiskMonitor:
 
     @property
     def may_hang(self) -> bool:
-        """Whether the log has waited for the disk for longer than usual."""
+        """Whether the disk may be hanging: the current log write has taken longer than ``HANGS_AFTER_S``."""
         return current_time() > self.log_writes_since_s + HANGS_AFTER_S
 
     @property

@@ -61,7 +61,7 @@ class Future(Waiter[T | Exception]):
         self.value = CLOSED
 
     def put(self, outcome: T | Exception) -> None:
-        """Set the outcome, an exception to be raised or a value to be returned. The first one counts."""
+        """Set the outcome, a value to return or an exception to raise, unless the future already has one."""
         if self.value is None:
             self.wake(outcome)
 
@@ -83,8 +83,8 @@ class Deadlines:
         self._first = math.inf
 
     def watch(self, future: Future[Any], deadline: float) -> None:
-        """Put ``DeadlineExceeded`` into the future at the deadline, or now if that has passed (the process may have
-        paused)."""
+        """Make the future fail with ``DeadlineExceeded`` at the deadline. It fails immediately if the deadline has
+        already passed, as can happen after the process was paused."""
         if deadline <= current_time():
             future.put(DeadlineExceeded())
             return
@@ -108,7 +108,7 @@ class Deadlines:
 
 
 class Tokens:
-    """Allocates request tokens that are unique within this process."""
+    """The source of this process's unique request ids (tokens), and the ``Deadlines`` that all futures share."""
 
     def __init__(self) -> None:
         self.deadlines = Deadlines()

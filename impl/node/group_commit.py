@@ -38,7 +38,7 @@ log = structlog.get_logger()
 
 
 class LogWriterStatistics(msgspec.Struct, frozen=True):
-    """Counters since the start of the process."""
+    """Counters of log syncs, their duration and the bytes written since process start."""
 
     syncs: int  # frames made durable
     written_bytes: int  # payload of entries in them
@@ -50,7 +50,7 @@ class LogWriterStatistics(msgspec.Struct, frozen=True):
 
 @dataclass(eq=False, repr=False)
 class LogWriter:
-    """Queues the core's batches and writes them to the log."""
+    """Queues the Raft core's ``Persist`` batches and writes them to the write-ahead log."""
 
     _wal: Wal
     _disk: Worker
@@ -75,7 +75,7 @@ class LogWriter:
             self._write_next()
 
     def begin_file(self) -> None:
-        """Schedule ``Wal.begin_file``. Has no effect if the disk is full."""
+        """Have the log start a new file after the current write. Has no effect if the disk is full."""
         self._begins_file = True
         if self._is_idle:
             self._is_idle = False
@@ -149,7 +149,7 @@ class LogWriter:
         self._counts[bisect_left(SYNC_BUCKETS_S, taken_s)] += 1
 
     def close(self) -> None:
-        """Close the log, unless a write still hangs. Everything written is synced."""
+        """Close the log, unless a write is still hanging. All completed writes have already been synced."""
         if self._is_writing:
             log.error("the disk is unresponsive: exiting without closing the log")
         else:
@@ -167,7 +167,7 @@ class LogWriter:
 
 
 def merged(batches: Sequence[Persist]) -> tuple[HardState | None, Sequence[Entry], Base | None]:
-    """Merge batches into the contents of one frame. Only the first may have a base."""
+    """Merge batches into one (hard state, entries, base) log frame. Only the first batch may have a log base."""
     if not batches:
         return None, (), None
     if len(batches) == 1:

@@ -64,7 +64,7 @@ log = structlog.get_logger()
 
 
 class MemberAt(NamedTuple):
-    """The incarnation of a node that is a member in a configuration which is known to be committed."""
+    """The log index of a committed configuration, and the incarnation that it lists for one node (0: none)."""
 
     configuration_index: int
     incarnation: int  # 0: none
@@ -82,7 +82,7 @@ def member_at(index: int, configuration: Configuration, node_id: NodeId) -> Memb
 
 
 class PeerVerifierStatistics(msgspec.Struct, frozen=True):
-    """Counters since the start of the process."""
+    """The number of recorded peer directories and rejected connections, and whether this node is superseded."""
 
     pins: int  # recorded directories (gauge)
     refused: dict[NodeId, int]  # rejected streams, by claimed node id
@@ -110,7 +110,7 @@ class PeerVerifier:
         self._warned: set[Pin] = set()
 
     def known(self) -> tuple[Pin, ...]:
-        """Return the recorded directories and this node's own, for reporting to peers."""
+        """Return the data directory ids recorded for peers, and this node's own, to send in a handshake."""
         return (*self._pins.all, Pin(self._identity.node_id, self._identity.incarnation, self.directory_id))
 
     async def admit(self, hello: Hello, index: int = 0, configuration: Configuration = EMPTY_CONFIGURATION) -> None:
@@ -144,7 +144,7 @@ class PeerVerifier:
         self._check_superseded(hello)
 
     def _compare(self, shows: MemberAt, presented: Pin, here: MemberAt) -> None:
-        """Reject a peer if a configuration at least as new as its own names another incarnation."""
+        """Reject a peer if a configuration at least as new as the peer's lists another incarnation of it."""
         present = self._present.get(presented.node_id, UNKNOWN)
         known = here if here.incarnation and here.configuration_index >= present.configuration_index else present
         is_newer = shows.configuration_index > known.configuration_index

@@ -37,7 +37,7 @@ StaleIndex: TypeAlias = Callable[[float], Awaitable[int]]
 
 
 class ReadsStatistics(msgspec.Struct):
-    """Counters since the start of the process."""
+    """Counters of confirmed, refused and stale reads since process start, and the number now waiting."""
 
     waiting: int = 0  # waiting for a read index (gauge)
     confirmed: int = 0  # by a heartbeat round or a lease
@@ -46,7 +46,7 @@ class ReadsStatistics(msgspec.Struct):
 
 
 class Reads:
-    """The reads in progress on this node."""
+    """Obtains a read index for each query on this node, and answers the query once that index is applied."""
 
     def __init__(self, driver: Driver, applier: Applier[Any], tokens: Tokens) -> None:
         self._stored = Wakeup()
@@ -58,7 +58,7 @@ class Reads:
     async def query(
         self, query: Any, consistency: Consistency, deadline: float, stale_index: StaleIndex | None = None
     ) -> Any:
-        """Answer a query. ``stale_index`` bounds the staleness of a stale read. Raises ``NotDone``."""
+        """Answer a query, or raise ``NotDone``. ``stale_index`` returns the index that a stale read waits for."""
         if consistency == "stale":
             self._counters.stale += 1
             index = ANY_INDEX if stale_index is None else await stale_index(deadline)
@@ -81,7 +81,7 @@ class Reads:
                 raise NotDone("read-timeout", problem) from None
 
     def poll_soon(self) -> None:
-        """Start commit polling: this follower has stored entries that subscribers wait for."""
+        """Start polling the leader for the commit index, because subscribers wait for newly stored entries."""
         self._stored.notify()
 
     async def poll_commits(self) -> None:
@@ -103,7 +103,7 @@ class Reads:
         self._counters.confirmed += self._futures.put(ready.token, ready.index)
 
     def refused(self, refused: Refused) -> bool:
-        """Handle a rejection by the core. Return whether it belonged to a read."""
+        """Fail the read that the core refused with ``NotDone``. Return False if the request is not a read."""
         is_ours = self._futures.put(refused.token, NotDone(refused.reason, f"the read was refused: {refused.reason}"))
         self._counters.refused += is_ours
         return is_ours

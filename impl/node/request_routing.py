@@ -82,7 +82,7 @@ class _ForwardedRequest(NamedTuple):
 
 
 class RequestRouterStatistics(msgspec.Struct):
-    """Counters since the start of the process."""
+    """Counters of failed, retried and forwarded requests since process start, and the number now open."""
 
     open: int = 0  # in progress, local and forwarded (gauge)
     failed: int = 0  # client requests that ended as not done or unknown
@@ -92,7 +92,7 @@ class RequestRouterStatistics(msgspec.Struct):
 
 @dataclass(eq=False, repr=False)
 class RequestRouter:
-    """The requests in progress on this node."""
+    """Sends this node's requests to the leader with retries, and executes those forwarded by other nodes."""
 
     _node_id: NodeId
     _run_id: str
@@ -113,7 +113,7 @@ class RequestRouter:
         self.max_open = MAX_OPEN_REQUESTS
 
     def register(self, kind: RequestKind[Any, Any]) -> None:
-        """Accept forwarded requests of an application-defined kind. Numbers 0 to 3 belong to the node."""
+        """Accept forwarded requests of an application-defined kind. Kind numbers 0 to 3 are reserved."""
         self._kinds[kind.number] = kind
 
     # --- client requests ---------------------------------------------------------------------------------------------
@@ -139,11 +139,11 @@ class RequestRouter:
         failed: Exception | None = None,
         hides_outcome: Callable[[T], bool] | None = None,
     ) -> T:
-        """Retry ``attempt`` until it succeeds, fails permanently or times out.
+        """Call ``attempt`` until it succeeds, fails permanently or times out, and return its result.
 
-        An attempt may raise ``NotDone``, ``OutcomeUnknown`` or ``LeaderChanged``; with ``has_effect``, an overtaken one
-        may have been applied. ``count`` is the number of client requests represented. For ``failed``, see
-        ``run_on_leader``.
+        An attempt may raise ``NotDone``, ``OutcomeUnknown`` or ``LeaderChanged``. With ``has_effect``, one that raised
+        ``LeaderChanged`` may have been applied. ``count`` is the number of client requests that the attempt carries,
+        and ``failed`` is the error of a first attempt that the caller already made.
         """
         # A request that has failed once was admitted before. It may be in a log, and must not be refused as not done.
         if failed is None and self.open + count > self.max_open:
@@ -189,7 +189,7 @@ class RequestRouter:
         return NotDone("overloaded", f"node {self._node_id} has {self.open} requests in progress")
 
     def overload(self, count: int) -> NotDone | None:
-        """Return the error with which to reject ``count`` requests before parsing them, or None to accept them."""
+        """Return an error if ``count`` more requests exceed the limit, or None. Can be called before parsing."""
         if self.open + count <= self.max_open:
             return None
         self._counters.failed += count
@@ -207,7 +207,7 @@ class RequestRouter:
     # --- to the leader -----------------------------------------------------------------------------------------------
 
     def ask(self, kind: RequestKind[Q, A], request: Q, deadline: float) -> Awaitable[A]:
-        """Make one attempt on the leader. Raises ``NotDone``, ``OutcomeUnknown`` or ``LeaderChanged``."""
+        """Execute a request on the leader once. Raises ``NotDone``, ``OutcomeUnknown`` or ``LeaderChanged``."""
         if self._driver.core.leader_id == self._node_id:
             return kind.execute(request, deadline)
         return self._attempt_remotely(kind, request, deadline)
@@ -245,7 +245,7 @@ class RequestRouter:
         return Forward(self._group, self._node_id, target, self._run_id, token, kind, body, timeout_ms)
 
     def finish(self, message: ForwardReply) -> None:
-        """Deliver the reply to a forwarded request, unless the request has ended."""
+        """Pass the leader's reply to the forwarded request that waits for it, unless that request has ended."""
         if message.run_id != self._run_id:
             return
         outcome: bytes | Exception

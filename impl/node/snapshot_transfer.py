@@ -39,7 +39,7 @@ log = structlog.get_logger()
 
 
 class SnapshotTransferStatistics(msgspec.Struct):
-    """Counters since the start of the process."""
+    """Counters of the snapshot chunks and bytes sent and received since process start."""
 
     sent_chunks: int = 0
     sent_bytes: int = 0
@@ -56,7 +56,7 @@ class _Transfer(msgspec.Struct):
 
     @property
     def ends_s(self) -> float:
-        """When the transfer stops counting as active, unless another chunk is requested."""
+        """The time at which the transfer is no longer considered active, unless another chunk is requested."""
         return min(self.requested_s + ACTIVE_S, self.progressed_s + STALLED_S)
 
 
@@ -82,7 +82,7 @@ class SnapshotTransfers:
     # --- sending -----------------------------------------------------------------------------------------------------
 
     def sends_until_s(self) -> float:
-        """Return when the last active transfer expires, unless more chunks are requested (trio's clock)."""
+        """Return the trio time at which no outgoing transfer is active, assuming no more chunks are requested."""
         return max((transfer.ends_s for transfer in self._transfers.values()), default=float("-inf"))
 
     def reverify_all(self) -> None:

@@ -47,7 +47,7 @@ log = structlog.get_logger()
 
 
 class SnapshotStatistics(msgspec.Struct):
-    """Counters since the start of the process."""
+    """Counters of taken, failed and lost snapshots since process start, and figures about the newest one."""
 
     newest_index: int = 0  # 0: there is none
     newest_bytes: int = 0
@@ -88,7 +88,7 @@ class Snapshotter:
     # --- taking ------------------------------------------------------------------------------------------------------
 
     def applied(self, entries: Sequence[Entry]) -> None:
-        """Count applied entries: a snapshot may be due."""
+        """Add newly applied entries to the totals since the last snapshot, and trigger a snapshot if one is due."""
         self._entries_since += len(entries)
         self._bytes_since += sum([len(entry.payload) for entry in entries])
         if self._is_due():
@@ -175,7 +175,7 @@ class Snapshotter:
         )
 
     def _base_at(self, index: int) -> Base | None:
-        """Return the base for a snapshot at ``index``; None if one as new exists or this node has not joined yet."""
+        """Return the ``Base`` of a snapshot at ``index``; None if it is outdated or this node has not joined."""
         core = self._driver.core
         if index <= self._newest_index or index < core.log.base.index:
             return None
@@ -205,7 +205,7 @@ class Snapshotter:
             await self._run_blocking(self._store.retain, oldest)
 
     async def verified(self, *, fresh: bool) -> Snapshot | None:
-        """Return the newest or a fresh snapshot after verifying it, or None on failure."""
+        """Return the newest snapshot if it is intact and not ``fresh``, or else a new one; None on failure."""
         snapshot = None if fresh else self.newest
         if snapshot is None:
             snapshot = await self._take_for_backup()
@@ -214,8 +214,8 @@ class Snapshotter:
         return snapshot
 
     async def _take_for_backup(self) -> Snapshot | None:
-        """Take a snapshot for a backup. An unreadable state must stop the node, not just the backup, so on a storage
-        error the background task is made to retry and hit it too."""
+        """Take a snapshot for a backup, or return None. On a storage error, also schedule a background snapshot: an
+        unreadable state must stop the node, which happens when the background task gets the same error."""
         try:
             return await self.take()
         except self._applier.storage_errors:
@@ -262,7 +262,7 @@ class Snapshotter:
             log.error("the newest snapshot is lost; taking another one", index=base.index, error=str(error))
 
     async def keep_only_newest(self) -> None:
-        """After a received snapshot was restored: make it the newest, and remove older ones."""
+        """Make the snapshot that was just received and restored the newest one, and remove older ones."""
         newest = await self._run_blocking(self._store.newest)
         if newest is not None:
             self._set_newest(newest)

@@ -47,9 +47,10 @@ class StateMachine(Protocol):
         ...
 
     def apply(self, entries: Sequence[Entry], *, commit: bool) -> Sequence[Any]:
-        """Apply committed entries in order and return one response for each, None only if it holds no command.
+        """Apply committed entries in order and return a response for each (None only if it holds no command).
 
-        Without ``commit``, the effects may stay in an open transaction: the node replays them after a crash."""
+        Without ``commit``, the effects may stay in an open transaction: the node replays them after a crash.
+        """
         ...
 
     def query(self, query: Any) -> Any:
@@ -86,7 +87,7 @@ async def _ignore(hello: Hello) -> None:
 
 @dataclass(frozen=True, kw_only=True)
 class Application:
-    """What the node needs to know besides the state machine. Callbacks must not block unless noted."""
+    """The codecs, options and callbacks that an application gives the node. Callbacks must not block unless noted."""
 
     to_entry: Callable[[Any], bytes]
     """Return a command's non-empty log payload. Called on the leader; may raise ``NotDone`` to reject the command."""

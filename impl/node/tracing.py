@@ -29,7 +29,7 @@ log = structlog.get_logger()
 
 
 class Trace:
-    """Appends one process run to a trace file."""
+    """Appends the Raft steps of one process, from its start to its exit, to a trace file."""
 
     def __init__(
         self,
@@ -65,13 +65,13 @@ class Trace:
         return self._descriptor >= 0
 
     def start(self, core: Core, cluster: str, hard_state: HardState, base: Base, entries: Sequence[Entry]) -> None:
-        """Record the core as it was recovered."""
+        """Write the start record, which holds the core's state as recovered from disk."""
         if self.recording:
             self._lines.append(self._encoder.start(core, cluster, hard_state.term, hard_state.voted_for, base, entries))
             self.flush()
 
     def step(self, core: Core, event: Event, effects: Effects) -> None:
-        """Record a step of the core. The next ``flush`` writes it, and must come before the step's effects leave."""
+        """Buffer the record of one core step. Call ``flush`` before the step's effects leave the process."""
         if self.recording:
             self._lines.append(self._encoder.step(core, event, effects))
 

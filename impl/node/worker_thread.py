@@ -34,7 +34,7 @@ class Worker(Protocol):
         ...
 
     async def result(self) -> Any:
-        """Wait for the work, which may not have begun yet, and return its result or raise its exception."""
+        """Wait until a call has begun and finished, and return its result or raise its exception."""
         ...
 
 
@@ -105,7 +105,7 @@ class WorkerThread:
 
 
 class InlineWorker:
-    """A ``Worker`` whose work is done by a ``RunBlocking``, in the task that awaits the result: for simulations."""
+    """A ``Worker`` for simulations. It runs each call through a ``RunBlocking`` in the task that awaits it."""
 
     def __init__(self, run_blocking: RunBlocking) -> None:
         self._run_blocking = run_blocking

@@ -1,1 +1,1 @@
-"""The state-machine plug-in: a separate program whose rows are replicated with the chat's state."""
+"""Runs a user's program as a plug-in state machine, whose key-value rows are replicated with the chat's state."""

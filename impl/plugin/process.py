@@ -124,7 +124,7 @@ class PluginProcess:
         ours.settimeout(SILENCE_S)
 
     def ask(self, request_line: bytes, rows: Rows) -> Outcome:
-        """Execute a command or query. Raises ``ProcessFailed``, or any error of ``rows``."""
+        """Have the plug-in execute a command or query. Raises ``ProcessFailed``, or any error of ``rows``."""
         try:
             if self._process is None:
                 self.start()
@@ -221,7 +221,7 @@ class _LineTooLong(Exception):
 
 
 def _text(raw: msgspec.Raw) -> str:
-    """Decode raw JSON to text, empty if absent. Raises ``ProcessFailed``."""
+    """Return raw JSON as a string, empty if the field was absent. Raises ``ProcessFailed`` on invalid UTF-8."""
     try:
         return bytes(raw).decode()
     except UnicodeDecodeError as error:

@@ -26,7 +26,7 @@ DIGEST_BYTES: Final = 8
 
 
 class Rows:
-    """Gives one command or query access to the rows."""
+    """Reads and writes the plug-in's key-value rows for one command or query, and enforces their size limits."""
 
     def __init__(self, connection: sqlite3.Connection, *, may_change: bool) -> None:
         self._connection = connection
@@ -68,7 +68,7 @@ class Rows:
         return self._effects.hexdigest()
 
     def _record_change(self, *change: str) -> bool:
-        """Add a change to the digest. Return False, and reject the request, if it is a query."""
+        """Add a change to the digest and return True. In a query, reject the request and return False instead."""
         if not self._may_change:
             self._refuse("a query changes nothing: send a command")
             return False

@@ -21,11 +21,11 @@ _decoder = msgspec.msgpack.Decoder(Configuration)
 
 
 class BadChange(ValueError):
-    """The requested configuration is never valid; the message says why."""
+    """The requested configuration is invalid, so a retry cannot succeed. The message says why."""
 
 
 def initial_configuration(voters: Iterable[NodeId]) -> Configuration:
-    """Return the bootstrap configuration: voters only, with first incarnations and no addresses."""
+    """Return a new cluster's configuration, in which every member is a voter with incarnation 1 and no address."""
     ids = tuple(sorted(voters))
     return Configuration(tuple(Member(node_id) for node_id in ids), ids)
 
@@ -76,5 +76,5 @@ def changed(current: Configuration, members: Collection[Member], voters: Collect
 
 
 def final(joint: Configuration) -> Configuration:
-    """Return the configuration that follows a joint one."""
+    """Return the configuration that completes a joint one: only the new voters, and no leaving members."""
     return Configuration(tuple(member for member in joint.members if member.node_id not in joint.leaving), joint.voters)

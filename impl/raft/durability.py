@@ -19,7 +19,7 @@ are then dropped, as if lost by the network."""
 
 
 class Durability:
-    """The batches that one member has given its disk, and the messages that wait for them."""
+    """Collects a member's disk writes into numbered batches, and holds messages until their batch is durable."""
 
     def __init__(self, hard_state: HardState) -> None:
         """Start from the ``hard_state`` that is on disk."""
@@ -36,35 +36,35 @@ class Durability:
 
     @property
     def held(self) -> int:
-        """The number of messages that wait."""
+        """The number of messages that are waiting for a write to become durable."""
         return len(self._held)
 
     def reached(self, sequence: int) -> bool:
-        """Whether this batch, and all before it, are durable."""
+        """Return whether batch ``sequence`` and all earlier batches are durable."""
         return sequence <= self._durable_sequence
 
     def holds(self, hard_state: HardState) -> bool:
-        """Whether this term and vote are on the disk."""
+        """Return whether this term and vote are the latest ones written and are durable."""
         return hard_state == self._saved and self.reached(self._saved_sequence)
 
     # --- within a step -----------------------------------------------------------------------------------------------
 
     def store(self, entries: Sequence[Entry]) -> None:
-        """Write these entries with the batch of this step."""
+        """Add entries to the current step's write batch."""
         self._entries.extend(entries)
 
     def begin_after(self, base: Base) -> None:
-        """Write a new log base with the batch of this step."""
+        """Add a new log base to the current step's write batch, so that the stored log begins after it."""
         self._base = base
 
     def hold(self, message: Message) -> None:
-        """Hold a message until all batches so far, and that of this step, are durable."""
+        """Hold a message until the current step's write batch and all earlier ones are durable."""
         self._held_now.append(message)
 
     # --- at its end --------------------------------------------------------------------------------------------------
 
     def batch(self, hard_state: HardState) -> Persist | None:
-        """Return the changes since the last batch, or None if there are none."""
+        """Return the next ``Persist`` batch, with all changes since the previous one, or None if there are none."""
         changed = hard_state != self._saved
         if not changed and not self._entries and self._base is None:
             return None
@@ -99,6 +99,6 @@ class Durability:
         return True
 
     def tick(self, count: int) -> None:
-        """Count ticks with an unconfirmed write. A full disk does not count as hung."""
+        """Count the ticks that a write has been pending, to detect a hung disk. A full disk is not hung."""
         unconfirmed = self._durable_sequence < self.sequence and not self.disk_full
         self.stalled_ticks = self.stalled_ticks + count if unconfirmed else 0

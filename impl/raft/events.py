@@ -57,7 +57,7 @@ class Receive(msgspec.Struct, frozen=True):
 
 
 class Propose(msgspec.Struct, frozen=True):
-    """Append payloads to the log, in this order. Empty payloads are Raft's own no-ops and refused."""
+    """A request to append these payloads to the log, in order. Empty payloads are reserved for no-ops and invalid."""
 
     proposals: tuple[tuple[Token, bytes], ...]
 
@@ -81,7 +81,7 @@ class Persisted(msgspec.Struct, frozen=True):
 
 
 class Unreachable(msgspec.Struct, frozen=True):
-    """A message to this peer was certainly lost: go back to probing its log."""
+    """A message to this peer was lost, so the leader must stop pipelining and find out where the peer's log ends."""
 
     peer: NodeId
 
@@ -125,10 +125,10 @@ class Compact(msgspec.Struct, frozen=True):
 
 
 class ChunkStored(msgspec.Struct, frozen=True):
-    """The first ``received_bytes`` of the snapshot that ends at ``base`` are stored; 0 if it was damaged and has to be
-    sent again.
+    """The driver has stored the first ``received_bytes`` of the snapshot that ends at ``base``. The count is 0 if the
+    snapshot was damaged and has to be sent again.
 
-    ``complete``: all of it is durable, its checksum is right, and a restart will find it.
+    ``complete`` means that the whole snapshot is durable, its checksum is correct, and a restart will find it.
     """
 
     base: Base
@@ -137,8 +137,8 @@ class ChunkStored(msgspec.Struct, frozen=True):
 
 
 class DiskSpace(msgspec.Struct, frozen=True):
-    """The disk has become full (a batch waits for room), or has room again. A leader with a full disk does not step
-    down if no other node has free space, because it still serves reads; a leader whose disk hangs does."""
+    """The disk has become full, so that a write waits for space, or it has space again. Unlike a leader whose disk
+    hangs, one with a full disk keeps leading if no other node has free space, because it can still serve reads."""
 
     full: bool
 
@@ -225,9 +225,9 @@ class Completed(msgspec.Struct, frozen=True):
 
 
 class SendChunk(msgspec.Struct, frozen=True):
-    """Read the snapshot that ends at ``base``, at most ``limit_bytes`` from ``offset``, and send them as an
-    ``InstallSnapshot`` with the other fields as they are here. A driver without that snapshot reports
-    ``Unreachable``."""
+    """Tells the driver to read at most ``limit_bytes`` at ``offset`` of the snapshot that ends at ``base``, and to send
+    them in an ``InstallSnapshot`` with the other fields copied from here. A driver that no longer has that snapshot
+    reports ``Unreachable``."""
 
     target: NodeId
     term: int
@@ -238,8 +238,8 @@ class SendChunk(msgspec.Struct, frozen=True):
 
 
 class StoreChunk(msgspec.Struct, frozen=True):
-    """Store ``data`` at ``offset`` of the incomplete snapshot that ends at ``base``, if that is where the stored part
-    ends. Report its length with ``ChunkStored`` in any case; the part from before a restart counts."""
+    """Tells the driver to store ``data`` in the partial snapshot that ends at ``base``, if ``offset`` equals its stored
+    length. The driver always reports that length, including bytes from before a restart, with ``ChunkStored``."""
 
     base: Base
     offset: int

@@ -90,10 +90,10 @@ class Follower:
             return
 
     def _answer_old(self, message: AppendEntries | InstallSnapshot) -> None:
-        """Send a deposed leader only the newer term.
+        """Reject a message from the leader of an older term, with a response that carries only the newer term.
 
-        It may lead again when the response arrives, and a round number from the old term would then confirm newer
-        reads.
+        The response omits the request's round number: the sender may lead again when it arrives, and would then take
+        the old number as a confirmation of newer reads.
         """
         core = self._core
         core.send_gated(
@@ -218,7 +218,7 @@ class Follower:
             )
 
     def answered(self, message: ReadIndexResponse) -> None:
-        """Handle a read-index response, ignoring those meant for an earlier process of this node."""
+        """Grant or refuse the reads that a read-index response covers, unless it was meant for an earlier process."""
         if message.run_id != self._settings.run_id:
             return
         tokens = self._read_requests.answered(message.context)

@@ -20,7 +20,7 @@ from impl.raft.messages import CONFIGURATION, NOBODY, NodeId
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """The part of a state that the step invariants compare."""
+    """A copy of the fields of a core that the step invariants compare before and after a step."""
 
     role: str
     term: int
@@ -40,7 +40,7 @@ class View:
 
 
 def view(core: Core) -> View:
-    """The part of a core's state that the step invariants compare."""
+    """Return a copy of the fields of a core that the step invariants compare before and after a step."""
     committed_term = core.log.term_at(core.commit_index)
     return View(
         role=core.role,
@@ -250,7 +250,7 @@ STEP_INVARIANTS: tuple[Callable[[View, View], bool], ...] = (
 
 
 def violations(before: View, after: View, core: Core) -> list[str]:
-    """The names of the invariants that do not hold of ``core`` after a step from ``before`` to ``after``."""
+    """Return the names of the invariants that ``core`` violates after a step from ``before`` to ``after``."""
     return [check.__name__ for check in STATE_INVARIANTS if not check(core)] + [
         step_check.__name__ for step_check in STEP_INVARIANTS if not step_check(before, after)
     ]

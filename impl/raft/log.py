@@ -23,7 +23,7 @@ from impl.raft.messages import CONFIGURATION, Base, Configuration, Entry
 
 
 class RaftLog:
-    """Entries base.index + 1 .. last_index; those up to ``stable`` are durable."""
+    """The in-memory log: the entries from ``base.index + 1`` to ``last_index``, durable up to index ``stable``."""
 
     def __init__(self, entries: Sequence[Entry] = (), base: Base | None = None) -> None:
         self._total_before = 0  # payload bytes of all entries up to the base, since the log was first made
@@ -68,7 +68,7 @@ class RaftLog:
         return self._configurations[-1 if self.configuration_index <= commit_index else -2]
 
     def configurations_since(self, index: int) -> list[Configuration]:
-        """The configuration in force at ``index``, and all that follow it in the log."""
+        """Return the configuration that is active at ``index``, and all later ones in the log."""
         at = bisect_right(self._configurations, index, key=lambda found: found[0]) - 1
         return [configuration for _, configuration in self._configurations[max(at, 0) :]]
 
@@ -78,19 +78,19 @@ class RaftLog:
         return self._configurations[-2][0] if len(self._configurations) > 1 else 0
 
     def term_at(self, index: int) -> int | None:
-        """The term of the entry at ``index``; None before the base and past the end."""
+        """Return the term of the entry at ``index``, or None if that is before the base or past the end."""
         position = index - self.base.index - 1
         if position == -1:
             return self.base.term
         return self._entries[position].term if 0 <= position < len(self._entries) else None
 
     def slice(self, first: int, last: int) -> tuple[Entry, ...]:
-        """Entries first..last, both included, as far as the log holds them; empty if first > last."""
+        """Return the entries from ``first`` to ``last`` inclusive that the log holds; none if first > last."""
         offset = self.base.index + 1
         return tuple(self._entries[max(first - offset, 0) : max(last - offset + 1, 0)])
 
     def bytes_between(self, first: int, last: int) -> int:
-        """Payload bytes of the entries first..last, as far as the log holds them."""
+        """Return the total payload size of the entries from ``first`` to ``last`` inclusive that the log holds."""
         return max(self._total_at(last) - self._total_at(first - 1), 0)
 
     def _total_at(self, index: int) -> int:
@@ -98,7 +98,7 @@ class RaftLog:
         return self._totals[position] if position >= 0 else self._total_before
 
     def matches(self, index: int, term: int) -> bool:
-        """The consistency check of AppendEntries: is there an entry with this index and term?"""
+        """Return whether the log has an entry with this index and term (the AppendEntries consistency check)."""
         return self.term_at(index) == term
 
     def is_up_to_date(self, last_index: int, last_term: int) -> bool:
@@ -107,11 +107,11 @@ class RaftLog:
         return (last_term, last_index) >= (self.last_term, self.last_index)
 
     def agreement_before(self, index: int, term: int) -> int:
-        """The greatest index <= ``index`` whose entry has a term <= ``term``: where two logs may still agree.
+        """Return the last index at which two logs may agree: the highest <= ``index`` with a term <= ``term``.
 
-        Both sides of a rejected append use it, so that a conflict costs one round trip per *term* of difference and
-        not one per entry (section 5.3, the optimization at its end). An index before the base means that the follower
-        needs a snapshot.
+        Leader and follower both use it after a rejected append, so that a conflict costs one round trip per differing
+        *term*, not per entry (the optimization at the end of section 5.3). An index before the base means that the
+        follower needs a snapshot.
         """
         index = min(index, self.last_index)
         if index < self.base.index:
@@ -125,7 +125,7 @@ class RaftLog:
         return max(self.base.index - 1, 0)
 
     def base_at(self, index: int) -> Base:
-        """The base of a log that begins after ``index``. Raises ``ValueError`` if this log does not hold that entry."""
+        """Return the ``Base`` for a log that begins after ``index``. Raises ``ValueError`` if it is out of range."""
         term = self.term_at(index)
         if term is None:
             raise ValueError(f"the log holds {self.base.index} to {self.last_index}, not {index}")
@@ -135,9 +135,10 @@ class RaftLog:
     # --- writing ---------------------------------------------------------------------------------------------------
 
     def append(self, entries: Sequence[Entry]) -> bool:
-        """Append dense entries, after removing all entries from the index of the first one on.
+        """Append consecutive entries, first removing any existing entries at or after the first one's index.
 
-        Returns whether this changed the configuration in force."""
+        Returns whether this changed the active configuration.
+        """
         if not entries:
             return False
         first = entries[0].index
@@ -201,8 +202,8 @@ class RaftLog:
         self.base = base
 
     def install(self, base: Base) -> bool:
-        """Begin after ``base``, the end of a received snapshot. If the log has an entry of that index and term, the
-        entries after it stay; otherwise the whole log is dropped. Returns whether entries were kept."""
+        """Make the log begin after ``base``, the end of a received snapshot. If the log has an entry of that index and
+        term, later entries stay; otherwise the whole log is dropped. Returns whether entries were kept."""
         if self.matches(base.index, base.term):
             self._drop_before(base)
             return True

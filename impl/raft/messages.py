@@ -40,10 +40,10 @@ class Entry(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Member(msgspec.Struct, frozen=True, array_like=True):
-    """One node of a cluster. Other nodes reach it at ``peer``, clients at ``url``; empty: the driver knows the address.
+    """One node of a cluster, with its address for other nodes (``peer``) and for clients (``url``).
 
-    ``incarnation`` names one data directory: a node that lost its directory comes back with another incarnation, and
-    answers count only from the incarnation that the configuration names. Initial members have incarnation 1.
+    An empty address is left to the driver to supply. ``incarnation`` identifies one data directory: a node that lost
+    its directory comes back with another, and only responses from the configured one count. Initial members have 1.
     """
 
     node_id: NodeId
@@ -78,7 +78,7 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Base(msgspec.Struct, frozen=True, array_like=True):
-    """Stands for the entries 1..index after a compaction: at the start of a log, and with every snapshot.
+    """The index and term of the last compacted entry. A base marks the start of a log and the end of a snapshot.
 
     ``configuration`` is the active configuration at ``index``; its entry was at ``configuration_index`` <= index (0:
     the initial configuration).
@@ -91,15 +91,15 @@ class Base(msgspec.Struct, frozen=True, array_like=True):
 
 
 class HardState(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """Must be durable before a node answers or requests a vote (figure 2, "persistent state on all servers")."""
+    """A node's term and vote, which must be durable before it answers or requests a vote (paper, figure 2)."""
 
     term: int = 0
     voted_for: NodeId = NOBODY
 
 
 class RequestVote(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """Ask for a vote. With ``pre_vote`` only ask whether it would be granted; ``term`` is then the term that would
-    begin."""
+    """A candidate's request for a vote. With ``pre_vote`` it only asks whether the vote would be granted, and ``term``
+    is the term that the election would begin."""
 
     group: int
     source: NodeId
@@ -113,7 +113,7 @@ class RequestVote(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
 
 class RequestVoteResponse(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """``round`` is the ``term`` of the request that this answers; ``term`` is the voter's own."""
+    """The response to ``RequestVote``. ``round`` is the request's term, and ``term`` is the voter's own."""
 
     group: int
     source: NodeId
@@ -126,7 +126,8 @@ class RequestVoteResponse(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
 
 class AppendEntries(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """Entries after ``prev_log_index``; empty as a heartbeat. ``round`` grows with every confirmation of leadership."""
+    """The leader's request to append entries after ``prev_log_index``; without entries it is a heartbeat. ``round``
+    numbers the leader's heartbeat rounds, with which it confirms that it still leads."""
 
     group: int
     source: NodeId
@@ -140,9 +141,10 @@ class AppendEntries(msgspec.Struct, frozen=True, array_like=True, tag=3):
 
 
 class AppendEntriesResponse(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """``index``: on success the last index known to match, durable at the sender; on failure ``prev_log_index`` of the
-    request, and then ``hint_index`` / ``hint_term`` say where the logs may still agree. ``round`` is that of the
-    request, or 0 if the request was of an older term than ``term``: such an answer only tells the term."""
+    """The response to ``AppendEntries``. On success, ``index`` is the last matching index that is durable at the
+    sender. On failure it is the request's ``prev_log_index``, and ``hint_index`` and ``hint_term`` say where the logs
+    may still agree. ``round`` is the request's, or 0 if that had an older term; such a response only reports the term.
+    """
 
     group: int
     source: NodeId
@@ -159,8 +161,9 @@ class AppendEntriesResponse(msgspec.Struct, frozen=True, array_like=True, tag=4)
 
 
 class InstallSnapshot(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """A chunk of the snapshot that ends at ``base``: ``data`` stands at ``offset`` of ``total_bytes``. One chunk is in
-    flight at a time; its answer names the next. Drivers read the bytes; see ``events.SendChunk``."""
+    """A chunk of the snapshot that ends at ``base``: the ``data`` at ``offset`` of a file of ``total_bytes``. One chunk
+    is in flight at a time, and its response gives the next offset. The driver reads the bytes (``events.SendChunk``).
+    """
 
     group: int
     source: NodeId
@@ -174,9 +177,9 @@ class InstallSnapshot(msgspec.Struct, frozen=True, array_like=True, tag=5):
 
 
 class InstallSnapshotResponse(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """``offset``: the number of bytes that the sender has of the snapshot that ends at ``index``, durable or not.
-    ``done``: the snapshot is installed and durable, or not needed, because the sender already has all entries up to
-    ``index`` committed."""
+    """The response to ``InstallSnapshot``. ``offset`` is how many bytes the sender has, durable or not, of the snapshot
+    that ends at ``index``. ``done`` means that the snapshot is installed and durable, or is not needed because the
+    sender has already committed all entries up to ``index``."""
 
     group: int
     source: NodeId
@@ -190,7 +193,7 @@ class InstallSnapshotResponse(msgspec.Struct, frozen=True, array_like=True, tag=
 
 
 class TimeoutNow(msgspec.Struct, frozen=True, array_like=True, tag=7):
-    """The leader of ``term`` transfers leadership: stand for election at once (dissertation 3.10)."""
+    """The leader's request that the target start an election at once, to take over leadership (dissertation 3.10)."""
 
     group: int
     source: NodeId
@@ -199,8 +202,8 @@ class TimeoutNow(msgspec.Struct, frozen=True, array_like=True, tag=7):
 
 
 class ReadIndex(msgspec.Struct, frozen=True, array_like=True, tag=8):
-    """A follower asks the leader for a read index (dissertation 6.4). The request is named by ``run_id``, the
-    follower's process, and ``context``, a number that the process uses once."""
+    """A follower's request to the leader for a read index (dissertation 6.4). It is identified by ``run_id``, the id of
+    the follower's process, and ``context``, a number that the process uses only once."""
 
     group: int
     source: NodeId
@@ -211,7 +214,7 @@ class ReadIndex(msgspec.Struct, frozen=True, array_like=True, tag=8):
 
 
 class ReadIndexResponse(msgspec.Struct, frozen=True, array_like=True, tag=9):
-    """``granted``: reads that arrived before the request was sent may be served at ``index``."""
+    """The response to ``ReadIndex``. If ``granted``, reads that preceded the request may be served at ``index``."""
 
     group: int
     source: NodeId

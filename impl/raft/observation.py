@@ -24,7 +24,8 @@ ROLES = {
 
 
 class Observed(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The visible state. Values for peers are pairs (id, value), ascending by id, without zeros."""
+    """The part of a core's state that is compared with the specification. Per-peer values are (id, value) pairs, sorted
+    by id, with zero values omitted."""
 
     role: str
     current_term: int = 0
@@ -46,7 +47,7 @@ class Observed(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class HiddenState(msgspec.Struct, frozen=True, omit_defaults=True):
-    """State that decides the next step of a core where the specification allows several. It is not compared."""
+    """Core state that is not compared with the specification, but decides which allowed step the core takes next."""
 
     promised: bool = False  # it hears from a leader, and ignores requests for votes
     heard: tuple[int, ...] = ()  # the peers whose answers count
@@ -87,10 +88,10 @@ def observed(core: Core) -> Observed:
 
 
 def stable(stable_index: int, base_index: int) -> int:
-    """Return ``stable_index``, or -1 if it is before the base."""
+    """Return the log's last durable index, ``stable_index``, or -1 if the log's base is not durable yet."""
     return stable_index if stable_index >= base_index else -1
 
 
 def numbers(pairs: Iterable[tuple[int, int]]) -> tuple[tuple[int, int], ...]:
-    """Return (id, value) pairs sorted by id, without zeros."""
+    """Return the (node id, value) pairs sorted by id, omitting those whose id or value is zero."""
     return tuple(sorted((peer, number) for peer, number in pairs if peer != NOBODY and number))

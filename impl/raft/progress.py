@@ -23,10 +23,10 @@ from impl.raft.settings import PeerStatistics
 
 
 class Progress:
-    """The leader's view of one other member."""
+    """The leader's record of replication to one other member: its log position and the appends in flight."""
 
     def __init__(self, next_index: int, window: int, window_bytes: int = 1 << 62, incarnation: int = 1) -> None:
-        """``window``, ``window_bytes``: the greatest number of appends with entries, and of payload bytes, in
+        """Start in state *probe*. At most ``window`` non-empty appends, and ``window_bytes`` of payload, may be in
         flight."""
         self.window = window
         self.window_bytes = window_bytes
@@ -51,14 +51,14 @@ class Progress:
 
     @property
     def may_send(self) -> bool:
-        """Whether an append with entries may leave now."""
+        """Whether flow control allows sending this member another append with entries now."""
         if self.replicating:
             return len(self._in_flight) < self.window and self._in_flight_bytes < self.window_bytes
         return not self.probe_pending and self.snapshot is None
 
     @property
     def adds_up(self) -> bool:
-        """Whether the in-flight byte count is consistent."""
+        """Whether the in-flight byte count is the sum over the in-flight appends, of which a probe has none."""
         total = sum(size_bytes for _, size_bytes in self._in_flight)
         return self._in_flight_bytes == total and (self.replicating or not self._in_flight)
 
@@ -72,7 +72,8 @@ class Progress:
             self._in_flight_bytes += size_bytes
 
     def succeeded(self, index: int) -> bool:
-        """Record that the log matches up to ``index``, and return whether that is new. Ends a probe, not a snapshot."""
+        """Record that the member's log matches up to ``index``, and return whether ``match`` advanced. This ends the
+        state *probe*, but not the state *snapshot*."""
         is_new = index > self.match
         self.match = max(self.match, index)
         if not self.replicating and self.snapshot is None:
@@ -84,27 +85,28 @@ class Progress:
         return is_new
 
     def rejected(self, index: int, retry_next: int) -> bool:
-        """Probe from ``retry_next`` after the append after ``index`` was rejected. Return False if that is stale."""
+        """Handle the rejection of an append whose ``prev_log_index`` was ``index``, by probing from ``retry_next``.
+        Return False, and change nothing, if the rejection is outdated."""
         if self.snapshot is not None or index <= self.match or (not self.replicating and index != self.next - 1):
             return False
         self.probe(min(retry_next, index))
         return True
 
     def denied(self, index: int, round: int) -> None:
-        """Record whether rejecting an append after ``index``, sent in ``round``, shows that acknowledged entries were
-        lost."""
+        """Set ``has_lost`` if the member rejected an append after ``index`` although it had acknowledged that entry
+        before the append's ``round`` began."""
         if index <= self.match and round > self.match_round:
             self.has_lost = True
 
     def lost(self) -> None:
-        """Record a lost message. While probing nothing changes: the next heartbeat asks again. No new snapshot
-        begins before the next answer, or a member that is down would be sent the first chunk with every round."""
+        """Record that a message to the member was lost, and enter the state *probe*. No new snapshot transfer begins
+        until the member responds; otherwise one that is down would be sent the first chunk with every heartbeat."""
         self.reachable = False
         if self.replicating or self.snapshot is not None:
             self.probe(self.match + 1)
 
     def probe(self, next_index: int) -> None:
-        """Stop pipelining and ask again from ``next_index``, never at or below what is known to match."""
+        """Stop pipelining and test whether the logs agree before ``next_index``, or at ``match`` if that is later."""
         self.replicating = False
         self.probe_pending = False
         self.snapshot = None

@@ -13,7 +13,7 @@ from impl.raft.messages import Configuration, NodeId
 
 
 def majority(voters: Collection[NodeId]) -> int:
-    """The smallest number of voters that is more than half of them: any two majorities share a member."""
+    """Return the smallest number that is more than half of the voters, so that any two majorities overlap."""
     return len(voters) // 2 + 1
 
 
@@ -23,14 +23,14 @@ def has_majority(voters: Collection[NodeId], agreeing: Iterable[NodeId]) -> bool
 
 
 def majority_index(voters: Collection[NodeId], reached: Mapping[NodeId, int]) -> int:
-    """The greatest index that a majority of the voters has reached; a voter that is not in ``reached`` stands at 0."""
+    """Return the greatest index that a majority of the voters has reached. Voters not in ``reached`` count as 0."""
     descending = sorted([reached.get(voter, 0) for voter in voters], reverse=True)
     return descending[majority(voters) - 1] if descending else 0
 
 
 def has_quorum(configuration: Configuration, agreeing: Iterable[NodeId]) -> bool:
-    """Whether the agreeing nodes include a majority of the voters, and in a joint configuration also one of the
-    outgoing voters. A configuration without voters has no quorum."""
+    """Return whether the agreeing nodes include a majority of the voters and, in a joint configuration, also a majority
+    of the outgoing voters. A configuration without voters has no quorum."""
     agreed = set(agreeing)
     return has_majority(configuration.voters, agreed) and (
         not configuration.outgoing or has_majority(configuration.outgoing, agreed)

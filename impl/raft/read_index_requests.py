@@ -14,7 +14,7 @@ from impl.raft.settings import Settings
 
 
 class ReadIndexRequests:
-    """The reads of one follower that wait for its leader."""
+    """A follower's reads that wait for a read index from the leader, batched into one request at a time."""
 
     def __init__(self, settings: Settings) -> None:
         self._timeout_ticks = settings.election_ticks
@@ -30,7 +30,7 @@ class ReadIndexRequests:
 
     @property
     def remaining_ticks(self) -> int:
-        """The number of ticks until the pending reads have waited too long."""
+        """The number of ticks until the pending reads time out."""
         return self._timeout_ticks - (self._ticks if self.pending else 0)
 
     def add(self, tokens: Sequence[Token]) -> Sequence[Token]:
@@ -49,7 +49,7 @@ class ReadIndexRequests:
         return self._context
 
     def answered(self, context: int) -> list[Token]:
-        """Return the reads that this response covers; none if it is stale."""
+        """Remove and return the reads of request number ``context``; none if that request is outdated."""
         if context != self._context:
             return []
         tokens, self._in_flight = self._in_flight, []
@@ -63,7 +63,7 @@ class ReadIndexRequests:
         return self.drop() if self._ticks >= self._timeout_ticks else []
 
     def drop(self) -> list[Token]:
-        """Give up and return all reads. An answer that still comes is ignored."""
+        """Remove and return all pending reads. A response that arrives for them later is ignored."""
         tokens = self._in_flight + self._next
         self._in_flight, self._next = [], []
         return tokens

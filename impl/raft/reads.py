@@ -38,7 +38,7 @@ class _Batch(msgspec.Struct):
 
 
 class PendingReads:
-    """The reads of one leader in one term."""
+    """The reads that wait for a leader to confirm its leadership, and that leader's lease, during one term."""
 
     def __init__(self, max_pending: int) -> None:
         self._max_pending = max_pending
@@ -55,33 +55,33 @@ class PendingReads:
 
     @property
     def waiting(self) -> int:
-        """The number of reads whose round has not begun."""
+        """The number of reads that have not been assigned to a heartbeat round yet."""
         return len(self._before_commit) + len(self._next_round)
 
     @property
     def in_round(self) -> tuple[tuple[int, int], ...]:
-        """Round and index of each read whose round is not confirmed yet."""
+        """The (heartbeat round, read index) pair of each read whose round a quorum has not yet acknowledged."""
         return tuple((batch.round, batch.index) for batch in self._in_round for _ in batch.readers)
 
     @property
     def lease_allowed(self) -> bool:
-        """Whether there may still be a lease in this term."""
+        """Whether the leader may hold a lease: False once it has asked another member to take over in this term."""
         return self._lease_allowed
 
     @property
     def awaits_round(self) -> bool:
-        """Whether reads wait for a round, and no round for other reads is in progress."""
+        """Whether a heartbeat round should start: reads wait for one, and none for earlier reads is in progress."""
         return bool(self._next_round) and not self._in_round
 
     def take(self, readers: Sequence[Reader], *, committed: bool) -> Sequence[Reader]:
-        """Queue reads for the next round, or, if no entry of the term is ``committed`` yet, until one is. Returns the
-        reads for which there is no room."""
+        """Queue reads for the next heartbeat round, and return those for which there is no room. If ``committed`` is
+        False, they first wait until an entry of this term has committed."""
         room = self._max_pending - self.pending
         (self._next_round if committed else self._before_commit).extend(readers[:room])
         return readers[room:]
 
     def committed(self) -> None:
-        """Queue the reads that waited for an entry of this term to commit."""
+        """Record that an entry of this term has committed, and queue the reads that waited for the next round."""
         self._next_round += self._before_commit
         self._before_commit = []
 
@@ -106,7 +106,7 @@ class PendingReads:
         return self._lease_allowed and self._lease_from_ms is not None and 0 <= now_ms - self._lease_from_ms < lease_ms
 
     def forget_lease(self, *, for_good: bool) -> None:
-        """End the lease; with ``for_good``, for the rest of the term."""
+        """End the current lease. With ``for_good``, also allow no new lease for the rest of the term."""
         self._lease_from_ms = None
         self._round_starts.clear()
         self._lease_allowed = self._lease_allowed and not for_good

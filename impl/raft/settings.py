@@ -14,7 +14,7 @@ MAX_PRIORITY = 2
 
 
 class Settings(msgspec.Struct, frozen=True):
-    """Identity and limits of a member. Ticks are the driver's unit of time."""
+    """The identity, timeouts and limits of a Raft member. Timeouts are in ticks, whose length the driver sets."""
 
     node_id: NodeId
     voters: tuple[NodeId, ...] = ()
@@ -73,7 +73,7 @@ class Settings(msgspec.Struct, frozen=True):
 
 
 class PeerStatistics(msgspec.Struct, frozen=True):
-    """A leader's view of one other member."""
+    """A snapshot of the leader's replication progress for one other member."""
 
     match: int  # the last index known to be durable there
     next: int  # the next to be sent
@@ -86,7 +86,7 @@ class PeerStatistics(msgspec.Struct, frozen=True):
 
 
 class Statistics(msgspec.Struct, frozen=True):
-    """A member at one instant, for status pages, metrics and tests."""
+    """A snapshot of a Raft member's state, for status pages, metrics and tests."""
 
     role: Role
     term: int

@@ -36,8 +36,7 @@ EntryJson: TypeAlias = tuple[int, int, str | Json]
 
 
 class RecordedStart(msgspec.Struct, frozen=True, omit_defaults=True, tag_field="record", tag="start"):
-    """A process has started from the state on its disk: the hard state, the base of the log and the entries after
-    it."""
+    """The first trace record of a process: the term, vote, log base and entries that it recovered from disk."""
 
     node: int
     life: str  # names the process
@@ -55,7 +54,7 @@ class RecordedStart(msgspec.Struct, frozen=True, omit_defaults=True, tag_field="
 
 
 class RecordedStep(msgspec.Struct, frozen=True, omit_defaults=True, tag_field="record", tag="step"):
-    """The core has taken an event."""
+    """The trace record of one step of the core: the event, its effects and the resulting state."""
 
     node: int
     life: str
@@ -67,7 +66,7 @@ class RecordedStep(msgspec.Struct, frozen=True, omit_defaults=True, tag_field="r
 
 
 class RecordedEnd(msgspec.Struct, frozen=True, omit_defaults=True, tag_field="record", tag="end"):
-    """The trace ends here, although the node may continue to run."""
+    """The record that marks the end of a trace, although the node may continue to run."""
 
     node: int
     life: str
@@ -79,7 +78,7 @@ Record: TypeAlias = RecordedStart | RecordedStep | RecordedEnd
 
 
 class TraceEncoder:
-    """Encodes the records of one process of one node."""
+    """Encodes the trace records of one node process as numbered lines of JSON."""
 
     def __init__(self, node: int, life: str) -> None:
         self._node = node

@@ -187,7 +187,7 @@ class NodeConfig(BaseModel):
         return self
 
     def _check_certificates(self) -> None:
-        """Check that options that belong to a certificate are not set without it."""
+        """Raise ``ValueError`` if a TLS option is set without its certificate, or a peer certificate has no CA."""
         for name in ("peer_key", "peer_ca", "peer_allow_plain", "http_key", "http_allow_plain"):
             certificate = f"{name.partition('_')[0]}_certificate"
             if getattr(self, name) and getattr(self, certificate) is None:
@@ -204,7 +204,7 @@ class NodeConfig(BaseModel):
 
     @property
     def reply_to(self) -> str:
-        """host:port at which other nodes reach this one."""
+        """The ``host:port`` address at which other nodes reach this one."""
         return self.advertise_peer or self.peer
 
     @property

@@ -73,8 +73,8 @@ if IS_SUPPORTED:
 
 
 def install() -> bool:
-    """Install the inner loop in the current trio run, and return whether it is supported. Log a warning if the trio
-    release is not."""
+    """Install the inner loop in the current trio run, and return whether it is supported. Log a warning if the reason
+    that it is unsupported is the installed trio release."""
     if not trio.__version__.startswith(TRIO_RELEASES):
         structlog.get_logger().warning(
             "inner event loop disabled: it does not support the installed trio; throughput may be 15-30% lower",
@@ -198,8 +198,8 @@ class Readable(Waiter[bool]):
 
 
 class Alarm(Waiter[bool]):
-    """A timer for one task, whose deadline other tasks may move. Trio's deadlines cost a loop iteration, and moving one
-    takes as long as handling a message."""
+    """A timer for one task, whose deadline other tasks may move. It avoids trio's deadlines, which cost a loop
+    iteration to expire and as much time to move as handling a message."""
 
     __slots__ = ("_scope", "at_s")
 
@@ -232,7 +232,7 @@ class Alarm(Waiter[bool]):
 
 
 class InnerLoop(trio.abc.Instrument):
-    """The inner event loop of one trio run."""
+    """The fast event loop that runs ready tasks directly whenever trio would block. Each trio run has one."""
 
     def __init__(self) -> None:
         from trio._core import _traps  # private API, see the module docstring
@@ -296,8 +296,8 @@ class InnerLoop(trio.abc.Instrument):
                 return has_run or wait_s <= timeout_s
 
     def _read(self, ready: list[tuple[int, int]]) -> bool:
-        """Resume the tasks whose files are readable, and keep polling while other tasks wait for all input to be read.
-        Return whether trio must run now."""
+        """Resume the tasks whose files are readable. Keep polling for more input while other tasks are waiting to run,
+        so that they handle it as one batch. Return whether trio must run now."""
         woken, end_s = self.woken, time.perf_counter() + READ_TURN_S
         is_due = False
         while ready:

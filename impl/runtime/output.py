@@ -65,7 +65,6 @@ class Stream:
         """Do nothing, since the stream is unbuffered."""
 
     def write_line(self, line: str) -> None:
-        """Write one line."""
         self.write(line + "\n")
 
 
@@ -127,7 +126,7 @@ def leaf_exceptions(raised: BaseException) -> list[BaseException]:
 
 @contextmanager
 def crash_guard() -> Iterator[None]:
-    """Make an unexpected exception exit with code 3 (unknown). Python's own code is 1, which means *invalid*."""
+    """Exit with code 3 on an unexpected exception. Python's default, 1, would read as a failed check."""
     try:
         yield
     except KeyboardInterrupt:

@@ -109,7 +109,7 @@ class _AliasLoader:
         self._real: Any = real
 
     def create_module(self, spec: "ModuleSpec") -> None:
-        """Let the import system create a placeholder. It would overwrite the ``__spec__`` of the real module."""
+        """Return None to get a placeholder module; returning the real one would overwrite its ``__spec__``."""
 
     def exec_module(self, placeholder: "ModuleType") -> None:
         __import__(self._real.name)

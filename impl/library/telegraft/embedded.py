@@ -121,7 +121,7 @@ class Options(TypedDict, total=False):
 
 
 class _Config(NodeConfig):
-    """A node configuration without an HTTP address that ignores ``TELEGRAFT_*`` environment variables."""
+    """The configuration of an embedded node. It has no HTTP address and ignores ``TELEGRAFT_*`` variables."""
 
     cluster: str = pydantic.Field("embedded", pattern=r"^[A-Za-z0-9._-]{1,64}$")
     http: str = ""
@@ -197,7 +197,7 @@ class _Replica:
 
     @contextmanager
     def _fatal(self, action: str) -> Iterator[None]:
-        """Turn an exception into ``StateMachineError``. The state may be half changed, so it is never used again."""
+        """Raise ``StateMachineError`` if this or an earlier block failed, since the state may be half changed."""
         if self._failure is not None:
             raise self._failure
         try:
@@ -238,7 +238,7 @@ class _Replica:
         return response
 
     def query(self, query: Any) -> tuple[bytes, Exception | None]:
-        """Return the serialized result, so that the caller cannot alias the state, or the exception to raise."""
+        """Return the query's result and its exception, if any. The result is serialized so it shares no state."""
         if self._failure is not None:
             return b"", NotDone("stopped", "The node is stopping because its state machine failed")
         try:

@@ -74,7 +74,7 @@ Handler = Callable[[State, Any], Any]
 
 
 def run(apply: Handler, query: Handler) -> None:
-    """Serve the node until it exits.
+    """Process commands and queries from the Telegraft node that started this program, until that node exits.
 
     ``apply`` is called for each command and may change the state; ``query`` is called for each query. Their return
     values must be JSON-serializable and are sent to the client. Anything printed goes to the node's log.
