@@ -1,6 +1,6 @@
-"""Derives named random streams from one seed, so that a new draw in one part of a run changes no other part.
+"""Derives independent, named random generators from one seed, so that using one more often does not affect the others.
 
-``random.Random`` hashes a string seed with SHA-512, so the streams do not depend on ``PYTHONHASHSEED``.
+``random.Random`` hashes a string seed with SHA-512, so the generators do not depend on ``PYTHONHASHSEED``.
 """
 
 from __future__ import annotations
@@ -9,5 +9,5 @@ import random
 
 
 def substream(seed: int, *names: str | int) -> random.Random:
-    """Return the generator for this name in the run with this seed."""
+    """Return a new random generator whose sequence is determined by ``seed`` and ``names``."""
     return random.Random("/".join(("telegraft", str(seed), *map(str, names))))

@@ -53,9 +53,9 @@ class Tally:
 
 
 class Recorder:
-    """Writes a history. ``clock_ns`` must be monotonic; ``lanes`` is the stride of a client's process numbers.
+    """Writes a run's history to ``stream``. ``lanes`` is the number of clients, and ``clock_ns`` must be monotonic.
 
-    To backdate an event, pass clocks that return its time. Indices below ``first_index`` are left free.
+    To backdate an event, pass clocks that return its time. Records are numbered from ``first_index``.
     """
 
     def __init__(
@@ -105,7 +105,7 @@ class Recorder:
         return self._write(process, "invoke", f, request)
 
     def complete(self, process: int, outcome: EndType, value: Value) -> int:
-        """Record the outcome of the pending operation, and return the process number to continue with."""
+        """Record the outcome of the process's pending operation. Return the client's next process number."""
         f = self._open.pop(process, None)
         if f is None:
             raise MalformedHistory(f"process {process} completed an operation that it never invoked")
@@ -126,7 +126,7 @@ class Recorder:
         return process + self._lanes
 
     def abandon(self, process: int) -> int:
-        """Leave the operation pending permanently, and return the process number to continue with."""
+        """Leave the process's operation pending forever, and return a new process number for its client."""
         if self._open.pop(process, None) is None:
             raise MalformedHistory(f"process {process} abandoned an operation that it never invoked")
         self._retired.add(process)

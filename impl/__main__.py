@@ -16,7 +16,7 @@ from impl.runtime.output import EXIT_INTERRUPTED, crash_guard
 
 @crash_guard()
 def main() -> None:
-    """Run the command."""
+    """Run the ``telegraft`` command with the arguments in ``sys.argv``."""
     try:
         match sys.argv[1:]:
             case ["node", "--config", config] if sys.platform != "win32":

@@ -44,7 +44,7 @@ STATX_BIRTH = struct.Struct("=80xqI")
 
 
 def compile_library(folder: Path) -> Path:
-    """Compile the library into ``folder`` and return its path. Raises ``FaultUnsupported``."""
+    """Compile the preload library ``unsynced.c`` into ``folder`` and return its path. Raises ``FaultUnsupported``."""
     library = preload.compile_shared_library("unsynced.c", folder, "lose unsynced writes")
     if not file_id(library)[1]:
         library.unlink()
@@ -166,7 +166,7 @@ def _sizes(files: Mapping[FileId, Path]) -> dict[FileId, int]:
 
 
 def _records(content: bytes) -> Iterator[tuple[int, tuple[int, ...], bytes]]:
-    """Yield (offset, record, old bytes). A truncated record is ignored, since its write never began."""
+    """Yield each journal record as (offset, fields, old bytes). Skip a truncated one: its write never began."""
     at = 0
     while at + RECORD.size <= len(content):
         record = RECORD.unpack_from(content, at)

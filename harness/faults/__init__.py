@@ -1,1 +1,1 @@
-"""Fault families, the schedule that is drawn before a run, and the nemesis that executes it."""
+"""Fault injection: the families (types) of faults, their random schedule, and the nemesis, which executes it."""

@@ -15,7 +15,7 @@ SLOW_MS = (40, 150, 400)
 
 
 class DiskFamily(NodeFamily):
-    """Applies a ``DiskState`` to some nodes until the fault heals."""
+    """Base class of disk faults, which make the disks of some nodes full, slow or hung until the fault heals."""
 
     by_default = True
     requires = "disk"

@@ -1,8 +1,8 @@
-"""Defines fault plans and the base classes of fault families.
+"""Defines fault plans and the base classes of fault families. A family is a type of fault, such as kill or partition.
 
-A family draws its plans before the run, so a plan holds every random choice: kind, start, duration, number of victims
-and their order. It cannot know which node will lead, so it aims at a role: ``leader`` moves the current leader to the
-front of the order, ``follower`` moves it to the end, and ``anyone`` keeps the order. When the plan is due,
+Plans are generated before the run, so a plan holds every random choice: kind, start, duration, number of victims and an
+order of the nodes. The leader is not yet known then, so a plan aims at a role: ``leader`` moves the current leader to
+the front of the order, ``follower`` moves it to the end, and ``anyone`` keeps the order. When the plan is due,
 ``Family.prepare`` takes the first ``count`` nodes and returns a ``Fault`` that can be started and healed.
 
 To add a family, subclass ``NodeFamily`` or ``LinkFamily`` in a new module and list it in ``harness.faults.registry``.
@@ -42,7 +42,7 @@ class FaultPlan(msgspec.Struct, frozen=True):
         return self.start_ms + self.duration_ms
 
     def select(self, strengths: Sequence[int]) -> int:
-        """Return this fault's strength; consecutive plans take turns."""
+        """Return the value of ``strengths`` (such as delays) for this fault. Consecutive plans cycle through them."""
         return strengths[self.index % len(strengths)]
 
 
@@ -56,7 +56,7 @@ class Target:
 
 @dataclass(frozen=True)
 class Fault:
-    """A fault that is about to start."""
+    """A fault that is ready to start: the affected nodes, a description, and functions that start and heal it."""
 
     nodes: tuple[int, ...]
     description: str  # human-readable effect
@@ -66,7 +66,7 @@ class Fault:
 
 @dataclass(frozen=True)
 class Draw:
-    """The part of a plan that a family chooses."""
+    """A family's random choices for one fault: its kind, the role it aims at, its node count and how it heals."""
 
     kind: str
     aim: Aim
@@ -75,7 +75,7 @@ class Draw:
 
 
 def victims(plan: FaultPlan, target: Target) -> tuple[int, ...]:
-    """Return the first ``count`` nodes of the plan's order, after moving the leader according to its aim."""
+    """Return the nodes that the fault hits: the first ``count`` in the plan's order, adjusted for ``plan.aim``."""
     leader = None if plan.aim == "anyone" else target.leader()
     if leader is None:
         return plan.order[: plan.count]
@@ -94,7 +94,7 @@ def format_nodes(nodes: tuple[int, ...], target: Target) -> str:
 
 @dataclass(frozen=True)
 class Track:
-    """A timeline with one fault per window, which runs alongside all others. Families that share one take turns."""
+    """A timeline of faults, one per time window, in parallel with other tracks. Families that share it take turns."""
 
     name: str  # selects the random stream
     window_s: float
@@ -102,7 +102,7 @@ class Track:
 
 
 class Family(ABC):
-    """Base class of fault families."""
+    """Base class of fault families. A family is one type of fault, such as killing nodes or partitioning them."""
 
     name: ClassVar[str]
     by_default: ClassVar[bool] = False
@@ -120,15 +120,15 @@ class Family(ABC):
         return self.track is None
 
     def holder(self, plan: FaultPlan) -> Hashable:
-        """Return the key under which links and disks hold this fault, so that overlapping faults heal separately."""
+        """Return the key that identifies this fault to links and disks, so that overlapping faults heal separately."""
         return self.name, plan.index
 
     @abstractmethod
     def draw(self, rng: random.Random, nodes: int) -> Draw:
-        """Choose a kind and its size for a cluster of this many nodes."""
+        """Randomly choose a fault's kind, target role and number of victims, for a cluster of ``nodes`` nodes."""
 
     def on_leader(self) -> Draw:
-        """Return a draw that takes the leader out of the quorum; see ``harness.faults.schedule.LEADER_FAMILIES``."""
+        """Return the choices for a fault that disables or isolates only the leader; see ``LEADER_FAMILIES``."""
         return Draw("one", "leader", 1)
 
     @abstractmethod
@@ -173,7 +173,7 @@ class LinkFamily(Family):
 
 
 def draw_size(rng: random.Random, nodes: int, kinds: tuple[str, ...]) -> tuple[str, int]:
-    """Draw a victim set's kind and size: ``one``, ``minority``, ``majority``, ``some`` (fewer than all) or ``all``."""
+    """Pick one of ``kinds``, such as ``minority`` or ``some`` (fewer than all); return it and its number of nodes."""
     kind = rng.choice(kinds)
     sizes = {
         "one": 1,

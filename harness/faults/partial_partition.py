@@ -43,7 +43,7 @@ def _halves(hit: tuple[int, ...]) -> tuple[tuple[int, ...], tuple[int, ...]]:
 
 
 def _ring_cuts(ring: tuple[int, ...]) -> list[tuple[int, int]]:
-    """Return the pairs to cut so that each node and its remaining neighbors form a majority."""
+    """Return the pairs of nodes to disconnect so that each node reaches only a majority of its nearest neighbors."""
     size = len(ring)
     reach = (size // 2 + 1) // 2
     return [(ring[i], ring[j]) for i, j in combinations(range(size), 2) if min(j - i, size - j + i) > reach]

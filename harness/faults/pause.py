@@ -1,6 +1,6 @@
-"""Pauses nodes with SIGSTOP and resumes them with SIGCONT, with their sockets open and their state stale.
+"""Pauses nodes with SIGSTOP and resumes them with SIGCONT. Their sockets stay open, and their state becomes stale.
 
-This exposes clock-based leases: a leader that was paused for seconds still acts as the leader.
+This exposes bugs in clock-based leases: a leader that was paused for seconds still acts as the leader.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Registers the fault families. The command line, the schedule and the report take them from here."""
+"""Lists all fault families (types of fault) by name, for the command line, the schedule and the report."""
 
 from __future__ import annotations
 

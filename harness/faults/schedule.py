@@ -1,9 +1,9 @@
-"""Draws the fault schedule from the seed, so that the same seed injects the same faults at the same times.
+"""Generates a run's fault schedule from its seed, so that the same seed injects the same faults at the same times.
 
-Faults that take nodes out of the quorum share one track, with slots of a few seconds and gaps in which the cluster can
-recover. A kill, a partition and a pause each hit the leader, then every other such family gets a slot, and the rest is
-random. Some slots have a second fault nested in the first, so at most two overlap. Every other family names its own
-``Track``, which runs at the same time.
+Faults that take nodes out of the quorum share one timeline, made of time slots of a few seconds and gaps in which the
+cluster can recover. A kill, a partition and a pause each hit the leader once, every other such family gets one slot,
+and the remaining slots are filled at random. Some slots have a second fault nested in the first, so at most two
+overlap. The other families run at the same time, on timelines of their own (``Track``) that are divided into windows.
 
 In a short run, slots and windows shrink until each requested family has one, but no fault becomes shorter than its
 minimum. The verdict names the families that did not fit.
@@ -77,7 +77,7 @@ class Slot:
 
 @dataclass(frozen=True)
 class Placed:
-    """A fault that has been assigned to a slot."""
+    """A fault together with the time slot in which it will be active."""
 
     slot: Slot
     family: str
@@ -85,7 +85,7 @@ class Placed:
 
 
 def draw_schedule(params: ScheduleParams) -> Schedule:
-    """Return the schedule, which is a pure function of the parameters."""
+    """Generate the fault schedule from the seed. The same parameters always give the same schedule."""
     slot_rng = substream(params.seed, "schedule", "nodes")
     order_rng = substream(params.seed, "schedule", "order")
     removing = [name for name in params.faults if FAMILIES[name].removes_nodes]
@@ -124,7 +124,7 @@ def fault_interval(duration_s: float) -> tuple[float, float]:
 
 
 def draw_slots(rng: random.Random, duration_s: float, fault_s: tuple[float, float], wanted: int) -> list[Slot]:
-    """Draw non-overlapping slots: at least ``wanted`` if they fit, and always at least one."""
+    """Return random, non-overlapping time slots for faults: at least ``wanted`` if they fit, and never none."""
     begin_s, end_s = fault_interval(duration_s)
     slots: list[Slot] = []
     at_s = begin_s
@@ -142,7 +142,7 @@ def draw_slots(rng: random.Random, duration_s: float, fault_s: tuple[float, floa
 
 
 def packed_slots(rng: random.Random, room: Slot, fault_s: tuple[float, float], count: int) -> list[Slot]:
-    """Draw exactly ``count`` slots within ``room``, scaling each fault's and gap's excess over its minimum."""
+    """Return exactly ``count`` random time slots in ``room``, shortening faults and gaps as needed to fit."""
     ranges = ([fault_s, GAP_S] * count)[:-1]
     extras_s = [rng.uniform(0, high - low) for low, high in ranges]
     scale = min(1.0, (room.duration_s - sum(low for low, _ in ranges)) / sum(extras_s))
@@ -154,7 +154,7 @@ def packed_slots(rng: random.Random, room: Slot, fault_s: tuple[float, float], c
 def fill_slots(
     rng: random.Random, slots: list[Slot], removing: list[str], nodes: int, *, by_rank: bool = False
 ) -> list[Placed]:
-    """Assign faults to slots: those aimed at the leader, then one of each other family, then random ones.
+    """Assign a fault to each time slot: first those aimed at the leader, then one per other family, then random ones.
 
     With ``by_rank`` and too few slots, a partition is preferred to a pause, since an isolated leader still responds.
     """
@@ -184,7 +184,7 @@ def fill_slots(
 
 
 def fill_track(track: Track, names: list[str], params: ScheduleParams) -> list[Placed]:
-    """Place one fault in each window of the track. The families take turns in a random order."""
+    """Return one fault for each time window of the track. The families in ``names`` take turns in a random order."""
     rng = substream(params.seed, "schedule", track.name)
     rng.shuffle(names)
     slots = one_per_window(rng, params.duration_s, track.window_s, track.fault_s, len(names))

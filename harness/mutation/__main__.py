@@ -64,7 +64,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def print_rate(path: str, trials: Sequence[Trial], floor: int) -> bool:
-    """Print a folder's kill rate and standard error. Return whether the rate is significantly below the floor."""
+    """Print the share of a folder's mutants that tests killed. Return whether it is significantly below ``floor``."""
     if not trials:
         print(f"{path}: no mutant was tested")
         return False

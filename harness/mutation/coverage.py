@@ -40,12 +40,12 @@ with open(pathlib.Path(__file__).with_name("{FILE}"), "r+b") as file:
 
 
 def blocks_of(source: bytes) -> list[range]:
-    """Return the line numbers (1-based) of each block of all functions, in the order of their marks."""
+    """Return the line range (1-based) of each function body, branch and loop body, in instrumentation order."""
     return [range(_first_line(body[0]), _last_line(body[-1]) + 1) for body in _bodies(ast.parse(source))]
 
 
 def instrumented(source: bytes, number: int) -> bytes:
-    """Return the source with a mark in each block, numbered from ``number``."""
+    """Return the source with a statement in each code block that sets a coverage flag, numbered from ``number``."""
     lines = source.splitlines(keepends=True)
     tree = ast.parse(source)
     for offset, body in enumerate(_bodies(tree)):
@@ -104,7 +104,7 @@ def digest(content: bytes) -> str:
 
 
 class Sources:
-    """The source files to instrument, each with its text, digest, blocks and mark numbers."""
+    """The source files to instrument, each with its text, digest, code blocks and the numbers of its coverage flags."""
 
     def __init__(self, root: Path, paths: Iterable[str]) -> None:
         self.texts = {path: (root / path).read_bytes() for path in paths}
@@ -129,7 +129,7 @@ class Sources:
             copy.write(path, text)
 
     def executed(self, numbers: Iterable[int]) -> dict[str, list[int]]:
-        """Translate mark numbers into block indexes by file."""
+        """Return, for each file, the indexes of the code blocks whose coverage flags have these numbers."""
         by_path: dict[str, list[int]] = defaultdict(list)
         for number in numbers:
             path, index = self._by_number[number]
@@ -139,7 +139,7 @@ class Sources:
 
 @dataclass(slots=True)
 class Coverage:
-    """The CPU time of each test and the marks of the blocks that it executes."""
+    """The CPU time of each test and the code blocks that it executes."""
 
     sources: Sources
     seconds: dict[str, float] = field(default_factory=dict)
@@ -169,8 +169,8 @@ class Coverage:
     def tests_for(self, mutant: Mutant, limit_s: float) -> list[list[str]]:
         """Select tests that execute the mutant and take at most ``limit_s`` in total, grouped by file.
 
-        The nearest and fastest come first. Tests that add coverage are preferred, because similar tests miss the same
-        mutants. A module-level mutant counts as executed by every test that uses the module.
+        Tests in the closest folder come first, fastest first. Tests that add coverage are preferred, as similar tests
+        miss the same mutants. A module-level mutant counts as executed by every test that uses the module.
         """
         numbers = self.sources.numbers[mutant.path]
         block = block_at(self.sources.blocks[mutant.path], mutant.line)

@@ -75,9 +75,9 @@ class SelectedTests:
 
 
 class MarkRecorder:
-    """Pytest plugin that records the marks and CPU time of each passing test, until half of the limit is used.
+    """Pytest plugin that records the coverage and CPU time of each passing test. It stops at half of ``limit_s``.
 
-    Code that runs while the test files are imported counts for each of their tests.
+    Code that runs while the test files are imported counts as covered by each of their tests.
     """
 
     def __init__(self, report: dict[str, Any], limit_s: float) -> None:

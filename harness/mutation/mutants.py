@@ -101,7 +101,7 @@ class _Finder(ast.NodeVisitor):
         self._add(node, *self._span(node), new)
 
     def _between(self, enclosing: ast.expr, left: ast.expr, right: ast.expr, old: str, new: str) -> None:
-        """Replace the operator between two operands, skipping any parentheses around them."""
+        """Add a mutant that replaces the operator between two operands, skipping any parentheses around them."""
         start = self._source.index(old.encode(), self._span(left)[1], self._span(right)[0])
         self._add(enclosing, start, start + len(old), new)
 
@@ -128,7 +128,7 @@ class _Finder(ast.NodeVisitor):
         """Skip f-strings: they are messages, and their parts have no positions before Python 3.12."""
 
     def visit_Assert(self, node: ast.Assert) -> None:
-        """Skip assertions, which serve the type checker."""
+        """Generate no mutants in assertions, which exist only for the type checker."""
 
     # --- statements --------------------------------------------------------------------------------------------------
 
@@ -198,7 +198,7 @@ class _Finder(ast.NodeVisitor):
         self.generic_visit(node)
 
     def visit_BoolOp(self, node: ast.BoolOp) -> None:
-        """Swap one operator, or replace one operand with the neutral value."""
+        """Add mutants that swap ``and`` with ``or``, or replace an operand with True (``and``) or False (``or``)."""
         old, new, neutral = ("and", "or", "True") if isinstance(node.op, ast.And) else ("or", "and", "False")
         for left, right in zip(node.values, node.values[1:], strict=False):
             self._between(node, left, right, old, new)

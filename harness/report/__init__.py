@@ -23,5 +23,5 @@ def write_report(run_dir: Path) -> Path:
 
 
 def contradiction_text(run_dir: Path) -> str:
-    """Return a run's contradiction as plain text, or "" if there is none. Raises ``ReportError``."""
+    """Return the operations that prove a run's violation as plain text, or "" if none. Raises ``ReportError``."""
     return contradiction_as_text(read_run(run_dir))

@@ -26,7 +26,7 @@ DATE_END = len("2026-08-01T")
 
 
 def next_steps(run: RecordedRun) -> str:
-    """Render the section, or return "" unless the verdict is invalid."""
+    """Render the "Next steps" section as HTML, or return "" unless the verdict is invalid."""
     if run.verdict.verdict != "invalid":
         return ""
     return section("next-steps", "Next steps", f'<ol class="steps">{_traces(run)}{_logs(run)}</ol>')
@@ -51,7 +51,7 @@ def _traces(run: RecordedRun) -> str:
 
 
 def _logs(run: RecordedRun) -> str:
-    """Render the step that points to the nodes' logs."""
+    """Render the list item that tells the reader where to look in the nodes' logs."""
     folder = PurePosixPath(run.verdict.run_dir or "") / "nodes"
     text = f"Read the node logs in <code>{escaped(str(folder))}</code>."
     if not run.core or not run.wall_clock.steps:
@@ -90,10 +90,10 @@ def _log_file(node: int | None) -> str:
 
 
 def search_text(times: Iterable[str], logs: Iterable[Path]) -> str:
-    """Return a grep pattern for the log lines at these times, or "".
+    """Return a grep pattern for the log lines written at these times, or "" if no line matches.
 
-    ``times`` have the format ``2026-08-01T12:00:13.221456Z``. Several formats are tried on the logs, first to the
-    second and then to the minute. If there are no logs, the input format is used.
+    ``times`` have the format ``2026-08-01T12:00:13.221456Z``. Several timestamp formats are tried on the logs, first
+    with a precision of seconds and then of minutes. If there are no logs, the input format is used.
     """
     known = sorted(times)
     first, last = known[0][:SECOND_END], known[-1]
@@ -105,7 +105,7 @@ def search_text(times: Iterable[str], logs: Iterable[Path]) -> str:
 
 
 def _formats(shared: str) -> Iterator[str]:
-    """Yield candidate formats of the timestamp prefix, the most precise first."""
+    """Yield the ways in which a log might write the timestamp prefix ``shared``, the most precise first."""
     for time in dict.fromkeys((shared, shared[:MINUTE_END])):
         yield time
         yield time.replace("T", " ")

@@ -1,7 +1,7 @@
-"""Writes the report section that shows the nodes' logs around a contradiction, one column per node.
+"""Renders the report section that shows the nodes' logs around the time of a violation, one column per node.
 
-It covers the contradicting operations and the faults during them, since a write is often lost only when a fault heals.
-Lines that differ only in numbers are shown once, and of the rest the rarest are kept.
+It covers the operations that prove the violation and the faults during them, since a write is often lost only when a
+fault heals. Lines that differ only in numbers are shown once; if there are still too many, the rarest are kept.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ TIME_KEYS = ("ts", "time", "timestamp")
 
 @dataclass(frozen=True, order=True)
 class Line:
-    """A line of a log. ``similar``: further lines that differ from it only in numbers."""
+    """A line of a node's log. ``similar`` counts the other lines that differ from it only in numbers."""
 
     at: int
     offset: int
@@ -52,7 +52,7 @@ class Line:
 
 
 def node_logs(run: RecordedRun) -> str:
-    """Render the section, or return "" if there is no contradiction or no log line at that time."""
+    """Render the "Node logs" section, or return "" if no operations prove a violation or nothing was logged then."""
     try:
         logs = log_timestamps.read(run.folder / "nodes") if run.core else {}
     except ValueError as error:
@@ -77,7 +77,7 @@ def node_logs(run: RecordedRun) -> str:
 
 
 def intervals(run: RecordedRun) -> list[tuple[int, int]]:
-    """Return the sorted, non-overlapping time intervals to show."""
+    """Return the sorted, disjoint time intervals around the violating operations and the faults that overlap them."""
     found: list[tuple[int, int]] = []
     for op in run.core:
         begin, end = _times(op, run)
@@ -128,7 +128,7 @@ def format_line(line: str) -> str:
 
 
 def select_lines(run: RecordedRun, lines: Iterable[Line]) -> list[Line]:
-    """Select the rarest line patterns, each represented by the line closest in time to the contradiction."""
+    """Group lines that differ only in numbers. From the rarest groups, return the line nearest to the violation."""
     instants = [at for op in run.core for at in _times(op, run)]
 
     def distance(line: Line) -> int:

@@ -62,7 +62,7 @@ def headline(run: RecordedRun) -> str:
 
 
 def _verdict_record(run: RecordedRun) -> dict[str, Any]:
-    """Return verdict.json with the fault context from the history, since earlier releases did not store it."""
+    """Return verdict.json's content plus the faults active at the violation, which earlier releases did not store."""
     context = faults_at(run.faults, run.core, run.origin).sentence if run.core else ""
     fired = run.verdict.faults or Counter(fault.family for fault in run.faults)
     return run.verdict.model_dump(by_alias=True) | {"fault_context": context, "faults": fired}
@@ -98,7 +98,7 @@ def banner(run: RecordedRun) -> str:
 
 
 def statements(run: RecordedRun) -> list[str]:
-    """Return the messages in verdict.json without duplicates; the reason often contains the others."""
+    """Return the explanatory messages of verdict.json, omitting any that an earlier message already contains."""
     verdict = run.verdict
     kept: list[str] = []
     causes = [as_text(x) for x in (verdict.liveness, *verdict.crashes, *verdict.problems, verdict.progress) if x]
@@ -111,7 +111,7 @@ def statements(run: RecordedRun) -> list[str]:
 
 
 def contradictions(run: RecordedRun) -> str:
-    """Render the contradicting operations, or return "" if the verdict names none."""
+    """Render the section on the operations that prove the violation, or return "" if the verdict names none."""
     if not run.core:
         return ""
     details = violation.details(_verdict_record(run))
@@ -119,7 +119,7 @@ def contradictions(run: RecordedRun) -> str:
 
 
 def contradiction_rows(run: RecordedRun) -> list[Row]:
-    """Return a row for each operation in the verdict's core."""
+    """Return a display row for each of the operations that prove the violation."""
     notes = run.core_notes()
     return [_row(run, op, notes.get(op.index, "")) for op in run.core]
 
@@ -142,7 +142,7 @@ def _row(run: RecordedRun, op: Operation, remark: str) -> Row:
 
 
 def contradiction_as_text(run: RecordedRun) -> str:
-    """Return the contradiction as plain text, or "" if the verdict names no operations."""
+    """Return the operations that prove the violation, and the reason, as plain text; "" if the verdict names none."""
     if not run.core:
         return ""
     lines = contradiction_lines(contradiction_rows(run))
@@ -181,7 +181,7 @@ def families(run: RecordedRun) -> str:
 
 
 def coverage(run: RecordedRun) -> str:
-    """Render the coverage requirements, collapsed if all are met."""
+    """Render a table of the events that the run had to observe, with their counts. It is collapsed if all suffice."""
     if not (required := run.verdict.sanity):
         return ""
     unmet = sum(not row.ok for row in required)

@@ -40,8 +40,9 @@ JITTER_US = 1000
 class WallClock:
     """Converts the monotonic times of a history to the time of day, which the nodes' logs use.
 
-    ``steps`` has an entry wherever the offset between the two changed: the history time in ns, and the start of the run
-    in µs since 1970. Histories of earlier releases have no time of day, and no steps."""
+    ``steps`` has a pair for each change in the offset between the two clocks: the history time in ns, and the implied
+    start of the run in µs since 1970. It is empty for histories of earlier releases, which have no time of day.
+    """
 
     def __init__(self) -> None:
         self.steps: list[tuple[int, int]] = []
@@ -72,7 +73,7 @@ class ReportError(Exception):
 
 
 class KindCounts(BaseModel):
-    """One row of ``operations`` in verdict.json."""
+    """The counts by outcome for one operation type: an entry of ``operations`` in verdict.json."""
 
     ok: int = 0
     fail: int = 0
@@ -80,7 +81,7 @@ class KindCounts(BaseModel):
 
 
 class Requirement(BaseModel):
-    """One row of ``sanity``: a coverage requirement with its required and observed counts."""
+    """An entry of ``sanity`` in verdict.json: an event, how often the run had to observe it, and how often it did."""
 
     name: str
     required: int | float
@@ -182,7 +183,7 @@ class RecordedRun(HistoryView):
         return Path(self.verdict.run_dir).name if self.verdict.run_dir else self.folder.resolve().name
 
     def group_operations(self, history: History) -> tuple[list[str], dict[int, int]]:
-        """Return the names of the groups of operations, and the group of each operation by its index."""
+        """Return group names (such as chats) and a map from operation index to group. By default there are none."""
         return [], {}
 
     def with_names(self, text: str) -> str:
@@ -190,19 +191,19 @@ class RecordedRun(HistoryView):
         return text
 
     def core_notes(self) -> dict[int, str]:
-        """Return remarks on the operations of the contradiction, by index."""
+        """Return remarks to show beside the operations that prove the violation, by operation index."""
         return {}
 
     def log_lengths(self) -> list[LogPlot]:
-        """Return the length over time of each log that the report plots."""
+        """Return the plots of log length over time (such as messages per chat) for the report; by default none."""
         return []
 
     def columns(self) -> dict[str, list[Any]]:
-        """Return further columns of the operations, for the page's scripts."""
+        """Return extra values for the page's JavaScript: for each field name, a list with one value per operation."""
         return {key: [self.completion_field(op, key) or 0 for op in self.operations] for key in ("node", "attempts")}
 
     def script_data(self) -> dict[str, Any]:
-        """Return further data for the page's scripts. ``utc`` has ``WallClock.steps``, with the start in ms."""
+        """Return extra data for the page's JavaScript. ``utc`` is ``WallClock.steps``, with the start times in ms."""
         return {"utc": [[at_ns, start_us / 1000] for at_ns, start_us in self.wall_clock.steps]}
 
     def request_text(self, op: Operation) -> str:

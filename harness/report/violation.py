@@ -15,7 +15,7 @@ def title(record: Mapping[str, Any]) -> str:
 
 
 def statements(record: Mapping[str, Any]) -> list[str]:
-    """Return the short reason, the counts by class, and the faults at the time."""
+    """Return the sentences that summarize a violation: its short reason, the counts by class and the active faults."""
     reason, lost, faults = record.get("reason") or "", record.get("lost") or "", record.get("fault_context", "")
     if record.get("core"):  # its operations are listed below the headline, with the details
         reason = split_reason(reason, record.get("class"))[0]
@@ -28,7 +28,7 @@ def statements(record: Mapping[str, Any]) -> list[str]:
 
 
 def details(record: Mapping[str, Any]) -> str:
-    """Return the part of the reason that ``statements`` omits."""
+    """Return the detailed part of the verdict's reason, which the summary from ``statements`` leaves out."""
     reason = record.get("reason") or ""
     if record.get("lost"):
         return reason.removeprefix(f"{record['lost']}: ")

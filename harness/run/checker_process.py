@@ -25,10 +25,10 @@ MAX_ERROR_CHARS = 400
 
 
 class HistoryCheck(msgspec.Struct):
-    """The result of checking a history. ``core`` holds indices of ``invoke`` records.
+    """The result of a linearizability check. ``core`` holds the indices of the operations that prove a violation.
 
-    ``violations`` has lower bounds by class, the core's class first. ``active_faults`` lists the faults that were
-    active during the core, and ``fault_context`` describes them in a sentence.
+    ``violations`` maps each class of violation to a lower bound on its count, the core's class first. ``active_faults``
+    lists the faults that were active during those operations, and ``fault_context`` describes them in a sentence.
     """
 
     verdict: Literal["valid", "invalid", "unknown"]
@@ -77,7 +77,7 @@ def parse_checker_output(done: subprocess.CompletedProcess[bytes], seconds: floa
 
 
 def check_history(history: Path, deadline_s: float, model: str, partition_by: str = "") -> HistoryCheck:
-    """Check the history in this process."""
+    """Check the history file for linearizability against ``model``, in the calling process."""
     from linearizability import HistoryError, Verdict, check, models
     from linearizability.formats import jsonl
     from linearizability.models.keyed import Keyed

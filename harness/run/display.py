@@ -53,7 +53,7 @@ class View:
 
     @property
     def now_s(self) -> float:
-        """Seconds since the start of the run on the history's clock, which all displayed times use."""
+        """Seconds since the start of the run, by the clock that timestamps the history. All displayed times use it."""
         return self.recorder.now_ns() / 1e9
 
     @property
@@ -63,7 +63,7 @@ class View:
 
     @property
     def progress(self) -> str:
-        """The elapsed time as text, with the planned end of the workload until that has passed."""
+        """The elapsed time as text: ``12 of 30 s``, or ``31 s`` if the workload's planned end is unknown or past."""
         now_s, elapsed_s = self.now_s, self.elapsed_s
         if self.planned_s is None or elapsed_s > self.planned_s:
             return f"{now_s:.0f} s"
@@ -103,7 +103,7 @@ class Display:
         """Restore the terminal."""
 
     def _print_addresses(self, console: Console, view: View) -> None:
-        """Print the invitation and the address of the status page once, unwrapped so that they can be copied."""
+        """Print how to join the running system and its status page URL: once, and unwrapped so they can be copied."""
         if self._has_printed_addresses or not view.status_page:
             return
         self._has_printed_addresses = True

@@ -47,7 +47,7 @@ VALUES_PER_CLIENT = 1_000_000
 
 @dataclass(frozen=True)
 class Mix:
-    """The operation mix for one model."""
+    """The operation types that clients use for one data model, with their frequencies and the form of their values."""
 
     weights: Mapping[str, int]  # percentages, in this order: read, update, optional cas
     string_values: bool = False  # values are strings, initially empty
@@ -85,7 +85,7 @@ class ClientState:
 
 
 class KeyedWorkload:
-    """Runs the clients. ``caller_of`` creates the ``Caller`` for a client number."""
+    """Runs clients that issue random operations on keys. ``caller_of`` creates the ``Caller`` for a client number."""
 
     def __init__(
         self,
@@ -162,7 +162,7 @@ class KeyedWorkload:
     # --- after the faults ---
 
     async def wait_for_progress(self) -> str:
-        """Retry a write and a read through each node. Return an error message, or "" on success."""
+        """Retry until a write and a read succeed through each node. Return "", or an error message on timeout."""
         kinds = (self._mix.update, self._mix.read)
         missing = [(f, node) for node in range(1, self._params.nodes + 1) for f in kinds]
         with self._move_on_after(PROGRESS_TIMEOUT_S):

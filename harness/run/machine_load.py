@@ -47,7 +47,7 @@ class CpuTimes:
 
 
 class LoadMonitor:
-    """Measures load from its creation on. ``processes`` returns the run's current PIDs."""
+    """Measures how much other load on the machine slows the run down. ``processes`` returns the run's current PIDs."""
 
     def __init__(self, processes: Callable[[], Iterable[int]], proc: Path = PROC) -> None:
         self._processes = processes
@@ -81,7 +81,7 @@ class LoadMonitor:
                 self._limits.remove(scope)
 
     def sample(self, now_s: float) -> None:
-        """Read the system's counters."""
+        """Read the CPU time and run-queue wait of the run's processes, and add them to the sliding window."""
         _, total = self._sums[-1]
         for process in self._processes():
             share = cpu_times_of(process, self._proc)
@@ -118,7 +118,7 @@ class LoadMonitor:
         return found | {"busy": busy if slowdown(total) >= BUSY_SLOWDOWN else ""}
 
     def _ticks(self) -> tuple[int, int]:
-        """Return the total and the stolen ticks, summed over all CPUs."""
+        """Return the clock ticks of all CPUs from /proc/stat: the total, and those stolen by the hypervisor."""
         try:
             with (self._proc / "stat").open() as lines:
                 ticks = [int(field) for field in next(lines).split()[1:9]]  # guest fields are already included
@@ -128,7 +128,7 @@ class LoadMonitor:
 
 
 def cpu_times_of(process: int | str, proc: Path = PROC) -> CpuTimes | None:
-    """Return a process's cumulative times, or None if it has exited or the OS does not report them."""
+    """Return a process's total CPU time and run-queue wait, or None if it has exited or the OS does not report them."""
     try:
         ran_ns, waited_ns, _ = (proc / str(process) / "schedstat").read_text().split()
     except (OSError, ValueError):
@@ -137,7 +137,7 @@ def cpu_times_of(process: int | str, proc: Path = PROC) -> CpuTimes | None:
 
 
 def slowdown(share: CpuTimes) -> float:
-    """Return the slowdown for these times, or the load per CPU if no times are available."""
+    """Return (CPU time + wait) / CPU time, or the load average per CPU if there is no CPU time; at least 1."""
     load_per_processor = os.getloadavg()[0] / (os.cpu_count() or 1)
     factor = (share.ran_s + share.waited_s) / share.ran_s if share.ran_s else load_per_processor
     return max(1.0, factor)

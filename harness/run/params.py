@@ -89,24 +89,24 @@ class RunParams(BaseModel):
 
     @property
     def required_faults(self) -> tuple[str, ...]:
-        """The families that must fire for a valid verdict: those chosen by name, as opposed to implied by ``all``."""
+        """The fault families that must take effect for a valid verdict: those named, not just implied by ``all``."""
         default = type(self).model_fields["faults"].default
         implied = default if set(self.faults).issuperset(default) else ()
         return tuple(name for name in self.faults if name in self.named_faults or name not in implied)
 
     @property
     def planned_s(self) -> float | None:
-        """The workload duration, or None if a script determines it."""
+        """The workload's duration in seconds, or None if the run follows a scripted scenario."""
         return self.duration_s
 
     @property
     def kinds(self) -> tuple[str, ...]:
-        """The operation types; empty for the chat workload."""
+        """The operation types that clients use, such as ``get`` and ``put``; empty for the chat workload."""
         return ()
 
     @property
     def model_name(self) -> str:
-        """The name of the model."""
+        """The name of the sequential model that the history is checked against for linearizability."""
         return "chat"
 
     @property

@@ -36,7 +36,7 @@ class Completion:
 
     @property
     def reply(self) -> Value:
-        """The reply of an ok completion; empty for others."""
+        """The service's reply if the outcome is ``ok``, and otherwise an empty dict."""
         reply: Value = self.value.get("reply", {}) if self.outcome == "ok" else {}
         return reply
 

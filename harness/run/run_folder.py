@@ -101,7 +101,7 @@ def create(out: Path, params: RunParams, schedule: Schedule, now: datetime | Non
 
 
 def replay_command(folder: RunFolder, params: RunParams, schedule: Schedule) -> str:
-    """Return the replay command. It refers to the folder if the seed no longer yields this schedule."""
+    """Return the command that repeats the run: by its seed if that still yields this schedule, else by its folder."""
     if schedule == draw_schedule(params):
         return params.replay_command(folder.root)
     return shlex.join(["telegraft", "harness", "replay", str(folder.path), "--out", str(folder.root)])
@@ -127,7 +127,7 @@ def update_symlink(link: Path, target: str) -> None:
 
 
 def load_params(path: Path) -> RunParams:
-    """Load a run's parameters as the class of its kind. Raises ``NotARunFolder``."""
+    """Load params.json as the ``RunParams`` class that its ``kind`` field names. Raises ``NotARunFolder``."""
     file = path / "params.json"
     try:
         values = msgspec.json.decode(file.read_bytes(), type=dict[str, Any])
@@ -145,9 +145,9 @@ def load_params(path: Path) -> RunParams:
 
 
 def load_schedule(path: Path, params: RunParams) -> Schedule:
-    """Load the recorded schedule, since releases draw different schedules from the same seed.
+    """Load a run's recorded fault schedule, since another release may generate a different one from the same seed.
 
-    Draw a new one if the file is missing or does not match an edited params.json. Raises ``NotARunFolder``.
+    Generate a new one if the file is missing or does not match an edited params.json. Raises ``NotARunFolder``.
     """
     file = RunFolder(path, path).schedule
     try:

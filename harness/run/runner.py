@@ -137,7 +137,7 @@ class Workload(Protocol):
 
 
 class Run(ABC, Generic[C]):
-    """The phases and the state of a run on a cluster of type ``C``."""
+    """Base class that executes the phases of one fault-injection run, on a cluster of type ``C``."""
 
     activity = "working"
 
@@ -167,7 +167,7 @@ class Run(ABC, Generic[C]):
         self._faults_scope: trio.CancelScope | None = None  # set from the first fault until the nodes are restarted
 
     def enter(self, phase: str) -> None:
-        """Begin a phase, and show it."""
+        """Set the name of the run's current phase and show it on the display."""
         self.view.phase = phase
         self.display.phase(self.view)
 
@@ -179,11 +179,11 @@ class Run(ABC, Generic[C]):
 
     @abstractmethod
     def create_observer(self, cluster: C) -> StatusObserver:
-        """Create the cluster's observer without starting it."""
+        """Create the observer that polls the nodes' status and tracks the leader, without starting it."""
 
     @abstractmethod
     async def run_clients(self, cluster: C, params: RunParams) -> None:
-        """Run all client phases on the started cluster. Times in ``params`` are scaled to the machine load."""
+        """Run the setup, workload and final reads. The operation timeout in ``params`` is scaled to machine load."""
 
     async def inject_faults(self, cluster: C, observer: StatusObserver) -> None:
         """Execute the fault schedule. The workload stops when this returns."""
@@ -289,7 +289,7 @@ class Run(ABC, Generic[C]):
             watchers.cancel_scope.cancel()
 
     async def _end_when_all_exited(self, cluster: C) -> None:
-        """Stop the faults, or end the run with ``NodeFailed``, as soon as no node is left."""
+        """Watch for all nodes having exited. Then stop the faults if they are running, or else raise ``NodeFailed``."""
         while True:
             await trio.sleep(CRASH_POLL_S)
             if cluster.all_exited and self._faults_scope is not None:
@@ -300,7 +300,7 @@ class Run(ABC, Generic[C]):
                 raise NodeFailed(self.all_exited)
 
     async def work(self, workload: Workload, cluster: C) -> None:
-        """Run workload and nemesis together; afterwards all faults are healed."""
+        """Run the workload while injecting the scheduled faults, then resume or restart all nodes."""
         assert self.observer is not None
         await cluster.check_preloads()
         began = self.view.workload_began = trio.current_time()
@@ -353,7 +353,7 @@ class Run(ABC, Generic[C]):
         )
 
     def _unused_journals(self) -> list[str]:
-        """Return a problem if ``--lose-unsynced`` has seen no write on any node."""
+        """Return a list with one error message if ``--lose-unsynced`` saw no write on any node, else an empty list."""
         journals = [node.journal for node in self.cluster.nodes.values() if node.journal] if self.cluster else []
         if not journals or not self.recorder.tallies or any(journal.has_seen_writes for journal in journals):
             return []

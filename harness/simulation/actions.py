@@ -1,14 +1,14 @@
-"""The actions on a simulated cluster. The invariants are checked after each one.
+"""The single actions on a simulated cluster, such as a tick or a crash. The invariants are checked after each one.
 
-*Disks.* A ``Persist`` batch is pending until ``flush`` makes it durable and reports it. A crash loses pending batches,
-except for a chosen number of the oldest, which reached the disk unreported. The state machine restarts with any prefix
-of its applied entries.
+*Disks.* A ``Persist`` batch is pending until ``flush`` makes it durable and tells the Raft core. A crash loses pending
+batches, except for a chosen number of the oldest, which reached the disk without the core being told. The state machine
+restarts with any prefix of its applied entries.
 
-*Snapshots.* The driver is simulated too: requested chunks become messages, received chunks wait for ``store``, and a
-partial snapshot survives a crash up to its last sync.
+*Snapshots.* The I/O code around the core is simulated too: requested chunks become messages, received chunks wait for
+``store``, and a partial snapshot survives a crash up to its last sync.
 
 *Clocks.* A tick advances a node's clock by ``TICK_MS``. ``elapse`` advances all clocks with a drift of at most
-``DRIFT``; runs with leases need it.
+``DRIFT``; simulations with leases must use it.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ LEASE_SHARE = (1 - DRIFT) / (1 + DRIFT)
 
 @dataclass(slots=True)
 class Actions(InvariantChecker):
-    """A cluster with ``size`` initial members, numbered from 1. Others may join."""
+    """A simulated Raft cluster with one method per action. It has ``size`` initial members, numbered from 1."""
 
     size: int
     core_class: type[Core] = Core
@@ -155,7 +155,7 @@ class Actions(InvariantChecker):
                         self._step(member, Tick(chance.randrange(1 << 16), int(member.clock_ms)))
 
     def propose(self, node_id: NodeId, count: int = 1, size_bytes: int = 0) -> list[Token]:
-        """Propose ``count`` payloads that contain their tokens, padded to ``size_bytes``."""
+        """Propose ``count`` entries at a node and return their request tokens. Each payload is its token, padded."""
         tokens = self._new_tokens(count)
         self.journal.append(("propose", node_id, tokens))
         proposals = tuple((token, (b"%d" % token).ljust(size_bytes, b".")) for token in tokens)
@@ -190,7 +190,8 @@ class Actions(InvariantChecker):
         learners: Iterable[NodeId] = (),
         expected_index: int | None = None,
     ) -> Token:
-        """Request a configuration. Members keep their configured incarnation; new ones get their current one."""
+        """Ask a node to change the membership and return the request's token. Existing members keep the incarnation
+        (disk identity) that the configuration lists; new ones get their current one."""
         token, core = self._ask(node_id), self.core(node_id)
         voters = sorted(voters)
         ids = sorted({*voters, *learners})
@@ -233,7 +234,7 @@ class Actions(InvariantChecker):
         self._add(node_id, self._next_incarnation, Base())
 
     def wipe(self, node_id: NodeId) -> None:
-        """Erase a node's disk and restart it as a new incarnation."""
+        """Erase a node's disk and restart it as a new incarnation, which the cluster treats as a different server."""
         self.journal.append(("wipe", node_id))
         member = self.members[node_id]
         self.lost_disks[node_id, member.incarnation] = member.disk_entries
@@ -244,7 +245,7 @@ class Actions(InvariantChecker):
         self.reached["wipe"] += 1
 
     def lost_members(self) -> set[NodeId]:
-        """Return the nodes that some configuration still lists with a wiped incarnation."""
+        """Return the nodes whose disk was wiped but which some configuration still lists under their old identity."""
         configs = [self.configuration_at(len(self.committed)), *(m.core.configuration for m in self.members.values())]
         return {
             named.node_id
@@ -274,7 +275,7 @@ class Actions(InvariantChecker):
         self.reached["compact"] += 1
 
     def store(self, node_id: NodeId, *, report: bool = True) -> None:
-        """Store the oldest received chunk. ``report=False`` simulates a crash before the core is notified."""
+        """Write the node's oldest received snapshot chunk to disk. Notify its Raft core only if ``report`` is set."""
         member = self.members[node_id]
         if not member.to_store:
             return
@@ -323,7 +324,7 @@ class Actions(InvariantChecker):
     # --- Disk actions ---
 
     def flush(self, node_id: NodeId, batches: int | None = None) -> None:
-        """Make the oldest ``batches`` pending writes (default: all) durable, and report them."""
+        """Make a node's oldest ``batches`` pending writes (default: all) durable, and notify its Raft core."""
         member = self.members[node_id]
         if member.full or member.hung:
             return
@@ -335,20 +336,20 @@ class Actions(InvariantChecker):
         self._report(member, sequences[-1], count)
 
     def _report(self, member: Member, sequence: int, count: int) -> None:
-        """Report the last of ``count`` writes, and then the one before it: syncs may end out of order."""
+        """Tell the core that the last of ``count`` writes is durable, then the previous: syncs may end out of order."""
         self._step(member, Persisted(sequence))
         if count > 1:
             self._step(member, Persisted(sequence - 1))
 
     def disk_space(self, node_id: NodeId, *, full: bool) -> None:
-        """Mark a disk as full, which holds back its batches, or as free again."""
+        """Mark a node's disk as full, so that its writes stay pending, or as having space again."""
         self.journal.append(("disk_space", node_id, full))
         self.members[node_id].full = full
         if self.members[node_id].up:
             self._step(self.members[node_id], DiskSpace(full))
 
     def hang(self, node_id: NodeId, *, hung: bool = True) -> None:
-        """Make a disk silently stop completing writes, or resume."""
+        """Make a node's disk stop completing writes without reporting an error; ``hung=False`` undoes this."""
         self.journal.append(("hang", node_id, hung))
         self.members[node_id].hung = hung
 

@@ -113,7 +113,7 @@ def _apply_to_names(names: dict[str, _Node], change: dict[str, _Node | None]) ->
 
 
 def _pieces(write: _Write, random: Random) -> Iterator[_Write]:
-    """Split a write at file offsets that are multiples of a random tear size."""
+    """Simulate a torn write: split it into pieces at the file offsets that are multiples of a random size."""
     step = max(random.choice(TEAR_BYTES), -(-len(write.data) // MAX_PIECES))
     start = 0
     while start < len(write.data):
@@ -254,7 +254,7 @@ class SimulatedDisk:
         self._directory(old.parent).change({old.name: None, new.name: node})
 
     def _move(self, old: Path, new: Path, node: _Node) -> None:
-        """Move to another directory, atomically and durably, as a journaling file system does."""
+        """Move a file to another directory, atomically and durably, as a journaling file system does."""
         source, target = self._directory(old.parent), self._directory(new.parent)
         if new.name in target.current:
             raise _error(errno.EEXIST, new)

@@ -98,7 +98,7 @@ def _holds(log: list[Entry], entry: Entry) -> bool:
 
 @dataclass(slots=True)
 class InvariantChecker:
-    """Checks each step against the facts that earlier steps established."""
+    """Checks Raft's invariants after each simulation step, using the votes, leaders and commits seen so far."""
 
     members: dict[NodeId, Member] = field(init=False)
     links: dict[tuple[NodeId, NodeId], list[Message]] = field(init=False)
@@ -133,7 +133,7 @@ class InvariantChecker:
         raise NotImplementedError
 
     def _disk_of(self, node_id: NodeId, incarnation: int) -> list[Entry]:
-        """Return the durable entries of a node's current or former incarnation."""
+        """Return the log entries on a node's disk: the current one, or a wiped one if ``incarnation`` is older."""
         member = self.members[node_id]
         if member.incarnation == incarnation:
             return member.disk_entries
@@ -181,7 +181,8 @@ class InvariantChecker:
             )
 
     def _begin_history(self, history: list[Entry], base: Base) -> list[Entry]:
-        """Replace the entries up to ``base`` with the committed prefix, and return the dropped entries."""
+        """Overwrite ``history`` up to the snapshot point ``base`` with the committed entries. If they conflict there,
+        also remove the later entries and return them."""
         dropped: list[Entry] = []
         if base.index and history[base.index - 1 : base.index] != self.committed[base.index - 1 : base.index]:
             dropped = history[base.index :]
@@ -198,8 +199,8 @@ class InvariantChecker:
                 self._check_durable(old)
 
     def _check_base(self, member: Member, base: Base, *, of_log: bool = False) -> None:
-        """Check that a base covers only committed entries and has the right configuration. Only the log of a newly
-        joined node may have an empty one."""
+        """Check that the snapshot point ``base`` covers only committed entries and has the right configuration. Only
+        the log of a newly joined node may start with an empty configuration."""
         if base.index > len(self.committed):
             raise Violation("snapshot_holds_the_prefix", f"node {member.node_id}: {base} is not committed")
         if base.index and base.term != self.committed[base.index - 1].term:
@@ -320,7 +321,7 @@ class InvariantChecker:
     # --- Messages ---
 
     def _check_sends(self, member: Member, effects: Effects) -> None:
-        """Check each message against the current content of the disk."""
+        """Check that the term, vote and log entries that each outgoing message relies on are on the sender's disk."""
         disk = member.disk_hard_state
         for message in effects.send:
             claimed_term = message.term
@@ -352,7 +353,7 @@ class InvariantChecker:
                     raise Violation("durable_before_said", f"{message} while the disk has {disk}")
 
     def _check_transfer_target(self, member: Member, message: TimeoutNow) -> None:
-        """Check that a transfer's target has the leader's entire log on disk (3.10). A removed leader is exempt."""
+        """Check that a leadership transfer's target has the whole log on disk (3.10), unless the leader was removed."""
         target = member.core.configuration.member(message.target) or self.members[message.target]
         disk = self._disk_of(target.node_id, target.incarnation)
         if disk[: len(member.written_entries)] != member.written_entries:
@@ -411,8 +412,8 @@ class InvariantChecker:
                 self._check_complete(other, last)
 
     def _holders(self, entry: Entry, config: Configuration) -> list[NodeId]:
-        """Return the members whose configured incarnation has ``entry`` on disk, with no pending write that would
-        truncate it."""
+        """Return the members of ``config`` that have ``entry`` on disk, with no pending write that would truncate it.
+        For a wiped node, the disk of the incarnation that ``config`` lists counts."""
         holders = []
         for named in config.members:
             member = self.members[named.node_id]
@@ -509,7 +510,7 @@ class InvariantChecker:
                 raise Violation("losses_are_true", f"node {leader.node_id} reports that node {peer} has lost entries")
 
     def _check_expected_configuration(self, member: Member, before: View, request: Reconfigure) -> None:
-        """Check that a change based on a different configuration is refused."""
+        """Check that a membership change is refused if it expects a configuration other than the member's own."""
         same_index = request.expected_index == before.configuration_index
         same_term = request.expected_term in (ANY_COMMITTED, before.configuration_term)
         if not (same_index and same_term) and request.token in member.asked:

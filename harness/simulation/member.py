@@ -37,7 +37,7 @@ class Partial:
 
 @dataclass(slots=True)
 class Member:
-    """One node: its core while it is up, and the state that outlives the core."""
+    """One simulated node: its Raft core, which a restart replaces, and its disk, state machine and open requests."""
 
     node_id: NodeId
     core: Core
@@ -87,11 +87,11 @@ def state_of(base: Base, content: bytes) -> bytes | None:
 
 
 def after_entry(state: bytes, entry: Entry) -> bytes:
-    """Return the state after applying ``entry``."""
+    """Return the simulated state machine's next state: a hash of ``state`` and ``entry``."""
     encoded = b"%d/%d/%d/" % (entry.index, entry.term, entry.kind) + entry.payload
     return hashlib.sha256(state + encoded).digest()[:STATE_BYTES]
 
 
 def token_of(entry: Entry) -> Token:
-    """Return the token in an entry's payload; 0 for a no-op or a configuration."""
+    """Return the token of the proposal that created this entry, or 0 for a no-op or a configuration entry."""
     return 0 if entry.kind == CONFIGURATION else int(entry.payload.rstrip(b".") or b"0")

@@ -62,7 +62,7 @@ class InlineRunner:
 
 
 class MemoryCluster(MemoryNetwork):
-    """A cluster with ``count`` initial members, which others may join. ``settings`` go into every node's config."""
+    """An in-process cluster of chat nodes with ``count`` initial members. ``settings`` go into every node's config."""
 
     def __init__(
         self,
@@ -129,7 +129,7 @@ class MemoryCluster(MemoryNetwork):
             file.unlink()
 
     def member(self, node_id: int) -> Member:
-        """Return a running node's entry for a configuration change."""
+        """Return the ``Member`` record (id, incarnation and addresses) that adds a running node to a configuration."""
         status = self.nodes[node_id].status()
         return Member(node_id, status.incarnation, "127.0.0.1:2", status.url)
 

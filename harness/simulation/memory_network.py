@@ -62,7 +62,7 @@ class Link:
         self._admitted: tuple[ChatNode, ChatNode] | None = None  # set once the target has admitted the source
 
     def dial(self) -> None:
-        """Open a stream if the source has a link to the target and both are running."""
+        """Connect by sending a ``Hello``, if both nodes are running and the source knows the target's address."""
         sender, receiver = self._network.nodes.get(self._source), self._network.nodes.get(self._target)
         if sender is None or receiver is None or self._network.port(self._source).links.to(self._target) is None:
             return
@@ -203,7 +203,7 @@ class Port:
 
 
 class MemoryNetwork:
-    """The links between ``MAX_NODES`` nodes. They are cut by adding ``(source, target)`` to ``cuts``."""
+    """A simulated network for ``MAX_NODES`` nodes. To cut a link, add ``(source, target)`` to ``cuts``."""
 
     nursery: trio.Nursery
 

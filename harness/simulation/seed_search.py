@@ -22,7 +22,7 @@ def seeds_from(known: int, count: int = MAX_SEEDS) -> Iterator[int]:
 
 
 def first_found(seeds: Iterable[int], look: Callable[[int], T | None]) -> T:
-    """Return the first result of ``look`` that is not None. Raises ``AssertionError`` if there is none."""
+    """Call ``look`` on each seed and return its first result other than None. Raises ``AssertionError`` otherwise."""
     tried = []
     for seed in seeds:
         if (found := look(seed)) is not None:

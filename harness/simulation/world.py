@@ -27,7 +27,7 @@ class World(Actions):
     """A simulated cluster with compound steps, such as elections, on top of the single ``Actions``."""
 
     def settle(self, among: Sequence[NodeId] | None = None) -> None:
-        """Complete all writes and deliver all messages, optionally only ``among`` some nodes, until quiescent."""
+        """Complete writes and deliver messages until none are left. ``among`` limits this to the given nodes."""
         nodes = list(self.members) if among is None else among
         deliveries = 0
         busy = True
@@ -59,8 +59,8 @@ class World(Actions):
         return max(leading, key=lambda m: m.core.term).node_id if leading else None
 
     def elect(self, node_id: NodeId, among: Sequence[NodeId] | None = None) -> None:
-        """Make a node win an election. Other nodes are ticked only until they lose contact with the leader, and leaders
-        not at all."""
+        """Advance clocks and deliver messages until ``node_id`` is the leader. Other nodes get clock ticks only until
+        they consider the leader lost, and current leaders get none."""
         nodes = list(self.members) if among is None else among
         for _ in range(6 * self.election_ticks):
             for other in nodes:
@@ -99,7 +99,7 @@ class World(Actions):
         raise Violation("liveness_leader", f"node {node_id} did not win an election: {self.describe()}")
 
     def tick_all(self, times: int = 1, chance: random.Random | None = None) -> None:
-        """Tick all running members, and settle after each round."""
+        """Give each running member a clock tick, then complete all writes and deliveries; do so ``times`` times."""
         for _ in range(times):
             for node_id, member in self.members.items():
                 if member.up:
@@ -107,13 +107,13 @@ class World(Actions):
             self.settle()
 
     def named(self, leader: NodeId) -> list[Member]:
-        """Return the members of the leader's configuration that still have their configured incarnation."""
+        """Return the members of the leader's configuration, except those whose disk was wiped since they were added."""
         config = self.core(leader).configuration
         lives = [(self.members[named.node_id], named.incarnation) for named in config.members]
         return [member for member, incarnation in lives if member.incarnation == incarnation]
 
     def converge(self, chance: random.Random, leader_ticks: int, progress_ticks: int) -> int:
-        """Heal all faults and check liveness. Return the number of ticks it took to get a leader."""
+        """Heal all faults and check that the cluster recovers. Return the number of ticks it took to get a leader."""
         self.heal()
         self.repair_disks()
         for member in self.members.values():
@@ -149,8 +149,8 @@ class World(Actions):
         return ticks
 
     def _settled_leader(self, chance: random.Random, patience_ticks: int) -> NodeId:
-        """Wait until no configuration change is pending, check that removed members do not depose the leader, and
-        return it."""
+        """Tick until no configuration change is pending, check that removed members do not depose the leader, and
+        return the leader."""
         for _ in range(patience_ticks):
             leader = self.leader()
             if leader is not None:
@@ -170,10 +170,10 @@ class World(Actions):
         return leader
 
     def require_stable_leader(self, chance: random.Random, settle_ticks: int, steady_ticks: int) -> None:
-        """Check that, under the current cuts, one leader remains after ``settle_ticks`` and commits all proposals.
+        """Check that, without healing cut links, one leader remains after ``settle_ticks`` and commits all proposals.
 
-        This holds whenever some majority is fully connected. It needs both pre-vote and check-quorum (the outage of
-        November 2020 had neither).
+        This holds whenever some majority is fully connected, but only if Raft uses both pre-vote and check-quorum
+        (Cloudflare's outage of November 2020 had neither).
         """
         self.tick_all(settle_ticks, chance)
         before: tuple[NodeId, int] | None = None

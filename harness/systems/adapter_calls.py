@@ -32,7 +32,7 @@ MODULE = "telegraft_system_"
 
 
 class AdapterCrashed(BaseException):
-    """An adapter ran out of memory. It is not an ``Exception``, which would count as one failed call."""
+    """An adapter ran out of memory. Not an ``Exception``, so that it is not mistaken for a single failed call."""
 
 
 async def call_adapter(
@@ -120,10 +120,10 @@ MAX_ERROR_CHARS = 200
 
 
 class SystemClient:
-    """A client with one connection, which fails over among the given nodes.
+    """A client of the system under test. It holds one connection at a time and fails over among the given nodes.
 
-    A timeout before it connects means *not done*. After an error or a timeout it closes the connection, whose late
-    responses could be misattributed, and moves to the next node.
+    A timeout before it connects means that the operation had no effect. After an error or a timeout it closes the
+    connection, whose late responses could be misattributed, and moves to the next node.
     """
 
     def __init__(self, system: System, sites: Sequence[Site]) -> None:
@@ -184,8 +184,8 @@ class SystemClient:
 
 
 class SystemCaller:
-    """Implements ``harness.run.recorded_calls.Caller`` with one failover client and one pinned client per node. The
-    initial node is chosen round-robin by ``lane``."""
+    """Executes one workload client's operations through an adapter (``harness.run.recorded_calls.Caller``). It has a
+    connection per node, and one that fails over, whose first node depends on the client number ``lane``."""
 
     def __init__(self, system: System, sites: Mapping[int, Site], lane: int) -> None:
         ids = sorted(sites)

@@ -35,7 +35,7 @@ OPERATION_TIMEOUT_S = 5.0
 
 
 class SmokeTestResult(msgspec.Struct, frozen=True):
-    """The smoke test's result: ``adapter`` in verdict.json. ``headline`` omits the verdict word."""
+    """The result of an adapter's fault-free trial run: ``adapter`` in verdict.json. ``headline`` omits the verdict."""
 
     works: bool
     headline: str
@@ -46,7 +46,8 @@ class SmokeTestResult(msgspec.Struct, frozen=True):
 def evaluate_smoke_test(
     params: SystemParams, system: System, findings: Findings, leaderless: str, root: Path
 ) -> SmokeTestResult:
-    """Evaluate a smoke test. ``leaderless`` is why no leader was found, or empty; ``root`` is ``--out``."""
+    """Return whether the adapter worked in a run without faults, with hints for its author. ``leaderless`` says why no
+    leader was found, or is empty; ``root`` is the ``--out`` folder."""
     tallies = findings.operations
     works = not (findings.crashes or findings.problems or findings.liveness)
     works &= all(kind in tallies and tallies[kind].ok for kind in params.kinds)
@@ -123,9 +124,10 @@ def describe_failures(history: Path, kinds: list[str]) -> list[str]:
 
 
 async def set_up_keeps_data(system: System, sites: Mapping[int, Site], move_on_after: TimeLimit) -> bool:
-    """Write a canary, call ``set_up``, and return whether the canary can still be read; False on a timeout.
+    """Write a test value, call the adapter's ``set_up``, and return whether the value survived; False on a timeout.
 
-    These operations use their own keys and stay out of the history, so a deleted canary is not a violation."""
+    These operations use their own keys and stay out of the history, so a deleted test value is not a violation.
+    """
     mix = MIXES[system.model]
     canary = "1" if mix.string_values else 1
     nodes = itertools.cycle(sites)

@@ -47,12 +47,12 @@ class Bypass(NamedTuple):
 
 
 def udp_socket(port: int) -> str:
-    """Format a UDP port as a ``Bypass.socket``."""
+    """Return the label of a UDP port, in the form that the field ``Bypass.socket`` uses."""
     return f"UDP port {port}"
 
 
 class BypassDetector:
-    """Polls sockets for bypasses. ``processes`` returns the PIDs of a node."""
+    """Finds traffic between nodes that avoids the proxies, by polling sockets. ``processes`` returns a node's PIDs."""
 
     def __init__(self, sites: Mapping[int, Site], processes: Callable[[int], Iterable[int]]) -> None:
         self._sites = sites
@@ -68,7 +68,7 @@ class BypassDetector:
         self._closed_before: dict[Address, set[sockets.Endpoint]] = {}  # by undeclared listener, when it was first seen
 
     def poll(self) -> set[Bypass]:
-        """Return the currently visible bypasses. Blocks for tens of milliseconds."""
+        """Return the connections that currently bypass the proxies. Blocks for tens of milliseconds."""
         listening = sockets.tcp_sockets(sockets.LISTENING)  # first, or a new listener would seem to have no owner
         held = {node: sockets.descriptors(with_descendants(self._processes(node))) for node in self._sites}
         owners = {inode: node for node, inodes in held.items() for inode in inodes}
@@ -152,7 +152,7 @@ def _peer(addresses: Mapping[Address, int], end: sockets.Endpoint) -> Address | 
 
 @cache
 def _dialed_ports() -> set[int]:
-    """Return a live set of the ports that this process dials or passes on the adapter's command lines."""
+    """Return a self-updating set of the ports that this process connects to or passes to the adapter's subprocesses."""
     ports: set[int] = set()
 
     def note(event: str, arguments: tuple[Any, ...]) -> None:

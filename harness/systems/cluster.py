@@ -20,7 +20,7 @@ from harness.systems.system import Site, System
 
 
 class SystemCluster(SupervisedCluster[SupervisedNode]):
-    """The nodes of a system, with their sites."""
+    """The supervised nodes of a system under test, with the directory and the ports (``Site``) of each."""
 
     def __init__(self, nodes: dict[int, SupervisedNode], links: Links, sites: dict[int, Site]) -> None:
         super().__init__(nodes, links)
@@ -70,7 +70,7 @@ async def prepare(
 
 
 async def _open_dedicated_proxies(sites: dict[int, Site], client_port: str, peer_port: str) -> Links:
-    """Open one proxy per link, and enter their ports in the sites."""
+    """Open one proxy per link, and store the proxies' ports in each node's ``Site``."""
     peers, clients = ({n: (HOST, site.bind[name]) for n, site in sites.items()} for name in (peer_port, client_port))
     links = Links(dedicated_routes(peers, clients))
     await links.open()
@@ -81,7 +81,7 @@ async def _open_dedicated_proxies(sites: dict[int, Site], client_port: str, peer
 
 
 def _adapter_commands(node: int, commands: Callable[[], Sequence[Sequence[str]]]) -> Sequence[Sequence[str]]:
-    """Call the adapter's ``commands``, and report an error in it as a failed start."""
+    """Return a node's command lines from the adapter's ``commands``. Raise ``NodeFailed`` if that call fails."""
     try:
         return commands()
     except Exception as error:

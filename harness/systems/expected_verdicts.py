@@ -79,7 +79,7 @@ def status_of(record: dict[str, Any], expected: str) -> ExitCode:
 
 
 def run_once(name: str, option: str, seed: int, duration_s: float, out: Path) -> dict[str, Any]:
-    """Execute a run and return its verdict.json, or a record with its last error line."""
+    """Run the harness once and return its verdict record, or a substitute with the last error line if it has none."""
     command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", "--system", name]
     command += ["--option", option] if option else []
     command += ["--name", name, "--seed", str(seed), "--duration", f"{duration_s:g}", "--out", str(out)]

@@ -35,7 +35,7 @@ MAX_BYPASSES = 1000
 
 
 class SharedProxies(Links):
-    """Links behind shared addresses. ``processes`` returns the process ids of a node."""
+    """Proxies with one address per node port, shared by peers and clients. ``processes`` returns a node's PIDs."""
 
     def __init__(self, sites: Mapping[int, Site], processes: Callable[[int], Iterable[int]]) -> None:
         super().__init__(
@@ -63,7 +63,7 @@ class SharedProxies(Links):
         return any(link.statistics().forward_bytes for (source, *_), link in self.routes.items() if source == CLIENTS)
 
     async def open(self) -> None:
-        """Bind the per-link addresses; see ``Site.host_of``."""
+        """Listen on a separate loopback address for each link between two nodes; see ``Site.host_of``."""
         for (source, target, port), link in self.routes.items():
             if source not in (CLIENTS, target):
                 address = self._sites[source].host_of(target), self._sites[target].bind[port]
@@ -77,7 +77,7 @@ class SharedProxies(Links):
             nursery.start_soon(self._poll_bypasses)
 
     async def _mirror_listeners(self, nursery: trio.Nursery) -> None:
-        """Listen on each shared address for as long as the node listens behind it."""
+        """Keep each advertised proxy port open exactly while its node listens on the corresponding real port."""
         listening: dict[tuple[int, str], trio.CancelScope] = {}
         while True:
             own = sockets.descriptors([os.getpid()])  # links listen at the same ports of other hosts

@@ -51,7 +51,7 @@ ROW = re.compile(r"^ *\d+: (\w+):(\w{4}) (\w+):(\w{4}) (\w\w) \S+ \S+ \S+ +\d+ +
 
 
 class Endpoint(NamedTuple):
-    """One end of a connection, or a listener, whose far port is 0."""
+    """A socket's local and remote (``far``) address and its inode. A listening socket has the remote port 0."""
 
     host: str
     port: int
@@ -69,7 +69,7 @@ def tcp_sockets(state: int) -> list[Endpoint]:
 
 
 def inode_of(near: Address, far: Address) -> int:
-    """Return the inode of the socket at ``near`` of an IPv4 connection, or 0 if it is closed."""
+    """Return the inode of the IPv4 TCP socket with local address ``near`` and remote ``far``, or 0 if it is closed."""
     ends = _ENDS.pack(near[1], far[1], socket.inet_aton(near[0]), socket.inet_aton(far[0]))
     try:
         found = _query_tcp(socket.AF_INET, 0, 1 << ESTABLISHED, ends)

@@ -54,7 +54,7 @@ BYPASSES_SHOWN = 6
 
 
 class SystemObserver(StatusObserver):
-    """Polls the adapter for the leader. Terms are synthetic: each leader change starts a new one."""
+    """Polls the adapter for the leader. Adapters report no terms, so each leader change counts as a new term."""
 
     def __init__(self, cluster: SystemCluster, system: System, run: SystemRun) -> None:
         super().__init__(cluster.node_ids, run.recorder)
@@ -79,7 +79,7 @@ class SystemObserver(StatusObserver):
 
 
 async def _query(question: Callable[[dict[int, Site]], Any], cluster: SystemCluster) -> tuple[Any, Exception | None]:
-    """Call an adapter function and return (result, error). Any error is expected while nodes are down."""
+    """Call an adapter function and return (result, None) or (None, error). Errors are normal while nodes are down."""
     try:
         return await call_adapter(question, cluster.sites), None
     except Exception as error:
@@ -93,13 +93,13 @@ def _describe_call(function: str, answer: Any, error: Exception | None) -> str:
 
 
 def _copy_data(directory: Path) -> None:
-    """Keep a node's files as they are now, for inspection."""
+    """Copy a node's directory to a sibling with the suffix ``.before-set-up``, for later inspection."""
     with suppress(OSError):  # sockets and files that vanish are left out; the rest is copied
         shutil.copytree(directory, directory.with_suffix(".before-set-up"), symlinks=True)
 
 
 class SystemRun(Run[SystemCluster]):
-    """A run of the keyed workload against a ``System``."""
+    """A fault-injection run of the generic workload (``KeyedWorkload``) against a system, through its adapter."""
 
     params: SystemParams
     smoke_test: SmokeTestResult | None = None  # set for a run without faults
@@ -148,7 +148,7 @@ class SystemRun(Run[SystemCluster]):
             raise SetUpFailed(f"`set_up` of the adapter did not finish within {self.system.patience_s:g} s")
 
     async def _check_recovery(self, workload: KeyedWorkload, cluster: SystemCluster) -> None:
-        """Wait for progress and read every key. Without progress, find out whether the data is gone."""
+        """Wait for the cluster to serve clients again and read every key. If it does not, look for lost data."""
         succeeded = self.recorder.operations_succeeded
         self.enter(f"{'healed; ' if self.params.faults else ''}waiting for a healthy cluster")
         if why := await self._wait_until_healthy(cluster):

@@ -78,7 +78,7 @@ def _episodes(history: Path, lost: Iterable[Operation]) -> list[list[Write]]:
 
 
 def contradiction_lines(history: Path, core: Collection[int]) -> list[str]:
-    """Return one line per operation of the contradiction, in order of completion. Pending ones come last."""
+    """Return one line per operation that proves the violation, in order of completion. Pending ones come last."""
     calls: dict[Any, Mapping[str, Any]] = {}
     found: list[str] = []
     with history.open("rb") as lines:

@@ -81,7 +81,7 @@ class ExistingIds(NamedTuple):
     message: list[str]  # the sequence number of a message of the caller
 
     def bindings(self) -> dict[str, Any]:
-        """Return the Schemathesis configuration that uses these values in most requests."""
+        """Return the Schemathesis configuration that makes most requests use these existing names and ids."""
         places = {"path.user": "user", "path.chat": "chat", "path.session": "session", "query.ids": "user"}
         passwords = {field: {"dictionary": "password"} for field in ("body.password", "body.old", "body.new")}
         own = {"password": [PASSWORD], "new": [f"new-{number}-of-{self.name[0]}" for number in range(1000)]}

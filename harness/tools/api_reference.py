@@ -74,7 +74,7 @@ def _content(part: dict[str, Any], description: dict[str, Any]) -> str:
 
 
 def _shapes(schema: dict[str, Any], description: dict[str, Any]) -> Iterator[str]:
-    """Yield each alternative of a schema as a sketch of its fields; nothing for scalar values."""
+    """Yield an outline such as ``{"a", "b"?}`` for each alternative of a JSON schema; nothing for scalar values."""
     if "$ref" in schema:
         schema = description["components"]["schemas"][schema["$ref"].rpartition("/")[2]]
     for one in schema.get("anyOf", ()):

@@ -101,7 +101,7 @@ def check_reload_for_new_node(browser: Any, urls: dict[int, str], screenshot: Sc
 
 
 def run_scenario(browser: Any, urls: dict[int, str], kill: Kill, screenshot: Screenshot) -> tuple[list[str], list[str]]:
-    """Run the scenario. Return the texts that were sent and the texts in the chat's log."""
+    """Have two users chat in the browser while a node is killed. Return the texts sent and the texts stored."""
     check_failed_script(browser, urls[1])
     check_reload_for_new_node(browser, urls, screenshot)
     ann = User(browser, urls[1], "ann", "desk")
@@ -193,7 +193,7 @@ def run_scenario(browser: Any, urls: dict[int, str], kill: Kill, screenshot: Scr
 
 
 def delete_all(ann: User, bob: User, screenshot: Screenshot) -> None:
-    """Have ann delete the chat that bob is viewing, and bob close his account."""
+    """Make the user ``ann`` delete the chat that ``bob`` is viewing, then make ``bob`` close his account."""
     ann.page.click("a.back")
     ann.page.click("nav >> text=tea")
     ann.page.click("header >> text=Members")

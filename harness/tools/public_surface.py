@@ -76,7 +76,7 @@ INTERNAL = {"encode_command", "decode_command", "encode_reply", "decode_reply", 
 
 
 def surface() -> dict[str, list[str]]:
-    """Return the current public surface, as a map from each item to its parts."""
+    """Return each current public function, command, route and so on, mapped to its parameters, options or fields."""
     return dict(sorted({**dict(python()), **dict(commands()), **dict(api()), **dict(files())}.items()))
 
 
@@ -104,7 +104,7 @@ def python() -> Iterator[tuple[str, list[str]]]:
 
 
 def with_members(name: str, value: Any, parameters: list[str]) -> Iterator[tuple[str, list[str]]]:
-    """Yield the entry of a function, or of a class and its public members."""
+    """Yield (name, parameters) for a function or a class, and for each public member of the class."""
     yield f"python {name}", parameters
     for member in dir(value) if inspect.isclass(value) else ():
         if not member.startswith("_") and is_ours(value, member):
@@ -221,7 +221,7 @@ def load() -> dict[str, list[str]]:
 
 
 def merged(released: dict[str, list[str]], now: dict[str, list[str]]) -> dict[str, list[str]]:
-    """Return ``released`` updated with all additions."""
+    """Return the recorded public surface ``released``, updated with the new and changed items in ``now``."""
     return dict(sorted({**now, **{item: now.get(item, parts) for item, parts in released.items()}}.items()))
 
 

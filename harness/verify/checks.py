@@ -46,19 +46,19 @@ def model(profile: str, size: str) -> Check:
 
 
 def lockstep(nodes: int, seed: int) -> Check:
-    """Return the check that every step of random Raft core simulations is a step of the specification."""
+    """Return a check that runs random simulations of the Raft core and matches each step to the specification."""
     command = f"python -m harness.simulation.campaigns.lockstep {seed} --nodes {nodes} --kind all --runs 3"
     return Check(f"lockstep {nodes} nodes", command, _summarize_campaign)
 
 
 def invariants(nodes: int, seed: int) -> Check:
-    """Return the check of Raft's safety and liveness in random simulations, without the specification."""
+    """Return a check that tests Raft's safety and liveness in random simulations, without the specification."""
     command = f"python -m harness.simulation.campaigns {seed} --nodes {nodes} --kind all --runs 25"
     return Check(f"invariants {nodes} nodes", command, _summarize_campaign)
 
 
 def stages(*, full: bool, seed: int, folder: Path) -> list[list[Check]]:
-    """Return all checks in stages; a stage may run in parallel. The fault run has real timeouts, so it runs alone."""
+    """Return all checks in stages whose members may run in parallel. The timing-sensitive fault run is on its own."""
     run, traces = traced_run("chat", seed, folder)
     sizes = (3, 4, 5) if full else (3,)
     return [

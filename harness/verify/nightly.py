@@ -37,7 +37,7 @@ Job = Sequence[Check]
 
 @dataclass
 class Group:
-    """Jobs that share a part of the budget. ``total`` is their number, or None if they never run out."""
+    """Checks that share a part of the time budget. ``total`` is the number of ``jobs``, or None if they are endless."""
 
     name: str
     jobs: Iterator[Job]
@@ -47,7 +47,7 @@ class Group:
 
 
 def fresh_seed_jobs(seed: int, folder: Path) -> list[Job]:
-    """Return a job for every randomized check, with this seed."""
+    """Return all randomized checks for this seed, as jobs: lists of checks that must run in order."""
     runs = {"demo": "--duration 30", "sessions": "--duration 20 --sessions", "secured": "--duration 30 --secured"}
     single = [checks.fault_run(f"{name}-{seed}", options, seed, folder) for name, options in runs.items()]
     single.append(Check(f"API fuzzing {seed}", f"python -m harness.tools.api_fuzzing {seed} --max-time 60"))

@@ -132,7 +132,7 @@ MAX_REASON_CHARS = 600
 
 
 class Results:
-    """The results of one invocation. ``folder`` holds its logs and recorded runs."""
+    """Runs the checks of one command invocation and collects their results. ``folder`` holds their logs and runs."""
 
     def __init__(self, title: str, out: Path, *, junit: Path | None = None, markdown: Path | None = None) -> None:
         """Creates a new folder in ``out``, so that no check can read the files of an earlier invocation."""
@@ -146,7 +146,7 @@ class Results:
         self._interrupted = False
 
     def expect(self, check: Check, reason: str = "did not start") -> None:
-        """Count the check as ``unknown`` until it has finished."""
+        """Record a placeholder ``unknown`` result for the check, which its real result replaces when it finishes."""
         self.checks[check.name] = CheckResult(check.name, Verdict.UNKNOWN, 0.0, check.command, reason)
 
     async def run(self, check: Check) -> None:
@@ -208,7 +208,7 @@ class Results:
 
 
 def _table(results: list[CheckResult]) -> list[str]:
-    """One row for each check, then the reason of each that is not valid. Commands are never wrapped."""
+    """Return the lines of the results table (commands unwrapped), then the reason of each check that is not valid."""
     rows = [("check", "result", "time", "command")]
     rows += [(result.name, result.verdict, f"{result.seconds:.0f} s", result.command) for result in results]
     width = max(len(row[0]) for row in rows)

@@ -158,7 +158,7 @@ async def _handle_problem(request: Request, error: Exception) -> Response:
 
 
 async def _handle_http_exception(request: Request, error: Exception) -> Response:
-    """Convert a router exception to a problem: 404 for an unknown path, 405 for an unsupported method."""
+    """Convert a router exception to an error response: 404 for an unknown path, 405 for an unsupported method."""
     assert isinstance(error, HTTPException)
     path = request.scope["path"][:200]
     if error.status_code == 405:
@@ -170,5 +170,5 @@ async def _handle_http_exception(request: Request, error: Exception) -> Response
 
 
 async def _handle_middleware_error(request: Request, error: Exception) -> Response:
-    """Return 500 for an exception in the middleware itself, which handles all others. The server logs it."""
+    """Return 500 for an exception raised by the error-handling middleware itself. The server logs the exception."""
     return Problem(problems.INTERNAL, problems.INTERNAL_DETAIL, headers=problems.NO_CACHE).response()

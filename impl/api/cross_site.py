@@ -100,7 +100,7 @@ def cors_headers(origin: str) -> tuple[tuple[str, str], ...]:
 
 
 def _forbidden(origin: str, other_remedy: str = "") -> Problem:
-    """Build the 403 problem. ``other_remedy`` is appended to the advice about ``allowed_origins``."""
+    """Build the 403 error for a cross-site request. ``other_remedy`` extends its advice on ``allowed_origins``."""
     site = origin[:200] or "another site"
     detail = f"Rejected a cross-site request from {site!r}: other sites may not make changes."
     if _split(origin).hostname:

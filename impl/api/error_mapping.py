@@ -60,7 +60,7 @@ _KINDS |= dict.fromkeys(("session-needed", "session-ended"), problems.UNAUTHENTI
 
 
 def rejection(reply: Rejected, chat: int | None) -> Problem:
-    """Convert a rejection to a problem, from whose ``reason`` and ``as_of`` a client can rebuild the reply."""
+    """Convert a state-machine rejection to an HTTP error whose ``reason`` and ``as_of`` let a client rebuild it."""
     detail = REJECTIONS[reply.reason].format(chat=chat)
     return Problem(_KINDS[reply.reason], detail, members={"reason": reply.reason, "as_of": reply.as_of})
 
@@ -88,7 +88,7 @@ REFUSED_CHANGES = frozenset(
 
 
 def problem_of(error: ApiError, *, is_cluster_change: bool = False) -> Problem:
-    """Convert an operation's exception to a problem. ``NotDone`` becomes 503, unless retrying cannot help."""
+    """Convert an endpoint's exception to an HTTP error. ``NotDone`` becomes 503, unless retrying cannot help."""
     if isinstance(error, Problem):
         return error
     detail = _sentence(error.detail)

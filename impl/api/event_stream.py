@@ -28,7 +28,7 @@ KEEP_ALIVE: Final = b":\n\n"
 
 
 class EventStream:
-    """The event stream of one client."""
+    """Sends new messages and presence updates to one client as server-sent events."""
 
     def __init__(self, subscriber: Subscriber, first: Sequence[SharedMessage] | Gap, position: int) -> None:
         """Start the stream with ``first``, the events already read after the client's ``position``."""
@@ -37,7 +37,7 @@ class EventStream:
         self._preamble = b"retry: %d\n%b%b" % (RETRY_MS, _event("position", position, {}), _encoded(first))
 
     async def run(self, stream: ClientStream, head: bytes) -> None:
-        """Send ``head``, then events until the client disconnects or the subscription ends. Raises
+        """Send the HTTP response ``head``, then events until the client disconnects or the subscription ends. Raises
         ``trio.BrokenResourceError``."""
         subscriber = self._subscriber
         subscriber.wake = stream.wake
@@ -68,7 +68,7 @@ def _encoded(events: Sequence[SharedMessage] | Gap) -> bytes:
 
 
 def encode_presence(presence: ChatPresence) -> bytes:
-    """Encode a chat's present and typing users as JSON."""
+    """Encode as JSON the ids of the users who are currently present in a chat and of those who are typing."""
     here, typing = (b",".join([b'"%d"' % user_id for user_id in users]) for users in (presence.here, presence.typing))
     return b'{"chat_id":"%d","here":[%b],"typing":[%b]}' % (presence.chat_id, here, typing)
 

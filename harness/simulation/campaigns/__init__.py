@@ -1,4 +1,4 @@
-"""Seeded random simulations of a cluster of Raft cores. ``faults`` explains how a run works."""
+"""Campaigns: seeded random simulations of a Raft cluster. The module ``faults`` explains how one works."""
 
 from harness.simulation.campaigns.faults import Campaign, PartialConnectivity
 from harness.simulation.campaigns.leases import Leases

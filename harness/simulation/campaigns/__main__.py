@@ -1,4 +1,4 @@
-"""Command line of the campaigns: replays one seed step by step, or runs many.
+"""Command line of the random Raft simulations (campaigns): replays one seed step by step, or runs many seeds.
 
 Exit codes: 0 valid, 1 an invariant is violated, 2 usage error, 3 the run crashed.
 """
@@ -38,7 +38,7 @@ def main(campaigns: Mapping[str, type[Campaign]]) -> None:
 
 
 def run_all(campaigns: list[type[Campaign]], seeds: range, nodes: int, verbose: bool) -> dict[str, str]:
-    """Run each campaign with each seed, up to the first failure."""
+    """Run each kind of simulation with each seed, stopping at the first failure. Return the verdict and its reason."""
     reached: Counter[str] = Counter()
     for campaign, seed in product(campaigns, seeds):
         try:

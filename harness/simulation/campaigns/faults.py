@@ -43,7 +43,7 @@ STEADY_ELECTION_TIMEOUTS = 6
 
 @dataclass(frozen=True, slots=True)
 class ActionWeights:
-    """The relative weight of each action in one run. The order of the fields determines what a seed draws."""
+    """How often one run chooses each action, as relative weights. Reordering the fields changes every seed's run."""
 
     tick: float
     deliver: float
@@ -125,7 +125,7 @@ def draw_weights(rng: random.Random) -> ActionWeights:
 
 
 class Campaign:
-    """One random run. ``run()`` raises ``Violation``, with the replay command in its notes."""
+    """One seeded random simulation of a Raft cluster. ``run()`` raises ``Violation``, noting the replay command."""
 
     kind = "faults"
     steps = STEPS
@@ -194,7 +194,7 @@ class Campaign:
     # --- actions ----------------------------------------------------------------------------------------------------
 
     def actions(self) -> dict[str, Callable[[], None]]:
-        """Return the action for each field of ``ActionWeights`` that this campaign can give a weight."""
+        """Return the method that performs each action this simulation supports, by its ``ActionWeights`` field name."""
         return {
             "tick": self._tick,
             "deliver": self._deliver,

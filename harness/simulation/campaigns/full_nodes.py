@@ -107,7 +107,7 @@ class Votes:
 
 
 class Campaign:
-    """One simulated run."""
+    """One seeded simulation of a cluster of complete chat nodes, with clients and random faults."""
 
     def __init__(self, seed: int) -> None:
         self.seed = seed
@@ -179,7 +179,7 @@ class Campaign:
     # --- clients -----------------------------------------------------------------------------------------------------
 
     async def call(self, f: str, request: dict[str, Any], *, node: int | None, timeout_s: float) -> Completion:
-        """Make one attempt at one node; see ``harness.run.recorded_calls.Caller``."""
+        """Send a client operation to one node, without retries. Implements ``harness.run.recorded_calls.Caller``."""
         if not self._is_fault_free:
             node = node or self._calls.choice(self.ids)
             timeout_s = self._calls.choice(TIMEOUTS_S)
@@ -205,7 +205,7 @@ class Campaign:
     # --- faults ------------------------------------------------------------------------------------------------------
 
     def _pause_at_stamp(self, node_id: int) -> None:
-        """Occasionally pause as a write arrives, so that it can time out before it is proposed."""
+        """Occasionally advance the clock as a node timestamps a write, so that it can time out before its proposal."""
         if self.random.random() < 0.02:
             pause_s = self.random.choice((0.02, 0.2, 1.0))
             self._note(f"the machine pauses for {pause_s} s")

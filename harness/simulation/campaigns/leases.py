@@ -15,8 +15,7 @@ LEASE_ELECTION_TICKS = 6
 
 
 class Leases(Membership):
-    """A membership campaign in which all clocks run at nearly the same rate and leaders may serve reads from their
-    lease."""
+    """A ``Membership`` simulation in which clock drift is bounded and leaders may serve reads from their lease."""
 
     kind = "leases"
 
@@ -115,13 +114,13 @@ class Leases(Membership):
                 world.flush(other)
 
     def _deliver_responses(self, leader: int) -> None:
-        """Deliver the responses of a random subset of followers, since any other might depose the leader."""
+        """Deliver the responses of a random subset of followers to the leader; one from the rest might depose it."""
         for other in self.world.members:
             if other != leader and self.rng.random() < 0.6:
                 self.world.deliver_all(other, leader)
 
     def _settle_without(self, leader: int | None) -> None:
-        """Let the other members exchange all messages, elect a leader and commit."""
+        """Exchange all messages among the members other than ``leader``; sometimes let a new leader commit."""
         world = self.world
         others = [node for node in world.members if node != leader]
         world.settle(others)

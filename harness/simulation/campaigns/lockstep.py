@@ -1,4 +1,4 @@
-"""Runs the random campaigns of the Raft core with the specification in lockstep.
+"""Runs the random simulations of the Raft core, and checks that the specification allows each step of the core.
 
 The seeds and fault profiles are those of ``harness.simulation.campaigns``, in a ``LockstepWorld``. Disks are never
 wiped: to the specification, a node that lost its state is a different server. The plain campaigns cover that case.
@@ -48,7 +48,7 @@ def watched(core_class: type[Core]) -> type[Core]:
 
 @dataclass(slots=True)
 class LockstepWorld(World):
-    """A simulated cluster in which each step of a core must refine a step of the specification."""
+    """A simulated cluster that raises ``Violation`` if a Raft core takes a step that the specification forbids."""
 
     lockstep: Lockstep = field(init=False)
 

@@ -15,11 +15,11 @@ MAX_MEMBERS = 7
 
 
 class Membership(Campaign):
-    """A campaign that also adds, promotes, removes and replaces members, and wipes disks so that nodes return as new
-    incarnations.
+    """A random simulation that also adds, promotes, removes and replaces members, and wipes disks so that nodes return
+    with a new identity (incarnation).
 
     It avoids the two cases that no cluster survives: wiping a majority of any configuration, and changing to a
-    configuration that has no quorum without wiped nodes.
+    configuration whose intact nodes do not form a quorum.
     """
 
     kind = "membership"

@@ -22,7 +22,7 @@ def find(program: str, *folders: str) -> str:
 
 
 def missing_library(module: str, package: str) -> str:
-    """Return how to install ``package`` if its ``module`` cannot be imported, or ""."""
+    """Return a message on how to install ``package`` if its ``module`` cannot be imported, and otherwise ""."""
     try:
         import_module(module)
     except ImportError:

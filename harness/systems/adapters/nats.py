@@ -154,7 +154,7 @@ def _read(connection: Connection, key: str) -> tuple[str, int]:
 
 
 def _exchange(connection: Connection, key: str, changes: Mapping[str, str], *, confirms: bool) -> str:
-    """Return the current value, atomically replacing it with ``changes[value]`` if present."""
+    """Return the key's current value. If ``changes`` maps that value to a new one, atomically store the new one."""
     from nats.js.errors import KeyWrongLastSequenceError
 
     while True:

@@ -111,7 +111,7 @@ SUBSTITUTIONS: Final = str.maketrans("0134578@$!", "oleastbasi")
 
 
 class Split(NamedTuple):
-    """The split of a password prefix that takes the fewest guesses."""
+    """The division of a password prefix into pieces (words, years and so on) that needs the fewest guesses."""
 
     log_guesses: float  # log10 of the number of guesses
     pieces: tuple[str, ...]  # only those longer than one character

@@ -45,7 +45,7 @@ class Passwords:
         self._limiter = trio.CapacityLimiter(1)
 
     async def hashed(self, password: str) -> str:
-        """Return a new hash, including its parameters and salt. Raises ``NotDone``."""
+        """Return the password's argon2id hash, with its parameters and a new salt. Raises ``NotDone`` if overloaded."""
         return await self._run(_hash, password)
 
     async def is_right(self, password: str, hashed: str) -> bool:

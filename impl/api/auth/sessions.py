@@ -58,7 +58,7 @@ class Caller(NamedTuple):
 
 
 class Authenticator:
-    """A node's cache of authenticated tokens."""
+    """Authenticates bearer tokens on one node, and caches the results."""
 
     def __init__(self, service: ChatService, *, request_timeout_s: float) -> None:
         self._service = service
@@ -66,7 +66,7 @@ class Authenticator:
         self._cache: dict[bytes, tuple[Caller, float]] = {}  # header value -> caller, expiry on trio's clock
 
     async def authenticate(self, authorization: Sequence[bytes]) -> Caller:
-        """Authenticate the values of the ``Authorization`` header. Raises ``Problem`` (401) and ``NotDone``."""
+        """Return the caller that the ``Authorization`` header identifies. Raises ``Problem`` (401) and ``NotDone``."""
         found = _BEARER.fullmatch(authorization[0]) if len(authorization) == 1 else None
         if found is None:
             raise unauthenticated("Send one header 'Authorization: Bearer <token>'; POST /v1/sessions creates a token.")
@@ -124,7 +124,7 @@ def _session_ended() -> Problem:
 
 
 class SessionService:
-    """Wraps the chat service so that every command runs in one session."""
+    """Wraps the chat service to tag every command with a login session, so that it fails once the session ends."""
 
     def __init__(self, service: ChatService, session_id: int) -> None:
         self.session_id = session_id

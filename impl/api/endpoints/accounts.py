@@ -179,7 +179,7 @@ class AccountEndpoints(EndpointGroup):
         return await self._run_incrementally(lambda _: commands.DeleteChat(actor, chat))
 
     async def _run_incrementally(self, next_step: Callable[[int], commands.Command]) -> schemas.Done:
-        """Execute an incremental command repeatedly until it completes."""
+        """Execute a long operation as a series of commands, each resuming where the last stopped, until it is done."""
         reply = await self._run(next_step(0))
         while isinstance(reply, commands.DoneInPart):
             reply = await self._run(next_step(reply.next))

@@ -74,7 +74,7 @@ def expect(command: Command, reply: Reply, expected: type[Expected]) -> Expected
 
 
 def one_more(page: Page | None) -> Page | None:
-    """Extend the page by one item, to detect whether another page follows."""
+    """Return the page request with its limit raised by one, so that the reply shows whether another page follows."""
     return None if page is None else Page(page.after, page.limit + 1)
 
 

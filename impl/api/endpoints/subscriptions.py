@@ -109,7 +109,7 @@ class SubscriptionEndpoints(EndpointGroup):
 
 
 class _Stream(Response):
-    """Sends the response head, then hands the connection to ``run``, which must close the subscriber."""
+    """A response that sends its headers, then hands the connection to ``run``, which must close the subscriber."""
 
     def __init__(self, subscriber: Subscriber, run: StreamHandler, status: int, headers: Mapping[str, str]) -> None:
         super().__init__(status_code=status, headers=headers)
