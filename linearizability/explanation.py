@@ -25,7 +25,7 @@ from linearizability.model import WHOLE, Model, name_of
 from linearizability.model_wrappers import HashableState, fast_check_of
 from linearizability.search.minimal_core import Core, irreducible_core, is_contradiction, quick_core
 from linearizability.search.state_before_violation import StateBefore, locate_violation, state_before
-from linearizability.search.steps import UnhashableState
+from linearizability.search.step_cache import UnhashableState
 from linearizability.values import shorten
 from linearizability.verdict import PartitionResult, Result, Verdict
 

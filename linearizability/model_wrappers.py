@@ -10,7 +10,9 @@ from typing import Any
 from linearizability.fast_check import FastCheck, FastResult, Monitor, decided
 from linearizability.history import Operation
 from linearizability.model import Model, name_of
-from linearizability.overrides import (
+from linearizability.search.step_cache import reject_ok_state_pairs, validate_step_result
+from linearizability.search.witness import replay_error
+from linearizability.subclass_overrides import (
     about_of,
     built_in_wrapper,
     fast_whole_of,
@@ -19,8 +21,6 @@ from linearizability.overrides import (
     monitor_of,
     online_of,
 )
-from linearizability.search.steps import reject_ok_state_pairs, validate_step_result
-from linearizability.search.witness import replay_error
 from linearizability.values import ByContent
 from linearizability.verdict import Verdict
 
@@ -155,8 +155,8 @@ def _copy(state: Any) -> Any:
 
 
 def fast_check_of(model: Model[Any]) -> FastCheck:
-    """Return the model's fast check. If a subclass changed the rules that it assumes (see ``overrides``), only its
-    valid verdicts are used, and only if their order passes a replay."""
+    """Return the model's fast check. If a subclass changed the rules that it assumes (see ``subclass_overrides``), only
+    its valid verdicts are used, and only if their order passes a replay."""
 
     def replayed(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
         found = model.fast_check(operations, tick)

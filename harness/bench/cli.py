@@ -208,21 +208,21 @@ def peers_command(
     directory: Directory = None,
 ) -> None:
     """Compare Telegraft with etcd and PySyncObj: three nodes each, the same loads, interleaved."""
-    from harness.bench.load import peers, runner
+    from harness.bench.load import runner, system_comparison
 
-    loads = parse_loads(workload, clients, 0.0, peers.ETCD_WORKLOADS)
+    loads = parse_loads(workload, clients, 0.0, system_comparison.ETCD_WORKLOADS)
     require_disk(directory)
     progress = ProgressLine(seconds)
     with exit_on_error():
-        program = peers.find_etcd()
-        if not peers.has_pysyncobj():
-            log(peers.PYSYNCOBJ_HINT)
-        with peers.running_systems(program, loads, directory) as systems:
+        program = system_comparison.find_etcd()
+        if not system_comparison.has_pysyncobj():
+            log(system_comparison.PYSYNCOBJ_HINT)
+        with system_comparison.running_systems(program, loads, directory) as systems:
             runs = runner.run_loads(
                 systems, loads, seconds=seconds, warm_up_s=warm_up, rounds=rounds, progress=progress.update
             )
-            rows = peers.compare([(name, progress.finish(name, run)) for name, run in runs])
-    show(peers.peers_table(rows), json, {"rows": rows})
+            rows = system_comparison.compare([(name, progress.finish(name, run)) for name, run in runs])
+    show(system_comparison.peers_table(rows), json, {"rows": rows})
 
 
 def require_disk(directory: Path | None) -> None:
@@ -291,7 +291,7 @@ def core_command(
 ) -> None:
     """Benchmark the Raft core, the log, recovery, snapshots and failover."""
     from harness.bench import failover, raft_core, storage
-    from harness.cluster.interface import NodeFailed
+    from harness.cluster.fault_interface import NodeFailed
     from impl.node.state_machine import SnapshotAbandoned
     from impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
     from impl.storage.errors import StorageError

@@ -18,7 +18,7 @@ from typing import Any
 import tomli_w
 import trio
 
-from harness.cluster.interface import NodeFailed
+from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.links import Links
 from harness.cluster.node import HOST, SupervisedCluster, SupervisedNode, node_environment
 from harness.cluster.ports import free_ports

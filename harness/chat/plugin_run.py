@@ -29,7 +29,7 @@ from harness.run.node_status import StatusObserver
 from harness.run.params import CustomParams, RunParams
 from harness.run.recorded_calls import Completion
 from harness.run.verdict import NOT_DETERMINISTIC, Findings
-from impl.cli.doctor.cluster_comparison import Comparison, ask, compare, difference
+from impl.cli.doctor.plugin_determinism import Comparison, ask, compare, difference
 from impl.client.client import Client
 from impl.client.connections import open_http
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected

@@ -41,8 +41,8 @@ from harness.run.run_folder import RunFolder
 from harness.run.runner import Run
 from harness.run.verdict import Findings, SanityRow
 from impl.cli.connection_hints import cluster_view_instructions, connection_instructions
-from impl.client.accounts import user_header
 from impl.client.connections import open_http, status_of
+from impl.client.credentials import user_header
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.node.service import NodeStatus
 from impl.runtime.config import NodeConfig

@@ -22,8 +22,8 @@ from impl.chat.out_of_process.server import address_of
 from impl.client import errors
 from impl.client.client import Client
 from impl.client.connections import open_http, status_of
+from impl.http.header_formats import ID_MAX
 from impl.http.limits import PAGE_MAX_ITEMS
-from impl.http.wire import ID_MAX
 from impl.node.service import Consistency, NodeStatus
 from impl.storage.initialization import STATE_FILE
 from model_checks.mutants.demo_bugs import AFTER_SNAPSHOTS

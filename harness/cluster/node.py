@@ -21,9 +21,9 @@ from typing import Generic, Literal, TypeAlias, TypeVar
 import trio
 
 from harness.cluster.disk_control import DiskControl
-from harness.cluster.interface import NodeFailed
+from harness.cluster.fault_interface import NodeFailed
+from harness.cluster.ld_preload import FaultUnsupported, SteppedClock, merge_environments
 from harness.cluster.links import Links
-from harness.cluster.preload import FaultUnsupported, SteppedClock, merge_environments
 from harness.cluster.unsynced_writes import Journal
 from impl.runtime.supervisor import (
     POLL_S,

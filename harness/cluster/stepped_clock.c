@@ -1,6 +1,6 @@
 /* LD_PRELOAD library that lets the harness step a running program's wall clock.
 
-It wraps libc's wall-clock functions and adds an offset in seconds from a mapped file, which harness/cluster/preload.py
+It wraps libc's wall-clock functions and adds an offset in seconds from a mapped file, which harness/cluster/ld_preload.py
 updates. The monotonic clock is unaffected. An absolute deadline is translated when a wait begins, so a step neither
 extends nor ends a wait in progress. */
 

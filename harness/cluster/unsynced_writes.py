@@ -15,8 +15,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from harness.cluster import preload
-from harness.cluster.preload import FaultUnsupported as FaultUnsupported
+from harness.cluster import ld_preload
+from harness.cluster.ld_preload import FaultUnsupported as FaultUnsupported
 
 WRITTEN, SYNCED, ALL_SYNCED, MAPPED = 1, 2, 3, 4
 
@@ -45,7 +45,7 @@ STATX_BIRTH = struct.Struct("=80xqI")
 
 def compile_library(folder: Path) -> Path:
     """Compile the preload library ``unsynced.c`` into ``folder`` and return its path. Raises ``FaultUnsupported``."""
-    library = preload.compile_shared_library("unsynced.c", folder, "lose unsynced writes")
+    library = ld_preload.compile_shared_library("unsynced.c", folder, "lose unsynced writes")
     if not file_id(library)[1]:
         library.unlink()
         raise FaultUnsupported(f"cannot track unsynced writes in {folder}: its file system has no birth times")
@@ -74,7 +74,7 @@ class Journal:
             file.chmod(0o666)  # the node may run as another user
         self._before = self._checked = _sizes(self._files())
         return {
-            preload.PRELOAD: str(self._library.resolve()),
+            ld_preload.PRELOAD: str(self._library.resolve()),
             "UNSYNCED_JOURNAL": str(self._journal.resolve()),
             "UNSYNCED_LOCK": str(self._shared.resolve()),
         }
@@ -119,7 +119,7 @@ class Journal:
             return "it writes through io_uring"
         self._logs.update(target for number, target in targets.items() if number in (1, 2))
         has_data = any(target.is_relative_to(self._directory) for target in set(targets.values()) - self._logs)
-        if has_data and (why := preload.bypassed_by(process, self._shared)):
+        if has_data and (why := ld_preload.bypassed_by(process, self._shared)):
             return f"it does not write through the C library: {why}"
         return ""
 

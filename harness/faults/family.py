@@ -19,7 +19,7 @@ from typing import ClassVar, Literal, TypeAlias
 
 import msgspec
 
-from harness.cluster.interface import FaultableCluster
+from harness.cluster.fault_interface import FaultableCluster
 
 Aim: TypeAlias = Literal["leader", "follower", "anyone"]
 

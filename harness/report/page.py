@@ -6,19 +6,19 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import Any
 
-from harness.report import violation
+from harness.report import violation_headline
 from harness.report.next_steps import next_steps
 from harness.report.node_logs import node_logs
 from harness.report.recorded_run import RecordedRun, as_text
 from linearizability.history import Operation
 from linearizability.report import outcome_symbols, sections
+from linearizability.report.chart_data import pack
 from linearizability.report.contradiction import Row, contradiction_lines
 from linearizability.report.formatting import count, duration, escaped, plural
 from linearizability.report.headline import faults_at
 from linearizability.report.history_view import DISPLAY_OUTCOMES
 from linearizability.report.html_document import Column, Html, note, section, table
 from linearizability.report.outcome_symbols import DisplayOutcome
-from linearizability.report.payload import pack
 
 COUNTS_DIFFER = (
     '<p class="warning">The counts in verdict.json differ from those of history.jsonl, which are shown here. '
@@ -56,7 +56,7 @@ def headline(run: RecordedRun) -> str:
             return f"Valid: the history is linearizable{despite}."
         case "invalid":
             history = " The client history is linearizable." if run.verdict.history_verdict == "valid" else ""
-            return f"Violation: {violation.title(_verdict_record(run))}.{history}"
+            return f"Violation: {violation_headline.title(_verdict_record(run))}.{history}"
         case _:
             return "Unknown: the run was inconclusive."
 
@@ -103,7 +103,7 @@ def statements(run: RecordedRun) -> list[str]:
     kept: list[str] = []
     causes = [as_text(x) for x in (verdict.liveness, *verdict.crashes, *verdict.problems, verdict.progress) if x]
     busy = verdict.machine.busy if verdict.verdict == "unknown" else ""
-    reasons = violation.statements(_verdict_record(run)) if verdict.verdict == "invalid" else [verdict.reason]
+    reasons = violation_headline.statements(_verdict_record(run)) if verdict.verdict == "invalid" else [verdict.reason]
     for text in (*reasons, *verdict.adapter.hints, busy, *causes):
         if text and not any(text in earlier for earlier in kept):
             kept.append(text)
@@ -114,7 +114,7 @@ def contradictions(run: RecordedRun) -> str:
     """Render the section on the operations that prove the violation, or return "" if the verdict names none."""
     if not run.core:
         return ""
-    details = violation.details(_verdict_record(run))
+    details = violation_headline.details(_verdict_record(run))
     return sections.contradiction(run, contradiction_rows(run), run.with_names(details))
 
 

@@ -33,9 +33,9 @@ import trio
 
 from harness import report as reports
 from harness.cluster import log_timestamps
-from harness.cluster.interface import NodeFailed
+from harness.cluster.fault_interface import NodeFailed
+from harness.cluster.ld_preload import FaultUnsupported
 from harness.cluster.node import CRASH_POLL_S, SupervisedCluster
-from harness.cluster.preload import FaultUnsupported
 from harness.faults.family import FaultPlan, Target
 from harness.faults.nemesis import Nemesis
 from harness.faults.registry import FAMILIES

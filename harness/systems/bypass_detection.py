@@ -24,7 +24,7 @@ from typing import Any, NamedTuple
 import trio
 
 from harness.cluster.proxy import Address
-from harness.systems import sockets
+from harness.systems import socket_owners
 from harness.systems.system import HOST, Site
 from impl.runtime.supervisor import with_descendants
 
@@ -65,12 +65,16 @@ class BypassDetector:
         self._dialed_by_adapter.clear()  # drop ports from earlier runs in this process
         self._polled: set[int] = set()  # the nodes' sockets at the last poll
         self._dialed_by_owner: set[Address] = set()
-        self._closed_before: dict[Address, set[sockets.Endpoint]] = {}  # by undeclared listener, when it was first seen
+        self._closed_before: dict[
+            Address, set[socket_owners.Endpoint]
+        ] = {}  # by undeclared listener, when it was first seen
 
     def poll(self) -> set[Bypass]:
         """Return the connections that currently bypass the proxies. Blocks for tens of milliseconds."""
-        listening = sockets.tcp_sockets(sockets.LISTENING)  # first, or a new listener would seem to have no owner
-        held = {node: sockets.descriptors(with_descendants(self._processes(node))) for node in self._sites}
+        listening = socket_owners.tcp_sockets(
+            socket_owners.LISTENING
+        )  # first, or a new listener would seem to have no owner
+        held = {node: socket_owners.descriptors(with_descendants(self._processes(node))) for node in self._sites}
         owners = {inode: node for node, inodes in held.items() for inode in inodes}
         listeners = _by_address(listening, owners)
         found = {*self._open_tcp(listeners, owners), *self._closed_tcp(listeners)}
@@ -79,7 +83,7 @@ class BypassDetector:
         return found
 
     def _open_tcp(self, listening: Mapping[Address, int], owners: Mapping[int, int]) -> Iterator[Bypass]:
-        ends = [end for end in sockets.tcp_sockets(sockets.ESTABLISHED) if end.inode in owners]
+        ends = [end for end in socket_owners.tcp_sockets(socket_owners.ESTABLISHED) if end.inode in owners]
         # A server may close its listener once its peers have connected. Its port is below the client's ephemeral one.
         listeners = _by_address((end for end in ends if end.port < end.far_port), owners) | dict(listening)
         for end in ends:
@@ -101,7 +105,7 @@ class BypassDetector:
             for (host, port), node in listeners.items()
             if node and port not in self._declared and (host, port) not in self._dialed_by_owner
         ]
-        closed = sockets.tcp_sockets(sockets.TIME_WAIT) if undeclared else []
+        closed = socket_owners.tcp_sockets(socket_owners.TIME_WAIT) if undeclared else []
         for listener in undeclared:
             port = listener[1]
             at_port = (end for end in closed if port in (end.port, end.far_port))
@@ -115,26 +119,26 @@ class BypassDetector:
 def _udp(
     held: Mapping[int, Mapping[int, tuple[int, int]]], owners: Mapping[int, int], polled_before: set[int]
 ) -> Iterator[Bypass]:
-    ends = [end for end in sockets.udp_sockets() if end.inode in owners]
+    ends = [end for end in socket_owners.udp_sockets() if end.inode in owners]
     bound = _by_address(ends, owners)
     for end in ends:
         node = owners[end.inode]
         if not end.far_port:
-            if end.inode in polled_before and sockets.may_have_received(*held[node][end.inode]):
+            if end.inode in polled_before and socket_owners.may_have_received(*held[node][end.inode]):
                 yield Bypass(UNKNOWN, node, udp_socket(end.port))
         elif (far := _peer(bound, end)) and bound[far] != node:
             yield Bypass(node, bound[far], udp_socket(end.far_port))
 
 
 def _unix(owners: Mapping[int, int]) -> Iterator[Bypass]:
-    found = sockets.unix_peers()
+    found = socket_owners.unix_peers()
     for inode, (_, peer) in found.items():
         name = found.get(peer, ("", 0))[0]  # only the server's end has one
         if name and inode in owners and owners.get(peer, owners[inode]) != owners[inode]:
             yield Bypass(owners[inode], owners[peer], f"Unix socket {name}")
 
 
-def _by_address(ends: Iterable[sockets.Endpoint], owners: Mapping[int, int]) -> dict[Address, int]:
+def _by_address(ends: Iterable[socket_owners.Endpoint], owners: Mapping[int, int]) -> dict[Address, int]:
     """Map each socket's local address to the node that owns it."""
     return {(end.host, end.port): owners.get(end.inode, UNKNOWN) for end in ends}
 
@@ -144,7 +148,7 @@ def _bound(addresses: Mapping[Address, int], host: str, port: int) -> Address | 
     return next(((one, port) for one in (host, *WILDCARDS) if (one, port) in addresses), None)
 
 
-def _peer(addresses: Mapping[Address, int], end: sockets.Endpoint) -> Address | None:
+def _peer(addresses: Mapping[Address, int], end: socket_owners.Endpoint) -> Address | None:
     """Return the entry of ``addresses`` to which this socket is connected."""
     is_local = end.far_host == end.host or ip_address(end.far_host).is_loopback
     return _bound(addresses, end.far_host, end.far_port) if is_local else None

@@ -9,11 +9,11 @@ from pathlib import Path
 import trio
 
 from harness.cluster import unsynced_writes
-from harness.cluster.interface import NodeFailed
+from harness.cluster.fault_interface import NodeFailed
+from harness.cluster.ld_preload import SteppedClock
 from harness.cluster.links import Links, dedicated_routes
 from harness.cluster.node import HOST, SupervisedCluster, SupervisedNode
 from harness.cluster.ports import free_ports
-from harness.cluster.preload import SteppedClock
 from harness.systems.adapter_calls import describe_error
 from harness.systems.shared_proxies import SharedProxies
 from harness.systems.system import Site, System

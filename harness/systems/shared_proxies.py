@@ -19,7 +19,7 @@ import trio
 
 from harness.cluster.links import CLIENTS, Links
 from harness.cluster.proxy import close_with_reset
-from harness.systems import sockets
+from harness.systems import socket_owners
 from harness.systems.bypass_detection import Bypass, BypassDetector
 from harness.systems.system import HOST, Site
 from impl.runtime.supervisor import with_descendants
@@ -80,8 +80,8 @@ class SharedProxies(Links):
         """Keep each advertised proxy port open exactly while its node listens on the corresponding real port."""
         listening: dict[tuple[int, str], trio.CancelScope] = {}
         while True:
-            own = sockets.descriptors([os.getpid()])  # links listen at the same ports of other hosts
-            listened = {end.port for end in sockets.tcp_sockets(sockets.LISTENING) if end.inode not in own}
+            own = socket_owners.descriptors([os.getpid()])  # links listen at the same ports of other hosts
+            listened = {end.port for end in socket_owners.tcp_sockets(socket_owners.LISTENING) if end.inode not in own}
             for node, site in self._sites.items():
                 for port, real in site.bind.items():
                     scope = listening.get((node, port))
@@ -111,14 +111,16 @@ class SharedProxies(Links):
         """Return the node that opened the connection, ``CLIENTS``, or None if it is already closed. This process is
         checked first, because its clients connect most often."""
         try:
-            end = sockets.inode_of(stream.socket.getpeername(), stream.socket.getsockname())
+            end = socket_owners.inode_of(stream.socket.getpeername(), stream.socket.getsockname())
         except OSError:
             return None
         if end == 0:
             return None
-        if end in sockets.descriptors([os.getpid()]):
+        if end in socket_owners.descriptors([os.getpid()]):
             return CLIENTS
-        owners = (node for node in self._sites if end in sockets.descriptors(with_descendants(self._processes(node))))
+        owners = (
+            node for node in self._sites if end in socket_owners.descriptors(with_descendants(self._processes(node)))
+        )
         return next(owners, CLIENTS)
 
     async def _poll_bypasses(self) -> None:

@@ -32,7 +32,7 @@ import tomli_w
 
 from harness.bench.load.cluster import temporary_cluster
 from impl.api import openapi
-from impl.http import wire
+from impl.http import header_formats
 from impl.runtime.output import crash_guard
 
 CONFIGURATION = Path(__file__).with_name("schemathesis.toml")
@@ -43,7 +43,7 @@ EXCLUDED = ("change_cluster", "events", "socket")
 streams."""
 
 EXCLUDED_FOR = {
-    wire.USER_HEADER: ("add_administrator",),
+    header_formats.USER_HEADER: ("add_administrator",),
     "Authorization": ("end_session", "reset_password", "remove_administrator", "close_account"),
 }
 """Further exclusions, by the header that identifies the caller. Creating the first administrator makes the cluster
@@ -158,7 +158,7 @@ def succeeded_operations(events: Path) -> set[str]:
 def request(url: str, method: str, path: str, headers: dict[str, str], body: object = None) -> httpx2.Response:
     """Send a request, retrying on 429, 503 and 504: fuzzing may have hit the login rate limit or changed the leader."""
     if method == "POST":
-        headers = headers | {wire.TXN_HEADER: uuid.uuid4().hex}
+        headers = headers | {header_formats.TXN_HEADER: uuid.uuid4().hex}
     with httpx2.Client(trust_env=False, timeout=60) as client:
         for _ in range(ATTEMPTS):
             response = client.request(method, url + path, headers=headers, json=body)
@@ -181,7 +181,7 @@ def register(url: str, name: str) -> tuple[dict[str, str], dict[str, str]]:
     account = {"username": name, "password": PASSWORD}
     user = request_json(url, "POST", "/v1/users", {}, account)["user_id"]
     token = request_json(url, "POST", "/v1/sessions", {}, account)["token"]
-    return {wire.USER_HEADER: user}, {"Authorization": f"Bearer {token}"}
+    return {header_formats.USER_HEADER: user}, {"Authorization": f"Bearer {token}"}
 
 
 def create_fixtures(url: str, name: str, caller: dict[str, str]) -> ExistingIds:
@@ -209,7 +209,7 @@ def main() -> int:
         named, _ = register(url, "ann")
         passed, done = fuzz(url, named, create_fixtures(url, "ann", named), *limits)
         named, in_session = register(url, "bob")
-        request_json(url, "PUT", f"/v1/administrators/{named[wire.USER_HEADER]}", in_session)
+        request_json(url, "PUT", f"/v1/administrators/{named[header_formats.USER_HEADER]}", in_session)
         passed_too, done_too = fuzz(url, in_session, create_fixtures(url, "bob", in_session), *limits)
     done |= done_too
     wanted = {

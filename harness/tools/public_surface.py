@@ -23,7 +23,7 @@ import typer.main
 
 from impl.api import metrics, openapi
 from impl.cli.app import build
-from impl.http import problems, wire
+from impl.http import header_formats, problems
 from impl.runtime.config import NodeConfig
 from linearizability import formats, models
 from model_checks import profiles
@@ -175,7 +175,10 @@ def api() -> Iterator[tuple[str, list[str]]]:
         is_request = name.startswith("New") or name in ("ClusterChange", "LeadershipTransfer", "MemberBody")
         yield f"http body {name}", ["!" * (is_request and field in required) + field for field in schema["properties"]]
     kinds = [value for value in vars(problems).values() if isinstance(value, problems.Kind)]
-    yield "http problems", sorted(f"{kind.type.removeprefix(wire.PROBLEM_PREFIX)}={kind.status}" for kind in kinds)
+    yield (
+        "http problems",
+        sorted(f"{kind.type.removeprefix(header_formats.PROBLEM_PREFIX)}={kind.status}" for kind in kinds),
+    )
 
 
 def files() -> Iterator[tuple[str, list[str]]]:

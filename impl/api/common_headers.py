@@ -11,16 +11,16 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 
 from impl.chat.service import ChatService, leadership_of
-from impl.http import problems, wire
+from impl.http import header_formats, problems
 from impl.http.limits import REQUEST_ID_MAX_CHARACTERS
 from impl.http.responses import Headers, encoded, header_lines
 from impl.node.service import Leadership
 
-_REQUEST_ID_NAME = wire.REQUEST_ID_HEADER.lower().encode("ascii")
+_REQUEST_ID_NAME = header_formats.REQUEST_ID_HEADER.lower().encode("ascii")
 _REQUEST_ID = re.compile(rb"[\x21-\x7e]{1,%d}" % REQUEST_ID_MAX_CHARACTERS)
 
 
-CACHING = encoded([*problems.NO_CACHE.items(), ("Vary", f"Authorization, {wire.USER_HEADER}")])
+CACHING = encoded([*problems.NO_CACHE.items(), ("Vary", f"Authorization, {header_formats.USER_HEADER}")])
 """Default cache headers, for responses that do not set their own."""
 
 
@@ -53,11 +53,11 @@ class CommonHeaders:
         return b"%b: %b\r\n%b" % (_REQUEST_ID_NAME, request_id, self._lines)
 
     def _rebuild(self, now: Leadership) -> None:
-        named = [(wire.NODE_HEADER, str(now.node_id)), (wire.TERM_HEADER, str(now.term))]
+        named = [(header_formats.NODE_HEADER, str(now.node_id)), (header_formats.TERM_HEADER, str(now.term))]
         if now.leader_id:
-            named.append((wire.LEADER_ID_HEADER, str(now.leader_id)))
+            named.append((header_formats.LEADER_ID_HEADER, str(now.leader_id)))
         if now.leader_url:
-            named.append((wire.LEADER_HEADER, now.leader_url))
+            named.append((header_formats.LEADER_HEADER, now.leader_url))
         self._cached_for = now
         self._node_headers = encoded(named)
         self._lines = header_lines((*self._node_headers, *CACHING))

@@ -23,7 +23,7 @@ from collections.abc import Callable, Collection, Iterable
 from typing import TYPE_CHECKING
 from urllib.parse import SplitResult, urlsplit
 
-from impl.http import problems, wire
+from impl.http import header_formats, problems
 from impl.http.problems import Problem
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ PREFLIGHT = (
     ("Access-Control-Allow-Methods", "GET, PUT, POST, DELETE"),
     (
         "Access-Control-Allow-Headers",
-        f"Authorization, Content-Type, Last-Event-ID, {wire.USER_HEADER}, {wire.TXN_HEADER}",
+        f"Authorization, Content-Type, Last-Event-ID, {header_formats.USER_HEADER}, {header_formats.TXN_HEADER}",
     ),
     ("Access-Control-Max-Age", "600"),
 )
@@ -94,7 +94,7 @@ def cors_headers(origin: str) -> tuple[tuple[str, str], ...]:
     """Return the CORS headers that let ``origin`` read the response."""
     return (
         ("Access-Control-Allow-Origin", origin),
-        ("Access-Control-Expose-Headers", f"{wire.NODE_HEADER}, {wire.LEADER_HEADER}, Retry-After"),
+        ("Access-Control-Expose-Headers", f"{header_formats.NODE_HEADER}, {header_formats.LEADER_HEADER}, Retry-After"),
         ("Vary", "Origin"),
     )
 

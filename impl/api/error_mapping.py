@@ -12,7 +12,7 @@ from typing import TypeAlias
 import structlog
 
 from impl.chat.commands import CUSTOM_REASONS, Command, Rejected, Reply
-from impl.http import problems, wire
+from impl.http import header_formats, problems
 from impl.http.problems import Problem
 from impl.node.service import NotDone, OutcomeUnknown
 
@@ -55,7 +55,7 @@ REJECTIONS: Mapping[str, str] = {
 }
 """Rejection reason -> detail message. Each reason is also the name of its problem type, except those about sessions."""
 
-_KINDS = {kind.type.removeprefix(wire.PROBLEM_PREFIX): kind for kind in problems.KINDS}
+_KINDS = {kind.type.removeprefix(header_formats.PROBLEM_PREFIX): kind for kind in problems.KINDS}
 _KINDS |= dict.fromkeys(("session-needed", "session-ended"), problems.UNAUTHENTICATED)
 
 

@@ -36,7 +36,7 @@ from impl.api.routing import Operation, operations_of
 from impl.chat import commands
 from impl.chat.commands import Posted
 from impl.chat.service import ChatService, overload, users_refused_by
-from impl.http import wire
+from impl.http import header_formats
 from impl.http.etags import IF_NONE_MATCH, etag_matches, etag_of
 from impl.http.limits import (
     GENERATED_ID_BYTES,
@@ -66,7 +66,7 @@ _READ_TARGET = re.compile(
 )
 
 _AUTHORIZATION = b"authorization"
-_USER = wire.USER_HEADER.lower().encode("ascii")
+_USER = header_formats.USER_HEADER.lower().encode("ascii")
 _JSON = header_lines(encoded([("Content-Type", "application/json")]))
 
 
@@ -191,7 +191,7 @@ class FastPath:
         return self._endpoints if service is self._service else ChatEndpoints(service, self._context)
 
     def _problem(self, problem: Problem, request_id: bytes) -> CompleteResponse:
-        own = encoded([("Content-Type", wire.PROBLEM_MEDIA_TYPE), *problem.headers.items()])
+        own = encoded([("Content-Type", header_formats.PROBLEM_MEDIA_TYPE), *problem.headers.items()])
         return CompleteResponse(problem.kind.status, header_lines(own) + self._common.lines(request_id), problem.body())
 
     # --- the three operations: see ``RequestParser`` ----------------------------------------------------------------

@@ -24,7 +24,7 @@ from impl.api.endpoints.plugin import PluginEndpoints
 from impl.api.endpoints.subscriptions import SubscriptionEndpoints
 from impl.api.endpoints.user_views import UserViewEndpoints
 from impl.api.routing import Operation, operations_of
-from impl.http import wire
+from impl.http import header_formats
 from impl.http.problems import HEADERS, METHOD_NOT_ALLOWED, Kind
 
 PATH = "/v1/openapi.json"
@@ -146,7 +146,7 @@ def _responses(operation: Operation) -> dict[str, Any]:
     for status, kinds in sorted(by_status.items()):
         responses[str(status)] = {
             "description": "; ".join(f"{kind.title} ({kind.type})" for kind in kinds),
-            "content": {wire.PROBLEM_MEDIA_TYPE: {"schema": _ref(bodies.ProblemDetails)}},
+            "content": {header_formats.PROBLEM_MEDIA_TYPE: {"schema": _ref(bodies.ProblemDetails)}},
             "headers": _headers(*HEADERS.get(status, ())),
         }
     return responses

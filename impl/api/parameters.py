@@ -16,7 +16,7 @@ from impl.api.routing import Parameter
 from impl.api.schemas import ID_PATTERN, TXN_PATTERN, parse_id
 from impl.chat import commands
 from impl.chat.search_index import MAX_WORDS, words_in
-from impl.http import limits, problems, wire
+from impl.http import header_formats, limits, problems
 from impl.http.problems import INVALID_REQUEST, Problem, invalid, unauthenticated
 from impl.node.service import Consistency
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 CONSISTENCIES: tuple[Consistency, ...] = get_args(Consistency)
 
 _INTEGER = re.compile(r"-?[0-9]{1,400}")
-_TXN_ID = re.compile(wire.TXN_ID_PATTERN)
+_TXN_ID = re.compile(header_formats.TXN_ID_PATTERN)
 _NOT_VISIBLE = re.compile(r"[^\x21-\x7e]")
 
 
@@ -37,7 +37,7 @@ def _parameter(where: str, name: str, schema: dict[str, Any], *, required: bool 
 _ID_SCHEMA = {"type": "string", "pattern": ID_PATTERN}
 _USER = _parameter(
     "header",
-    wire.USER_HEADER,
+    header_formats.USER_HEADER,
     {"type": "string", "description": "The id of the calling user. Ignored if a token is sent."},
 )
 
@@ -56,20 +56,20 @@ def identify(request: Request) -> int:
     if CALLER in request.scope:
         caller: int = request.scope[CALLER]
         return caller
-    values = request.headers.getlist(wire.USER_HEADER)
+    values = request.headers.getlist(header_formats.USER_HEADER)
     if not values:
         raise unauthenticated(
             "Send the header 'Authorization: Bearer <token>'; POST /v1/sessions creates a token. If login is "
-            f"not required, '{wire.USER_HEADER}: <user id>' also works. Create a user with POST /v1/users."
+            f"not required, '{header_formats.USER_HEADER}: <user id>' also works. Create a user with POST /v1/users."
         )
     if len(values) > 1:
-        raise unauthenticated(f"The header {wire.USER_HEADER} appears {len(values)} times: send it once.")
+        raise unauthenticated(f"The header {header_formats.USER_HEADER} appears {len(values)} times: send it once.")
     value = values[0]
     user_id = parse_id(value)
     if user_id is None:
         raise unauthenticated(
-            f"The header {wire.USER_HEADER} holds {value[:64]!r}, which is not a valid user id: send the decimal "
-            "number returned by POST /v1/users."
+            f"The header {header_formats.USER_HEADER} holds {value[:64]!r}, which is not a valid user id: "
+            "send the decimal number returned by POST /v1/users."
         )
     return user_id
 
@@ -84,7 +84,7 @@ Writer = Annotated[int, Parameter(identify, (_USER,), (*_CALLER_PROBLEMS, proble
 
 
 def _identify_if_present(request: Request) -> int:
-    is_present = CALLER in request.scope or wire.USER_HEADER in request.headers
+    is_present = CALLER in request.scope or header_formats.USER_HEADER in request.headers
     return identify(request) if is_present else 0
 
 
@@ -145,10 +145,10 @@ def _path_txn_id(request: Request) -> str:
 
 
 def _header_txn_id(request: Request) -> str:
-    texts = request.headers.getlist(wire.TXN_HEADER)
+    texts = request.headers.getlist(header_formats.TXN_HEADER)
     if len(texts) > 1:
-        raise invalid([(wire.TXN_HEADER, f"the header appears {len(texts)} times: send it once")])
-    return _checked_txn_id(texts[0], wire.TXN_HEADER) if texts else request.app.state.make_id()
+        raise invalid([(header_formats.TXN_HEADER, f"the header appears {len(texts)} times: send it once")])
+    return _checked_txn_id(texts[0], header_formats.TXN_HEADER) if texts else request.app.state.make_id()
 
 
 def _checked_txn_id(text: str, field: str) -> str:
@@ -165,7 +165,7 @@ PathTxnId = Annotated[
     str, Parameter(_path_txn_id, (_parameter("path", "txn_id", _TXN_SCHEMA, required=True),), _TXN_PROBLEMS)
 ]
 HeaderTxnId = Annotated[
-    str, Parameter(_header_txn_id, (_parameter("header", wire.TXN_HEADER, _TXN_SCHEMA),), _TXN_PROBLEMS)
+    str, Parameter(_header_txn_id, (_parameter("header", header_formats.TXN_HEADER, _TXN_SCHEMA),), _TXN_PROBLEMS)
 ]
 """The transaction id header. If it is absent, the server generates an id and the client cannot retry safely."""
 
@@ -193,7 +193,7 @@ def _integers(request: Request, *errors: tuple[str, str], **ranges: tuple[int, i
 
 
 def _page(request: Request) -> commands.Page:
-    return commands.Page(*_integers(request, after=(0, 0, wire.ID_MAX), limit=_LIMIT_RANGE))
+    return commands.Page(*_integers(request, after=(0, 0, header_formats.ID_MAX), limit=_LIMIT_RANGE))
 
 
 def _sequence_number(name: str, excludes: set[str], advice: str) -> Parameter:
@@ -203,13 +203,13 @@ def _sequence_number(name: str, excludes: set[str], advice: str) -> Parameter:
         if name not in request.query_params:
             return None
         conflicts = [(name, advice)] if request.query_params.keys() & excludes else []
-        return _integers(request, *conflicts, **{name: (1, 1, wire.ID_MAX)})[0]
+        return _integers(request, *conflicts, **{name: (1, 1, header_formats.ID_MAX)})[0]
 
-    return _query(read, **{name: {"type": "integer", "minimum": 1, "maximum": wire.ID_MAX}})
+    return _query(read, **{name: {"type": "integer", "minimum": 1, "maximum": header_formats.ID_MAX}})
 
 
 def _newest_first(request: Request) -> tuple[int, int]:
-    before, limit = _integers(request, before=(wire.ID_MAX, 1, wire.ID_MAX), limit=_LIMIT_RANGE)
+    before, limit = _integers(request, before=(header_formats.ID_MAX, 1, header_formats.ID_MAX), limit=_LIMIT_RANGE)
     return before, limit
 
 
@@ -236,7 +236,9 @@ def _consistency(request: Request) -> Consistency:
 
 def _position(request: Request) -> int:
     text = request.query_params.get("since")
-    return wire.ID_MAX if text is None else _parsed_position("since", text)  # by default later than any message
+    return (
+        header_formats.ID_MAX if text is None else _parsed_position("since", text)
+    )  # by default later than any message
 
 
 def _event_position(request: Request) -> int:
@@ -245,7 +247,7 @@ def _event_position(request: Request) -> int:
 
 
 def _parsed_position(field: str, text: str) -> int:
-    if not text.isascii() or not text.isdecimal() or int(text[:20]) > wire.ID_MAX:
+    if not text.isascii() or not text.isdecimal() or int(text[:20]) > header_formats.ID_MAX:
         raise invalid([(field, f"{text[:64]!r} is not a valid position: send the last event id, or 0 for the start")])
     return int(text)
 
@@ -314,7 +316,7 @@ Page = Annotated[
     commands.Page,
     _query(
         _page,
-        after={"type": "integer", "minimum": 0, "maximum": wire.ID_MAX, "default": 0},
+        after={"type": "integer", "minimum": 0, "maximum": header_formats.ID_MAX, "default": 0},
         limit={**_LIMIT, "default": limits.PAGE_DEFAULT_ITEMS},
     ),
 ]

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from impl.cli.options import DEFAULT_CLUSTER, TOKEN_VARIABLE, ClusterOption, PlainGroup, operate, token
-from impl.http.wire import USER_HEADER
+from impl.http.header_formats import USER_HEADER
 
 if TYPE_CHECKING:
     from impl.client.operator import NodeApi
@@ -112,7 +112,7 @@ def close_account(
 @app.command("log-out")
 def log_out(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
     """End the session whose token is in TELEGRAFT_TOKEN."""
-    from impl.client.accounts import session_of
+    from impl.client.credentials import session_of
 
     try:
         session_id = session_of(token())

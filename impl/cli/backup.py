@@ -13,7 +13,7 @@ from impl.chat.node.data_directory import DATABASE, open_chat_directory
 from impl.chat.store.database import StateUnusable
 from impl.cli.options import operate
 from impl.client.operator import NodeApi, OperatorError, error_from_response
-from impl.http import wire
+from impl.http import header_formats
 from impl.raft.log import RaftLog
 from impl.runtime.config import ConfigError, NodeConfig, load_config
 from impl.runtime.output import print_confirmation, print_error, report_errors
@@ -48,7 +48,7 @@ async def download(api: NodeApi, file: Path, *, fresh: bool) -> tuple[int, int]:
         raise OperatorError(
             f"{api.url} stopped responding ({type(error).__name__}): try again, or use another node"
         ) from error
-    return int(response.headers[wire.SNAPSHOT_INDEX_HEADER]), size_bytes
+    return int(response.headers[header_formats.SNAPSHOT_INDEX_HEADER]), size_bytes
 
 
 @contextmanager

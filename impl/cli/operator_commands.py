@@ -284,7 +284,7 @@ def doctor(
             "requires a data directory and conflicts with --set-aside", param_hint="--compare-state"
         )
     if data_dir is None:
-        from impl.cli.doctor.cluster_comparison import ask, print_comparison
+        from impl.cli.doctor.plugin_determinism import ask, print_comparison
 
         raise typer.Exit(print_comparison(operate(cluster or "", ask), as_json=as_json))
     from impl.cli.doctor import report as doctor

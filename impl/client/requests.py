@@ -18,11 +18,11 @@ import msgspec
 
 from impl.chat import commands
 from impl.chat.commands import Command
-from impl.http import wire
+from impl.http import header_formats
 from impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
 from impl.node.service import Consistency
 
-_TXN_ID = re.compile(wire.TXN_ID_PATTERN)
+_TXN_ID = re.compile(header_formats.TXN_ID_PATTERN)
 _BATCH_BODY = b'{"messages":[%b]}'
 
 Decode: TypeAlias = Callable[[bytes], Any]
@@ -75,7 +75,7 @@ def build_request(
     if "txn_id" in fields:
         txn_id = _checked_txn_id(fields["txn_id"])
         if "{txn_id}" not in route.template:
-            headers[wire.TXN_HEADER] = txn_id
+            headers[header_formats.TXN_HEADER] = txn_id
     method, path = route.template.format_map(_Placeholders(fields)).split(" ", 1)
     path = path if "?" in path else path.replace("&", "?", 1)
     is_write = "proposed_id" in kind.__annotations__

@@ -38,13 +38,13 @@ import trio
 from impl.chat.commands import ChatCommand, Command, Posted, Rejected, Reply, Send
 from impl.chat.commands.replies import masks_stored_response
 from impl.client import outcomes
-from impl.client.accounts import Credentials, user_header
 from impl.client.connections import open_http
+from impl.client.credentials import Credentials, user_header
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.client.node_selection import NodeSelector
 from impl.client.outcomes import Attempt, AttemptOutcome
 from impl.client.requests import Request, request_of, requests_of_many
-from impl.http import wire
+from impl.http import header_formats
 from impl.node.service import Consistency
 
 Expected = TypeVar("Expected")
@@ -322,10 +322,12 @@ class RetryingClient:
 
     def _observe(self, url: str, headers: httpx2.Headers) -> str | None:
         """Record which node responded, and return the URL of the leader that it reported."""
-        node_id = _number(headers.get(wire.NODE_HEADER, ""))
+        node_id = _number(headers.get(header_formats.NODE_HEADER, ""))
         if node_id:
             self._nodes.learn(url, node_id)
-        return self._nodes.leader(_number(headers.get(wire.LEADER_ID_HEADER, "")), headers.get(wire.LEADER_HEADER, ""))
+        return self._nodes.leader(
+            _number(headers.get(header_formats.LEADER_ID_HEADER, "")), headers.get(header_formats.LEADER_HEADER, "")
+        )
 
     # --- batches -------------------------------------------------------------------------------------------------
 

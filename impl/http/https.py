@@ -16,8 +16,8 @@ from impl.http.problems import Problem
 from impl.http.responses import final_response
 from impl.http.stream import LINGER_TIMEOUT_S, ClientStream
 from impl.transport.tls.certificates import CertificateFiles, Certificates, describe_ssl_error, for_clients
-from impl.transport.tls.codec import Codec
 from impl.transport.tls.error_log import ErrorLog
+from impl.transport.tls.sans_io_server import Codec
 from impl.transport.tls.streams import HANDSHAKE_RECORD
 
 

@@ -10,7 +10,7 @@ import json
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from impl.http import wire
+from impl.http import header_formats
 from impl.http.limits import RETRY_AFTER_S
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ KINDS: list[Kind] = []
 
 
 def _kind(name: str, status: int, title: str) -> Kind:
-    kind = Kind(wire.PROBLEM_PREFIX + name, status, title)
+    kind = Kind(header_formats.PROBLEM_PREFIX + name, status, title)
     KINDS.append(kind)
     return kind
 
@@ -83,7 +83,7 @@ OUTCOME_UNKNOWN = _kind(
 )
 
 HEADERS: Mapping[int, Mapping[str, str]] = {
-    401: {"WWW-Authenticate": wire.AUTHENTICATE},
+    401: {"WWW-Authenticate": header_formats.AUTHENTICATE},
     426: {"Upgrade": "websocket"},
     429: {"Retry-After": str(RETRY_AFTER_S)},
     503: {"Retry-After": str(RETRY_AFTER_S)},
@@ -124,7 +124,10 @@ class Problem(Exception):
         from starlette.responses import Response  # imported lazily: the fast path does not need it
 
         return Response(
-            self.body(), status_code=self.kind.status, headers=self.headers, media_type=wire.PROBLEM_MEDIA_TYPE
+            self.body(),
+            status_code=self.kind.status,
+            headers=self.headers,
+            media_type=header_formats.PROBLEM_MEDIA_TYPE,
         )
 
 

@@ -9,7 +9,7 @@ from functools import lru_cache
 from http import HTTPStatus
 from typing import NamedTuple
 
-from impl.http import problems, wire
+from impl.http import header_formats, problems
 from impl.http.parser import Head
 from impl.http.problems import Problem
 
@@ -19,7 +19,7 @@ WITHOUT_BODY = (204, 304)
 Headers = tuple[tuple[bytes, bytes], ...]
 """Names in lower case, and values."""
 
-_PROBLEM_LINES = b"content-type: %b\r\ncache-control: no-store\r\n" % wire.PROBLEM_MEDIA_TYPE.encode("ascii")
+_PROBLEM_LINES = b"content-type: %b\r\ncache-control: no-store\r\n" % header_formats.PROBLEM_MEDIA_TYPE.encode("ascii")
 
 
 class CompleteResponse(NamedTuple):

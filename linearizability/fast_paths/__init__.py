@@ -18,5 +18,5 @@ instants respects real time however ties are broken, so a check only needs to fi
 
 An update of unknown outcome happened if a response reflects it; otherwise it is omitted, which does not change the
 verdict. A read with an unknown outcome or response gives no information. A *take* (dequeue or pop) without a response
-may explain why a value is gone (``removal_deadlines``, ``replay``).
+may explain why a value is gone (``unanswered_removals``, ``replay``).
 """

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 from linearizability.fast_check import Contradiction
 from linearizability.fast_paths.intervals import Refutation, end
-from linearizability.fast_paths.removal_deadlines import MissedDeadline
+from linearizability.fast_paths.unanswered_removals import MissedDeadline
 from linearizability.fast_paths.value_lifetimes import Lifetime, ValueHistory, Vocabulary, value_of
 from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Limits

@@ -1,6 +1,6 @@
 """Fast path for a priority queue or bag with unique values, where every take that returned has a known value.
 
-``single_pass`` linearizes most valid histories in one pass. The rest are decided as follows.
+``greedy_heuristics`` linearizes most valid histories in one pass. The rest are decided as follows.
 
 A value of lowest *rank* comes out next; in a bag all ranks are equal. A value *covers* the instants at which it is
 present in every linearization (``value_lifetimes``). A peek or take needs an instant in its interval that no value of
@@ -8,9 +8,9 @@ lower rank covers. This is also sufficient: put each value as late as possible a
 uncovered. Outside its cover it is then present only while lower ranks cover the same instants, so it blocks nothing.
 
 The check processes values by increasing rank. For each operation on a value it finds an uncovered level
-(``interval_trees``), then it marks the levels that the value covers. Within a level, the order is: values that were put
+(``segment_trees``), then it marks the levels that the value covers. Within a level, the order is: values that were put
 earlier or leave at once, by increasing rank; operations that found the collection empty; values that arrive and stay,
-by decreasing rank. For takes without a response, see ``removal_deadlines``.
+by decreasing rank. For takes without a response, see ``unanswered_removals``.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from collections.abc import Callable, Hashable, Sequence
 from typing import Any
 
 from linearizability.fast_check import FastResult
-from linearizability.fast_paths import single_pass
-from linearizability.fast_paths.interval_trees import LevelHistory, Requirement
+from linearizability.fast_paths import greedy_heuristics
 from linearizability.fast_paths.intervals import Refutation
 from linearizability.fast_paths.minimal_conflicts import Conflict, deadline_conflict, explain, minimize
-from linearizability.fast_paths.removal_deadlines import MissedDeadline, assignments
 from linearizability.fast_paths.replay import PriorityQueue, replay_order
+from linearizability.fast_paths.segment_trees import LevelHistory, Requirement
+from linearizability.fast_paths.unanswered_removals import MissedDeadline, assignments
 from linearizability.fast_paths.value_lifetimes import QUEUE, Lifetime, ValueHistory, empty_instants, group_by_value
 from linearizability.history import Operation
 from linearizability.limits import gc_paused, ticking
@@ -69,7 +69,7 @@ def decide(rank_of: Rank, grouped: ValueHistory, tick: Callable[[], None]) -> li
     ranks = [rank_of(lifetime.value) for lifetime in grouped.lifetimes]
     numbers = {rank: number for number, rank in enumerate(sorted(set(ranks)))}
     places = [numbers[rank] for rank in ranks]
-    candidate = single_pass.priority_queue_order(grouped, places, tick)
+    candidate = greedy_heuristics.priority_queue_order(grouped, places, tick)
     order = None if candidate is None else replay_order(candidate, PriorityQueue(rank_of), QUEUE, grouped)
     return _by_levels(rank_of, grouped, places, tick) if order is None else order
 

@@ -41,8 +41,8 @@ from linearizability.fast_paths.intervals import (
     sort_by_instant,
 )
 from linearizability.fast_paths.minimal_conflicts import cite_puts, explain_false_empty, minimize, select_core
-from linearizability.fast_paths.removal_deadlines import earliest_removals
 from linearizability.fast_paths.replay import Fifo, replay_order
+from linearizability.fast_paths.unanswered_removals import earliest_removals
 from linearizability.fast_paths.value_lifetimes import (
     QUEUE,
     Lifetime,

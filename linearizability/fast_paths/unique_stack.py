@@ -1,6 +1,6 @@
 """Fast path for a stack with unique values, where every pop that returned has a known value.
 
-``single_pass`` linearizes most valid histories in one pass. The rest are decided by elimination.
+``greedy_heuristics`` linearizes most valid histories in one pass. The rest are decided by elimination.
 
 A value *covers* the instants at which it is present in every linearization (``value_lifetimes``). The bottom value is
 alone when it is pushed, peeked and popped, so each of its operations has an instant that no other value covers.
@@ -9,14 +9,14 @@ earlier and later ones. The check eliminates such values repeatedly, in any orde
 The history is linearizable if none is left. (This is the condition of Lee and Mathur, 2025, in another form.) Testing
 pairs is not enough: three values may conflict although any two agree.
 
-*Near-linear time.* Levels (``interval_trees``) are processed least-covered first, each at most twice. An uncovered
+*Near-linear time.* Levels (``segment_trees``) are processed least-covered first, each at most twice. An uncovered
 level satisfies all operations that span it. A level covered by one value satisfies only that value's operations, and is
 revisited when the value is eliminated. If every remaining level is covered twice or more, the history is invalid.
 
 *The order.* Each operation gets a level not covered by the values eliminated later. Those with all their calls by that
 level precede the operation; the others follow it and get no earlier levels.
 
-*Pops without a response* are assigned by ``removal_deadlines``, which linearizes nearly all valid histories. If that
+*Pops without a response* are assigned by ``unanswered_removals``, which linearizes nearly all valid histories. If that
 fails, all values not reported as popped are removed as early as possible; if this fails too, the history is invalid.
 Otherwise values that block several others get earlier deadlines, up to ``MAX_DEADLINE_ROUNDS`` times, and then the
 general search decides.
@@ -30,18 +30,18 @@ from functools import cmp_to_key
 from typing import Any, NamedTuple
 
 from linearizability.fast_check import OPERATIONS_PER_TICK, FastResult
-from linearizability.fast_paths import single_pass
-from linearizability.fast_paths.interval_trees import CoverageTree, LevelHistory, Requirement, StabbingTree
+from linearizability.fast_paths import greedy_heuristics
 from linearizability.fast_paths.intervals import Refutation, end
 from linearizability.fast_paths.minimal_conflicts import Conflict, cite_puts, deadline_conflict, explain, minimize
-from linearizability.fast_paths.removal_deadlines import (
+from linearizability.fast_paths.replay import Lifo, replay_order
+from linearizability.fast_paths.segment_trees import CoverageTree, LevelHistory, Requirement, StabbingTree
+from linearizability.fast_paths.unanswered_removals import (
     Demand,
     MissedDeadline,
     assign_takes,
     assignments,
     find_deadlines,
 )
-from linearizability.fast_paths.replay import Lifo, replay_order
 from linearizability.fast_paths.value_lifetimes import (
     Lifetime,
     ValueHistory,
@@ -90,7 +90,7 @@ def check(model: Model[Any], operations: Sequence[Operation], tick: Callable[[],
 @gc_paused()
 def decide(grouped: ValueHistory, tick: Callable[[], None]) -> list[Operation] | Conflict | None:
     """Return a linearization or a contradiction, or None if undecided."""
-    candidate = single_pass.stack_order(grouped, tick)
+    candidate = greedy_heuristics.stack_order(grouped, tick)
     order = None if candidate is None else replay_order(candidate, Lifo(), STACK, grouped)
     return _by_elimination(grouped, tick) if order is None else order
 

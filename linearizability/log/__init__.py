@@ -2,9 +2,9 @@
 
 Once each message has a position, the state that an operation saw is one integer: the length of the log. The check then
 only has to place instants on a line. ``operations`` turns operations into ``claims``; ``solver`` decides them, using
-``content`` and ``bounds``; ``check`` replays the resulting order; ``diagnosis`` and ``contradictions`` explain a
-violation. ``online`` checks a running log, ``sparse`` handles gaps in positions, and ``multi_log`` joins several logs.
-The tests compare all of it with brute force and with the general search.
+``content_conflicts`` and ``write_time_bounds``; ``check`` replays the resulting order; ``diagnosis`` and
+``contradictions`` explain a violation. ``online`` checks a running log, ``sparse`` handles gaps in positions, and
+``multi_log`` joins several logs. The tests compare all of it with brute force and with the general search.
 """
 
 from __future__ import annotations

@@ -27,7 +27,7 @@ from typing import TypeAlias
 from linearizability.fast_check import Contradiction
 from linearizability.history import Operation, by_call
 from linearizability.log.claims import Append, Claims, Flaw, Predicate
-from linearizability.log.content import ContentConflict, first_to_show, shown_messages
+from linearizability.log.content_conflicts import ContentConflict, first_to_show, shown_messages
 from linearizability.log.diagnosis import (
     BoundSource,
     ClaimsOf,

@@ -15,7 +15,7 @@ from typing import NamedTuple, TypeAlias
 
 from linearizability.history import UNKNOWN, Operation, Outcome, by_call
 from linearizability.log.claims import NO_BOUND, NO_POSITION, Append, Claims, Flaw, Observation, Predicate
-from linearizability.log.content import ContentConflict, by_return, first_to_show
+from linearizability.log.content_conflicts import ContentConflict, by_return, first_to_show
 from linearizability.log.operations import is_read_only
 from linearizability.log.solver import Absent, BoundsConflict, Misplaced, Solution, TooLong, Violation, solve
 

@@ -24,7 +24,7 @@ from linearizability.fast_check import Contradiction, FastResult
 from linearizability.history import HistoryError, Operation, Outcome, by_call
 from linearizability.log.check import check_log
 from linearizability.log.claims import NO_BOUND, NO_POSITION, Append, Observation, Presence
-from linearizability.log.content import SparseBinding
+from linearizability.log.content_conflicts import SparseBinding
 from linearizability.log.operations import claims_of, is_read_only, is_refused, message_of, validate
 from linearizability.verdict import Verdict
 

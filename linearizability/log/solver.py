@@ -4,8 +4,8 @@ Theory of operation
 -------------------
 A history is linearizable if and only if four conditions hold:
 
-* **Content** (``content``): positions and messages match one to one, and each message was appended.
-* **Time** (``bounds``): the instants at which positions were written fit between their bounds.
+* **Content** (``content_conflicts``): positions and messages match one to one, and each message was appended.
+* **Time** (``write_time_bounds``): the instants at which positions were written fit between their bounds.
 * **Predicates**: each one has a range of lengths that the time bounds allow. A predicate with one such range becomes an
   observation, which may narrow others. The ranges of the remaining ones are tried in turn, up to ``MAX_TRIALS``.
 * **Holes**: every *hole* (a position up to the claimed length without a known message) gets a *candidate* (an append
@@ -30,7 +30,6 @@ from itertools import islice
 from typing import NamedTuple, TypeAlias
 
 from linearizability.history import Operation, Outcome
-from linearizability.log.bounds import Bounds
 from linearizability.log.claims import (
     NO_BOUND,
     NO_POSITION,
@@ -42,7 +41,7 @@ from linearizability.log.claims import (
     Range,
     deadline,
 )
-from linearizability.log.content import (
+from linearizability.log.content_conflicts import (
     Binding,
     ContentConflict,
     SparseBinding,
@@ -50,6 +49,7 @@ from linearizability.log.content import (
     bind,
     length_claimed,
 )
+from linearizability.log.write_time_bounds import Bounds
 
 MAX_TRIALS = 64
 """The number of choices to try before the general search takes over. Each takes linear time."""

@@ -22,7 +22,7 @@ from typing import NamedTuple
 
 from linearizability.history import Operation, Outcome
 from linearizability.log.claims import NO_BOUND, NO_POSITION, Append, Claims, Flaw, Observation
-from linearizability.log.content import ContentConflict, SparseBinding, appends_by_message
+from linearizability.log.content_conflicts import ContentConflict, SparseBinding, appends_by_message
 
 PLACEHOLDER = -NO_BOUND
 """The operation index of placeholder appends."""

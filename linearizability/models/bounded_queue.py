@@ -20,7 +20,7 @@ from linearizability.models.queue import Collection, Queue
 from linearizability.monitors import run_monitor
 from linearizability.monitors.recent_values import RecentValues
 from linearizability.monitors.totals import Effect, Totals
-from linearizability.overrides import built_in, overrides_rules
+from linearizability.subclass_overrides import built_in, overrides_rules
 from linearizability.values import as_integer, literal, name_operation
 
 

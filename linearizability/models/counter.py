@@ -16,7 +16,7 @@ from linearizability.model import WHOLE, Model, outcome_suffix, project_by_parti
 from linearizability.models.initial_values import require_initial
 from linearizability.models.operation_parsing import parse_request, require_acknowledgment
 from linearizability.monitors.totals import Effect, Totals
-from linearizability.overrides import built_in
+from linearizability.subclass_overrides import built_in
 from linearizability.values import as_integer, literal
 
 OPERATIONS = ("add", "read")

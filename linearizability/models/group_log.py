@@ -26,7 +26,7 @@ from linearizability.log.solver import Change, Solution, order_of, ranges_where,
 from linearizability.model import NO_REPLY, WHOLE, Model
 from linearizability.models.initial_values import require_initial
 from linearizability.monitors.log_lengths import LengthBounds, LogLengths
-from linearizability.overrides import built_in
+from linearizability.subclass_overrides import built_in
 from linearizability.values import literal
 from linearizability.verdict import Verdict
 

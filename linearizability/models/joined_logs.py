@@ -21,7 +21,7 @@ from linearizability.log.solver import Solution, solve
 from linearizability.model import Model
 from linearizability.models.log import EMPTY, Entries, Log, Logs
 from linearizability.monitors.log_lengths import LengthBounds, LogLengths
-from linearizability.overrides import built_in
+from linearizability.subclass_overrides import built_in
 from linearizability.values import literal, sorted_for_display
 from linearizability.verdict import Verdict
 

@@ -31,7 +31,7 @@ from linearizability.models.operation_parsing import (
 )
 from linearizability.models.register import CasRegister, is_mismatch, parse_cas, require_cas_reply
 from linearizability.monitors.last_writes import Access, StringAppends
-from linearizability.overrides import built_in, overrides_rules
+from linearizability.subclass_overrides import built_in, overrides_rules
 from linearizability.values import as_key, literal
 
 KV_OPERATIONS = ("get", "put", "append", "cas")

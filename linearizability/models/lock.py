@@ -23,7 +23,7 @@ from linearizability.history import UNKNOWN, Operation, Outcome
 from linearizability.model import OUTCOME_UNKNOWN, WHOLE, Model, outcome_suffix, project_by_partition
 from linearizability.models.initial_values import require_initial
 from linearizability.models.operation_parsing import invalid_value, parse_request, reject_reply, require_acknowledgment
-from linearizability.overrides import built_in
+from linearizability.subclass_overrides import built_in
 from linearizability.values import as_integer
 
 MUTEX_OPERATIONS = ("acquire", "release")

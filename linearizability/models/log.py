@@ -20,7 +20,7 @@ from linearizability.log.operations import claims_of, is_read_only, messages_rea
 from linearizability.model import WHOLE, Model, outcome_suffix
 from linearizability.models.initial_values import match_keys, match_values, require_initial
 from linearizability.models.operation_parsing import invalid_value
-from linearizability.overrides import built_in
+from linearizability.subclass_overrides import built_in
 from linearizability.values import as_key, literal
 
 MAX_SHOWN_MESSAGES = 6

@@ -16,7 +16,7 @@ from linearizability.model import WHOLE, Model, outcome_suffix
 from linearizability.models.initial_values import match_keys, match_values, require_initial
 from linearizability.models.operation_parsing import invalid_value, is_word, parse_request, reject_reply
 from linearizability.monitors.last_writes import Access, LastWrites
-from linearizability.overrides import built_in
+from linearizability.subclass_overrides import built_in
 from linearizability.values import as_key, as_value, literal, sorted_for_display
 
 Values: TypeAlias = frozenset[tuple[Hashable, Hashable]]

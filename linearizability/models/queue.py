@@ -23,7 +23,7 @@ from linearizability.model import WHOLE, Model, State, TrustedPartitions, outcom
 from linearizability.models.initial_values import match_values, require_initial
 from linearizability.models.operation_parsing import parse_request, require_acknowledgment
 from linearizability.monitors.recent_values import RecentValues
-from linearizability.overrides import built_in, overrides_rules
+from linearizability.subclass_overrides import built_in, overrides_rules
 from linearizability.values import PLAIN, ByContent, as_value, literal, sorted_for_display
 
 EMPTY = "empty"

@@ -17,7 +17,7 @@ from linearizability.model import OUTCOME_UNKNOWN, WHOLE, Model, outcome_suffix,
 from linearizability.models.initial_values import match_values
 from linearizability.models.operation_parsing import is_word, parse_request, reject_reply, require_acknowledgment
 from linearizability.monitors.last_writes import Access, LastWrites
-from linearizability.overrides import built_in, valid_for_any_init
+from linearizability.subclass_overrides import built_in, valid_for_any_init
 from linearizability.values import MISMATCH, as_value, equal, literal
 
 

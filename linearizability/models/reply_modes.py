@@ -18,8 +18,8 @@ from linearizability.model_wrappers import ModelWrapper
 from linearizability.models.kv import value_of
 from linearizability.models.operation_parsing import is_word
 from linearizability.models.register import is_mismatch
-from linearizability.overrides import built_in
 from linearizability.search.witness import replay_error
+from linearizability.subclass_overrides import built_in
 from linearizability.values import as_integer, as_value, equal, literal
 from linearizability.verdict import Verdict
 

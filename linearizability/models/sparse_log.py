@@ -18,7 +18,7 @@ from typing import Any, TypeAlias
 from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome, by_call
 from linearizability.log.claims import NO_POSITION, Append, Claims, Flaw, key_of
-from linearizability.log.content import ContentConflict, by_return
+from linearizability.log.content_conflicts import ContentConflict, by_return
 from linearizability.log.contradictions import ANOMALIES, explain_bounds_conflict
 from linearizability.log.operations import is_window, messages_read, window_of
 from linearizability.log.solver import BoundsConflict, Solution, order_of, solve
@@ -27,7 +27,7 @@ from linearizability.model import WHOLE, Model
 from linearizability.models.initial_values import match_values, require_initial
 from linearizability.models.log import EMPTY, Entries
 from linearizability.monitors.log_lengths import LengthBounds, LogLengths
-from linearizability.overrides import built_in
+from linearizability.subclass_overrides import built_in
 from linearizability.values import literal
 from linearizability.verdict import Verdict
 

@@ -15,7 +15,7 @@ from linearizability.limits import ticking
 from linearizability.model import WHOLE, Model
 from linearizability.models.initial_values import match_values, require_initial
 from linearizability.models.operation_parsing import parse_request
-from linearizability.overrides import built_in
+from linearizability.subclass_overrides import built_in
 from linearizability.values import as_value, literal
 from linearizability.verdict import Verdict
 

@@ -9,7 +9,7 @@ from linearizability.fast_check import Contradiction, poll
 from linearizability.history import Operation
 from linearizability.limits import ticking
 from linearizability.model import Model
-from linearizability.overrides import monitor_of
+from linearizability.subclass_overrides import monitor_of
 
 METHOD = "monitor"
 

@@ -18,7 +18,7 @@ from linearizability.fast_check import Contradiction, decided
 from linearizability.history import OK, UNKNOWN, Operation, Outcome, by_call
 from linearizability.limits import Limits
 from linearizability.model import Model
-from linearizability.overrides import about_of
+from linearizability.subclass_overrides import about_of
 from linearizability.verdict import Verdict
 
 RECENT_EVENTS = 600

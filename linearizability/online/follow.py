@@ -21,7 +21,7 @@ from linearizability.formats.reader import GZIP_MAGIC, UTF_8_BOM, UTF_16_BOMS, R
 from linearizability.history import History, HistoryError, Operation
 from linearizability.misread_warnings import add_warnings
 from linearizability.model import Model
-from linearizability.online.watcher import Watcher
+from linearizability.online.check_scheduler import Watcher
 from linearizability.values import equal
 from linearizability.verdict import Result
 

@@ -25,7 +25,7 @@ from linearizability.search.frontier import Frontier
 from linearizability.search.just_in_time import UNLIMITED_MOVES
 from linearizability.search.resumed_search import ResumedSearch
 from linearizability.search.state_before_violation import StateBefore, explain_order
-from linearizability.search.steps import UnhashableState
+from linearizability.search.step_cache import UnhashableState
 from linearizability.verdict import Verdict
 
 STRIDE = 50

@@ -25,7 +25,7 @@ from linearizability.model import WHOLE, Model, initial_operations, object_label
 from linearizability.model_wrappers import ModelWrapper
 from linearizability.monitors.recent_values import ValueWindow
 from linearizability.online.incremental_check import IncrementalCheck
-from linearizability.overrides import about_of, has_built_in_partition, monitor_of, online_of
+from linearizability.subclass_overrides import about_of, has_built_in_partition, monitor_of, online_of
 from linearizability.verdict import PartitionResult, Result, Verdict
 
 

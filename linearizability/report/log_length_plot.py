@@ -1,9 +1,9 @@
 """Computes the report's step plot of a log's length over time.
 
-Position p is written between ``earliest[p]`` and ``latest[p]`` (``linearizability.log.bounds``). At time t the log is
-*possibly* as long as the last p with earliest[p] <= t, and *certainly* as long as the last p with latest[p] <= t; the
-true length lies between these two lines. Reads are marks at the length they observed, and a mark outside the band is
-impossible. If several operations requested the same entry, as in a retried transaction, the first counts.
+Position p is written between ``earliest[p]`` and ``latest[p]`` (``linearizability.log.write_time_bounds``). At time t
+the log is *possibly* as long as the last p with earliest[p] <= t, and *certainly* as long as the last p with latest[p]
+<= t; the true length lies between these two lines. Reads are marks at the length they observed, and a mark outside the
+band is impossible. If several operations requested the same entry, as in a retried transaction, the first counts.
 
 Conflicting bounds would make the lines cross. The plot is less exact than the checker, which may also have found
 nothing or not finished, so the lines cross only where the operations named by the verdict conflict, and otherwise just
@@ -19,9 +19,9 @@ from dataclasses import dataclass
 from itertools import chain, pairwise
 from typing import Any, TypeAlias
 
-from linearizability.log.bounds import Bounds
 from linearizability.log.claims import NO_BOUND, NO_POSITION, Append, Claims, Observation
-from linearizability.log.content import shown_messages
+from linearizability.log.content_conflicts import shown_messages
+from linearizability.log.write_time_bounds import Bounds
 from linearizability.report.formatting import shortened, visible
 
 MAX_LOGS = 24

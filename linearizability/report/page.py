@@ -14,13 +14,13 @@ from linearizability.log.claims import Claims
 from linearizability.model import Model
 from linearizability.model_wrappers import CopyingModel
 from linearizability.report import html_document, log_length_plot, sections
+from linearizability.report.chart_data import pack
 from linearizability.report.contradiction import MAX_ROWS, Row
 from linearizability.report.formatting import count, escaped, plural
 from linearizability.report.headline import counts_sentence, faults_at, split_reason, term, title
 from linearizability.report.history_view import DISPLAY_OUTCOMES, HistoryView, display_text
 from linearizability.report.html_document import Column, Html, note, section, table
 from linearizability.report.minimal_history import Reproduction, reproduction
-from linearizability.report.payload import pack
 from linearizability.report.sections import copyable
 from linearizability.report.violation_counts import count_by_class
 from linearizability.verdict import Result, Verdict, reason_lines

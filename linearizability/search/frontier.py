@@ -30,7 +30,7 @@ from typing import Any, TypeAlias
 from linearizability.history import OK, Operation
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
-from linearizability.search.steps import Steps
+from linearizability.search.step_cache import Steps
 
 Trail: TypeAlias = "tuple[Trail | None, Operation]"
 """An order as a linked list, last operation first."""

@@ -36,8 +36,8 @@ from typing import Any, TypeAlias
 from linearizability.history import OK, Operation, by_call
 from linearizability.limits import Limits
 from linearizability.model import Model
-from linearizability.overrides import is_valid_for_step
-from linearizability.search.steps import Steps
+from linearizability.search.step_cache import Steps
+from linearizability.subclass_overrides import is_valid_for_step
 from linearizability.verdict import Verdict
 
 Trail: TypeAlias = "tuple[Trail | None, int]"

@@ -32,7 +32,7 @@ from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
 from linearizability.search.just_in_time import UNLIMITED_MOVES, Search
 from linearizability.search.state_before_violation import StateBefore
-from linearizability.search.steps import CachingSteps, Steps
+from linearizability.search.step_cache import CachingSteps, Steps
 from linearizability.verdict import Verdict
 
 CONFIGURATIONS_PER_TRIAL = 20_000

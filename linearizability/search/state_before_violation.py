@@ -33,7 +33,7 @@ from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
 from linearizability.search.frontier import Frontier, feed
 from linearizability.search.just_in_time import UNLIMITED_MOVES, Search
-from linearizability.search.steps import CachingSteps, Steps
+from linearizability.search.step_cache import CachingSteps, Steps
 from linearizability.verdict import Verdict
 
 MAX_CAUSES = 3

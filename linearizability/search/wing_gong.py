@@ -25,7 +25,7 @@ from typing import Any, TypeAlias
 from linearizability.history import Operation, Outcome
 from linearizability.limits import Limits
 from linearizability.model import Model
-from linearizability.search.steps import UnhashableState, note_boolean_state, validate_step_result
+from linearizability.search.step_cache import UnhashableState, note_boolean_state, validate_step_result
 from linearizability.verdict import Verdict
 
 States: TypeAlias = frozenset[Hashable]

@@ -11,7 +11,7 @@ from typing import Any
 
 from linearizability.history import Operation, Outcome
 from linearizability.model import Model
-from linearizability.search.steps import note_boolean_state
+from linearizability.search.step_cache import note_boolean_state
 
 
 def replay_error(

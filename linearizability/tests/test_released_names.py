@@ -8,7 +8,7 @@ import pytest
 import linearizability
 from linearizability import Operation, Verdict, check
 from linearizability.models import BUILT_IN
-from linearizability.tests.test_overrides import sequential
+from linearizability.tests.test_subclass_overrides import sequential
 
 
 @pytest.mark.parametrize(

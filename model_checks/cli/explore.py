@@ -33,8 +33,8 @@ def explore_command(
     import trio
 
     from model_checks.cli.state_browser.app import PortInUse, serve_browser
-    from model_checks.cli.state_browser.navigation import StateBrowser
     from model_checks.cli.state_browser.page import url_for
+    from model_checks.cli.state_browser.path_replay import StateBrowser
 
     if bool(profile) == (path is not None):
         raise CommandError("give either --profile NAME or --path FILE")

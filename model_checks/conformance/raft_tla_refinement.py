@@ -8,7 +8,7 @@ One step of ``spec.raft`` corresponds to several steps of raft.tla:
     AppendEntries   AppendEntries
 
 This is a forward simulation. After each step the states must agree, except for variables that no action reads any more
-(``spec.raft_tla.decomposition.normal``) and ``votesResponded``, which ``spec.raft`` lacks. Pairs of states are
+(``spec.raft_tla.state_space_reduction.normal``) and ``votesResponded``, which ``spec.raft`` lacks. Pairs of states are
 explored, so nothing is assumed about that variable.
 
 One deviation is deliberate: in raft.tla a stale message may lower commitIndex or matchIndex.
@@ -26,7 +26,7 @@ from spec.raft import state as values
 from spec.raft.constants import Constants, Features
 from spec.raft.state import LEADER, Action, State
 from spec.raft_tla import definitions as tla
-from spec.raft_tla.decomposition import normal
+from spec.raft_tla.state_space_reduction import normal
 
 MAX_SMALL_STEPS = 20
 """Maximum raft.tla steps per message: one per truncated entry, plus a few."""

@@ -20,10 +20,10 @@ from model_checks.conformance import client_replies, refinement
 from spec import raft
 from spec.language import Always, EachPair, EachServer, EachServerStep, Property
 from spec.raft import state as values
-from spec.raft.cluster import update_history
+from spec.raft.cluster_steps import update_history
 from spec.raft.constants import Constants, Features
 from spec.raft.rules import stable_index
-from spec.raft.server import apply_action
+from spec.raft.server_actions import apply_action
 from spec.raft.state import Action, Configuration, Entry, Server, State
 from spec.raft.step_builder import StepResult
 

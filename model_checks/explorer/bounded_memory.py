@@ -18,7 +18,7 @@ from array import array
 from model_checks.explorer.path_reconstruction import path_through_orbits, smallest
 from model_checks.explorer.property_checker import Finding
 from model_checks.explorer.result import Path
-from model_checks.explorer.search import BaseSearch
+from model_checks.explorer.search_base import BaseSearch
 from model_checks.explorer.transition_system import FINGERPRINT_BYTES, ExplorerError, Key, name_of
 
 BYTES_PER_SLOT = FINGERPRINT_BYTES + 4

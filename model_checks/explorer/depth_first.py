@@ -7,7 +7,7 @@ not exhaustive.
 
 from __future__ import annotations
 
-from model_checks.explorer.search import PathSearch
+from model_checks.explorer.search_base import PathSearch
 from model_checks.explorer.transition_system import Successor, name_of
 
 STEPS_PER_CLOCK_CHECK = 4096

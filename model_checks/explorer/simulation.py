@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from random import Random
 
-from model_checks.explorer.search import PathSearch
+from model_checks.explorer.search_base import PathSearch
 from model_checks.explorer.specification import NamesActions
 from model_checks.explorer.transition_system import ExplorerError, Key, Successor, name_of
 

@@ -13,7 +13,16 @@ from types import MappingProxyType
 from typing import Any
 
 from model_checks.mutants import Bug, Original, Replacement, Wrapper, wrap
-from spec.raft import commitment, correctness_properties, elections, reads, replication, rules, server, snapshots
+from spec.raft import (
+    commitment,
+    correctness_properties,
+    elections,
+    reads,
+    replication,
+    rules,
+    server_actions,
+    snapshots,
+)
 from spec.raft.constants import Features
 from spec.raft.rules import final
 from spec.raft.state import (
@@ -65,11 +74,13 @@ def change_before(change: Change) -> Wrapper:
 
 
 def action(name: str, wrapper: Wrapper) -> Replacement:
-    return Replacement(server, "RULES", lambda rules: {**rules, name: partial(wrapper, rules[name])})
+    return Replacement(server_actions, "RULES", lambda rules: {**rules, name: partial(wrapper, rules[name])})
 
 
 def receiver(kind: type, wrapper: Wrapper) -> Replacement:
-    return Replacement(server, "RECEIVERS", lambda receivers: {**receivers, kind: partial(wrapper, receivers[kind])})
+    return Replacement(
+        server_actions, "RECEIVERS", lambda receivers: {**receivers, kind: partial(wrapper, receivers[kind])}
+    )
 
 
 # --- faulty rules that need more than a line -------------------------------------------------------------------------

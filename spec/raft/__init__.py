@@ -14,9 +14,9 @@ after an action (``step``), the properties that must hold (``properties``), and 
     ['Candidate', 'Follower', 'Follower']
 
 A state holds the servers, the messages in flight, and a history (``spec.raft.state``). An action concerns one server
-(``spec.raft.server``, built on ``spec.raft.rules``) or the network (``spec.raft.network``). It has its raft.tla name,
-and its arguments hold every nondeterministic choice, such as which message arrives. ``spec.raft.constants`` has a flag
-for each feature.
+(``spec.raft.server_actions``, built on ``spec.raft.rules``) or the network (``spec.raft.network``). It has its raft.tla
+name, and its arguments hold every nondeterministic choice, such as which message arrives. ``spec.raft.constants`` has a
+flag for each feature.
 """
 
 from __future__ import annotations
@@ -24,10 +24,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from spec.language import Property
-from spec.raft.cluster import count_action, server_step
+from spec.raft.cluster_steps import count_action, server_step
 from spec.raft.constants import Constants
 from spec.raft.correctness_properties import PROPERTIES
-from spec.raft.decomposition import (
+from spec.raft.network import network_step
+from spec.raft.server_actions import new_server
+from spec.raft.state import Action, History, State
+from spec.raft.state_space_reduction import (
     absent_action_names,
     action_names,
     group_steps,
@@ -39,9 +42,6 @@ from spec.raft.decomposition import (
     permute_part,
     split,
 )
-from spec.raft.network import network_step
-from spec.raft.server import new_server
-from spec.raft.state import Action, History, State
 from spec.raft.step_builder import require
 
 __all__ = [
@@ -50,7 +50,7 @@ __all__ = [
     "step",
     "properties",
     "within",
-    # What makes the specification fast to explore: see ``spec.raft.decomposition``.
+    # What makes the specification fast to explore: see ``spec.raft.state_space_reduction``.
     "absent_action_names",
     "action_names",
     "group_steps",

@@ -46,7 +46,7 @@ def restart(step: Step, image: int, commit_index: int) -> None:
     require(kept.base_index <= server.snapshot_index, "entries that the log no longer holds are in a snapshot")
     require(kept.base_index <= commit_index, "entries that the log no longer holds are committed")
     # After an earlier restart, the snapshot may be ahead of the commit index. It holds only committed entries;
-    # that the log has the same ones is checked against the history (``spec.raft.cluster.update_history``).
+    # that the log has the same ones is checked against the history (``spec.raft.cluster_steps.update_history``).
     known = max(server.commit_index, server.snapshot_index)
     require(
         commit_index <= max(kept.base_index, min(known, len(kept.log))),

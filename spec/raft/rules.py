@@ -1,7 +1,7 @@
 """The rules of Raft as small pure functions.
 
-The actions of ``spec.raft.server`` use them. They are separate so that symbolic execution can compare each with the
-implementation (``telegraft model contracts``). They follow the paper literally, counting and comparing where the
+The actions of ``spec.raft.server_actions`` use them. They are separate so that symbolic execution can compare each with
+the implementation (``telegraft model contracts``). They follow the paper literally, counting and comparing where the
 implementation sorts and slices.
 """
 

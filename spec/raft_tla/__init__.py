@@ -1,7 +1,7 @@
 """Diego Ongaro's ``raft.tla``, translated to Python action by action.
 
 This module has the five functions of a specification (``spec.language``). The variables and actions are in
-``definitions``, and support for fast exploration in ``decomposition``.
+``definitions``, and support for fast exploration in ``state_space_reduction``.
 
 The network is a bag: messages may arrive in any order, twice (``DuplicateMessage``) or never (``DropMessage``). A
 server requests its own vote like any other, and the first term is 1.
@@ -20,19 +20,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from spec.language import Disabled, EachPair, EachServer, Property, Sometimes
-from spec.raft_tla.decomposition import (
-    action_names,
-    group_steps,
-    groups,
-    join,
-    messages_within,
-    part_within,
-    permutations,
-    permute,
-    permute_part,
-    server_within,
-    split,
-)
 from spec.raft_tla.definitions import (
     FOLLOWER,
     LEADER,
@@ -46,6 +33,19 @@ from spec.raft_tla.definitions import (
     candidate_actions,
     received,
 )
+from spec.raft_tla.state_space_reduction import (
+    action_names,
+    group_steps,
+    groups,
+    join,
+    messages_within,
+    part_within,
+    permutations,
+    permute,
+    permute_part,
+    server_within,
+    split,
+)
 
 __all__ = [
     "initial",
@@ -54,7 +54,7 @@ __all__ = [
     "properties",
     "within",
     "Constants",
-    # Support for fast exploration: see ``decomposition``.
+    # Support for fast exploration: see ``state_space_reduction``.
     "action_names",
     "group_steps",
     "groups",

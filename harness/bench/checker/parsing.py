@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from harness.bench.framework import BenchmarkError, Figure, Log, medians, timed
+from harness.bench.histories.concurrent_clients import Shape, history, json_lines
 from harness.bench.histories.objects import SUBJECTS
-from harness.bench.histories.simulation import Shape, history, json_lines
 from linearizability import Operation, formats
 
 SHAPE = Shape(50_000, clients=20, unknown=0.01)

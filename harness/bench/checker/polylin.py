@@ -13,8 +13,8 @@ from pathlib import Path
 
 from harness.bench.checker.scaling import COLLECTION_CLIENTS, TIMEOUT_S
 from harness.bench.framework import BenchmarkError, Figure, Log, medians, run, timed
+from harness.bench.histories.concurrent_clients import Shape, history
 from harness.bench.histories.objects import COLLECTIONS
-from harness.bench.histories.simulation import Shape, history
 from linearizability import Operation, Verdict, check
 from linearizability.models import find
 

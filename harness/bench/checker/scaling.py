@@ -16,8 +16,8 @@ from typing import Any, NamedTuple
 
 from harness.bench.framework import BenchmarkError, Figure, Log, interleave, peak_rss_bytes, python, run, timed
 from harness.bench.histories.chat import chat_history
+from harness.bench.histories.concurrent_clients import Shape, history
 from harness.bench.histories.objects import COLLECTIONS, log_history
-from harness.bench.histories.simulation import Shape, history
 from linearizability import Operation, Verdict, check
 from linearizability.limits import process_bytes
 from linearizability.models import find

@@ -21,7 +21,7 @@ from typing import TextIO
 
 from harness.bench.checker.porcupine import Corpus
 from harness.bench.framework import BenchmarkError, Figure, Log, launch, medians, python, timed
-from harness.bench.histories.simulation import Shape, json_lines
+from harness.bench.histories.concurrent_clients import Shape, json_lines
 from harness.bench.histories.violations import LOG_MODELS, MODELS, QUICK_MODELS, with_violation
 from linearizability import Operation, Verdict, check
 from linearizability.explanation import MAX_CORE_SIZE

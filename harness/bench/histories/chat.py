@@ -10,7 +10,7 @@ from __future__ import annotations
 import random
 from typing import Any
 
-from harness.bench.histories.simulation import NS_PER_MS, Request, Shape, Simulation, Subject
+from harness.bench.histories.concurrent_clients import NS_PER_MS, Request, Shape, Simulation, Subject
 from harness.chat.oracle.commands import DIRECTORY, acknowledged_entry, entry_of
 from harness.chat.oracle.history_records import command_of, reply_record
 from harness.chat.oracle.incremental_spec import IncrementalSpec

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
-from harness.bench.histories.simulation import Request, Shape, Subject, history
+from harness.bench.histories.concurrent_clients import Request, Shape, Subject, history
 from linearizability import Operation
 
 PHASE_LENGTH = 2_000

@@ -12,8 +12,8 @@ from dataclasses import replace
 from typing import Any, TypeAlias
 
 from harness.bench.histories.chat import chat_history
+from harness.bench.histories.concurrent_clients import NS_PER_MS, Shape, history
 from harness.bench.histories.objects import SUBJECTS, log_history
-from harness.bench.histories.simulation import NS_PER_MS, Shape, history
 from linearizability import UNKNOWN, Operation
 
 Call: TypeAlias = tuple[str, Any, Any]

@@ -18,7 +18,7 @@ from harness.bench.framework import BenchmarkError
 from harness.bench.load.generator import Address
 from harness.bench.load.http1 import tls_context
 from harness.chat.cluster import prepare_direct
-from harness.cluster.interface import NodeFailed
+from harness.cluster.fault_interface import NodeFailed
 from impl.cli.dev_cluster import node_command
 from impl.client.connections import client_tls_context, describe_tls_failure, open_http, status_of
 from impl.node.service import NodeStatus

@@ -26,10 +26,10 @@ from harness.bench.load.accounts import (
     run_concurrently,
 )
 from harness.bench.load.cluster import Endpoints, discover, fetch_counters
+from harness.bench.load.fan_out import FanOutGenerator
 from harness.bench.load.generator import Exchange, Generator, Stats, Workload
 from harness.bench.load.http1 import message_body
 from harness.bench.load.results import Load, LoadRun, summarize_run
-from harness.bench.load.subscribers import FanOutGenerator
 from harness.bench.load.workloads import WORKLOADS, FanOut, RandomReadsAndSends, SendDuringLogins, new_run_id
 from harness.chat.oracle.history_records import REQUESTS, reply_record
 from harness.chat.workloads.client_calls import ServiceCaller, failed

@@ -14,7 +14,7 @@ from harness.bench.load.cluster import Endpoints
 from harness.bench.load.generator import RawRequest, Workload
 from harness.bench.load.http1 import encode_http
 from impl.chat.commands import ReadMessages, Send
-from impl.client.accounts import user_header
+from impl.client.credentials import user_header
 from impl.client.requests import Request, events_request, request_of, requests_of_many
 from impl.http.limits import TEXT_MAX_CHARACTERS
 

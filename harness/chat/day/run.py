@@ -22,13 +22,13 @@ import trio
 
 from harness.chat.cluster import Cluster
 from harness.chat.day.bulk_writer import BulkWriteFailed, BulkWriter
-from harness.chat.day.maintenance import DayCluster, Maintenance, Operator, prepare_day
+from harness.chat.day.operator_tasks import DayCluster, Maintenance, Operator, prepare_day
 from harness.chat.day.params import DayParams
 from harness.chat.day.script import MAX_WRITE_GAP_S, PHASES, Phase
 from harness.chat.oracle.commands import QUERIES
 from harness.chat.run import ChatRun
 from harness.chat.workloads.client_calls import ServiceCaller
-from harness.cluster.interface import NodeFailed
+from harness.cluster.fault_interface import NodeFailed
 from harness.run.checker_process import HistoryCheck
 from harness.run.display import HEALED_COLOR
 from harness.run.node_status import StatusObserver

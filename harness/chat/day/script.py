@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, TypeAlias
 
-from harness.chat.day.maintenance import INITIAL_MEMBERS, SPARES, Maintenance
+from harness.chat.day.operator_tasks import INITIAL_MEMBERS, SPARES, Maintenance
 from harness.cluster.disk_control import DiskState
 
 Facts: TypeAlias = dict[str, Any]

@@ -12,7 +12,7 @@ import tomli_w
 import trio
 
 from harness.chat.cluster import Cluster, Node, format_address
-from harness.cluster.interface import NodeFailed
+from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.ports import is_free
 from impl.chat.subscriptions.subscriber import ChatPresence
 from impl.cli.connection_hints import cluster_view_instructions, connection_instructions

@@ -7,17 +7,17 @@ Theory of operation
 ``commands`` describes each command in one table row, and ``history_records`` decodes operations. A check has four
 stages:
 
-1. ``side_checks`` checks and removes the replies that report no log length.
+1. ``non_log_checks`` checks and removes the replies that report no log length.
 2. ``evidence`` collects what the other replies claim (``claims``) about each log: each chat and the user directory.
 3. ``total_order`` looks for one order of all operations (``global_log``) and replays it (``incremental_spec``). This
    proves nearly every valid history valid in linear time.
-4. Otherwise ``projection`` splits the history into one partition per log for the exact search (``spec_steps``), and
-   rules look for a small contradiction (``contradictions``, ``cross_log_checks``), which ``explanation`` classifies. In
-   a long history, ``single_chat_check`` first tries one chat at a time.
+4. Otherwise ``log_partitions`` splits the history into one partition per log for the exact search (``search_step``),
+   and rules look for a small contradiction (``contradictions``, ``cross_log_checks``), which ``explanation``
+   classifies. In a long history, ``single_chat_check`` first tries one chat at a time.
 
 *Exactness.* A history that the specification allows is never reported as invalid: each partition claims no more than
 was recorded, and each contradiction is a violation by itself. Every violation is found for one chat and the directory,
-and for several chats except in the cases listed in ``projection`` and ``cross_log_checks``. The tests compare the
+and for several chats except in the cases listed in ``log_partitions`` and ``cross_log_checks``. The tests compare the
 oracle with a brute-force search.
 
 *Why rules as well as a search.* Nearly every violation is two operations with conflicting lengths, or up to three with

@@ -29,7 +29,7 @@ class Target(enum.Enum):
     NEW_CHAT = "the chat that it creates; the directory if it is rejected"
     DIRECTORY = "the directory"
     OWN_CHATS = "the directory, and the chats of which the actor is a member"
-    USERS = "users, at any length of the directory: see ``side_checks``"
+    USERS = "users, at any length of the directory: see ``non_log_checks``"
 
 
 class CommandInfo(NamedTuple):

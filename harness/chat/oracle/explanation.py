@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from harness.chat.oracle.commands import DIRECTORY, NEW_ID, actor_of, log_name, name_of
 from harness.chat.oracle.contradictions import Assertion, Contradiction, contradiction
 from harness.chat.oracle.history_records import Call, reply_record
-from harness.chat.oracle.spec_steps import Existence, Request
+from harness.chat.oracle.search_step import Existence, Request
 from linearizability import Operation
 from spec import chat as spec
 

@@ -16,9 +16,9 @@ from harness.chat.oracle.claims import Membership, window_conflicts
 from harness.chat.oracle.commands import QUERIES
 from harness.chat.oracle.contradictions import Assertion, Nogood, Occurred, OpenWorldState, Shows, nogoods
 from harness.chat.oracle.evidence import collect_evidence
-from harness.chat.oracle.projection import assertion_operations, contradiction_partition, length_claims, partitions
-from harness.chat.oracle.side_checks import all_side_contradictions, run_side_checks
-from harness.chat.oracle.spec_steps import START, Existence, LogState, Request, step
+from harness.chat.oracle.log_partitions import assertion_operations, contradiction_partition, length_claims, partitions
+from harness.chat.oracle.non_log_checks import all_side_contradictions, run_side_checks
+from harness.chat.oracle.search_step import START, Existence, LogState, Request, step
 from harness.chat.oracle.total_order import check_total_order
 from linearizability import Model, Operation, Verdict, check
 from linearizability.fast_check import Contradiction, FastResult

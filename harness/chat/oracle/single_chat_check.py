@@ -23,7 +23,7 @@ from harness.chat.oracle.commands import BY_NAME, NEW_ID, Target
 from harness.chat.oracle.contradictions import Contradiction
 from harness.chat.oracle.evidence import collect_evidence
 from harness.chat.oracle.history_records import DECODE_ERRORS, parse_id
-from harness.chat.oracle.projection import contradiction_in
+from harness.chat.oracle.log_partitions import contradiction_in
 from harness.chat.oracle.total_order import check_total_order
 from linearizability import UNKNOWN, Operation, Outcome
 from linearizability.limits import interruptible_like, ticking

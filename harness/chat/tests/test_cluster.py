@@ -15,7 +15,7 @@ import trio.testing
 
 from harness.chat.cluster import Cluster, Node, is_ready_line, node_command
 from harness.chat.system import prepare
-from harness.cluster.interface import NodeFailed
+from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.links import Links, dedicated_routes
 from harness.cluster.node import CRASH_POLL_S, node_environment
 from harness.cluster.ports import ephemeral_start, free_ports

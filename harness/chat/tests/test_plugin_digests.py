@@ -11,7 +11,7 @@ from harness.run.params import CustomParams
 from harness.run.runner import run
 from impl.chat.rules.plugin import DIGESTS_KEPT
 from impl.chat.tests.custom import KV
-from impl.cli.doctor.cluster_comparison import Comparison, difference
+from impl.cli.doctor.plugin_determinism import Comparison, difference
 from impl.client.connections import open_http
 from impl.client.operator import NodeApi
 

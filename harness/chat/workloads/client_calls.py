@@ -22,8 +22,8 @@ from harness.recorder import EndType, Value
 from harness.run.recorded_calls import Completion
 from impl.chat import commands
 from impl.chat.commands import ChatCommand
-from impl.client.accounts import Credentials, user_header
 from impl.client.client import CALL_TIMEOUT_S, Answer, Client
+from impl.client.credentials import Credentials, user_header
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 
 COMMANDS = {kind.__name__: kind for kind in commands.DECLARATIONS}

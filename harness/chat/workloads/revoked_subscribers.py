@@ -26,8 +26,8 @@ from harness.chat.workloads.subscribers import (
     describe_delivery,
 )
 from harness.randomness import substream
-from impl.client.accounts import session_of
 from impl.client.client import Client
+from impl.client.credentials import session_of
 from impl.client.errors import OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.runtime.supervisor import TimeLimit
 

@@ -26,8 +26,8 @@ from harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, Service
 from harness.chat.workloads.deletions import DeletionLog, Deletions
 from harness.recorder import Value
 from harness.run.recorded_calls import Completion, RecordedCaller, SetUpFailed
-from impl.client.accounts import session_of, user_header
 from impl.client.client import Client
+from impl.client.credentials import session_of, user_header
 from impl.client.errors import RequestInvalid
 
 LOGGED_IN_ONE_IN = 120

@@ -24,7 +24,7 @@ from wsproto.events import (
 )
 from wsproto.frame_protocol import CloseReason
 
-from impl.client.accounts import user_header
+from impl.client.credentials import user_header
 
 READ_BYTES: Final = 64 * 1024
 

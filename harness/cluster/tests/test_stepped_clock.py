@@ -11,8 +11,8 @@ from types import SimpleNamespace
 import pytest
 import trio
 
+from harness.cluster.ld_preload import GO_MARK, FaultUnsupported, SteppedClock, merge_environments
 from harness.cluster.node import SupervisedCluster
-from harness.cluster.preload import GO_MARK, FaultUnsupported, SteppedClock, merge_environments
 from harness.faults.clock_step import STEPS_S
 from harness.faults.family import FaultPlan, Target
 from harness.faults.registry import FAMILIES

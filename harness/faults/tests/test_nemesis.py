@@ -13,7 +13,7 @@ import trio.testing
 
 from harness.chat.cluster import Cluster, Node
 from harness.cluster.disk_control import HEALTHY_DISK, DiskControl, DiskState
-from harness.cluster.interface import NodeFailed
+from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.links import Links, dedicated_routes
 from harness.cluster.node import NodeState
 from harness.faults.disk import SLOW_MS

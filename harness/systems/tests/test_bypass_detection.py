@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from harness.cluster.ports import free_ports
-from harness.systems import bypass_detection, sockets
+from harness.systems import bypass_detection, socket_owners
 from harness.systems.bypass_detection import BypassDetector
 from harness.systems.system import HOST, Site
 
@@ -150,12 +150,12 @@ def test_name_lookups_are_not_a_bypass(nodes, monkeypatch):
 @pytest.mark.parametrize(("far_host", "named"), [("192.0.2.1", 1), ("192.0.2.2", 0)])
 def test_a_wildcard_listener_is_not_taken_for_a_remote_host(far_host, named, monkeypatch):
     table = {
-        sockets.LISTENING: [sockets.Endpoint("0.0.0.0", 443, "0.0.0.0", 0, 1)],
-        sockets.ESTABLISHED: [sockets.Endpoint("192.0.2.1", 40000, far_host, 443, 2)],
+        socket_owners.LISTENING: [socket_owners.Endpoint("0.0.0.0", 443, "0.0.0.0", 0, 1)],
+        socket_owners.ESTABLISHED: [socket_owners.Endpoint("192.0.2.1", 40000, far_host, 443, 2)],
     }
-    monkeypatch.setattr(sockets, "tcp_sockets", lambda state: table.get(state, []))
-    monkeypatch.setattr(sockets, "descriptors", lambda processes: {2: (0, 0)})
-    monkeypatch.setattr(sockets, "udp_sockets", list)
+    monkeypatch.setattr(socket_owners, "tcp_sockets", lambda state: table.get(state, []))
+    monkeypatch.setattr(socket_owners, "descriptors", lambda processes: {2: (0, 0)})
+    monkeypatch.setattr(socket_owners, "udp_sockets", list)
     assert len(BypassDetector({1: Site(1, Path(), {}, {})}, lambda node: []).poll()) == named
 
 

@@ -31,7 +31,7 @@ from harness.run.run_folder import create, load_params
 from harness.run.summary import show
 from harness.run.verdict import verdict_record
 from harness.simulation.seed_search import seeds_from
-from harness.systems import NotDone, System, sockets
+from harness.systems import NotDone, System, socket_owners
 from harness.systems.adapter_calls import SystemCaller, call_adapter
 from harness.systems.cluster import prepare
 from harness.systems.registry import SystemUnusable, load, params_for
@@ -440,12 +440,12 @@ def test_the_end_of_a_connection_is_found_among_all_sockets():
                 far, _ = listener.accept()
                 with far:
                     inode = os.fstat(dialler.fileno()).st_ino
-                    assert sockets.inode_of(far.getpeername(), far.getsockname()) == inode
-                    assert inode in sockets.descriptors([os.getpid()])
-                    same = [end for end in sockets.tcp_sockets(sockets.ESTABLISHED) if end.inode == inode]
-                    assert same == [end for end in sockets._read(sockets.ESTABLISHED) if end.inode == inode]
+                    assert socket_owners.inode_of(far.getpeername(), far.getsockname()) == inode
+                    assert inode in socket_owners.descriptors([os.getpid()])
+                    same = [end for end in socket_owners.tcp_sockets(socket_owners.ESTABLISHED) if end.inode == inode]
+                    assert same == [end for end in socket_owners._read(socket_owners.ESTABLISHED) if end.inode == inode]
                     assert (same[0].far_host, same[0].far_port) == (HOST, port)
-    assert sockets.inode_of((HOST, 1), (HOST, port)) == 0
+    assert socket_owners.inode_of((HOST, 1), (HOST, port)) == 0
 
 
 ECHO = """

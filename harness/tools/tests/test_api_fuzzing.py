@@ -14,7 +14,7 @@ from impl.api.auth import passwords
 from impl.api.tests.fake_service import FakeCluster
 from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat.tests.custom import KV
-from impl.http import wire
+from impl.http import header_formats
 from impl.http.server import serve
 from impl.plugin.process import PluginProcess
 
@@ -61,4 +61,4 @@ def test_the_second_caller_waits_if_the_tool_has_used_up_the_logins_of_its_addre
     monkeypatch.setattr(api_fuzzing, "fuzz", use_up_the_attempts)
     monkeypatch.setattr(sys, "argv", ["api_fuzzing", "1"])
     assert api_fuzzing.main() == 0
-    assert callers == [wire.USER_HEADER, "Authorization"]
+    assert callers == [header_formats.USER_HEADER, "Authorization"]

@@ -1,8 +1,8 @@
 """Authenticates bearer tokens and executes commands within their sessions.
 
-A token (``impl.http.wire``) holds a session id and a secret, whose digest is in the replicated state. A node looks up
-a new token with a linearizable read, so that a lagging node accepts a token that was just issued. A session's user
-never changes, so the node caches it for ``TOKEN_CACHE_TTL_S``, then repeats the lookup and records the use.
+A token (``impl.http.header_formats``) holds a session id and a secret, whose digest is in the replicated state. A node
+looks up a new token with a linearizable read, so that a lagging node accepts a token that was just issued. A session's
+user never changes, so the node caches it for ``TOKEN_CACHE_TTL_S``, then repeats the lookup and records the use.
 
 Every command names its session (``SessionService``), and the state machine rejects it if the session has ended. Stale
 reads could miss the end of a session, so they are upgraded to linearizable reads.
@@ -38,8 +38,8 @@ from impl.chat.rules.accounts import USE_STEP_MS
 from impl.chat.search_index import SearchQuery
 from impl.chat.secrets import digest_of
 from impl.chat.service import ChatService, Outcome, execute_many, search
+from impl.http.header_formats import read_token
 from impl.http.problems import Problem, unauthenticated
-from impl.http.wire import read_token
 from impl.node.service import Consistency, NodeStatus
 
 TOKEN_CACHE_TTL_S: Final = 15 * 60.0

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from impl.api import schemas
-from impl.api.auth.common_passwords import guessable_pieces
+from impl.api.auth.password_strength import guessable_pieces
 from impl.api.auth.sessions import session_id_of
 from impl.api.endpoints.base import EndpointGroup, cut
 from impl.api.parameters import Caller, ChatId, ClientAddress, HeaderTxnId, ListPage, SessionId, UserId
@@ -17,8 +17,8 @@ from impl.api.routing import Operation
 from impl.chat import commands
 from impl.chat.secrets import digest_of, new_secret
 from impl.http import problems
+from impl.http.header_formats import token_of
 from impl.http.problems import Problem
-from impl.http.wire import token_of
 
 
 class AccountEndpoints(EndpointGroup):

@@ -33,7 +33,7 @@ from impl.api.parameters import (
 from impl.api.routing import Operation
 from impl.chat import commands
 from impl.chat.service import Outcome, execute_many
-from impl.http import problems, wire
+from impl.http import header_formats, problems
 from impl.http.limits import BATCH_MAX_BYTES
 from impl.http.problems import Problem
 from impl.node.service import Consistency, NotDone, OutcomeUnknown
@@ -260,7 +260,7 @@ class ChatEndpoints(EndpointGroup):
     async def send_many(self, actor: Writer, body: schemas.NewMessages) -> Annotated[bytes, schemas.SentBatch]:
         """Send a batch of messages, each with its own transaction id and outcome; 503 if none was executed."""
         chats = [int(message.chat_id) for message in body.messages]
-        if max(chats) > wire.ID_MAX:
+        if max(chats) > header_formats.ID_MAX:
             field = f"messages.{chats.index(max(chats))}.chat_id"
             raise problems.invalid([(field, "too large for a chat id")])
         sends = [

@@ -9,7 +9,7 @@ from impl.api import schemas
 from impl.api.endpoints.base import EndpointGroup
 from impl.api.parameters import Fresh
 from impl.api.routing import Operation
-from impl.http import problems, wire
+from impl.http import header_formats, problems
 from impl.http.limits import CHANGE_TIMEOUT_S, SNAPSHOT_PIECE_BYTES, SNAPSHOT_TIMEOUT_S
 from impl.http.problems import Problem
 from impl.http.responses import encoded
@@ -84,8 +84,8 @@ class _Download(Response):
             headers = {
                 "Content-Type": "application/octet-stream",
                 "Content-Length": str(snapshot.view.size_bytes),
-                wire.SNAPSHOT_INDEX_HEADER: str(snapshot.view.index),
-                wire.CLUSTER_HEADER: snapshot.view.cluster,
+                header_formats.SNAPSHOT_INDEX_HEADER: str(snapshot.view.index),
+                header_formats.CLUSTER_HEADER: snapshot.view.cluster,
             }
             await send({"type": "http.response.start", "status": 200, "headers": list(encoded(headers.items()))})
             if scope["method"] == "HEAD":

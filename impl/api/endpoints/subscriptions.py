@@ -24,8 +24,8 @@ from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.chat.subscriptions.subscriber import Ended, Gap, SharedMessage, Subscriber
 from impl.http import problems
 from impl.http.asgi import HANDOVER, StreamHandler
+from impl.http.header_formats import ID_MAX
 from impl.http.problems import Problem
-from impl.http.wire import ID_MAX
 from impl.node.service import NotDone
 
 

@@ -11,8 +11,8 @@ from typing import Annotated
 
 from pydantic import BaseModel, ConfigDict, Field
 
+from impl.http.header_formats import ID_MAX, TXN_ID_PATTERN
 from impl.http.limits import ADDRESS_MAX_CHARACTERS, ADDRESS_PATTERN
-from impl.http.wire import ID_MAX, TXN_ID_PATTERN
 
 ID_PATTERN = r"^[1-9][0-9]{0,18}$"
 TXN_PATTERN = f"^{TXN_ID_PATTERN}$"

@@ -8,7 +8,7 @@ from pydantic import Field
 
 from impl.api.schemas.fields import TXN_PATTERN, Address, Body, Id, Seq
 from impl.http import limits
-from impl.http.wire import ID_MAX
+from impl.http.header_formats import ID_MAX
 from impl.runtime.node_ids import MAX_NODE_ID
 
 Password = Annotated[str, Field(min_length=limits.PASSWORD_MIN_CHARACTERS, max_length=limits.PASSWORD_MAX_CHARACTERS)]

@@ -19,7 +19,7 @@ from starlette.routing import Match, Route
 
 from impl.api import schemas
 from impl.api.openapi import OPERATIONS
-from impl.http import wire
+from impl.http import header_formats
 from impl.http.problems import HEADERS, KINDS
 
 UNIVERSAL_STATUSES = {403, 404, 405}
@@ -46,7 +46,7 @@ async def call(app, method, path, body=b"", *, user="7", headers=None, receive=N
     path, _, query = path.partition("?")
     named = [(k.lower(), v) for k, v in (headers or {}).items()]
     if user is not None:
-        named.append((wire.USER_HEADER.lower(), user))
+        named.append((header_formats.USER_HEADER.lower(), user))
     scope = {
         "type": "http",
         "asgi": {"version": "3.0"},
@@ -122,7 +122,7 @@ def check_described(operation, answer):
 
 
 def _check_problem(operation, answer):
-    if answer.headers.get("content-type") != wire.PROBLEM_MEDIA_TYPE:
+    if answer.headers.get("content-type") != header_formats.PROBLEM_MEDIA_TYPE:
         raise NotDescribed(f"{answer.status} is no problem but {answer.headers.get('content-type')}")
     problem = schemas.ProblemDetails.model_validate_json(answer.body)
     if problem.status != answer.status or not problem.detail:

@@ -5,7 +5,7 @@ import pytest
 from impl.api import rate_limiter
 from impl.api.app import create_app
 from impl.api.auth import passwords
-from impl.api.auth.common_passwords import guessable_pieces
+from impl.api.auth.password_strength import guessable_pieces
 from impl.api.auth.sessions import TOKEN_CACHE_TTL_S, Authenticator
 from impl.api.fast_path import FastPath
 from impl.api.tests.asgi import call, head_of

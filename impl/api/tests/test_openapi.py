@@ -12,7 +12,7 @@ from impl.api.openapi import OPERATIONS
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import STATUS, FakeService
 from impl.chat.commands import ABOUT, DESCRIBE, MANAGE
-from impl.http import problems, wire
+from impl.http import header_formats, problems
 
 DOCUMENT = json.loads(openapi.document())
 
@@ -65,7 +65,7 @@ def test_every_parameter_of_a_path_is_described():
             required = {
                 named["name"] for named in operation["parameters"] if named["required"] and named["in"] != "query"
             }
-            assert required - {wire.USER_HEADER} == described, (method, path)
+            assert required - {header_formats.USER_HEADER} == described, (method, path)
 
 
 def test_no_two_paths_differ_in_names_alone():

@@ -4,13 +4,13 @@ import json
 
 import pytest
 
-from impl.api.schemas import from_replies
+from impl.api.schemas import response_builders
 from impl.chat.commands import Message, Messages
 
 
 @pytest.fixture(autouse=True)
 def empty_page_cache(monkeypatch):
-    monkeypatch.setattr(from_replies, "_pages", {})
+    monkeypatch.setattr(response_builders, "_pages", {})
 
 
 def page_of(text="hello"):
@@ -19,20 +19,20 @@ def page_of(text="hello"):
 
 def test_a_page_is_written_once_for_each_length_of_its_chat():
     messages = page_of()
-    one, longer, again = (from_replies.message_page(Messages(messages, as_of)) for as_of in (1, 2, 2))
+    one, longer, again = (response_builders.message_page(Messages(messages, as_of)) for as_of in (1, 2, 2))
     assert [(json.loads(page)["as_of"], json.loads(page)["next"]) for page in (one, longer)] == [(1, None), (2, 1)]
     assert again is longer
 
 
 def test_messages_that_replace_others_are_written_anew():
-    pages = [from_replies.message_page(Messages(page_of(text), 1)) for text in ("hello", "hallo")]
+    pages = [response_builders.message_page(Messages(page_of(text), 1)) for text in ("hello", "hallo")]
     assert [json.loads(page)["items"][0]["text"] for page in pages] == ["hello", "hallo"]
 
 
 def test_few_pages_are_kept_and_no_large_ones():
-    kept = [page_of(str(number)) for number in range(from_replies.PAGE_CACHE_SIZE + 5)]
+    kept = [page_of(str(number)) for number in range(response_builders.PAGE_CACHE_SIZE + 5)]
     for messages in kept:
-        from_replies.message_page(Messages(messages, 1))
-    assert len(from_replies._pages) == 5
-    large = Messages(page_of("x" * from_replies.CACHED_PAGE_MAX_BYTES), 1)
-    assert from_replies.message_page(large) is not from_replies.message_page(large)
+        response_builders.message_page(Messages(messages, 1))
+    assert len(response_builders._pages) == 5
+    large = Messages(page_of("x" * response_builders.CACHED_PAGE_MAX_BYTES), 1)
+    assert response_builders.message_page(large) is not response_builders.message_page(large)

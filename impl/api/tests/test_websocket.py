@@ -11,11 +11,11 @@ from impl.api.app import create_app
 from impl.api.tests.subscription_server import SubscribableService, message, subscription_server
 from impl.chat import commands
 from impl.chat.secrets import digest_of
+from impl.http.header_formats import token_of
 from impl.http.https import Https
 from impl.http.server import parse_bind, serve
 from impl.http.tests.memory_net import request_bytes
 from impl.http.tests.test_https import encrypted
-from impl.http.wire import token_of
 from impl.transport.tls.tests.authority import files
 
 HANDSHAKE = {

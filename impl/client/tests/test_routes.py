@@ -11,7 +11,7 @@ from impl.api.openapi import OPERATIONS, template
 from impl.chat import commands
 from impl.client.client import Client
 from impl.client.errors import RequestInvalid
-from impl.http.wire import token_of
+from impl.http.header_formats import token_of
 
 ELSEWHERE = {
     "GET /metrics": "Prometheus",

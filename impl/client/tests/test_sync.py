@@ -14,7 +14,7 @@ from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat.commands import AskForSessions, Unchanged
 from impl.chat.secrets import digest_of
 from impl.client.client import Client, SyncClient
-from impl.http.wire import ID_MAX
+from impl.http.header_formats import ID_MAX
 
 PASSWORD = "correct horse"
 

@@ -21,7 +21,7 @@ from impl.chat.commands import DESCRIBE
 from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.client.message_view import TEXTS, DisplayedMessage
-from impl.http.wire import ID_MAX
+from impl.http.header_formats import ID_MAX
 from impl.runtime.event_loop import Wakeup
 from impl.ui.terminal.chat_state import PAGE, Chat, ChatList, subject_of
 from impl.ui.terminal.line_editor import LineEditor

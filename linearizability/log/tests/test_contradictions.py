@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from harness.bench.histories.concurrent_clients import Shape
 from harness.bench.histories.objects import log_history
-from harness.bench.histories.simulation import Shape
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
 from linearizability.log.contradictions import ANOMALIES as CLASSES
 from linearizability.log.diagnosis import widened

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
+from harness.bench.histories.concurrent_clients import Shape
 from harness.bench.histories.objects import log_history
-from harness.bench.histories.simulation import Shape
 from linearizability import HistoryError, Operation, Outcome, check
 from linearizability.history import UNKNOWN
 from linearizability.log.check import MutableLog, check_log, replay_error

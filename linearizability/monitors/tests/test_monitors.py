@@ -13,9 +13,9 @@ from linearizability.models.counter import Counter as CounterModel
 from linearizability.models.keyed import Keyed
 from linearizability.monitors import run_monitor
 from linearizability.monitors.last_writes import LastWrites
+from linearizability.online.tests.test_check_scheduler import events
 from linearizability.online.tests.test_incremental_check import ended
-from linearizability.online.tests.test_watcher import events
-from linearizability.overrides import monitor_of
+from linearizability.subclass_overrides import monitor_of
 from linearizability.tests.histories import SUBJECTS, draw
 
 MONITORED = [name for name, subject in SUBJECTS.items() if monitor_of(subject.model()) is not None]

@@ -22,8 +22,8 @@ from linearizability.history import UNKNOWN
 from linearizability.log.tests import histories as logs
 from linearizability.models import find
 from linearizability.models.keyed import Keyed
+from linearizability.online.check_scheduler import MAX_RECHECK_OPERATIONS, PAUSE_S
 from linearizability.online.follow import IDLE_POLLS, POLL_S, StopReason, follow
-from linearizability.online.watcher import MAX_RECHECK_OPERATIONS, PAUSE_S
 from linearizability.tests.histories import SUBJECTS, draw
 from linearizability.tests.layouts import LAYOUTS, json_lines
 from linearizability.tests.test_models import sequence
@@ -326,7 +326,7 @@ def test_checks_take_at_most_half_of_the_time(tmp_path: Path, monkeypatch: pytes
         recording.now_s += 5.0
         return check(*arguments, **options)
 
-    monkeypatch.setattr("linearizability.online.watcher.check", slow)
+    monkeypatch.setattr("linearizability.online.check_scheduler.check", slow)
     recording.followed(find("unique-ids"))
     pauses = [later - earlier - 5.0 for earlier, later in pairwise(began)]
     assert len(pauses) > 5

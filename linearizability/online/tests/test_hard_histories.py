@@ -2,7 +2,7 @@
 
 import pytest
 
-from harness.bench.histories.simulation import Shape, json_lines
+from harness.bench.histories.concurrent_clients import Shape, json_lines
 from harness.bench.histories.violations import MODELS, with_violation
 from linearizability import HistoryError, Operation, Verdict, check
 from linearizability.models import find
@@ -11,7 +11,7 @@ from linearizability.models.keyed import Keyed
 from linearizability.models.kv import WholeKeyValue
 from linearizability.models.register import Register
 from linearizability.monitors.tests.test_monitors import sequential
-from linearizability.online import watcher
+from linearizability.online import check_scheduler
 from linearizability.online.follow import StopReason, follow
 from linearizability.online.tests.test_follow import Recording, drawn, lines_of
 
@@ -104,9 +104,9 @@ def followed(model, calls, tmp_path, **options):
     return follow(model, recording.path, clock=recording.clock, sleep=recording.sleep, **options)[1]
 
 
-@pytest.mark.parametrize("short", [0, watcher.MAX_RECHECK_OPERATIONS])
+@pytest.mark.parametrize("short", [0, check_scheduler.MAX_RECHECK_OPERATIONS])
 def test_states_and_order_are_reported_although_a_monitor_was_first(short, tmp_path, monkeypatch):
-    monkeypatch.setattr(watcher, "MAX_RECHECK_OPERATIONS", short)
+    monkeypatch.setattr(check_scheduler, "MAX_RECHECK_OPERATIONS", short)
     result = followed(find("register"), [*(("write", n, None) for n in range(200)), ("read", None, 198)], tmp_path)
     assert (result.states, len(result.explained_order), result.offending.index) == ((199,), 200, 400)
 
@@ -157,9 +157,9 @@ def test_every_key_has_the_initial_value(tmp_path):
 
 @pytest.mark.parametrize("name", ["sparse-log", "joined-logs", "group-log"])
 def test_a_stale_read_of_a_log_ends_the_following_without_a_check(name, tmp_path, monkeypatch):
-    monkeypatch.setattr(watcher, "MAX_RECHECK_OPERATIONS", 0)
-    monkeypatch.setattr(watcher, "PAUSE_S", 1e9)
-    monkeypatch.setattr(watcher, "EXPLANATION_TIMEOUT_S", 0.0)
+    monkeypatch.setattr(check_scheduler, "MAX_RECHECK_OPERATIONS", 0)
+    monkeypatch.setattr(check_scheduler, "PAUSE_S", 1e9)
+    monkeypatch.setattr(check_scheduler, "EXPLANATION_TIMEOUT_S", 0.0)
     valid, (stale,) = with_violation(name, Shape(600, clients=20, unknown=0.05))
     lines = json_lines([*valid, stale, Operation(10**6, 10**6, stale.ret + 1, None, stale.input)])[:-1]
     recording = Recording(tmp_path / "history.jsonl", ["".join(lines[:-3]), "", "".join(lines[-3:]), "", ""])

@@ -11,7 +11,7 @@ import pytest
 from linearizability import UNKNOWN, Outcome, Verdict, check
 from linearizability.online import incremental_check
 from linearizability.online.incremental_check import IncrementalCheck
-from linearizability.online.tests.test_watcher import events
+from linearizability.online.tests.test_check_scheduler import events
 from linearizability.tests.histories import SUBJECTS, draw
 
 HISTORIES = 80

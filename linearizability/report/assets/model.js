@@ -1,5 +1,5 @@
 // Holds the run as typed arrays, the visible time range, and the results of the filters and the search.
-// Times are ticks from the start of the recording, each data.tick_ns long; 0: a tick is a data.unit. payload.py has the columns.
+// Times are ticks from the start of the recording, each data.tick_ns long; 0: a tick is a data.unit. chart_data.py has the columns.
 
 const data = JSON.parse(document.getElementById("run-data").textContent);
 const columns = data.operations;

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
+from harness.bench.histories.concurrent_clients import Shape
 from harness.bench.histories.objects import log_history
-from harness.bench.histories.simulation import Shape
 from harness.bench.histories.violations import MODELS, with_violation
 from linearizability import UNKNOWN, Model, Operation, Outcome, Verdict, check, formats, models
 from linearizability.log.tests import histories as logs

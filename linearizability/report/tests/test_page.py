@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
+from harness.bench.histories.concurrent_clients import Shape
 from harness.bench.histories.objects import log_history
-from harness.bench.histories.simulation import Shape
 from linearizability import History, Operation, Outcome
 from linearizability.report.minimal_history import to_json_lines
 from linearizability.report.sections import script

@@ -24,7 +24,7 @@ from impl.http.server import AddressInUse, serve
 from impl.runtime.ports import holder
 from linearizability.report import html_document
 from model_checks.cli.state_browser import page
-from model_checks.cli.state_browser.navigation import InvalidPath, StateBrowser, parse_choices, state_digest
+from model_checks.cli.state_browser.path_replay import InvalidPath, StateBrowser, parse_choices, state_digest
 from model_checks.counterexamples import page as trace_page
 from model_checks.counterexamples.annotated_trace import build_trace
 from model_checks.counterexamples.path_file import dumps

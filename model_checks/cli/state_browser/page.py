@@ -13,7 +13,7 @@ from urllib.parse import urlencode
 from linearizability.report import html_document
 from linearizability.report.formatting import escaped
 from linearizability.report.html_document import document
-from model_checks.cli.state_browser.navigation import NextStep, StateBrowser, format_choices, state_digest
+from model_checks.cli.state_browser.path_replay import NextStep, StateBrowser, format_choices, state_digest
 from model_checks.counterexamples.annotated_trace import build_trace
 from model_checks.counterexamples.disabled_actions import Enablement, Explanation
 from model_checks.counterexamples.notation import action_name, action_text

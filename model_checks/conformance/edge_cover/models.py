@@ -16,7 +16,7 @@ from model_checks.conformance.lockstep import FEATURES
 from model_checks.explorer.compiled_steps import GroupedSystem
 from spec import raft
 from spec.language import Disabled, Group
-from spec.raft.cluster import server_step
+from spec.raft.cluster_steps import server_step
 from spec.raft.constants import Constants, Features
 from spec.raft.state import Action, Id, State
 

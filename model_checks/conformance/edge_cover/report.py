@@ -16,7 +16,7 @@ from impl.raft.core import Core
 from model_checks.conformance.edge_cover.driver import Failure, cover
 from model_checks.conformance.edge_cover.excluded_edges import BY_DESIGN
 from model_checks.conformance.edge_cover.models import Model, build_graph
-from spec.raft.server import RULES
+from spec.raft.server_actions import RULES
 
 NETWORK = ("DropMessage", "DuplicateMessage")
 """Network actions, which are executed but not counted."""

@@ -18,7 +18,7 @@ from model_checks.conformance.client_replies import (
 )
 from spec.raft import state
 from spec.raft.constants import Constants
-from spec.raft.server import new_server
+from spec.raft.server_actions import new_server
 from spec.raft.state import Server
 
 CONSTANTS = Constants(servers=3)

@@ -26,7 +26,7 @@ from impl.raft.tests.test_state_machine import ClusterMachine
 from impl.raft.tests.test_state_machine import run as run_machine
 from model_checks.conformance.lockstep import NotRefined
 from model_checks.mutants import core, injected
-from spec.raft.server import RULES
+from spec.raft.server_actions import RULES
 from spec.raft.state import Configuration
 
 CLOCKS = {"LeaseRead", "Tick"}

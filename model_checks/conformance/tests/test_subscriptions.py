@@ -14,7 +14,7 @@ from impl.chat.subscriptions import dispatcher as feed_module
 from impl.chat.subscriptions import subscriber as listener_module
 from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.chat.subscriptions.subscriber import Ended, Gap, Subscriber
-from impl.http.wire import ID_MAX
+from impl.http.header_formats import ID_MAX
 from impl.tests.cleanup import closed_after_test
 from model_checks.conformance.chat_lockstep import Lockstep, to_spec
 from spec import chat

@@ -331,7 +331,7 @@ def test_without_crosshair_everything_but_the_exploration_can_be_imported() -> N
     program = (
         "import sys; sys.modules['crosshair'] = None\n"
         "import model_checks.cli, model_checks.contracts.contract as c; c.all_contracts()\n"
-        "import model_checks.contracts.analysis"
+        "import model_checks.contracts.crosshair_analysis"
     )
     done = subprocess.run([sys.executable, "-P", "-c", program], capture_output=True, text=True, check=False)
     assert done.returncode == 1

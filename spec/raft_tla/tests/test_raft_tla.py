@@ -12,7 +12,7 @@ from model_checks.explorer.explore import explore
 from model_checks.explorer.result import Verdict
 from spec import raft_tla
 from spec.language import Disabled, EachServerStep, Group
-from spec.raft_tla import decomposition
+from spec.raft_tla import state_space_reduction
 from spec.raft_tla.definitions import Action, AppendEntriesRequest, Constants, Entry, Server, State
 
 TWO = Constants(servers=2, values=1, max_term=2, max_log=1, max_messages=2)
@@ -69,7 +69,7 @@ def test_parts_make_the_state(states: Behavior) -> None:
 @pytest.mark.parametrize("every", [4, pytest.param(1, marks=pytest.mark.slow)])
 def test_normal_is_a_bisimulation(states: Behavior, every: int) -> None:
     """A state and its normal form enable the same actions, which lead to states of the same normal form."""
-    changed, normal = 0, functools.cache(decomposition.normal)
+    changed, normal = 0, functools.cache(state_space_reduction.normal)
     for state, ours in islice(states.items(), 0, None, every):
         if normal(state) == state:
             continue

@@ -8,7 +8,7 @@ from typer.testing import CliRunner
 from harness.bench.checker import polylin, violation_latency
 from harness.bench.cli import bench_app
 from harness.bench.framework import BenchmarkError
-from harness.bench.histories.simulation import Shape
+from harness.bench.histories.concurrent_clients import Shape
 from harness.bench.histories.violations import MODELS, with_violation
 from linearizability import Operation, Verdict, check
 from linearizability.models import find

@@ -19,8 +19,8 @@ from harness.bench.checker.scaling import Case, Row, generate, measure_in_proces
 from harness.bench.cli import bench_app
 from harness.bench.framework import BenchmarkError
 from harness.bench.histories.chat import chat_history
+from harness.bench.histories.concurrent_clients import Shape, history
 from harness.bench.histories.objects import COLLECTIONS, log_history
-from harness.bench.histories.simulation import Shape, history
 from harness.chat.oracle.total_order import METHOD
 from linearizability import Operation, Outcome, Verdict, check
 from linearizability.models import find

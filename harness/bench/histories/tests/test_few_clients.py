@@ -2,7 +2,7 @@
 
 import pytest
 
-from harness.bench.histories.simulation import Shape
+from harness.bench.histories.concurrent_clients import Shape
 from harness.bench.histories.violations import LOG_MODELS, MODELS, with_violation
 from linearizability import Verdict, check
 from linearizability.models import find

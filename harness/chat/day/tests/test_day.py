@@ -11,7 +11,7 @@ import pytest
 import trio
 
 from harness.chat.day.bulk_writer import LANES, BulkWriter
-from harness.chat.day.maintenance import Maintenance, Operator, prepare_day
+from harness.chat.day.operator_tasks import Maintenance, Operator, prepare_day
 from harness.chat.day.params import DayParams
 from harness.chat.day.run import DayRun, PhaseOutcome, longest_gap_s, successful_writes
 from harness.chat.day.script import Phase

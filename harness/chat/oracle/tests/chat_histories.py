@@ -18,7 +18,7 @@ from typing import Any
 
 from harness.chat.oracle.commands import BY_NAME, name_of
 from harness.chat.oracle.history_records import REQUESTS, reply_record
-from harness.chat.oracle.side_checks import run_side_checks
+from harness.chat.oracle.non_log_checks import run_side_checks
 from linearizability import UNKNOWN, Operation, Outcome
 from spec import chat as spec
 

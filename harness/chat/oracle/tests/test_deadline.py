@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from harness.chat.oracle import chat_model
-from harness.chat.oracle.projection import partitions
+from harness.chat.oracle.log_partitions import partitions
 from linearizability import UNKNOWN, Operation, Outcome, check
 from linearizability.limits import ITEMS_PER_TICK, Limits
 

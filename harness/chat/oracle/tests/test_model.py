@@ -177,7 +177,7 @@ def test_one_chat_agrees_with_brute_force_at_length(start: int) -> None:
         said = disagreements(histories(start, start + 5_000, 1))
         acquitted = said.pop((False, "valid"), 0)
         assert set(said) == {(True, "valid"), (False, "invalid")}, said
-        assert acquitted <= 1  # see ``projection``: a chat whose id no client learnt, for example
+        assert acquitted <= 1  # see ``log_partitions``: a chat whose id no client learnt, for example
 
 
 # --- expired answers ---------------------------------------------------------------------------------------------

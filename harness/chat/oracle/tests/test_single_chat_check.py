@@ -15,7 +15,7 @@ from itertools import compress
 import pytest
 
 from harness.chat.oracle import chat_model, single_chat_check
-from harness.chat.oracle.side_checks import run_side_checks
+from harness.chat.oracle.non_log_checks import run_side_checks
 from harness.chat.oracle.tests.chat_brute_force import is_linearizable
 from harness.chat.oracle.tests.chat_histories import MURKY, TINY, WIDE, perturbed, simulate
 from linearizability import UNKNOWN, Operation, Outcome, check

@@ -20,11 +20,11 @@ from harness.run.recorded_calls import RecordedCaller
 from impl.api.app import create_app
 from impl.api.tests.fake_service import FakeService
 from impl.client.client import Client
-from impl.http import wire
+from impl.http import header_formats
 
-DENIED = (503, {"type": wire.NOT_DONE, "reason": "no-leader", "detail": "there is no leader"})
+DENIED = (503, {"type": header_formats.NOT_DONE, "reason": "no-leader", "detail": "there is no leader"})
 CLIENT_ERRORS = (400, {"type": "about:blank", "detail": "the text is too long"})
-UNKNOWN = (504, {"type": wire.OUTCOME_UNKNOWN, "detail": "no majority answered in time"})
+UNKNOWN = (504, {"type": header_formats.OUTCOME_UNKNOWN, "detail": "no majority answered in time"})
 
 
 class Lying(httpx2.AsyncBaseTransport):

@@ -9,8 +9,8 @@ import trio
 from harness.chat.workloads import sessions
 from harness.chat.workloads.sessions import Event, SessionCaller, SessionLog
 from harness.run.recorded_calls import Completion
-from impl.client.accounts import session_of
-from impl.http.wire import token_of
+from impl.client.credentials import session_of
+from impl.http.header_formats import token_of
 
 
 @pytest.mark.parametrize(

@@ -31,9 +31,9 @@ from impl.chat.secrets import digest_of
 from impl.chat.subscriptions import subscriber as listener_module
 from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.chat.subscriptions.subscriber import Ended
-from impl.client.accounts import session_of
 from impl.client.client import Client
-from impl.http.wire import token_of
+from impl.client.credentials import session_of
+from impl.http.header_formats import token_of
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import OFTEN, chatting
 from model_checks.mutants import Bug, Replacement, injected

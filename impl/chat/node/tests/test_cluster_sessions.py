@@ -5,7 +5,7 @@ from impl.api.app import create_app
 from impl.api.tests.asgi import call
 from impl.chat.commands import EndSession, LogIn, Register, SetAdministrator, WriteInSession
 from impl.chat.secrets import digest_of
-from impl.http.wire import token_of
+from impl.http.header_formats import token_of
 
 SECRET = "s" * 43
 

@@ -12,8 +12,8 @@ from impl.api.tests.asgi import call
 from impl.chat.commands import CreateUser, LogIn, Register, SetAdministrator
 from impl.chat.node.auth_bootstrap import EXPOSED_REMEDY
 from impl.chat.secrets import digest_of
+from impl.http.header_formats import token_of
 from impl.http.parser import Head
-from impl.http.wire import token_of
 from impl.storage.identity import read_identity_file
 
 LOOPBACK = {"http": "127.0.0.1:8101", "proxies": ()}

@@ -8,7 +8,7 @@ from impl.chat import search_index
 from impl.chat.commands import MaySearch, Rejected
 from impl.chat.search_index import SearchQuery, words_in
 from impl.chat.state_machine import ChatStateMachine
-from impl.http.wire import ID_MAX
+from impl.http.header_formats import ID_MAX
 from impl.node.service import NotDone
 from impl.node.tests.chatting import chatting
 

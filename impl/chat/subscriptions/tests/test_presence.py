@@ -9,7 +9,7 @@ from impl.chat.commands import CreateUser, Join, Leave, Send
 from impl.chat.subscriptions import presence
 from impl.chat.subscriptions.presence import PresenceReport
 from impl.chat.subscriptions.subscriber import ChatPresence
-from impl.http.wire import ID_MAX
+from impl.http.header_formats import ID_MAX
 from impl.node.tests.chatting import chatting
 
 

@@ -13,8 +13,8 @@ import trio
 from model_checks.cli.state_browser import app as app_module
 from model_checks.cli.state_browser import page as page_module
 from model_checks.cli.state_browser.app import PortInUse, create_app, serve_browser
-from model_checks.cli.state_browser.navigation import StateBrowser, format_choices
 from model_checks.cli.state_browser.page import url_for
+from model_checks.cli.state_browser.path_replay import StateBrowser, format_choices
 from model_checks.counterexamples.path_file import loads
 from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.counterexamples.tests import hostile, lock, paths

@@ -22,7 +22,7 @@ from model_checks.conformance.edge_cover.cluster import Trial
 from model_checks.conformance.edge_cover.models import CI, DEEP, MODELS, Model
 from model_checks.conformance.edge_cover.report import Report, cover_model, never_taken, report_lines, to_json, verdict
 from model_checks.mutants import Bug, Replacement, core, injected
-from spec.raft.server import RULES
+from spec.raft.server_actions import RULES
 from spec.raft.state import Action
 
 BUGS = {**core.BUGS, **core.RESPONSE_BUGS}

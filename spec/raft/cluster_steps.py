@@ -1,8 +1,8 @@
 """Cluster-level steps: enumerate a server's actions and apply them to the server, the network and the history.
 
 ``candidates`` lists the actions that a server might take; ``server_step`` applies one, and raises ``Disabled`` if a
-guard of ``spec.raft.server`` fails. The history records what the properties need and no server remembers: who was
-elected, which entries were committed, and which read was served.
+guard of ``spec.raft.server_actions`` fails. The history records what the properties need and no server remembers: who
+was elected, which entries were committed, and which read was served.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from spec.raft.constants import Constants
 from spec.raft.network import canonical_order, deliverable, remove_message
 from spec.raft.rules import configuration_of
-from spec.raft.server import apply_action
+from spec.raft.server_actions import apply_action
 from spec.raft.state import (
     LEADER,
     Action,

@@ -3,7 +3,7 @@
 import httpx2
 import pytest
 
-from impl.cli.doctor.cluster_comparison import Comparison, ask, compare, print_comparison
+from impl.cli.doctor.plugin_determinism import Comparison, ask, compare, print_comparison
 from impl.cli.tests.played import PlayedGroup
 from impl.client.connections import open_http
 from impl.client.operator import NodeApi

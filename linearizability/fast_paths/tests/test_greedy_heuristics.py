@@ -5,7 +5,7 @@ import random
 import pytest
 
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
-from linearizability.fast_paths import set_element, single_pass, unique_priority_queue, unique_stack
+from linearizability.fast_paths import greedy_heuristics, set_element, unique_priority_queue, unique_stack
 from linearizability.fast_paths.tests.test_collections import compare
 from linearizability.models import find
 from linearizability.search.witness import replay_error
@@ -16,7 +16,7 @@ NAMES = ("stack", "priority-queue", "unordered-queue")
 
 def disable_single_pass(patch):
     for function in ("stack_order", "priority_queue_order"):
-        patch.setattr(single_pass, function, lambda *given: None)
+        patch.setattr(greedy_heuristics, function, lambda *given: None)
 
 
 def disable_exact_checks(patch):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from harness.bench.load.subscribers import FIRST_EVENT, MESSAGE, SubstringCounter
+from harness.bench.load.fan_out import FIRST_EVENT, MESSAGE, SubstringCounter
 from impl.api.event_stream import _message
 from impl.chat.commands import Message
 

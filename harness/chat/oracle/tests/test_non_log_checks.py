@@ -6,7 +6,7 @@ import pytest
 
 from harness.chat.oracle import chat_model
 from harness.chat.oracle.history_records import reply_record
-from harness.chat.oracle.side_checks import opaque_rejections, run_side_checks
+from harness.chat.oracle.non_log_checks import opaque_rejections, run_side_checks
 from harness.chat.oracle.tests.chat_histories import WIDE, request_record, simulate
 from linearizability import UNKNOWN, Operation, Outcome, Verdict, check
 from spec import chat as spec

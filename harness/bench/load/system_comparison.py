@@ -28,7 +28,7 @@ from harness.bench.load.http1 import encode_http, message_body
 from harness.bench.load.results import Load, LoadRun, Row, summarize_loads
 from harness.bench.load.runner import System, telegraft_system
 from harness.bench.load.workloads import PAGE, TEXT
-from harness.cluster.interface import NodeFailed
+from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.node import HOST, SupervisedNode
 from harness.cluster.ports import free_ports
 from harness.systems.adapters import executables

@@ -15,7 +15,7 @@ from linearizability.models.queue import Queue
 from linearizability.models.register import Register
 from linearizability.models.set import Set
 from linearizability.models.unique_ids import UniqueIds
-from linearizability.overrides import about_of, has_built_in_partition, online_of, overrides_rules
+from linearizability.subclass_overrides import about_of, has_built_in_partition, online_of, overrides_rules
 
 
 class Lossy(Queue):

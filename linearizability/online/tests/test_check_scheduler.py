@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
+from harness.bench.histories.concurrent_clients import Shape, history
 from harness.bench.histories.objects import SUBJECTS
-from harness.bench.histories.simulation import Shape, history
 from linearizability import UNKNOWN, History, Operation, Outcome, Verdict
 from linearizability.models import find
-from linearizability.online import watcher
+from linearizability.online import check_scheduler
 from linearizability.search.frontier import Frontier
 
 IMPOSSIBLE = {
@@ -47,8 +47,8 @@ class Follower:
         self.now_s = 0.0
         self.work = 0
         self.reported = {}
-        self.watch = watcher.Watcher(find(name), None, lambda: self.now_s, None)
-        returned, check = Frontier.returned, watcher.check
+        self.watch = check_scheduler.Watcher(find(name), None, lambda: self.now_s, None)
+        returned, check = Frontier.returned, check_scheduler.check
 
         def counting_returns(frontier, op):
             self.work += 1
@@ -59,7 +59,7 @@ class Follower:
             return check(model, operations, **options)
 
         monkeypatch.setattr(Frontier, "returned", counting_returns)
-        monkeypatch.setattr(watcher, "check", counting_operations)
+        monkeypatch.setattr(check_scheduler, "check", counting_operations)
 
     def feed(self, op):
         self.reported[op.index] = op
@@ -123,7 +123,7 @@ def test_many_clients_with_lost_replies(name, monkeypatch):
 @pytest.mark.parametrize("name", IMPOSSIBLE)
 def test_a_violation_at_the_end_of_a_longer_history(name, monkeypatch):
     """Above ``MAX_RECHECK_OPERATIONS``, the reason is found without a full check."""
-    follower = follow_to_the_end(name, watcher.MAX_RECHECK_OPERATIONS + 1_000, monkeypatch, 0.0)
+    follower = follow_to_the_end(name, check_scheduler.MAX_RECHECK_OPERATIONS + 1_000, monkeypatch, 0.0)
     assert follower.work < WORK_MOST
     result = follower.watch.verdict(follower.recorded())
     assert follower.work < 2 * WORK_MOST

@@ -23,7 +23,7 @@ from typing import Any, TypeGuard
 
 from linearizability.history import UNKNOWN, Operation
 from linearizability.model import Model, ModelError, name_of
-from linearizability.overrides import is_valid_for_step
+from linearizability.subclass_overrides import is_valid_for_step
 from linearizability.values import PLAIN, class_key
 
 

@@ -7,7 +7,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from impl.http.wire import USER_HEADER, read_token
+from impl.http.header_formats import USER_HEADER, read_token
 
 
 class OpenSession(msgspec.Struct, frozen=True):

@@ -13,7 +13,7 @@ from functools import lru_cache
 from typing import Any
 
 from spec.language import Disabled, Group, orders_of
-from spec.raft.cluster import candidates, count_action, server_step
+from spec.raft.cluster_steps import candidates, count_action, server_step
 from spec.raft.constants import Constants
 from spec.raft.network import canonical_order, network_step
 from spec.raft.state import (

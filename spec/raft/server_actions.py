@@ -1,9 +1,9 @@
 """The actions of one server, by name.
 
-``apply_action`` applies one action to one server; ``spec.raft.cluster`` adds the network and the history. An action
-corresponds to one step of a running server: a message is received and answered in one action, and a candidate becomes
-leader in the action that counts the deciding vote. (raft.tla has smaller actions; a test replays each action here as a
-sequence of them.) The rules are in the imported modules, by topic, with references to the paper.
+``apply_action`` applies one action to one server; ``spec.raft.cluster_steps`` adds the network and the history. An
+action corresponds to one step of a running server: a message is received and answered in one action, and a candidate
+becomes leader in the action that counts the deciding vote. (raft.tla has smaller actions; a test replays each action
+here as a sequence of them.) The rules are in the imported modules, by topic, with references to the paper.
 """
 
 from __future__ import annotations

@@ -60,7 +60,7 @@ from harness.chat.oracle.contradictions import Contradiction
 from harness.chat.oracle.cross_log_checks import find_cross_log_contradiction
 from harness.chat.oracle.evidence import Evidence, ObservedLog, collect_evidence, content
 from harness.chat.oracle.history_records import Call
-from harness.chat.oracle.spec_steps import ByIdentity, Existence, Request, Retain
+from harness.chat.oracle.search_step import ByIdentity, Existence, Request, Retain
 from linearizability import UNKNOWN, Operation
 from linearizability.log.claims import NO_BOUND, Append, Claims, Observation
 from spec import chat as spec
