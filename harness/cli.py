@@ -186,7 +186,7 @@ def run_command(
         typer.Option("--secured", help="Like --sessions, with TLS and a token required for every request."),
     ] = False,
     name: Annotated[str, typer.Option("--name", help="The subfolder of --out for this run.")] = "run",
-    clients: Annotated[int, typer.Option("--clients", min=1, max=MAX_CLIENTS)] = 8,
+    clients: Annotated[int, typer.Option("--clients", min=1, max=MAX_CLIENTS, help="Number of clients.")] = 8,
     chats: Annotated[
         int, typer.Option("--chats", min=1, max=64, help="Number of chats; not used with --system or --state-machine.")
     ] = 4,

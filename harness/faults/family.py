@@ -157,8 +157,8 @@ class Family(ABC):
 class NodeFamily(Family):
     """Base class of faults that affect a subset of the nodes."""
 
-    kinds: ClassVar[tuple[str, ...]]  # kinds of victim sets; see ``draw_size``
-    leader_share: ClassVar[float]  # probability that a random draw aims at the leader
+    kinds: ClassVar[tuple[str, ...]] = ("one", "minority")  # kinds of victim sets; see ``draw_size``
+    leader_share: ClassVar[float] = 0.5  # probability that a random draw aims at the leader
 
     def draw(self, rng: random.Random, nodes: int) -> Draw:
         kind, count = draw_size(rng, nodes, self.kinds)

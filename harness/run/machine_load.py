@@ -113,7 +113,7 @@ class LoadMonitor:
         busy = (
             f"the machine was busy: the run's work took {found['slowdown']:.1f} times as long as on an idle one "
             f"(load {found['load']:g} on {found['processors']} CPUs, {found['steal']:.0%} stolen by the "
-            f"hypervisor, wake-ups up to {found['latest_wake_up_s']:.1f} s late)"
+            f"hypervisor, timers up to {self.late_s * 1000:,.0f} ms late)"
         )
         return found | {"busy": busy if slowdown(total) >= BUSY_SLOWDOWN else ""}
 

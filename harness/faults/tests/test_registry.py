@@ -24,8 +24,6 @@ class InMemory(Table): ...
 class Hiccup(NodeFamily):
     name = "hiccup"
     track = Track("hiccups", window_s=5.0, fault_s=(0.1, 0.2))
-    kinds = ("one",)
-    leader_share = 0.5
 
     def __init__(self):
         self.calls = []

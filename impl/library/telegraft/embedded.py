@@ -29,6 +29,7 @@ import msgspec
 import pydantic
 import trio
 from msgspec import msgpack
+from structlog.contextvars import bound_contextvars
 
 from impl.node import node as core
 from impl.node.data_directory import OpenDirectory, open_directory
@@ -413,22 +414,26 @@ async def open_node(
     Raises ``ConfigError`` or ``StorageError`` if the node cannot start. If it has to stop later, the block is cancelled
     and raises ``StateMachineError`` or ``StorageError``.
     """
+    if isinstance(machine, type):
+        raise ConfigError(f"The state machine must be an instance, not a class; pass {machine.__name__}()")
     for name in ("apply", "query", "snapshot", "restore"):
         method = getattr(machine, name, None)
-        if isinstance(machine, type) or not callable(method) or inspect.iscoroutinefunction(method):
+        if not callable(method) or inspect.iscoroutinefunction(method):
             raise ConfigError(f"The state machine must be an object with a synchronous method {name}()")
     config, random = _configure(node_id, peers, Path(data_dir), options), Random()
     with _as_config_error():
         security = peer_security(config)
-    opened = await trio.to_thread.run_sync(_recover, machine, config, bootstrap)
-    member = core.Node(config, random, opened, _APPLICATION)
+    with bound_contextvars(node=node_id):  # labels log lines, since one process may run several nodes
+        opened = await trio.to_thread.run_sync(_recover, machine, config, bootstrap)
+        member = core.Node(config, random, opened, _APPLICATION)
     node, network = Node(member, config.keep_responses), member.tcp_network(random, security)
     failure: BaseException | None = None
     try:
         async with trio.open_nursery() as nursery:
-            await nursery.start(member.run, network, [security.certificates.watch] if security else [])
+            with bound_contextvars(node=node_id):
+                await nursery.start(member.run, network, [security.certificates.watch] if security else [])
             try:
-                with _as_config_error():
+                with _as_config_error(), bound_contextvars(node=node_id):
                     await nursery.start(network.run)
                 yield node
             except Exception as error:

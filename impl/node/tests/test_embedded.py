@@ -287,7 +287,7 @@ async def test_an_exception_of_the_block_propagates_unchanged(error, tmp_path):
         ({"keep_responses": 0}, "Invalid keep_responses"),
         ({"heartbeat_ticks": 99}, "must be less than election_ticks"),
         ({"peer_certificate": Path("absent.pem"), "peer_ca": Path("absent.pem")}, "absent.pem"),
-        ({"machine": Journal}, "must be an object with a synchronous method apply"),
+        ({"machine": Journal}, r"must be an instance, not a class; pass Journal\(\)"),
         ({"machine": object()}, "must be an object with a synchronous method apply"),
     ],
 )
@@ -339,6 +339,8 @@ assert not loaded, loaded
         done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120, check=False)
         assert done.returncode == 0, done.stderr
         assert f"count: {count}\n" in done.stdout
+        logged = [line for line in done.stdout.splitlines() if not line.startswith("count:")]
+        assert {line.partition(" node=")[2][:1] for line in logged} == {"1", "2", "3"}, logged
 
 
 @pytest.mark.long
