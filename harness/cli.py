@@ -36,7 +36,7 @@ from impl.cli.options import JsonOption, PlainGroup
 from impl.runtime.output import EXIT_INTERRUPTED, EXIT_USAGE
 from linearizability.ci_report import JUNIT_HELP, MARKDOWN_HELP, CheckResult, write_ci_reports
 from linearizability.verdict import Verdict
-from model_checks.mutants.demo_bugs import DEMONSTRATED, IN_SESSIONS
+from model_checks.mutants.demo_bug_names import DEMONSTRATED, IN_SESSIONS
 
 if TYPE_CHECKING:
     from harness.faults.schedule import Schedule

@@ -25,7 +25,7 @@ with fast_imports():
     from impl.cli import node_process
     from impl.storage.wal import Wal
     from model_checks.mutants import Bug, Replacement, injected
-    from model_checks.mutants.demo_bugs import DEMONSTRATED
+    from model_checks.mutants.demo_bug_names import DEMONSTRATED
     from model_checks.mutants.node import BUGS
 
 

@@ -26,7 +26,7 @@ from impl.http.header_formats import ID_MAX
 from impl.http.limits import PAGE_MAX_ITEMS
 from impl.node.service import Consistency, NodeStatus
 from impl.storage.initialization import STATE_FILE
-from model_checks.mutants.demo_bugs import AFTER_SNAPSHOTS
+from model_checks.mutants.demo_bug_names import AFTER_SNAPSHOTS
 
 STATUS_TIMEOUT_S = 0.5
 ATTEMPT_TIMEOUT_S = 1.0

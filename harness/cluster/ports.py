@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import random
 
-from impl.runtime.ports import DEFAULT_OUTGOING, ephemeral_ports, port_conflict
+from impl.runtime.port_conflicts import DEFAULT_OUTGOING, ephemeral_ports, port_conflict
 
 LOWEST_PORT = 10240
 """Skips the well-known ports and most registered ones."""

@@ -65,7 +65,7 @@ class RunParams(BaseModel):
     trace: bool = False  # nodes record their steps in traces/ of the run folder
     sessions: bool = False  # clients log in and revoke sessions
     secured: bool = False  # nodes use TLS and require tokens; needs ``sessions``
-    bug: str = ""  # a name in ``model_checks.mutants.demo_bugs``, or empty
+    bug: str = ""  # a name in ``model_checks.mutants.demo_bug_names``, or empty
     operation_timeout_s: float = Field(default=2.5, gt=0, le=60)
     check_deadline_s: float = Field(default=60.0, gt=0, le=3600)
 

@@ -20,7 +20,7 @@ from harness.cli import register
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.run.params import DEFAULT_FAULTS, RunParams
 from harness.run.run_folder import create
-from model_checks.mutants.demo_bugs import DEMONSTRATED
+from model_checks.mutants.demo_bug_names import DEMONSTRATED
 
 app = typer.Typer()
 register(app)

@@ -17,7 +17,7 @@ import tomli_w
 
 from impl.cli.init import format_node
 from impl.runtime.config import NodeConfig, load_config, parse_address
-from impl.runtime.ports import TIME_WAIT_MESSAGE, ephemeral_ports, port_conflict
+from impl.runtime.port_conflicts import TIME_WAIT_MESSAGE, ephemeral_ports, port_conflict
 from impl.storage.identity import IDENTITY_FILE
 
 HOST = "127.0.0.1"

@@ -41,7 +41,7 @@ import trio
 from impl.raft.messages import NodeId
 from impl.runtime.event_loop import Readable, Wakeup
 from impl.runtime.node_ids import MAX_NODE_ID
-from impl.runtime.ports import holder
+from impl.runtime.port_conflicts import holder
 from impl.transport.framing import WIRE_VERSION, BadFrame, FrameReader, Hello, WireMessage, encode
 from impl.transport.links import LINGER_S, Address, Links
 from impl.transport.peer_tls import PeerSecurity, PeerStream

@@ -16,7 +16,8 @@ from dataclasses import dataclass, field
 from impl.raft import events
 from impl.raft.messages import Entry, HardState, NodeId
 from impl.raft.observation import HiddenState, Observed
-from model_checks.conformance import client_replies, refinement
+from model_checks.conformance import client_replies
+from model_checks.conformance import refinement_mapping as refinement
 from model_checks.conformance.shadow_state import FEATURES, NotRefined, ShadowState, chunk_message, is_contiguous
 from model_checks.conformance.step_check import StepCheck
 from spec.language import Disabled

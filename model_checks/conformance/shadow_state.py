@@ -16,7 +16,7 @@ from impl.raft import events
 from impl.raft.messages import Entry as CoreEntry
 from impl.raft.messages import InstallSnapshot, Message, NodeId
 from impl.raft.observation import Observed
-from model_checks.conformance import client_replies, refinement
+from model_checks.conformance import client_replies, refinement_mapping
 from spec import raft
 from spec.language import Always, EachPair, EachServer, EachServerStep, Property
 from spec.raft import state as values
@@ -223,8 +223,8 @@ class ShadowState:
         return self.state.servers[node_id - 1]
 
     def to_spec_message(self, message: Message) -> values.Message | None:
-        sent = refinement.message(message, self.committed)  # type: ignore[arg-type]
-        return sent if self.features.reads else refinement.without_round(sent)
+        sent = refinement_mapping.message(message, self.committed)  # type: ignore[arg-type]
+        return sent if self.features.reads else refinement_mapping.without_round(sent)
 
     def take(self, node_id: NodeId, action: Action) -> StepResult:
         """Take an action, and return its result. Raises ``Disabled``."""
@@ -263,7 +263,7 @@ class ShadowState:
 
     def compare(self, node_id: NodeId, event: object, after: Observed) -> None:
         server = self.server(node_id)
-        expected = refinement.observe(server, stable_index(server.disk))
+        expected = refinement_mapping.observe(server, stable_index(server.disk))
         if after == expected:
             return
         for name in Observed.__struct_fields__:

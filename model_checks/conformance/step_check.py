@@ -27,7 +27,7 @@ from impl.raft.messages import (
     TimeoutNow,
 )
 from impl.raft.observation import HiddenState, Observed
-from model_checks.conformance import client_replies, refinement
+from model_checks.conformance import client_replies, refinement_mapping
 from model_checks.conformance.shadow_state import NotRefined, ShadowState, chunk_message, is_contiguous
 from spec.raft import state
 from spec.raft.rules import stable_index
@@ -243,7 +243,7 @@ class StepCheck:
             )
         old, new = disk[-2], disk[-1]
         hard_state = batch.hard_state or HardState(old.current_term, old.voted_for)
-        entries = refinement.log(batch.entries)
+        entries = refinement_mapping.log(batch.entries)
         kept = batch.entries[0].index - 1 if batch.entries else len(new.log)
         base_index = batch.base.index if batch.base is not None else old.base_index
         expected = state.Image(hard_state.term, hard_state.voted_for, new.log[:kept] + entries, base_index)
@@ -281,7 +281,7 @@ class StepCheck:
         if self.effects.restore is not None:
             released = self.effects.restore.index
         for one in self.effects.apply:
-            if one.index > durable or committed[one.index - 1] != refinement.entry(one):
+            if one.index > durable or committed[one.index - 1] != refinement_mapping.entry(one):
                 raise self.problem(f"{one} is released, but only {durable} entries are committed and durable")
             if one.index != released + 1:
                 raise self.problem(f"{one} is released after entry {released}")

@@ -27,7 +27,7 @@ from impl.raft.events import Accepted
 from impl.raft.messages import Base, Entry, HardState
 from impl.storage.wal import Recovered, Wal
 from model_checks.mutants import Bug, Original, Replacement, wrap
-from model_checks.mutants.demo_bugs import DEMONSTRATED
+from model_checks.mutants.demo_bug_names import DEMONSTRATED
 
 
 async def _skipping_one_message(original: Original, self: Subscriber, limit: int) -> Sequence[SharedMessage] | Gap:

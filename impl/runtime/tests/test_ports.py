@@ -5,8 +5,8 @@ from contextlib import closing
 
 import pytest
 
-from impl.runtime import ports
-from impl.runtime.ports import TIME_WAIT_MESSAGE, ephemeral_ports, holder, port_conflict
+from impl.runtime import port_conflicts
+from impl.runtime.port_conflicts import TIME_WAIT_MESSAGE, ephemeral_ports, holder, port_conflict
 
 HEAD = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n"
 
@@ -25,7 +25,7 @@ def test_the_holder_of_a_port_is_named(states, words, tmp_path, monkeypatch):
     rows = [f"   {n}: 0100007F:1FA5 0100007F:9C40 {state} 00000000:00000000\n" for n, state in enumerate(states)]
     table = tmp_path / "tcp"
     table.write_text(HEAD + "".join(rows) + "   9: 0100007F:9C40 0100007F:1FA5 0A 00000000:00000000\n")
-    monkeypatch.setattr(ports, "SOCKET_TABLES", (table, tmp_path / "tcp6"))
+    monkeypatch.setattr(port_conflicts, "SOCKET_TABLES", (table, tmp_path / "tcp6"))
     assert holder(8101).startswith(words)
 
 
@@ -37,7 +37,7 @@ def test_a_port_is_in_use_while_a_socket_has_it():
 
 
 def test_a_system_that_reports_no_range_has_the_usual_one(tmp_path, monkeypatch):
-    monkeypatch.setattr(ports, "OUTGOING_RANGE", tmp_path / "range")
+    monkeypatch.setattr(port_conflicts, "OUTGOING_RANGE", tmp_path / "range")
     assert 32768 in ephemeral_ports()
     (tmp_path / "range").write_text("1024\t60999\n")
     assert ephemeral_ports() == range(1024, 61000)

@@ -21,7 +21,7 @@ from starlette.routing import Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from impl.http.server import AddressInUse, serve
-from impl.runtime.ports import holder
+from impl.runtime.port_conflicts import holder
 from linearizability.report import html_document
 from model_checks.cli.state_browser import page
 from model_checks.cli.state_browser.path_replay import InvalidPath, StateBrowser, parse_choices, state_digest

@@ -20,7 +20,7 @@ from impl.raft.messages import Base, HardState, InstallSnapshot, Message
 from impl.raft.messages import Entry as CoreEntry
 from impl.raft.observation import HiddenState, hidden_state, observed
 from impl.raft.settings import Settings
-from model_checks.conformance import client_replies, refinement
+from model_checks.conformance import client_replies, refinement_mapping
 from model_checks.conformance.lockstep import Lockstep
 from spec.raft import state as values
 from spec.raft.constants import Constants
@@ -171,7 +171,7 @@ class Trial:
         )
         if effects.persist is not None:
             for entry in effects.persist.entries:
-                self.setup.entries[entry.index, refinement.entry(entry)] = entry
+                self.setup.entries[entry.index, refinement_mapping.entry(entry)] = entry
         self.refusals += [one.reason for one in effects.refused]
         for message in effects.send:
             self._send(message)

@@ -18,7 +18,7 @@ import pytest
 
 from harness.chat.node_main import main as start_node
 from harness.simulation.seed_search import first_found, seeds_from
-from model_checks.mutants.demo_bugs import DEMONSTRATED
+from model_checks.mutants.demo_bug_names import DEMONSTRATED
 
 DEMO = [sys.executable, "-P", "-m", "impl.cli.app", "demo", "--json"]
 
