@@ -152,7 +152,7 @@ def run_explorer(bounds: Bounds, *, symmetry: bool, workers: int) -> SearchResul
 
 
 def require_same_counts(ours: SearchResult, tlc: SearchResult) -> None:
-    """Raise ``BenchmarkError`` if the two searches differ, which means that a checker or a model is wrong."""
+    """Raise ``BenchmarkError`` if our search and TLC's differ in state counts or depth: a checker or model is wrong."""
     if (ours.distinct, ours.generated) != (tlc.distinct, tlc.generated) or abs(ours.depth - tlc.depth) > 1:
         raise BenchmarkError(f"the state counts differ. Explorer: {ours}; TLC: {tlc}")
 

@@ -126,12 +126,12 @@ def seconds_per_entry(cluster: InMemoryCluster, batch: int, batches: int = RUN_B
 
 
 def cost_by_batch(sizes: Iterable[int], runs: int) -> dict[int, float]:
-    """Return the median seconds per entry for each batch size."""
+    """Return a mapping from each batch size to the median seconds that committing one Raft log entry takes."""
     return medians(sizes, lambda size: seconds_per_entry(InMemoryCluster(), size), runs)
 
 
 def cost_by_log_length(lengths: Sequence[int], runs: int) -> dict[int, float]:
-    """Return the median seconds per entry for each initial log length."""
+    """Return a mapping from each initial log length to the median seconds that committing one entry takes."""
     entries = [Entry(index, 1, PAYLOAD) for index in range(1, max(lengths) + 1)]
     logs = {length: entries[:length] for length in lengths}
     return medians(lengths, lambda length: seconds_per_entry(InMemoryCluster(logs[length]), BATCH), runs)

@@ -125,7 +125,7 @@ def recovery_ratio(directory: Path, size_bytes: int, *, rounds: int = RECOVERY_R
 
 
 def _recover_in_new_processes(log_dir: Path, rounds: int) -> tuple[dict[str, float], int]:
-    """Return the median seconds of each mode of ``_recover``, and the number of entries in the log."""
+    """Return the median seconds to read a log's files, to keep them in memory and to open it, and its entry count."""
     entries = []
 
     def measure(mode: str) -> float:

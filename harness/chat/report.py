@@ -115,10 +115,11 @@ class ChatRecording(RecordedRun):
         return {"txn": [visible(str(request(op).get("txn_id") or "")) for op in self.operations]} | super().columns()
 
     def script_data(self) -> dict[str, Any]:
-        """Add the messages that reads returned, each stored once.
+        """Return the data for the report's JavaScript, including one copy of each message that a read returned.
 
         ``messages`` has ``[chat, seq, message_id, kind, author, txn_id, text]``, sorted by chat and position. ``saw``
-        maps each read to runs ``[first, count]`` in that list: a single run, unless replicas disagreed."""
+        maps each read to ranges ``[first, count]`` in that list: a single range, unless replicas disagreed.
+        """
         seen = {
             str(position): [_message(item, self.group_of.get(op.index, -1)) for item in messages_of(op)]
             for position, op in enumerate(self.operations)
@@ -219,8 +220,8 @@ def _items(reply: Mapping[str, Any]) -> list[Mapping[str, Any]]:
 
 
 def _transactions(core: Sequence[Operation]) -> dict[int, str]:
-    """Return a note per operation that names its transaction. For a read, the note gives the positions of the
-    transactions that other operations sent, or that appear more than once."""
+    """Return, by operation index, a note that names the operation's transaction id. A read's note instead says at which
+    positions it saw the messages that the other given operations sent, and any duplicated messages."""
     own = {op.index: str(request(op)["txn_id"]) for op in core if request(op).get("txn_id")}
     sent = {(str(request(op).get("actor")), own[op.index]) for op in core if op.index in own}
     at: dict[int, dict[tuple[str, str], list[int]]] = defaultdict(lambda: defaultdict(list))

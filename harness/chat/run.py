@@ -71,7 +71,7 @@ MIN_DELIVERED = 50
 
 
 class Observer(StatusObserver):
-    """Polls each node's status, bypassing the proxies. A status has the role and the term of the same instant."""
+    """Polls each node's status, bypassing the proxies. Each response reports the node's role and term atomically."""
 
     def __init__(self, cluster: Cluster, recorder: Recorder, time_scale: float = 1.0) -> None:
         """Scale the poll interval and timeout by ``time_scale``."""
@@ -104,7 +104,7 @@ class Observer(StatusObserver):
 
 
 def chat_sanity_rows(markers_moved: int, delivered: Mapping[str, int]) -> list[SanityRow]:
-    """Return the minimum and actual counts of events that every run needs. ``delivered`` has messages per endpoint."""
+    """Return the required and actual numbers of read marker moves and deliveries (``delivered``, by endpoint)."""
     return [
         SanityRow("read marker moves", 1, markers_moved),
         SanityRow("messages delivered to subscribers", MIN_DELIVERED, sum(delivered.values())),
@@ -267,7 +267,7 @@ class ChatRun(Run[Cluster]):
             nursery.cancel_scope.cancel()
 
     def _caller(self, service: Service, lane: int) -> Caller:
-        """Return the caller of one workload client. It also moves read markers and, if enabled, uses sessions."""
+        """Return the object that makes one client's calls, moves its read markers and, if enabled, logs it in."""
         seed, plain = self.params.seed, service.caller_of(lane)
         caller: Caller = plain
         if self.params.sessions:

@@ -44,7 +44,7 @@ def figures(*, quick: bool, rounds: int, log: Log) -> Iterator[Figure]:
 
 
 def _history(model: str, shape: Shape) -> list[Operation]:
-    """Generate a history to parse, with set lookups replaced by reads of many values. It need not be linearizable."""
+    """Generate a history, not necessarily linearizable, to parse. Reads of many values replace ``contains`` calls."""
     operations = history(SUBJECTS[model](), shape)
     return [
         replace(op, input=("read", None), output=list(range(op.index, op.index + SET_READ_SIZE)))

@@ -54,7 +54,7 @@ def figures(program: Path, *, quick: bool, rounds: int, log: Log) -> Iterator[Fi
 
 
 def to_polylin_format(model: str, operations: Sequence[Operation]) -> str:
-    """Format a history for PolyLin. Values become ranks in reverse order, because its priority queue is a max-heap."""
+    """Format a history for PolyLin. Values are numbered from largest to smallest, since PolyLin uses a max-heap."""
     kind, methods = NAMES[model]
     values = sorted({op.input[1] for op in operations} - {None}, reverse=True)
     number = {value: rank for rank, value in enumerate(values, start=1)}

@@ -186,9 +186,10 @@ def find_corpora(checkout: Path | None) -> Path:
 
 
 def read_corpora(folder: Path, *, quick: bool) -> list[Corpus]:
-    """Parse the etcd logs and the key-value histories, some of them also for checking without partitioning.
+    """Parse and return Porcupine's test histories: the etcd logs and the key-value histories.
 
-    Skips the empty log of a cluster that never started. Raises ``InputError``, or ``HistoryError`` for a damaged file.
+    Some key-value histories are returned a second time, to be checked without splitting them by key. Skips the empty
+    log of a cluster that never started. Raises ``InputError``, or ``HistoryError`` for a damaged file.
     """
     expected = folder / "expected.json"
     known: dict[str, str] = json.loads(expected.read_text(encoding="utf-8")) if expected.is_file() else {}
@@ -256,7 +257,7 @@ def require_same_verdicts(
 
 
 def figures(rows: Sequence[Row]) -> Iterator[Figure]:
-    """Yield our times, and Porcupine's times and the ratios if it was run. The etcd logs are summed."""
+    """Yield our check times and, if Porcupine ran, its times and the ratios. All etcd logs count as one total."""
     if etcd := [row for row in rows if row.model == "cas-register"]:
         slowest = max(etcd, key=lambda row: row.ours_ms)
         detail = f"slowest: {slowest.corpus}, {slowest.ours_ms:.1f} ms"

@@ -61,7 +61,7 @@ def explanation_figures(*, quick: bool, rounds: int, log: Log) -> Iterator[Figur
 
 
 def recorded_explanation_figures(corpora: Sequence[Corpus], *, rounds: int, log: Log) -> Iterator[Figure]:
-    """Measure the mean cost of explaining the etcd logs that are known to be invalid, if there are any."""
+    """Yield the mean extra time that the checker needs to explain the violations in the known-invalid etcd logs."""
     if invalid := [one for one in corpora if one.task.model == "cas-register" and one.known is Verdict.INVALID]:
         log("explaining a violation: etcd logs")
         times = [_time_explanation(corpus.task.model, corpus.operations, rounds)[:2] for corpus in invalid]
@@ -78,7 +78,7 @@ def _explanation_figure(name: str, check_s: float, explained_s: float, remark: s
 def _time_explanation(
     model: str, operations: Sequence[Operation], rounds: int
 ) -> tuple[float, float, Sequence[Operation]]:
-    """Return the median CPU seconds of a check without and with an explanation, and the operations that it blames."""
+    """Return a check's median CPU seconds without and with explaining the violation, and the violating operations."""
     cores = {}
 
     def measure(explain: bool) -> float:

@@ -108,7 +108,7 @@ class Simulation:
 
 
 def history(subject: Subject, shape: Shape) -> list[Operation]:
-    """Return a valid history of ``subject``, sorted by invocation."""
+    """Simulate clients that call the object ``subject``, and return their linearizable history in call order."""
     return Simulation(shape).run(subject, shape.operations)
 
 

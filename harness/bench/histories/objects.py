@@ -69,7 +69,7 @@ class Collection(Subject):
 
 
 class ElementSet(Subject):
-    """A set in which each element is added and removed at most once. If an add times out, the client looks it up."""
+    """A simulated set whose elements are each added and removed at most once. Clients look up timed-out additions."""
 
     def __init__(self) -> None:
         self.items: set[int] = set()

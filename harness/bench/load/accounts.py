@@ -65,13 +65,13 @@ class Setup:
         self._accounts = cycle(self.tokens.copy()) if accounts else None
 
     async def user(self) -> int:
-        """Return the id of a new user, or of the next shared account."""
+        """Create a user and return the id. If the cluster requires login, return the next existing account's id."""
         if self._accounts is not None:
             return next(self._accounts)
         return int((await self._call("create_user", username=f"load-{self._run}{self._counter}"))["user_id"])
 
     async def logged_in_user(self) -> int:
-        """Return the id of a new user who is logged in, or of the next shared account."""
+        """Create and log in a user, and return the id. If login is required, return the next existing account's id."""
         if self._accounts is not None:
             return next(self._accounts)
         user, account = await self.register()

@@ -46,7 +46,7 @@ class Endpoints(NamedTuple):
 
 
 class Counters(msgspec.Struct, frozen=True):
-    """A node's counters since it started; None for those that it does not report."""
+    """A node's resource and Raft metrics since it started. A field is None if the node does not report it."""
 
     cpu_s: float | None = None
     memory_bytes: float | None = None

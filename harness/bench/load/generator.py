@@ -75,7 +75,7 @@ def bucket_of(us: int) -> int:
 
 
 def bucket_midpoint(bucket: int) -> float:
-    """Return the midpoint of a bucket, in microseconds."""
+    """Return the latency, in microseconds, at the middle of the histogram bucket with this index."""
     if bucket < 2 * BUCKETS_PER_DOUBLING:
         return float(bucket)
     shift = bucket // BUCKETS_PER_DOUBLING - 1
@@ -160,7 +160,7 @@ class Stats:
 
     @property
     def warning(self) -> str:
-        """Why the results do not reflect the system under test alone; empty if they do."""
+        """A warning if a busy machine or the load generator itself distorted the results; otherwise empty."""
         if self.waited > MAX_RUN_QUEUE_WAIT:
             return f"the machine was busy: the generator waited for a CPU {self.waited:.0%} of the time"
         if self.busy > MAX_BUSY:

@@ -76,7 +76,7 @@ class LoadRun(msgspec.Struct, frozen=True):
 
 
 class Row(msgspec.Struct, frozen=True):
-    """All runs of one load: medians of their figures, and the sums of their errors."""
+    """A summary of all runs of one load: median throughput, latency and CPU time, and total errors."""
 
     workload: str
     clients: int

@@ -47,8 +47,8 @@ Progress: TypeAlias = Callable[[str, Load, Stats], None]
 
 
 class System(NamedTuple):
-    """A cluster to load. ``endpoints`` looks up the current leader. Loads without an entry in ``workloads`` are
-    skipped."""
+    """A cluster to benchmark. ``endpoints`` returns its nodes and current leader, and ``workloads`` has the workloads
+    that it supports, by name."""
 
     name: str
     endpoints: Callable[[], Endpoints]
@@ -146,7 +146,7 @@ class ReplayClock:
 
 
 def run_checked_load(urls: Sequence[str], history: Path, seconds: float = CHECKED_SECONDS) -> HistoryCheck:
-    """Run the workload ``original``, record it in the file ``history``, and check that for linearizability.
+    """Run random reads and sends, record them in the file ``history``, and return the linearizability verdict.
 
     The history includes the setup and a final read of every chat. Responses are decoded and recorded only after the
     load, so that recording does not slow the generator.

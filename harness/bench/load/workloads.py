@@ -85,12 +85,13 @@ class RequestTemplates:
         return encode_http(request.method, request.path, headers, request.body)
 
     def _build_send_template(self, node: int, user: int, chat: int, text: str) -> list[bytes]:
-        """Return the bytes of a send before and after its transaction id."""
+        """Encode a request that sends a message, and return the bytes before and after its transaction id."""
         data = self._encode(request_of(Send(user, chat, _PLACEHOLDER, text)), node, user)
         return data.split(_PLACEHOLDER.encode(), 1)
 
     def _build_batch_template(self, node: int, user: int, chat: int, text: str, count: int) -> bytes:
-        """Return the template of a batch. The placeholder is as long as an id, so ``Content-Length`` stays valid."""
+        """Encode a request that sends ``count`` messages, with a placeholder in each transaction id. The placeholder is
+        as long as its replacement, so ``Content-Length`` stays valid."""
         assert len(_PLACEHOLDER) == len(self._run) + _DIGITS
         sends = [Send(user, chat, f"{_PLACEHOLDER}.{number}", text) for number in range(count)]
         ((_, request),) = requests_of_many(sends)

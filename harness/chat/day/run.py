@@ -100,7 +100,7 @@ class DayRun(ChatRun):
                 self.problems.append(str(failure))
 
     def findings(self, history_check: HistoryCheck) -> Findings:
-        """Add each phase's longest write gap to the findings; an excessive gap is a liveness failure."""
+        """Return the run's findings. A phase that went too long without a successful write is a liveness failure."""
         found = super().findings(history_check)
         found.faults = dict(self.faults)
         writes = successful_writes(self.folder.history)

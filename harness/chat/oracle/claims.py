@@ -59,7 +59,7 @@ class Membership(NamedTuple):
 
 
 class Claim(NamedTuple):
-    """What one reply proves about one log."""
+    """What a reply proves about a chat's log or the user directory: length bounds and entries, or an impossibility."""
 
     most: int | None = None  # None: no upper bound
     least: int = 0
@@ -113,7 +113,7 @@ def claims_of(call: Call, repeated: bool) -> dict[int, Claim]:
 
 @functools.lru_cache(maxsize=1 << 14)
 def _exactly(length: int) -> Claim:
-    """Return the claim that a log had exactly ``length`` entries. Cached, because a chat list makes one per chat."""
+    """Return a ``Claim`` that a log had exactly ``length`` entries. Cached, since a chat list needs one per chat."""
     return Claim(length, length)
 
 
@@ -195,7 +195,7 @@ def _page_flaw(command: spec.ReadMessages, reply: spec.Messages) -> Flaw | None:
 
 
 def first_window_conflict(claimed: Sequence[Claimed]) -> tuple[Claimed, Claimed] | None:
-    """Return the pair from ``window_conflicts`` that completed first, or None if all reported lengths are consistent.
+    """Return the earliest-ending pair of operations of which the later saw a shorter log, or None if there is none.
 
     Checking pairs is enough. A log only grows, so the write times of its entries form a chain, and bounds on a chain
     are consistent if and only if each pair is.

@@ -33,7 +33,7 @@ class Target(enum.Enum):
 
 
 class CommandInfo(NamedTuple):
-    """One row of the command table."""
+    """Describes one chat command for the history checker: the log it accesses, its replies and what it appends."""
 
     name: str  # in a history
     command: type[Any]

@@ -92,7 +92,7 @@ def nogoods(observed: ObservedLog, scopes: Scopes) -> list[Nogood]:
 
 
 class _StatementIndex:
-    """An index of the statements that take part in some conflict (``Nogood``). Other statements can be ignored."""
+    """An index of the facts, derived from replies, that conflict with other such facts. The rest can be ignored."""
 
     def __init__(self, found: Iterable[Nogood]) -> None:
         self.statements: set[Statement] = {s for nogood in found for s in nogood.statements}
@@ -106,7 +106,7 @@ class _StatementIndex:
                 self.positions.add(statement.entry.seq)
 
     def made_by(self, call: Call, log: int, claim: Claim) -> frozenset[Statement]:
-        """Return those of the indexed statements that follow from an operation's reply."""
+        """Return the facts that an operation's reply implies, limited to those that take part in some conflict."""
         memberships, all_members = memberships_in(call, claim)
         made: set[Statement] = {Occurred(call.index), *memberships}
         for entry in claim.entries:
@@ -123,7 +123,7 @@ class _StatementIndex:
 
 
 def _nogood(observed: ObservedLog, anomaly: str, reason: str, *parts: spec.Message | Call) -> Nogood:
-    """Return a ``Nogood`` stating that the entries and operations in ``parts`` cannot all be as recorded."""
+    """Return a conflict (``Nogood``) stating that the entries and operations in ``parts`` cannot all be correct."""
     statements = (Occurred(part.index) if isinstance(part, Call) else Shows(observed.key, part) for part in parts)
     return Nogood(frozenset(statements), anomaly, reason)
 
@@ -201,7 +201,7 @@ def _rejected_but_written(observed: ObservedLog, scopes: Scopes) -> Iterator[Nog
 
 
 def _changed_responses(observed: ObservedLog, scopes: Scopes) -> Iterator[Nogood]:
-    """Yield a conflict wherever a retry did not get the stored response of its transaction."""
+    """Yield a conflict wherever a retry's response differs from the one stored for the original request."""
     if observed.responses_expire:
         return
     here = {call.index for call, _ in observed.claimed}
@@ -221,7 +221,7 @@ def _changed_responses(observed: ObservedLog, scopes: Scopes) -> Iterator[Nogood
 
 
 def _unfillable_holes(observed: ObservedLog) -> Iterator[Nogood]:
-    """Yield a conflict if the log ever had more entries that no reply shows than started writes of unknown outcome."""
+    """Yield a conflict if a log grew by more unseen entries than the writes of unknown outcome could have added."""
     for creation in (True, False):
         started = sorted(
             c.operation.call
@@ -258,13 +258,13 @@ def _written_before_requested(observed: ObservedLog, scopes: Scopes) -> Iterator
 
 
 def _requests_for(observed: ObservedLog, entry: spec.Message, scopes: Scopes) -> list[Call]:
-    """Return the operations that have the transaction and the content of an entry."""
+    """Return the operations that may have written a log entry: those with the same transaction and content."""
     uses = scopes.get(scope_of_entry(observed.key, entry), ())
     return [call for call in uses if content(entry_of(call.command)) == content(entry)]
 
 
 def _memberships(observed: ObservedLog) -> Iterator[Nogood]:
-    """Yield a conflict wherever a user's membership changed without an entry that can change it."""
+    """Yield a conflict wherever replies show a user joining or leaving a chat, but no message can have caused it."""
     facts: dict[int, set[Membership]] = defaultdict(set)
     lists: dict[int, set[frozenset[int]]] = defaultdict(set)
     for call, claim in observed.claimed:
@@ -346,7 +346,7 @@ def _describe(entry: spec.Message) -> str:
 
 
 class OpenWorldState(NamedTuple):
-    """A log's minimum length and the statements made about it so far. Other operations may append at any time."""
+    """A log's minimum length and the facts that replies have shown so far, in a model that allows unseen appends."""
 
     length: int = 0
     made: frozenset[Statement] = frozenset()
@@ -354,7 +354,7 @@ class OpenWorldState(NamedTuple):
 
 @dataclass(eq=False, slots=True)
 class Assertion:
-    """What one operation claims about one log, as input for the checker. Compared by identity."""
+    """The facts and length bounds that one operation's reply implies for one log. Compared by identity."""
 
     call: Call
     claim: Claim
@@ -363,7 +363,7 @@ class Assertion:
     subject: str
 
     def step(self, before: OpenWorldState) -> tuple[OpenWorldState, ...]:
-        """Return the next state, or nothing if this assertion contradicts the earlier ones."""
+        """Return the state with this reply's facts added, as a 1-tuple, or () if they contradict the earlier facts."""
         if self.claim.most is not None and before.length > self.claim.most:
             return ()
         made = before.made | self.statements
@@ -373,7 +373,7 @@ class Assertion:
 
 
 class Contradiction(NamedTuple):
-    """Assertions that cannot all be true, because of a nogood or of their real-time order."""
+    """Replies that cannot all be correct, because their contents conflict or a later one saw a shorter log."""
 
     assertions: tuple[Assertion, ...]
     nogood: Nogood | None
@@ -396,7 +396,7 @@ def contradiction_of(anomaly: str, reason: str, subject: str, *calls: Call) -> C
 
 
 def contradiction(assertions: Sequence[Assertion]) -> Contradiction | None:
-    """Return the contradiction among assertions about one log, not minimized, or None if there is none."""
+    """Return a ``Contradiction``, not minimized, if these replies about one log cannot all be correct; else None."""
     made = frozenset[Statement]().union(*(a.statements for a in assertions))
     for nogood in assertions[0].nogoods if assertions else ():
         if nogood.statements <= made:
@@ -409,7 +409,7 @@ def contradiction(assertions: Sequence[Assertion]) -> Contradiction | None:
 
 
 def irreducible(assertions: Sequence[Assertion]) -> Contradiction | None:
-    """Reduce the assertions to a contradiction in which every one is needed. Return None if they are consistent."""
+    """Return a minimal subset of these replies that is still contradictory, or None if they are consistent."""
     if contradiction(assertions) is None:
         return None
     kept = sorted(assertions, key=lambda a: (a.call.operation.call, a.call.index))
@@ -449,13 +449,13 @@ def find(log: int, claimed: Sequence[Claimed], found: Sequence[Nogood], subject:
 
 
 def _was_lost(log: int, write: Claimed, found: Iterable[Contradiction]) -> bool:
-    """Return whether a write's entry was later replaced. A read that misses it then shows a lost write."""
+    """Return whether another entry later replaced a write's entry, so that a read missing it shows a lost write."""
     lost = {s for c in found if c.nogood is not None and c.nogood.anomaly == "lost-write" for s in c.nogood.statements}
     return not write.call.is_query and any(Shows(log, entry) in lost for entry in write.claim.entries)
 
 
 def by_statement(assertions: Iterable[Assertion]) -> dict[Statement, list[Assertion]]:
-    """Return a mapping from each statement to the assertions that make it."""
+    """Return a mapping from each fact about a log to the replies (``Assertion`` objects) that imply it."""
     sources = defaultdict(list)
     for assertion in assertions:
         for statement in assertion.statements:
@@ -464,7 +464,7 @@ def by_statement(assertions: Iterable[Assertion]) -> dict[Statement, list[Assert
 
 
 def cover(nogood: Nogood, sources: dict[Statement, list[Assertion]]) -> tuple[Assertion, ...]:
-    """Choose a small set of early assertions that together make every statement of ``nogood``; empty if none exists."""
+    """Return a few early replies that together imply all the conflicting facts in ``nogood``; empty if none do."""
     if not nogood.statements <= sources.keys():
         return ()
     detected_ns = max(min(map(_end_ns, sources[statement])) for statement in nogood.statements)

@@ -54,8 +54,8 @@ class Bound(NamedTuple):
 class _Window(NamedTuple):
     """Bounds on when an operation took effect: the entry ``low`` was already written, and the entry ``high`` was not.
 
-    For the first use of a repeated transaction, ``uses`` has all candidates and ``call`` is the earliest of them. Its
-    call time is a lower bound, and its return time bounds nothing.
+    If the bounds describe the first of several requests with one transaction id, ``uses`` has all requests that may
+    have been first, and ``call`` is the earliest. Its call time is a lower bound, and its return time bounds nothing.
     """
 
     call: Call
@@ -156,10 +156,10 @@ def _window(evidence: Evidence, ranks: _Ranks, call: Call) -> _Window:
 
 
 def _first_uses(evidence: Evidence, ranks: _Ranks) -> Iterator[_Window]:
-    """Yield bounds on when each repeated transaction was first used, and on each creation that no reply shows.
+    """Yield bounds on when each reused transaction id first took effect, and when unseen creations happened.
 
-    A first use saw the length that its response reports, after the earliest call with the same request. An unobserved
-    creation follows the earliest call that can have caused it.
+    The first request with the id saw the log length that its response reports, after the earliest identical call. A
+    creation that no reply shows follows the earliest call that can have caused it.
     """
     for same in evidence.scopes.values():
         if len(same) < 2:
@@ -246,7 +246,7 @@ def _describe(bound: Bound) -> str:
 
 
 def _contradiction_for(nogood: Nogood, evidence: Evidence) -> Contradiction | None:
-    """Return a minimal contradiction whose operations together make every statement of ``nogood``, or None."""
+    """Return a minimal set of operations whose replies imply all the conflicting facts in ``nogood``, or None."""
     assertions = []
     wanted = [s for s in nogood.statements if isinstance(s, Shows)]
     for call in evidence.calls:

@@ -113,7 +113,7 @@ class ObservedLog:
         return position <= self.length and position not in self.known
 
     def reached(self, position: int) -> tuple[int, Call] | None:
-        """Return the return time and the operation of the first reply that proves ``position`` written, or None."""
+        """Return the time and operation of the first reply to prove the log at least ``position`` long, or None."""
         at = bisect.bisect_left(self._milestones, position, key=lambda m: m[0])
         return self._milestones[at][1:] if at < len(self._milestones) else None
 
@@ -166,7 +166,7 @@ class Evidence:
         self.responses_expire = False
 
     def _decode(self, scan: _RawScan | None) -> None:
-        """Decode the operations that the scan did not cover, and all uses of repeated transactions."""
+        """Decode the operations that the fast first pass skipped, and all writes that share a transaction."""
         operations, decode = self.operations, Decoder().call
         numbers = range(len(operations)) if scan is None else scan.skipped
         decoded = {number: decode(operations[number]) for number in ticking(numbers, self.tick)}
@@ -226,7 +226,7 @@ class Evidence:
         return call in self.bound and self.bound[call][0] == log
 
     def may_exist(self, call: Call) -> tuple[bool, ...]:
-        """Return whether the user of a write of unknown outcome existed then: (True,), (False,), or both if unsure."""
+        """Return the possible answers to "did the caller of this write exist yet?": (True,), (False,) or both."""
         actor = actor_of(call.command)
         directory = self.logs[DIRECTORY]
         if actor is None:
@@ -261,10 +261,10 @@ class _Ids(dict[str, int]):
 
 
 class _RawScan:
-    """Adds sends, joins, leaves, reads and member lists to the evidence without decoding them.
+    """Extracts log entries and lengths from sends, joins, leaves, reads and member lists without decoding them.
 
-    The replay checks only the length and membership of a raw operation, so a bug here can cause a wrong ``valid``. A
-    message that is first seen in a read is decoded, so that the replay compares it with what its author wrote.
+    The replay on the specification checks only their log lengths and memberships, so a bug here can cause a wrong
+    ``valid``. A message first seen in a read is decoded, so that the replay compares it with what its author wrote.
     """
 
     def __init__(self, evidence: Evidence) -> None:
@@ -350,7 +350,7 @@ class _RawScan:
         ]
 
     def _membership_claim(self, f: str, request: Any, reply: Any) -> RawClaim | None:
-        """Return what a member list, or a join by an existing member, proves; None for any other operation."""
+        """Return the chat length and membership proved by a member list or a redundant join; otherwise None."""
         reply_type, as_of = reply["type"], reply["as_of"]
         members: tuple[int, ...] | None = None
         if type(as_of) is not int or as_of < 0:
@@ -414,7 +414,7 @@ class _RawScan:
 
 
 def collect_evidence(history: Sequence[Operation]) -> Evidence:
-    """Return the evidence for the rules and the search: all operations decoded, and the search constraints derived."""
+    """Decode all operations and return what their replies show about each log, with constraints to prune the search."""
     operations = [_normalized(op) for op in history if op.outcome is not Outcome.FAIL]
     evidence = Evidence(interruptible_like(operations, history), getattr(history, "tick", lambda: None), raw=False)
     named = evidence.logs.keys() | {log_of(call.command) for call in evidence.unanswered}
@@ -438,14 +438,14 @@ def collect_evidence(history: Sequence[Operation]) -> Evidence:
 
 
 def _normalized(op: Operation) -> Operation:
-    """Return the operation, reset to an unknown outcome without a reply unless it both succeeded and has a reply."""
+    """Return the operation. If only one of "succeeded" and "has a reply" holds, make its outcome and reply unknown."""
     if (op.outcome is OK) == (op.output is not UNKNOWN):
         return op
     return replace(op, output=UNKNOWN, outcome=Outcome.UNKNOWN)
 
 
 def _responses_expire(evidence: Evidence) -> bool:
-    """Return whether the ids span enough time for the responses that are stored for retries to have expired."""
+    """Return whether the history spans so much time that the service may have dropped responses stored for retries."""
     stamps_ms = sorted(header[0] >> spec.TIME_SHIFT for header in evidence.headers)
     gaps_ms = [later - earlier for earlier, later in itertools.pairwise(stamps_ms)]
     steps_ms = sum(min(gap_ms, spec.LOG_TIME_STEP_MS) for gap_ms in gaps_ms)
@@ -455,7 +455,7 @@ def _responses_expire(evidence: Evidence) -> bool:
 
 
 def _find_actors_and_fillers(evidence: Evidence) -> None:
-    """Record whether each operation's user existed, and which writes may explain each log's unseen entries."""
+    """Record whether each operation's user existed, and which writes may have added the entries that no reply shows."""
     for call in evidence.calls:
         actor = actor_of(call.command)
         is_repeated = call in evidence.repeated

@@ -1,8 +1,8 @@
 """Classifies violations and describes them in sentences.
 
-A core of assertions gets the class and reason of its nogood. If two of its windows conflict instead, the class depends
-on which of the two operations are writes. A core that only the search found is described by listing its operations, and
-is classified by its last reply. Times are seconds on the history's clock.
+If the violating operations report conflicting facts, the conflict supplies the class and reason. If two of them report
+conflicting log lengths, the class depends on which are writes. A violation that only the search found is described by
+listing its operations, and is classified by its last reply. Times are seconds on the history's clock.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ def anomaly(core: Sequence[Operation]) -> str:
 
 
 def reason(core: Sequence[Operation]) -> str | None:
-    """Return why the operations in ``core`` are a violation; None if it is empty, or too long and fits no rule."""
+    """Return a sentence on why the operations ``core`` are a violation; None if there are none or too many to list."""
     if not core:
         return None
     found = _contradiction(core)

@@ -94,7 +94,7 @@ class GlobalLog:
         return True
 
     def _choose_first_use(self, uses: Sequence[Call], answered: set[Call]) -> bool:
-        """Decide which use of a repeated transaction was the first. Return False if the replies rule out all."""
+        """Decide which of the requests that share a transaction id took effect first. Return False if none can have."""
         written = self.evidence.written.get(uses[0].scope, ())
         stored = [call for call in uses if call.reply is not None and not is_reuse(call.reply)]
         rejected = {_request(call) for call in uses if call.reply is not None}
@@ -116,8 +116,8 @@ class GlobalLog:
         return set(stored) <= set(same)
 
     def _assign_creations(self) -> bool:
-        """Choose a creation of unknown outcome for each chat whose first message no reply shows. That message has the
-        id of the chat. Return False if there are too few such creations."""
+        """For each chat whose first message no reply shows, choose a ``create_chat`` of unknown outcome as its writer.
+        That message has the id of the chat. Return False if there are too few such calls."""
         logs = self.evidence.logs
         headless = sorted(key for key, log in logs.items() if key != DIRECTORY and log.length and log.entry(1) is None)
         if not headless:
@@ -141,7 +141,7 @@ class GlobalLog:
     # --- holes -------------------------------------------------------------------------------------------------
 
     def _headers(self) -> list[EntryHeader] | None:
-        """Return the headers of all entries in global order, or None if no write can explain an unseen entry."""
+        """Return a short record of every entry in id order, or None if an entry that no reply shows has no writer."""
         logs = self.evidence.logs
         shown = sorted(self.evidence.headers)
         missing = sum(log.length for log in logs.values()) - len(shown)
@@ -156,7 +156,7 @@ class GlobalLog:
         return None if guesses is None else self._insert(shown, guesses, timing)
 
     def _fill(self, incomplete: dict[int, ObservedLog], timing: _Timing) -> list[_Guess] | None:
-        """Choose a writer and an instant for each entry that no reply shows. Return None if one has no candidate."""
+        """Guess the writer and write time of each entry that no reply shows. Return None if no write fits an entry."""
         candidates: dict[int, list[Call]] = {key: [] for key in incomplete}
         for call in self._fillers:
             if call.target is not Target.NEW_CHAT:
@@ -184,7 +184,7 @@ class GlobalLog:
         return guesses
 
     def _insert(self, shown: Sequence[EntryHeader], guesses: Sequence[_Guess], timing: _Timing) -> list[EntryHeader]:
-        """Return the shown entries with the guessed ones inserted. Slot n is the gap before ``shown[n]``."""
+        """Return the ordered entries ``shown``, merged with the guessed entries that no reply shows."""
         locations = [(log, position) for _, log, position, _, _ in shown]
         index = {location: n for n, location in enumerate(locations)}
         at_slot: dict[int, list[_Guess]] = defaultdict(list)
@@ -217,8 +217,8 @@ class GlobalLog:
         return headers
 
     def _floors(self, index: dict[Location, int], logs: set[int]) -> dict[int, list[int]]:
-        """Return the earliest slot in the global order at which each position of ``logs`` can be inserted. An entry
-        must follow everything that a chat list showed, if that list did not show the entry yet."""
+        """Return, for each position of ``logs``, the lowest index in the merged log at which its entry can go. If a
+        user's chat list does not include an entry yet, that entry must follow all entries that the list includes."""
         floors = {log: [0] * (self.evidence.logs[log].length + 2) for log in logs}
         for reply in self._chat_lists():
             if not any(item.chat_id in floors for item in reply.items):
@@ -268,7 +268,7 @@ def _request(call: Call) -> tuple[type, spec.Command]:
 
 
 def _choose_filler(log: int, candidates: Iterable[Call], members: set[int], deadline: int) -> Call | None:
-    """Return the candidate most likely to have written an unseen entry that existed by ``deadline``, or None."""
+    """Return the write most likely to have added, by ``deadline``, a log entry that no reply shows; or None."""
     fallback: Call | None = None
     for call in candidates:
         if call.operation.call > deadline:

@@ -116,7 +116,7 @@ class IncrementalSpec:
         self._by_id[user.user_id] = self._by_name[user.username] = user
 
     def _store_chats(self, chats: tuple[spec.Chat, ...]) -> None:
-        """Store the changes in the chats that the specification returned, which hold only their new message."""
+        """Merge the chats that the specification returned, each holding only its new message, into the stored chats."""
         for chat in chats:
             if not isinstance(chat.messages, tuple):
                 continue

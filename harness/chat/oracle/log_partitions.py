@@ -70,7 +70,7 @@ UNOBSERVED = "\0unseen"
 
 
 class Label(NamedTuple):
-    """The label of a partition: a log, or a contradiction about it."""
+    """The name of a separately checked part of a history, and whether the part is a known contradiction."""
 
     subject: str
     is_contradiction: bool = False
@@ -108,7 +108,7 @@ def contradiction_in(evidence: Evidence, log: int) -> Contradiction | None:
 
 
 def assertion_operations(found: Contradiction) -> list[Operation]:
-    """Return the operations of a contradiction, with their assertions as inputs.
+    """Return a contradiction's operations for the checker, each with the facts that its reply implies as its input.
 
     An operation of unknown outcome gets the latest return time of the others, because they prove that it happened.
     """
@@ -260,9 +260,9 @@ def _may_fill(call: Call, observed: ObservedLog) -> bool:
 
 
 def length_claims(operations: Sequence[Operation]) -> dict[str, Claims]:
-    """Return the claims about each log's length, by log name, in the form that reports plot.
+    """Return, by log name, the bounds that each operation puts on the log's length, for plotting in reports.
 
-    An operation is an append if its reply or a matching entry shows that it added an entry. Any other one is an
+    An operation is an append if its reply or a matching entry shows that it added an entry, and otherwise an
     observation.
     """
     evidence = collect_evidence(operations)

@@ -50,8 +50,8 @@ class ChatModel(Model[State]):
         return partitions(logged) if violation is None else contradiction_partition(violation)
 
     def fast_whole(self, operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-        """Try to decide the whole history without the exact search. Return None if that fails. Tries the side checks,
-        then one total order, and then, in a long history, one chat at a time."""
+        """Return a verdict on the whole history if a shortcut finds one, otherwise None. The shortcuts are the checks
+        in ``non_log_checks``, replaying one likely order, and, in a long history, checking one chat at a time."""
         violation, operations = run_side_checks(operations)
         if violation is not None:
             return _confirmed(assertion_operations(violation))
@@ -108,7 +108,7 @@ def _confirmed(assertions: Sequence[Operation]) -> FastResult | None:
 
 
 class OpenWorld(Model[OpenWorldState]):
-    """The model for explanations, in which anything may happen between two operations. Only assertions can fail."""
+    """A permissive model for explaining violations: any step is legal, unless its reply contradicts earlier ones."""
 
     name = "chat, open world"
 

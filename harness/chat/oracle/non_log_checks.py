@@ -48,17 +48,17 @@ Caller: TypeAlias = tuple[Any, Any]
 
 
 def run_side_checks(operations: Sequence[Operation]) -> tuple[Contradiction | None, Sequence[Operation]]:
-    """Return the first contradiction that the side checks find, if any, and the operations for the later stages.
+    """Check user lookups, direct chats, rejections and deleted texts, which do not fit an append-only log.
 
-    The sequence is returned unchanged if nothing is removed. Raise ``HistoryError`` for a malformed lookup or user
-    creation.
+    Return the first contradiction or None, and the operations left to check (the same sequence if none is removed).
+    Raise ``HistoryError`` for a malformed lookup or user creation.
     """
     violations, operations = all_side_contradictions(operations)
     return next(violations, None), operations
 
 
 def all_side_contradictions(history: Sequence[Operation]) -> tuple[Iterator[Contradiction], Sequence[Operation]]:
-    """Return all contradictions that the side checks find, and the operations for the later stages."""
+    """Return all violations in lookups, direct chats, rejections and deletions, and the remaining operations."""
     texts, operations = _without_deleted_texts(history)
     violations: Iterator[Contradiction] = iter(texts)
     lookups = [op for op in operations if isinstance(op.input, tuple) and op.input[0] in LOOKUPS]
@@ -83,7 +83,7 @@ def all_side_contradictions(history: Sequence[Operation]) -> tuple[Iterator[Cont
 
 
 def _wrong_lookups(lookups: Sequence[Operation], others: Sequence[Operation]) -> Iterator[Contradiction]:
-    """Yield the contradictions that involve a user lookup, in call order."""
+    """Yield a contradiction for each user lookup whose reply is impossible or conflicts with another reply."""
     decoder = Decoder()
     answered = [decoder.call(op) for op in lookups if op.outcome is Outcome.OK and op.output is not UNKNOWN]
     if not answered:
@@ -110,7 +110,7 @@ class _Directory:
                 _learn(self.by_name, user.username, user, call)
 
     def contradictions(self, call: Call) -> Iterator[Contradiction]:
-        """Yield the contradictions between one lookup and the known users."""
+        """Yield each way in which a user lookup's reply is impossible or disagrees with other replies about users."""
         command, reply = call.command, call.reply
         shown = _users_shown(call)
         if isinstance(reply, spec.Rejected):
@@ -147,7 +147,8 @@ class _Directory:
 
 
 def _learn(users: dict[Any, tuple[spec.User, Call]], key: int | str, user: spec.User, call: Call) -> None:
-    """Record a user under ``key``, unless another is there. For the same user, keep the call that returned first."""
+    """Store a user and the call that showed it in ``users[key]``, unless a different user is already stored there. If
+    the same user is, keep the call that returned first."""
     known, other = users.setdefault(key, (user, call))
     if known == user and _returned(call) < _returned(other):
         users[key] = (user, call)
@@ -182,7 +183,7 @@ def _duplicate_direct_chats(operations: Sequence[Operation]) -> Iterator[Contrad
 
 
 def opaque_rejections(operations: Sequence[Operation]) -> Mapping[int, Operation]:
-    """Return, by index, the operations on chats that changed nothing and whose replies hide the length."""
+    """Return, by index, the rejections and redundant leaves whose replies withhold the chat's current length."""
     suspects = [
         op
         for op in operations
@@ -216,7 +217,7 @@ def _leaves(operations: Sequence[Operation]) -> Iterator[tuple[Caller, Operation
 def _stale_rejections(
     operations: Sequence[Operation], hidden: Mapping[int, Operation], uses: Counter[str | None]
 ) -> Iterator[Contradiction]:
-    """Yield a stale read for each rejection that hides the chat's length and contradicts an earlier reply."""
+    """Yield a stale-read violation for each rejection of a caller whom an earlier reply proved a member or a user."""
     rejected = {_caller(op) for op in hidden.values()}
     members: defaultdict[Caller, list[Operation]] = defaultdict(list)  # operations that show a membership
     leaves: defaultdict[Caller, list[Operation]] = defaultdict(list)  # removals, too
@@ -352,7 +353,7 @@ class _DeletedTexts:
         return request["chat"], request["seq"] if f == "send_about" and request["kind"] == "edit" else None
 
     def _key(self, chat: Any, item: Any) -> MessageKey:
-        """Return the key of the message whose deletion empties this one: itself, or the message that it edits."""
+        """Return the key of the message whose deletion erases ``item``'s text: ``item``, or the message it edits."""
         if item["kind"] == "edit":
             return chat, int(item["text"].partition(" ")[0])
         return chat, item["seq"] if item["kind"] in DELETABLE else None

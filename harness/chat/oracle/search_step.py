@@ -58,7 +58,7 @@ START = LogState(spec.initial(), 0)
 
 
 class Retain(enum.Enum):
-    """How much of an operation's response the state must keep."""
+    """How much of a write's response the search must remember in order to check retries of that write."""
 
     NOTHING = "nothing"  # the transaction is not repeated
     USE = "use"  # it is repeated, but no use received this response
@@ -178,10 +178,10 @@ def _length(state: spec.State, directory: bool) -> int:
 
 
 def _chat_state(observed: ObservedLog, before: LogState, after: spec.State, length: int) -> LogState:
-    """Return the state of a chat after an append at ``length``.
+    """Return the search state of a chat after a message was appended at position ``length``.
 
-    A leave beyond the known length changes only the members. No reply shows such entries or their number, so their
-    order must not distinguish states.
+    Past the greatest length that any reply reports, a leave changes only the members. No reply shows such entries or
+    their number, so states that differ only in their order must be equal.
     """
     if length <= observed.length:
         return LogState(after, length)
@@ -201,7 +201,7 @@ def _drop_unused_response(request: Request, before: spec.State, after: spec.Stat
 
 
 def _fits_evidence(request: Request, after: spec.State, position: int) -> bool:
-    """Return whether the evidence allows the entry that was just appended at ``position``."""
+    """Return whether the entry just appended at ``position`` agrees with what the history's replies show."""
     observed = request.observed
     if observed.key == DIRECTORY:
         entry = entry_of(request.command, position, after.users[-1].user_id)
@@ -222,14 +222,14 @@ def _fits_evidence(request: Request, after: spec.State, position: int) -> bool:
 
 
 def _may_grow(observed: ObservedLog, after: spec.State, length: int) -> bool:
-    """Return whether the log may grow past ``length``, which requires that all rejections at that length are stored."""
+    """Return whether the log may grow past ``length``: all retried requests rejected at that length must have run."""
     decided = observed.decided_at.get(length)
     return decided is None or decided <= {answer.scope for answer in after.responses}
 
 
 @dataclass(eq=False, slots=True)
 class Existence:
-    """A read-only input for the directory: the claim that a user existed, or did not, during an operation."""
+    """A step for the checker that requires a user to exist, or not to exist, at some instant of an operation."""
 
     call: Call
     user: int

@@ -67,7 +67,7 @@ def first_contradiction(operations: Sequence[Operation], tick: Callable[[], None
 
 
 def _stamps_ms(reply: Any) -> list[int]:
-    """Return the timestamp of the id that a reply acknowledges, or those of the first and last message of a page."""
+    """Return the millisecond timestamps in a reply's ids: the newly created id, or a page's first and last id."""
     items = reply.get("items") if reply["type"] == "messages" else None
     shown = (items[0], items[-1]) if items else (reply,)
     return [parse_id(record[key]) >> spec.TIME_SHIFT for record in shown for key in NEW_ID.values() if key in record]

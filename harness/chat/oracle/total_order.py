@@ -134,7 +134,7 @@ class _Schedule:
         return None if order is None else self._first_uses_first(order)
 
     def _add(self, number: int, call: Call) -> bool:
-        """Add a decoded operation as a writer or reader. Return False if its reply fits nowhere in the global log."""
+        """Record where an operation wrote or read the merged log of all chats. Return False if no position fits."""
         log, reply = self._log, call.reply
         location = log.authors.get(call)
         if location is not None:
@@ -196,8 +196,8 @@ class _Schedule:
         return tuple(found)
 
     def _first_use_window(self, call: Call) -> tuple[int, int] | None:
-        """Return the range of the global log in which a transaction's first use took effect, if its retries imply one.
-        That use has an unknown outcome and wrote nothing."""
+        """Return the lengths of the merged log between which a retried request first ran, or None if unconstrained.
+        ``call`` is that first attempt, which has an unknown outcome and wrote nothing."""
         most = NO_BOUND
         for use in self._evidence.uses(call):
             if use.reply is not None and use.is_no_op:
@@ -263,7 +263,7 @@ class _Schedule:
         return [number_of[op.index] for op in order_of(found)]
 
     def _first_uses_first(self, order: list[int]) -> list[int]:
-        """Return ``order`` with each transaction's first use moved ahead of its retries, which saw the same lengths."""
+        """Return ``order`` with each original request moved ahead of its retries, which saw the same log lengths."""
         repeated = {number: call for number, call in self._evidence.decoded.items() if call in self._evidence.repeated}
         earliest: dict[Scope, int] = {}  # by transaction, the use that comes first in the order
         moved: dict[int, int] = {}  # that use -> the first use, which goes before it

@@ -114,8 +114,8 @@ class ClientState:
 
 
 class ChatWorkload:
-    """Drives a run's clients, each through ``caller_of(lane)``. ``move_on_after`` enforces the timeouts of setup and
-    the final checks."""
+    """Runs the simulated chat clients. ``caller_of(n)`` returns the object that makes the calls of client n, and
+    ``move_on_after`` enforces the timeouts of setup and the final checks."""
 
     def __init__(
         self,

@@ -95,16 +95,16 @@ class ServiceCaller:
         self._through = through
 
     def random_node(self, rng: random.Random, token: str = "") -> tuple[int, Client]:
-        """Return a random node and a client pinned to it that uses ``token``."""
+        """Return a random node's id, and a client that calls only that node and authenticates with ``token``."""
         node = rng.choice(sorted(self._through))
         return node, self._through[node].in_session(token)
 
     def pinned_to(self, node: int) -> tuple[int, Client]:
-        """Return ``node`` and a client pinned to it."""
+        """Return ``node`` and a client that sends all its requests to that node."""
         return node, self._through[node]
 
     async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float, token: str = "") -> Completion:
-        """Run one operation, in the session of the token if there is one; see ``Caller``."""
+        """Run the operation ``f`` and return its outcome. If ``token`` is given, authenticate with it."""
         client = self._client if node is None else self._through[node]
         if token:
             client = client.in_session(token)

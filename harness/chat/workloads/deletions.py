@@ -57,7 +57,7 @@ class Deletions:
         self._token = token
 
     async def delete_chat(self, owner: int) -> None:
-        """Create a chat, delete it, and probe for it. Raises one of ``CLIENT_ERRORS``."""
+        """Create and delete a chat, then check that nodes no longer return it. Raises one of ``CLIENT_ERRORS``."""
         _, client = self._any(owner)
         chat = (await client.create_chat("a chat to be deleted")).chat_id
         await client.send(chat, "a text to be deleted")
@@ -79,8 +79,8 @@ class Deletions:
         await self._probe(f"chat {chat}", is_read, is_listed, is_delivered, by=f" by node {node}")
 
     async def close_account(self, username: str, anywhere: Client, paused: SupervisedNode | None = None) -> None:
-        """Register a user through the unpinned client ``anywhere``, close the account, and probe for it. Raises one of
-        ``CLIENT_ERRORS``."""
+        """Register a user through the client ``anywhere``, close the account, and check that nodes no longer show it.
+        The node ``paused`` is suspended during the closing. Raises one of ``CLIENT_ERRORS``."""
         self._log.closed_names |= {username, digest_of(username)}
         user = (await anywhere.create_user(username, password=PASSWORD)).user_id
         session = await anywhere.log_in(username, PASSWORD)
@@ -107,8 +107,8 @@ class Deletions:
         return node, client.as_user(user_id)
 
     async def _probe(self, what: str, *probes: Probe, by: str = "", first: SupervisedNode | None = None) -> None:
-        """Look for ``what``, whose deletion was just acknowledged: run the probes in rotation, each once on the node
-        ``first`` and then on random nodes."""
+        """Record a violation if a node still returns the deleted item ``what``. The queries ``probes`` take turns, each
+        running once on the node ``first``, if given, and then on random nodes."""
         deleted_s = trio.current_time()
         for turn in range(PROBES):
             node, client = self._caller.random_node(self._rng)

@@ -38,7 +38,7 @@ class MarkerLog:
     """Describes the first marker that moved back; empty if none did."""
 
     def note(self, user_id: int, chat_id: int, before: int, shown: int) -> None:
-        """Record the marker position ``shown``, and a violation if it is below ``before``, which was acknowledged."""
+        """Record a read marker's position ``shown``; one below the acknowledged ``before`` is a violation."""
         if shown < before and not self.violation:
             self.violation = (
                 f"the read marker of user {user_id} in chat {chat_id} went back: it is at message {shown}, after a "
@@ -55,7 +55,7 @@ class MarkerLog:
         self.note(user_id, chat_id, max(before, seq), moved.read)
 
     async def check_all_nodes(self, clients: dict[int, Client]) -> None:
-        """Check all markers on every node. Client errors propagate."""
+        """Ask every node for all read markers, and record a violation if any moved back. Client errors propagate."""
         for client, user_id in product(clients.values(), sorted({user for user, _ in self.acknowledged})):
             before = dict(self.acknowledged)
             after = 0
@@ -66,7 +66,7 @@ class MarkerLog:
 
 
 class MarkerCaller:
-    """Wraps a ``Caller`` and, after some reads, moves the marker to the last message read through a random node."""
+    """Wraps a ``Caller``. After some reads, it asks a random node to move the read marker to the last message read."""
 
     def __init__(self, caller: Caller, service: ServiceCaller, log: MarkerLog, rng: random.Random) -> None:
         self._caller = caller

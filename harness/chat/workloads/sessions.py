@@ -74,8 +74,8 @@ async def require_login(
 ) -> list[int]:
     """Create an administrator, wait until every node requires a login, and return the ids of ``IDLE_USERS``.
 
-    Users are created through ``caller`` so that they are in the history. ``nodes`` has a client pinned to each node.
-    Raises ``SetUpFailed``.
+    Users are created through ``caller`` so that they are in the history. ``nodes`` has one client per node, which calls
+    only that node. Raises ``SetUpFailed``.
     """
     users = []
     try:
@@ -147,7 +147,7 @@ class SessionCaller:
         deleted: DeletionLog | None = None,
         accounts: Accounts | None = None,
     ) -> None:
-        """Without ``deleted``, nothing is deleted; without ``accounts``, the cluster requires no login."""
+        """Pass ``deleted`` to also test chat deletion, and ``accounts`` if the cluster requires a login."""
         self._deletions = None if deleted is None else Deletions(caller, deleted, rng)
         self._idle_users = [] if deleted is None else deleted.idle_users
         self._caller = caller

@@ -175,8 +175,8 @@ class Subscribers:
                 nursery.start_soon(subscriber.run, self._move_on_after)
 
     async def compare(self, members: Mapping[int, Client]) -> str:
-        """Read each chat's log through a member, wait for the subscribers to catch up, and set ``violation``. Return an
-        error message on timeout, or an empty string."""
+        """Wait for the subscribers to catch up, and set ``violation`` if their messages differ from the chats' logs.
+        Return an error message on timeout, or an empty string."""
         logs = {}
         missing = "the logs of all chats were not read"
         with self._move_on_after(CATCH_UP_S):
