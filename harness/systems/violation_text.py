@@ -30,7 +30,7 @@ ENDINGS = {"fail": "not done", "info": "no answer"}
 
 
 class Write(NamedTuple):
-    """An acknowledged write."""
+    """A write that a node acknowledged, with the time of the acknowledgment and the node's number, if known."""
 
     operation: Operation
     at_s: float
@@ -64,7 +64,7 @@ def lost_writes(history: Path) -> str:
 
 
 def _episodes(history: Path, lost: Iterable[Operation]) -> list[list[Write]]:
-    """Group lost writes into bursts that the same node acknowledged."""
+    """Group lost writes by acknowledging node, starting a new group after a pause longer than ``SAME_EPISODE_S``."""
     with history.open("rb") as lines:
         replies = (record for record in map(msgspec.json.decode, lines) if record["type"] == "ok")
         nodes = {(reply["process"], reply["time"]): reply["value"].get("node") for reply in replies}

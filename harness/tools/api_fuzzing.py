@@ -130,8 +130,8 @@ def environment() -> dict[str, str]:
 
 
 def fuzz(url: str, headers: dict[str, str], known: ExistingIds, *arguments: str) -> tuple[bool, set[str]]:
-    """Fuzz the server as one caller. Return whether the run passed with the caller still authenticated, and the
-    operations that succeeded."""
+    """Fuzz the server as the user whom ``headers`` authenticate. Return (passed, the API operations that succeeded). A
+    run after which the user is no longer authenticated does not pass."""
     print(f"\nauthenticating with {', '.join(headers)}", flush=True)
     with tempfile.TemporaryDirectory() as folder:
         argv = command(Path(folder), url, headers, known, *arguments)
@@ -185,7 +185,7 @@ def register(url: str, name: str) -> tuple[dict[str, str], dict[str, str]]:
 
 
 def create_fixtures(url: str, name: str, caller: dict[str, str]) -> ExistingIds:
-    """Create other users, chats and a message for the caller, and return their ids."""
+    """Create users, chats and a message for the fuzzer's requests to refer to, and return their ids."""
     accounts = [{"username": f"friend-{number}-of-{name}", "password": PASSWORD} for number in range(FRIENDS)]
     friends = [request_json(url, "POST", "/v1/users", caller, account)["user_id"] for account in accounts]
     chat, left, deletable = (

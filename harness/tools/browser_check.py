@@ -82,7 +82,7 @@ def check_failed_script(browser: Any, url: str) -> None:
 
 
 def check_reload_for_new_node(browser: Any, urls: dict[int, str], screenshot: Screenshot) -> None:
-    """Check that a page whose content security policy lacks a node offers a reload, and shows the node afterwards."""
+    """Check that the web UI offers a reload if its content security policy blocks a node, and then shows that node."""
     width, height = SIZES["phone"]
     page = browser.new_page(viewport={"width": width, "height": height})
     page.set_default_timeout(WAIT_MS)

@@ -192,7 +192,7 @@ def files() -> Iterator[tuple[str, list[str]]]:
 
 
 def broken(released: dict[str, list[str]], now: dict[str, list[str]]) -> list[str]:
-    """Return a message for each change that would break a program written against ``released``."""
+    """Return a message for each incompatible change from the ``released`` public API to the current API, ``now``."""
     found = []
     for item, parts in released.items():
         if item not in now:

@@ -23,7 +23,7 @@ def fault_run(name: str, options: str, seed: int, folder: Path) -> Check:
 
 
 def traced_run(name: str, seed: int, folder: Path) -> tuple[Check, Check]:
-    """Return a fault run that records traces, and the check that validates them, which must run after it."""
+    """Return two checks to run in order: a fault-injection run that records traces, and the traces' validation."""
     run = fault_run(name, "--duration 15 --rate 10 --faults kill,pause,partition --trace", seed, folder)
     command = f"telegraft model trace {shlex.quote(str(folder / name / 'latest'))}"
     return run, Check(f"trace validation {name}", command, lambda record: Summary(record["why"]))
@@ -58,7 +58,7 @@ def invariants(nodes: int, seed: int) -> Check:
 
 
 def stages(*, full: bool, seed: int, folder: Path) -> list[list[Check]]:
-    """Return all checks in stages whose members may run in parallel. The timing-sensitive fault run is on its own."""
+    """Return all checks as sequential stages of parallel checks. The timing-sensitive fault injection runs alone."""
     run, traces = traced_run("chat", seed, folder)
     sizes = (3, 4, 5) if full else (3,)
     return [

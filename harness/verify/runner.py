@@ -50,8 +50,8 @@ DETAIL_LINES = 60
 
 
 class Summary(NamedTuple):
-    """The parsed JSON output of a check. ``details`` defaults to the end of the log. ``command`` reruns only the part
-    that failed, and defaults to the whole check."""
+    """The reason for a check's verdict, extracted from its JSON output. ``details`` defaults to the end of the check's
+    log. ``command`` reruns only the part that failed, and defaults to the whole check."""
 
     reason: str
     details: str = ""
@@ -179,7 +179,7 @@ class Results:
         ERROR.write_line(f"[{minutes}:{seconds:02}] {message}")
 
     def collect(self, run_checks: Callable[[], Awaitable[None]]) -> None:
-        """Call ``run_checks``. Ctrl-C and SIGTERM stop it and keep the results so far."""
+        """Run ``run_checks`` under trio. Ctrl-C or SIGTERM ends the run early; the results so far are kept."""
         try:
             with sigterm_as_interrupt():
                 trio.run(run_checks)
@@ -208,7 +208,7 @@ class Results:
 
 
 def _table(results: list[CheckResult]) -> list[str]:
-    """Return the lines of the results table (commands unwrapped), then the reason of each check that is not valid."""
+    """Return the lines of a table of check results, followed by the reason for each verdict other than ``valid``."""
     rows = [("check", "result", "time", "command")]
     rows += [(result.name, result.verdict, f"{result.seconds:.0f} s", result.command) for result in results]
     width = max(len(row[0]) for row in rows)

@@ -39,7 +39,7 @@ class CommonHeaders:
         return client_request_id(headers) or self._make_id().encode("ascii")
 
     def extend(self, own: Sequence[tuple[bytes, bytes]], request_id: bytes) -> list[tuple[bytes, bytes]]:
-        """Return a response's ``own`` headers followed by the common ones."""
+        """Return a response's ``own`` headers, followed by the request id, leader and cache-control headers."""
         if (now := self._leadership()) != self._cached_for:
             self._rebuild(now)
         present = {name.lower() for name, _ in own}

@@ -82,7 +82,7 @@ def reject_cross_site(
 
 
 def member_origin(headers: Headers, urls: Iterable[str]) -> str:
-    """Return the request's origin if it matches one of the members' ``urls``, otherwise an empty string."""
+    """Return the request's ``Origin`` header if it matches one of the cluster nodes' ``urls``, otherwise ""."""
     origins = headers.getlist("Origin")
     if len(origins) != 1:
         return ""
@@ -100,7 +100,7 @@ def cors_headers(origin: str) -> tuple[tuple[str, str], ...]:
 
 
 def _forbidden(origin: str, other_remedy: str = "") -> Problem:
-    """Build the 403 error for a cross-site request. ``other_remedy`` extends its advice on ``allowed_origins``."""
+    """Build the 403 error for a cross-site request. ``other_remedy`` is appended to the advice in the error message."""
     site = origin[:200] or "another site"
     detail = f"Rejected a cross-site request from {site!r}: other sites may not make changes."
     if _split(origin).hostname:

@@ -88,7 +88,7 @@ REFUSED_CHANGES = frozenset(
 
 
 def problem_of(error: ApiError, *, is_cluster_change: bool = False) -> Problem:
-    """Convert an endpoint's exception to an HTTP error. ``NotDone`` becomes 503, unless retrying cannot help."""
+    """Convert an endpoint's exception to an HTTP error. A request that was not executed but may be retried gets 503."""
     if isinstance(error, Problem):
         return error
     detail = _sentence(error.detail)

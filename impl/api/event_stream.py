@@ -31,7 +31,7 @@ class EventStream:
     """Sends new messages and presence updates to one client as server-sent events."""
 
     def __init__(self, subscriber: Subscriber, first: Sequence[SharedMessage] | Gap, position: int) -> None:
-        """Start the stream with ``first``, the events already read after the client's ``position``."""
+        """Prepare a stream that resumes after the message id ``position`` and begins with the messages ``first``."""
         position = min(position, subscriber.position)
         self._subscriber = subscriber
         self._preamble = b"retry: %d\n%b%b" % (RETRY_MS, _event("position", position, {}), _encoded(first))

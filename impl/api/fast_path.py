@@ -124,7 +124,7 @@ class FastPath:
         authenticator: Authenticator | None = None,
         writes: RateLimiter | None = None,
     ) -> None:
-        """Take the same arguments as ``create_app``, except that ``make_id`` generates only request ids."""
+        """Set up the handler. The arguments are as for ``create_app``, but ``make_id`` generates only request ids."""
         self._authenticator = authenticator or Authenticator(service, request_timeout_s=request_timeout_s)
         self._writes = writes or user_write_limiter(0)
         self._context = Context(request_timeout_s, self._writes)

@@ -173,7 +173,7 @@ def _clients(http: HttpCounters) -> Iterator[Metric]:
 
 
 def labeled(family: Family, label: str, metrics: Mapping[str, tuple[str, Mapping[Any, float]]]) -> Iterator[Metric]:
-    """Yield a metric with one label for each item of a mapping: name -> (help text, {label value: sample})."""
+    """Yield a Prometheus metric for each item of ``metrics``, which maps name -> (help text, {label value: sample})."""
     for name, (help_text, values) in metrics.items():
         metric = family(name, help_text, labels=(label,))
         for value, number in values.items():

@@ -197,7 +197,7 @@ def _page(request: Request) -> commands.Page:
 
 
 def _sequence_number(name: str, excludes: set[str], advice: str) -> Parameter:
-    """Return an optional query ``Parameter`` for a sequence number, which is invalid with any of ``excludes``."""
+    """Declare an optional query parameter for a sequence number. It conflicts with the parameters in ``excludes``."""
 
     def read(request: Request) -> int | None:
         if name not in request.query_params:

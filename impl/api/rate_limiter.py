@@ -49,6 +49,6 @@ class RateLimiter:
 
 
 def user_write_limiter(per_s: int) -> RateLimiter:
-    """Return a limiter of ``per_s`` writes per second and user (0: unlimited). Its burst fits the largest batch."""
+    """Return a limiter of ``per_s`` writes per second per user (0: unlimited) that allows a full batch as a burst."""
     burst = max(round(per_s * WRITE_BURST_S), BATCH_MAX_MESSAGES)
     return RateLimiter(burst, 1 / per_s if per_s else 0.0, TOO_MANY_WRITES)

@@ -177,7 +177,7 @@ def _field_error(type_: str, loc: tuple[int | str, ...], msg: str, ctx: dict[str
 
 
 def _malformed_json(body: bytes, model: type[BaseModel], error: str) -> Problem:
-    """Return the problem for an unparsable body: 400 with the position, or 422 if a lone surrogate is the cause."""
+    """Return the HTTP error for an unparsable JSON body: 400 with the position, or 422 for an unpaired surrogate."""
     try:
         value = json.loads(body.decode("utf-8"))
     except (ValueError, RecursionError):

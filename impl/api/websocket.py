@@ -44,10 +44,10 @@ def accept_of(key: str) -> str:
 
 
 class WebSocket:
-    """The server side of one client's WebSocket: it executes the client's sends and pushes new messages to it."""
+    """The server side of one client's WebSocket, which posts the client's chat messages and pushes new ones to it."""
 
     def __init__(self, subscriber: Subscriber, send: Send) -> None:
-        """Deliver what ``subscriber`` reads, and call ``send`` to post the messages that the client sends."""
+        """Set up a socket that pushes new messages from ``subscriber`` and passes the client's messages to ``send``."""
         self._subscriber = subscriber
         self._send = send
         self._credits = 0
@@ -157,8 +157,8 @@ _frame: TypeAdapter[schemas.NewMessages | schemas.Credits] = TypeAdapter(schemas
 
 
 def _frame_problem(error: ValidationError) -> Problem:
-    """Convert a frame's validation errors to a problem. pydantic reports errors for both frame types, prefixed with the
-    class name; keep those for ``Credits`` if the frame has that field, otherwise those for ``NewMessages``."""
+    """Convert a WebSocket frame's validation errors to a ``Problem``. pydantic reports errors for both frame types;
+    keep those for ``Credits`` if the frame has a ``credits`` field, otherwise those for ``NewMessages``."""
     details = error.errors(include_url=False)
     has_credits = all(one["loc"] != ("Credits", "credits") or one["type"] != "missing" for one in details)
     other = "NewMessages" if has_credits else "Credits"

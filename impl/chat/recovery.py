@@ -156,7 +156,7 @@ def open_or_rebuild(
 
 
 def _mismatch(path: str | Path, log: LogExtent, applied_index: int, applied_term: int) -> str | None:
-    """Return why a state at this index and term does not match the log, or None if it does."""
+    """Return why a database with this last applied index and term contradicts the Raft log, or None if it matches."""
     found = f"{path} has entries applied up to {applied_index}, and the log"
     if applied_index < log.base_index:
         return f"{found} begins only after {log.base_index}: the state is rebuilt from the newest snapshot"

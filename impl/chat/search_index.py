@@ -118,7 +118,7 @@ class SearchIndex:
     # --- the file ----------------------------------------------------------------------------------------------
 
     def _open(self, state: sqlite3.Connection) -> sqlite3.Connection:
-        """Open the index if it matches this state, or else create a new one."""
+        """Open the search index if it was built from the chat database ``state``; otherwise create an empty index."""
         origin = state.execute("SELECT cluster, group_number FROM origin").fetchone()
         connection = self._connect()
         try:

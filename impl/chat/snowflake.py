@@ -110,7 +110,7 @@ class Snowflakes:
         return candidate
 
     def _following(self, floor: int) -> int:
-        """Return this group's smallest id above ``floor``."""
+        """Return the smallest id above ``floor`` that carries this generator's Raft group number."""
         if floor == self._last and floor & SEQUENCE_MAX < SEQUENCE_MAX:
             return floor + 1  # the common case, which needs no decoding
         time_ms, group, sequence = decode(floor)

@@ -31,6 +31,6 @@ def is_forwarded(names: Iterable[bytes]) -> bool:
 
 
 def check(service: ChatService, names: Iterable[bytes]) -> None:
-    """Raise ``Problem`` (403) if the node must not serve a user request with these header names."""
+    """Raise ``Problem`` (403) if login is not required, yet other hosts or a proxy (per the headers) reach the node."""
     if users_refused_by(service)(is_forwarded=is_forwarded(names)):
         raise Problem(REACHABLE, DETAIL)

@@ -138,7 +138,7 @@ def guessable_pieces(password: str, *names: str) -> tuple[str, ...]:
 
 
 def _log_guesses(piece: str, before: str, names: tuple[str, ...]) -> float | None:
-    """Return log10 of the guesses for ``piece`` after the prefix ``before``, or None if it matches no pattern."""
+    """Estimate log10 of the guesses needed for the part of a password after ``before``; None if it fits no pattern."""
     if piece in names or (len(piece) > 1 and before.endswith(piece)):
         return 0.5
     if len(piece) == 1:

@@ -53,7 +53,7 @@ class Passwords:
         return await self._run(_verify, password, hashed)
 
     async def _run(self, function: Callable[..., T], *arguments: str) -> T:
-        """Call a function in the low-priority thread."""
+        """Call a function in the low-priority password-hashing thread. Raises ``NotDone`` if too many calls wait."""
         if self._limiter.statistics().tasks_waiting >= MAX_WAITING:
             raise NotDone("overloaded", "too many concurrent logins")
         return await trio.to_thread.run_sync(

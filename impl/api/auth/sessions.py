@@ -51,7 +51,7 @@ _BEARER = re.compile(rb"[Bb][Ee][Aa][Rr][Ee][Rr] +([\x21-\x7e]{1,200})")
 
 
 class Caller(NamedTuple):
-    """A token's user, and the chat service bound to its session."""
+    """An authenticated user: the user id, and a chat service that runs commands in that user's login session."""
 
     user_id: int
     service: SessionService

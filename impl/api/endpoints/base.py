@@ -79,8 +79,8 @@ def one_more(page: Page | None) -> Page | None:
 
 
 def cut(items: Sequence[Item], page: Page | None, id_of: Callable[[Item], int]) -> tuple[Sequence[Item], int | None]:
-    """Return the page's items and the next ``after`` cursor (None on the last page), or all items if ``page`` is None.
-    The items must be sorted by id."""
+    """Select the requested page from ``items``, which must be sorted by id; all of them if ``page`` is None. Return the
+    selected items and the ``after`` cursor for the next page (None on the last page)."""
     if page is None:
         return items, None
     left = [item for item in items if id_of(item) > page.after]

@@ -212,8 +212,8 @@ class ChatEndpoints(EndpointGroup):
     async def _read_before(
         self, actor: int, chat: int, before: int, limit: int, consistency: Consistency
     ) -> commands.Messages:
-        """Read the page that ends before ``before``. Sequence numbers have no gaps, so its start is known. If the chat
-        is shorter, the first reply gives its length and the read is repeated."""
+        """Return the last ``limit`` messages with sequence numbers below ``before``. The numbers have no gaps, so one
+        read suffices, unless the chat ends earlier: then a second read uses the length that the first reported."""
         end = before - 1
         while True:
             begin = max(end - limit, 0)

@@ -56,7 +56,7 @@ class PluginEndpoints(EndpointGroup):
 
 
 def _encode_json(field: str, value: Any) -> str:
-    """Encode a value as JSON. Raises ``Problem`` (422)."""
+    """Encode a value as JSON. Raises ``Problem`` (422) for NaN, infinity or an overly long number."""
     try:
         return json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
     except ValueError:

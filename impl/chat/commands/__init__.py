@@ -26,14 +26,14 @@ PlainQuery: TypeAlias = ChatQuery | AccountQuery | PersonalQuery | CustomQueries
 
 
 class WriteInSession(msgspec.Struct, frozen=True, array_like=True, tag=22):
-    """A write that is applied only if the session is open and belongs to the command's actor."""
+    """Wraps a write so that it is applied only if the given login session is open and belongs to the acting user."""
 
     session_id: int
     command: PlainWrite
 
 
 class QueryInSession(msgspec.Struct, frozen=True, array_like=True, tag=23):
-    """A query that is answered only if the session is open and belongs to the query's actor."""
+    """Wraps a query so that it is answered only if the given login session is open and belongs to the acting user."""
 
     session_id: int
     command: PlainQuery

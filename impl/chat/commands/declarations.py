@@ -163,7 +163,7 @@ class SendAbout(msgspec.Struct, frozen=True, array_like=True, tag=26):
 
     @property
     def text(self) -> str:
-        """The text stored in the log: the other message's sequence number, a space, and the remark."""
+        """The text to store: the referenced message's sequence number, a space, and the reply, edit or reaction."""
         return f"{self.seq} {self.remark}"
 
 
@@ -273,7 +273,7 @@ class LookUpUsers(msgspec.Struct, frozen=True, array_like=True, tag=9):
 
 @_declare(1, replies.Users, Route("GET /v1/users?username={username}{options}"))
 class FindUser(msgspec.Struct, frozen=True, array_like=True, tag=10):
-    """Look up a user by name. Has no actor, so that a client that has lost its user id can recover it."""
+    """Look up a user by name. Needs no caller id, so that a client that has lost its user id can recover it."""
 
     username: str
 
@@ -285,7 +285,7 @@ class FindUser(msgspec.Struct, frozen=True, array_like=True, tag=10):
     Route("GET /v1/sync?since={position}&chat={only_chat}"),
 )
 class CatchUp(msgspec.Struct, frozen=True, array_like=True, tag=40):
-    """Read at most ``limit`` messages of the actor's chats that follow the message id ``position``, in log order."""
+    """Read at most ``limit`` messages after the message id ``position`` from the calling user's chats, in log order."""
 
     actor: int
     position: int  # the id of the last message seen
@@ -345,7 +345,7 @@ class UseSession(msgspec.Struct, frozen=True, array_like=True, tag=13):
 
 @_declare(2, replies.Done, Route("PUT /v1/users/me/password"))
 class SetPassword(msgspec.Struct, frozen=True, array_like=True, tag=14):
-    """Change the actor's password and end the actor's other sessions."""
+    """Change the calling user's password and end that user's other login sessions."""
 
     actor: int
     before: str  # the hash that the old password was checked against; empty if there is none
@@ -365,7 +365,7 @@ class ResetPassword(msgspec.Struct, frozen=True, array_like=True, tag=29):
 
 @_declare(2, replies.Done, Route("PUT /v1/users/{user_id}/closed"))
 class CloseAccount(msgspec.Struct, frozen=True, array_like=True, tag=36):
-    """Close the actor's account or, for an administrator, any account."""
+    """Close a user account. Users may close their own; administrators may close any."""
 
     actor: int
     user_id: int
@@ -375,7 +375,7 @@ class CloseAccount(msgspec.Struct, frozen=True, array_like=True, tag=36):
 
 @_declare(2, replies.Done | replies.DoneInPart, Route("DELETE /v1/chats/{chat_id}"))
 class DeleteChat(msgspec.Struct, frozen=True, array_like=True, tag=37):
-    """Delete a chat. A long chat needs several commands (``DoneInPart``). Owner and administrators only."""
+    """Delete a chat; repeat while the reply is ``DoneInPart``. Only the chat's owner and administrators may do so."""
 
     actor: int
     chat_id: int
@@ -400,7 +400,7 @@ class ForgetTexts(msgspec.Struct, frozen=True, array_like=True, tag=38):
 
 @_declare(2, replies.Done, Route("DELETE /v1/sessions/{session_id}"))
 class EndSession(msgspec.Struct, frozen=True, array_like=True, tag=15):
-    """End one of the actor's own sessions."""
+    """End one of the calling user's own login sessions."""
 
     actor: int
     session_id: int
@@ -409,7 +409,7 @@ class EndSession(msgspec.Struct, frozen=True, array_like=True, tag=15):
 
 @_declare(2, replies.Done, Route("DELETE /v1/sessions"))
 class EndOtherSessions(msgspec.Struct, frozen=True, array_like=True, tag=16):
-    """End all sessions of the actor except the one that sends this command."""
+    """End all of the calling user's login sessions except the session that sends this command."""
 
     actor: int
     proposed_id: int = 0
@@ -454,7 +454,7 @@ class AskForSessions(msgspec.Struct, frozen=True, array_like=True, tag=24):
 
 @_declare(2, replies.Done, Route("POST /v1/administrators"))
 class ClaimAdministration(msgspec.Struct, frozen=True, array_like=True, tag=25):
-    """Make the actor the first administrator, if ``claim`` matches the secret created with the cluster."""
+    """Make the calling user the first administrator, if ``claim`` matches the secret created with the cluster."""
 
     actor: int
     claim: str
@@ -477,14 +477,14 @@ class FindSession(msgspec.Struct, frozen=True, array_like=True, tag=19):
 
 @_declare(2, replies.Sessions, Route("GET /v1/sessions{page}"))
 class ListSessions(msgspec.Struct, frozen=True, array_like=True, tag=20):
-    """List the actor's sessions."""
+    """List the calling user's login sessions."""
 
     actor: int
 
 
 @_declare(2, replies.Done, internal=True)
 class MayOperate(msgspec.Struct, frozen=True, array_like=True, tag=21):
-    """Check that the actor may change cluster membership and take backups."""
+    """Check that the calling user may change cluster membership and take backups."""
 
     actor: int
 
@@ -513,7 +513,7 @@ AccountQuery: TypeAlias = FindAccount | FindSession | ListSessions | MayOperate
 
 @_declare(2, replies.MarkerMoved, Route("PUT /v1/chats/{chat_id}/marker", {"read": "seq"}))
 class MoveMarker(msgspec.Struct, frozen=True, array_like=True, tag=50):
-    """Advance the actor's read marker in a chat to the message with the sequence number ``seq``."""
+    """Mark a chat as read by the calling user up to the message with the sequence number ``seq``."""
 
     actor: int
     chat_id: int
@@ -523,7 +523,7 @@ class MoveMarker(msgspec.Struct, frozen=True, array_like=True, tag=50):
 
 @_declare(2, replies.OwnChats, Route("GET /v1/users/me/chats{page}&consistency={consistency}"))
 class ListOwnChats(msgspec.Struct, frozen=True, array_like=True, tag=51):
-    """List the actor's chats, with the numbers of unread messages and mentions."""
+    """List the calling user's chats, with the numbers of unread messages and mentions."""
 
     actor: int
     page: Page
@@ -533,7 +533,7 @@ class ListOwnChats(msgspec.Struct, frozen=True, array_like=True, tag=51):
     2, replies.FoundMessages, Route("GET /v1/users/me/mentions?before={before}&limit={limit}&consistency={consistency}")
 )
 class ListMentions(msgspec.Struct, frozen=True, array_like=True, tag=52):
-    """List other users' messages that mention the actor and have ids below ``before``, newest first."""
+    """List other users' messages that mention the calling user and have ids below ``before``, newest first."""
 
     actor: int
     before: int
@@ -542,7 +542,7 @@ class ListMentions(msgspec.Struct, frozen=True, array_like=True, tag=52):
 
 @_declare(2, replies.Roles, Route("GET /v1/chats/{chat_id}/roles{page}&consistency={consistency}"))
 class ListRoles(msgspec.Struct, frozen=True, array_like=True, tag=57):
-    """List the owner and the moderators of one of the actor's chats."""
+    """List the owner and the moderators of one of the calling user's chats."""
 
     actor: int
     chat_id: int
@@ -563,7 +563,7 @@ class ReadAround(msgspec.Struct, frozen=True, array_like=True, tag=58):
 
 @_declare(2, replies.Granted, Route("PUT /v1/users/me/profile", {"name": "name", "about": "about"}))
 class SetProfile(msgspec.Struct, frozen=True, array_like=True, tag=53):
-    """Set the actor's display name and bio."""
+    """Set the calling user's display name and bio."""
 
     actor: int
     name: str
@@ -573,7 +573,7 @@ class SetProfile(msgspec.Struct, frozen=True, array_like=True, tag=53):
 
 @_declare(2, replies.Granted, internal=True)
 class MaySearch(msgspec.Struct, frozen=True, array_like=True, tag=56):
-    """Check that the actor may search."""
+    """Check that the calling user is authorized to search messages."""
 
     actor: int
 

@@ -72,7 +72,7 @@ class ChatFound(msgspec.Struct, frozen=True, array_like=True, tag=60):
 
 
 class Posted(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """A message was appended: the reply to a send, and to a join or leave that changed something."""
+    """The reply to a command that appended a message to a chat: a send, or a join or leave that changed membership."""
 
     seq: int
     message_id: int
@@ -108,8 +108,8 @@ class Rejected(msgspec.Struct, frozen=True, array_like=True, tag=8):
 
 
 def masks_stored_response(reply: object) -> bool:
-    """Return whether the reply, or any reply in a tuple, rejects a missing or ended session. That check precedes the
-    lookup of stored responses, so such a reply does not tell whether an earlier attempt was applied."""
+    """Return whether the reply, or any reply in a tuple, is a rejection for a missing or ended login session. Sessions
+    are checked before retries are recognized, so such a reply hides whether an earlier attempt was applied."""
     if isinstance(reply, tuple):
         return any(map(masks_stored_response, reply))
     return isinstance(reply, Rejected) and reply.reason in ("session-ended", "session-needed")
@@ -161,7 +161,7 @@ class Sessions(msgspec.Struct, frozen=True, array_like=True, tag=13):
 
 
 class MarkerMoved(msgspec.Struct, frozen=True, array_like=True, tag=50):
-    """The read marker is now at or beyond the requested message."""
+    """The reply to ``MoveMarker``: the chat is now marked as read at least up to the requested message."""
 
     read: int  # the marker's sequence number
     as_of: int  # of the chat

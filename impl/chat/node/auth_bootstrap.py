@@ -84,8 +84,8 @@ class AuthBootstrap:
         return self._snapshots.has_accounts
 
     async def record_peer(self, hello: Hello) -> None:
-        """If the peer reports ``has_accounts``, set that flag in this node's identity file and future snapshots. Raises
-        ``DiskFull``."""
+        """If a peer reports that the cluster was created with support for password accounts, record that in this node's
+        identity file and future snapshots. Raises ``DiskFull``."""
         if hello.has_accounts and not self.has_accounts:
             await self._node.run_blocking(note_accounts, self._disk, self._node.config.data_dir)
             self._snapshots.has_accounts = True

@@ -47,7 +47,7 @@ log = structlog.get_logger()
 
 
 def origin_of(identity: Identity) -> Origin:
-    """Return the cluster, Raft group and incarnation that the ``chat.db`` of this node must record."""
+    """Return the identity (cluster, Raft group, data directory incarnation) that this node's ``chat.db`` must have."""
     return Origin(identity.cluster, identity.group, identity.incarnation)
 
 
@@ -77,7 +77,7 @@ def open_chat_directory(disk: Disk, config: NodeConfig, database: Path | str) ->
 
 
 def open_configured(disk: Disk, config: NodeConfig, database: Path | str) -> OpenDirectory[AnyMachine]:
-    """Open the data directory with the state machine in the process that ``config.chat_process`` selects."""
+    """Open the data directory, with an in-process or a separate-process state machine per ``config.chat_process``."""
     if config.chat_process == "none":
         return cast("OpenDirectory[AnyMachine]", open_chat_directory(disk, config, database))
     from impl.chat.out_of_process.proxy import Process, StateMachineProxy  # deferred: rarely used

@@ -93,14 +93,14 @@ class LogEraser:
                 self._node.snapshotter.shorten_log(snapshot, index)
 
     def _last_expired_index(self) -> int:
-        """Return the index of the last applied entry that is ``age_ms`` old, or the log's base index if none is."""
+        """Return the index of the last applied entry older than ``age_ms``; if none is, the index before the log."""
         core = self._node.driver.core
         applied = range(core.log.base.index + 1, core.released_index + 1)
         oldest_kept = (self._clock_ms() - EPOCH_MS - self.age_ms) << TIME_SHIFT
         return applied.start - 1 + bisect_left(applied, oldest_kept, key=lambda index: self._stamp(index, applied))
 
     def _stamp(self, index: int, applied: range) -> int:
-        """Return an entry's time-based id. An entry without a command uses the previous command's, or the next's."""
+        """Return the time-based id of the command at ``index``, or else of the nearest earlier (then later) command."""
         for near in chain(range(index, applied.start - 1, -1), range(index + 1, applied.stop)):
             (entry,) = self._node.driver.core.log.slice(near, near)
             if entry.payload and entry.kind == NORMAL:

@@ -222,7 +222,7 @@ class ChatNode:
             return [error] * len(commands)
 
     def write_batch(self, batch: BatchEntry, deadline: float) -> Awaitable[tuple[Reply, ...]]:
-        """On the leader, make one attempt to commit a batch entry."""
+        """On the leader, make one attempt to commit several writes as a single log entry, and return their replies."""
         return self.raft.writes.write(batch, deadline, len(batch.commands))
 
     async def search(self, query: SearchQuery, *, timeout_s: float) -> FoundMessages:
@@ -246,7 +246,7 @@ class ChatNode:
         )
 
     def _to_entry(self, command: Write | BatchEntry) -> bytes:
-        """Return a command's log payload, with a new proposed id. Raises ``NotDone`` if it must not be proposed now."""
+        """Encode a command and a new time-based id as a log payload. Raises ``NotDone`` if it cannot be proposed."""
         self._auth.check(command)
         self._versions.check(command)
         try:
@@ -295,7 +295,7 @@ class SearchWorker:
         self._lock = trio.Lock()
 
     async def search(self, query: SearchQuery, deadline: float) -> FoundMessages:
-        """Return one page of results from the current state or a later one. Raises ``NotDone``."""
+        """Return a page of search results that reflects all entries applied before the call. Raises ``NotDone``."""
         with trio.move_on_at(deadline):
             async with self._lock:
                 while True:

@@ -43,11 +43,11 @@ class Disconnected(Exception):
 
 
 class Release(msgspec.Struct, array_like=True, tag=0):
-    """Close the database, so that the node may replace the file. The response is ``Done``, once it is closed."""
+    """Asks the state-machine process to close the database so that the node may replace it. Answered with ``Done``."""
 
 
 class Open(msgspec.Struct, array_like=True, tag=1):
-    """Open the database. The response is ``Opened``."""
+    """Asks the state-machine process to open the database. The response is ``Opened``."""
 
     version: int
     origin: Origin
@@ -55,7 +55,7 @@ class Open(msgspec.Struct, array_like=True, tag=1):
 
 
 class Apply(msgspec.Struct, array_like=True, tag=2):
-    """Apply these entries, without a commit. The response is ``Applied``."""
+    """Asks the state-machine process to apply log entries without committing to SQLite. The response is ``Applied``."""
 
     entries: list[Entry]
     wants_changes: bool
@@ -68,7 +68,7 @@ class RunQuery(msgspec.Struct, array_like=True, tag=3):
 
 
 class Commit(msgspec.Struct, array_like=True, tag=4):
-    """Commit the open transaction. The response is ``Status``."""
+    """Asks the state-machine process to commit its open SQLite transaction. The response is ``Status``."""
 
 
 class MarkCorrupt(msgspec.Struct, array_like=True, tag=5):
@@ -76,14 +76,15 @@ class MarkCorrupt(msgspec.Struct, array_like=True, tag=5):
 
 
 class Pin(msgspec.Struct, array_like=True, tag=6):
-    """Commit, and keep a read-only view of the current state for a later ``Read``. The response is ``Pinned``."""
+    """Asks the state-machine process to commit and keep a fixed view of the state for a later ``Read`` request. The
+    response is ``Pinned``."""
 
     is_snapshot: bool  # True: for export; False: for search
 
 
 class Read(msgspec.Struct, array_like=True, tag=7):
-    """Read the view that ``Pin`` created. The response is a series of ``SnapshotBlock`` frames, or a ``SearchResult``
-    for each later ``Search``."""
+    """Asks to read the fixed view of the state that a ``Pin`` request created. The response is a series of
+    ``SnapshotBlock`` frames, or a ``SearchResult`` for each later ``Search``."""
 
     number: int
 

@@ -84,7 +84,7 @@ class Process:
         return connection
 
     def _start(self) -> None:
-        """Start the child unless it is running. It is killed when the calling thread exits."""
+        """Start the state-machine child process unless it is running. The child is killed when this thread exits."""
         status = None if self._child is None else self._child.poll()
         if status is not None and status > 0:
             raise StateUnusable(f"the state machine process exited with status {status}; see the log")
@@ -98,7 +98,7 @@ class Process:
             )
 
     def end(self) -> None:
-        """Kill the child, if there is one."""
+        """Kill the state-machine process if this node started it."""
         if self._child is not None:
             self._child.kill()
             self._child.wait()
@@ -181,7 +181,7 @@ class StateMachineProxy(BaseStateMachine):
         return self._with_retries(lambda channel: channel.call(request))
 
     def _resume(self, opened: protocol.Opened) -> None:
-        """Decide which entries to resend, from the applied index that the process reports on opening the database."""
+        """After the state-machine process opens the database, use its applied index to decide what to resend."""
         reached = opened.status.statistics.applied_index
         begin = reached if self._committed_index is None else self._committed_index
         if not begin <= reached <= begin + self._replied:
@@ -195,7 +195,7 @@ class StateMachineProxy(BaseStateMachine):
         self._cache_status(opened.status)
 
     def _cache_status(self, status: protocol.Status) -> None:
-        """Cache a status, unless it is from a restarted process that has not caught up yet."""
+        """Cache the state-machine process's status, unless the process has restarted and not caught up yet."""
         if status.statistics.applied_index >= self.applied_index:
             self.progress, self.uncommitted = status.statistics, status.uncommitted
             self.needs_sessions, self.claim = status.needs_sessions, status.claim
@@ -212,7 +212,7 @@ class StateMachineProxy(BaseStateMachine):
             self._channel.abort()
 
     def close(self) -> None:
-        """Commit, and stop the process if it is a child. Idempotent."""
+        """Commit the open transaction, and stop the state-machine process if this node started it. Idempotent."""
         self.abort()
         with suppress(Disconnected, OSError, sqlite3.Error, StateUnusable):
             if self._channel is not None:
@@ -241,7 +241,7 @@ class StateMachineProxy(BaseStateMachine):
         return replies
 
     def _send(self, channel: Channel[Response], end: int) -> None:
-        """Send the uncommitted entries before position ``end`` that the process lacks, and collect the replies."""
+        """Send the state-machine process those of the first ``end`` uncommitted entries that it lacks; keep replies."""
         sent, credit_bytes, failed = self._applied, self._credit_bytes, None
         in_flight: deque[int] = deque()  # sizes of unacknowledged frames
         while in_flight or (sent < end and failed is None):
@@ -264,7 +264,7 @@ class StateMachineProxy(BaseStateMachine):
             raise protocol.decode_error(failed)
 
     def _next_frame(self, begin: int, end: int) -> tuple[list[Entry], int]:
-        """Return the entries for the next frame and their payload size."""
+        """Return as many uncommitted entries from position ``begin`` as fit in one frame, and their size in bytes."""
         frame: list[Entry] = []
         frame_bytes = 0
         for entry in islice(self._entries, begin, end):
@@ -294,7 +294,7 @@ class StateMachineProxy(BaseStateMachine):
         return exist
 
     def commit(self) -> None:
-        """Commit in the process, and drop the entries that were kept for resending."""
+        """Make the state-machine process commit its transaction, and drop the entries that were kept for resending."""
         status: protocol.Status = self._call(protocol.Commit())
         self._cache_status(status)
         self._committed_index = status.statistics.applied_index
@@ -303,7 +303,7 @@ class StateMachineProxy(BaseStateMachine):
         self._applied = 0
 
     def checkpoint(self) -> None:
-        """Do nothing: the process runs its own checkpoints."""
+        """Do nothing: the state-machine process runs its own SQLite checkpoints."""
 
     # --- snapshots and readers -----------------------------------------------------------------------------------
 
@@ -369,7 +369,7 @@ class ReaderProxy:
     """A fixed view of the other process's state, for one export or for searches. Use it in one thread and close it."""
 
     def __init__(self, channel: Channel[Response] | None, applied_index: int) -> None:
-        """Wrap the connection that reads the view. ``channel`` is None if the process was unreachable."""
+        """Wrap a connection for reading the state-machine process's state; ``channel`` is None if connecting failed."""
         self._channel = channel
         self.applied_index: Final = applied_index
 
@@ -390,7 +390,7 @@ class ReaderProxy:
         return total
 
     def answer(self, query: SearchQuery) -> FoundMessages | None:
-        """Run ``SearchIndex.answer`` in the process. Return the results, or None if messages remain to be indexed."""
+        """Run a search in the state-machine process. Return the results, or None if messages remain to be indexed."""
         try:
             found: FoundMessages | None = self._call(protocol.Search(query)).found
         except Disconnected as error:

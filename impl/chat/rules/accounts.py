@@ -80,7 +80,7 @@ def check_caller(
 
 
 def is_unexpired(session: Session, now_ms: int) -> bool:
-    """Return whether the session is still valid at the log time ``now_ms``."""
+    """Return whether the login session or API token is still valid at ``now_ms`` on the replicated clock."""
     if session.scope:
         return not session.ends_ms or now_ms < session.ends_ms
     return now_ms - session.used_ms <= IDLE_MS and now_ms - session.opened_ms <= LIFETIME_MS
@@ -133,7 +133,7 @@ def may_administer(state: State, user_id: int) -> bool:
 
 
 def load_auth_mode(state: State) -> None:
-    """Reload whether login is required (``needs_sessions``) and the first-administrator digest (``claim``)."""
+    """Load into ``state`` whether login is required, and the digest of the secret for becoming first administrator."""
     state.claim = next((claim for (claim,) in state.database.conn.execute("SELECT claim FROM claims")), "")
     state.needs_sessions = bool(state.claim or load_administrators(state))
 
@@ -184,7 +184,7 @@ def make_token(state: State, progress: Progress, command: commands.MakeToken, _s
 
 
 def _existing_session(state: State, secret: str) -> SessionOpened | None:
-    """Return the reply for the session that an earlier attempt opened with this secret, or None."""
+    """Return a ``SessionOpened`` reply if a session with this secret exists (the command is a retry), else None."""
     row = state.database.conn.execute("SELECT session_id FROM sessions WHERE secret = ?", (secret,)).fetchone()
     return None if row is None else SessionOpened(row[0])
 
@@ -289,7 +289,7 @@ def set_registration(state: State, _progress: Progress, command: commands.SetReg
 
 
 def is_registration_closed(state: State, session_id: int) -> bool:
-    """Return whether this session is barred from registering users: registration is closed to non-administrators."""
+    """Return whether registration is closed and the session does not belong to an administrator."""
     row = state.database.conn.execute("SELECT 1 FROM closed_names WHERE name = ?", (EVERY_NAME,)).fetchone()
     session = load_session(state, session_id) if row is not None and session_id else None
     return row is not None and (session is None or session.user_id not in load_administrators(state))

@@ -52,7 +52,7 @@ class OnChat(Protocol):
 
 
 class Membership(msgspec.Struct, frozen=True, gc=False):
-    """What authorizes a command on a chat: whether the user exists and is a member, and the chat's length."""
+    """The facts needed to check a command on a chat: whether the user exists and is a member, and the chat's length."""
 
     user_exists: bool
     as_of: int  # the length of the chat's log, 0 for a chat that does not exist
@@ -60,7 +60,7 @@ class Membership(msgspec.Struct, frozen=True, gc=False):
 
 
 def is_transaction(command: Write) -> TypeGuard[Transaction]:
-    """Return whether the write has a transaction id, and therefore a stored response."""
+    """Return whether the write has a transaction id, in which case its response is stored to answer retries."""
     return type(command) in TRANSACTIONS
 
 

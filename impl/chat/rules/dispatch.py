@@ -66,8 +66,8 @@ MAX_SCANNED_IN_PLACE: Final = 1000
 
 
 def advance_time(progress: Progress, proposed_id: int) -> None:
-    """Advance log time, the replicated clock, by the interval from the latest timestamp so far to the one in
-    ``proposed_id``, but by at most ``LOG_TIME_STEP_MS``."""
+    """Advance the replicated clock by the time that has passed between the latest leader timestamp seen so far and the
+    timestamp in ``proposed_id``, but by at most ``LOG_TIME_STEP_MS``."""
     stamp_ms = proposed_id >> TIME_SHIFT
     passed_ms = stamp_ms - progress.stamp_ms
     if passed_ms > 0:
@@ -103,7 +103,7 @@ def _lacks_actor(state: State, request: Any) -> bool:
 
 
 def _rejects_registration(state: State, progress: Progress, scope: bytes, session_id: int) -> bool:
-    """Return whether to reject a registration because it is closed. A retry with a stored response is not rejected."""
+    """Return whether to reject a new user because registration is closed. Retries of answered requests are exempt."""
     if not accounts.is_registration_closed(state, session_id):
         return False
     return idempotency.stored_response(state, scope, idempotency.horizon_ms(progress)) is None
@@ -185,7 +185,7 @@ def is_short(query: commands.Query) -> bool:
 
 
 def _run_unstored(state: State, query: commands.PlainQuery | commands.MoveMarker) -> Reply:
-    """Run the handler of a query or of ``MoveMarker``, whose replies are not stored."""
+    """Run the handler of a request whose reply is not stored for retries: a query or ``MoveMarker``."""
     handler = HANDLERS[type(query)]
     if not is_on_chat(query):
         return Rejected("unknown-user", state.progress.users) if _lacks_actor(state, query) else handler(state, query)
@@ -240,7 +240,7 @@ def _visible_length(state: State, chat_id: int, user_id: int, length: int) -> in
 
 
 def send_one(state: State, progress: Progress, command: Write, scope: bytes, proposed_id: int) -> Posted | None:
-    """Fast path: apply a first-time ``Send`` whose author's membership is cached. Otherwise just return None."""
+    """Fast path: apply a ``Send`` that is no retry and whose author is a cached chat member; else return None."""
     session_id, send = in_session(command)
     if type(send) is not commands.Send or not state.cache.is_new(scope):
         return None
@@ -288,7 +288,7 @@ def send_all(
 
 
 def _uniform_sends(writes: Sequence[Write], session_id: int) -> list[commands.Send] | None:
-    """Return the writes unwrapped if all are ``Send`` commands of one user, chat and session (0: none); else None."""
+    """Return the ``Send`` commands in ``writes`` if all are sends by one user to one chat in this session, or None."""
     sends: list[commands.Send] = []
     for command in writes:
         request: object = command

@@ -60,7 +60,7 @@ def scope_of(command: Write) -> bytes:
 
 
 def _scope_function(kind: type) -> Callable[[Any], bytes]:
-    """Return the implementation of ``scope_of`` for one command type."""
+    """Return the function that computes the idempotency key for commands of this type."""
     encode = _encoder.encode
     if kind is commands.WriteInSession:
         return lambda command: scope_of(command.command)
@@ -87,20 +87,20 @@ def body_of(command: Transaction) -> bytes:
 
 
 def body_of_send(text: str) -> bytes:
-    """Return ``body_of`` for a ``Send`` with this text."""
+    """Return the content digest of a ``Send`` command with this text, which detects a reused transaction id."""
     digest = _BODIES[commands.Send].copy()
     digest.update(_encoder.encode(text))
     return digest.digest()
 
 
 def stored_response(state: State, scope: bytes, horizon_ms: int) -> StoredResponse | None:
-    """Return the response stored under the key ``scope``, or None if it is missing or older than ``horizon_ms``."""
+    """Return the response stored for retries under the key ``scope``; None if missing or older than ``horizon_ms``."""
     response = state.cache.response(scope)
     return None if response is None or response.time_ms < horizon_ms else response
 
 
 def horizon_ms(progress: Progress) -> int:
-    """Return the log time before which stored responses have expired."""
+    """Return the expiry cutoff on the replicated clock: responses stored for retries before then have expired."""
     return progress.time_ms - RETENTION_MS
 
 

@@ -96,8 +96,8 @@ def custom_query(state: State, query: commands.CustomQuery) -> Rejected | comman
 def call_plugin(
     state: State, plugin: PluginProcess, request_line: bytes, *, may_change: bool
 ) -> tuple[Rows, Outcome | None, str]:
-    """Send a request to the plug-in, with retries. Return the ``Rows`` through which it accessed its data, its outcome
-    (None if every attempt failed) and the reason for the failure."""
+    """Send a request to the plug-in process, with retries. Return the ``Rows`` object that served the plug-in's data
+    accesses, the request's outcome (None if every attempt failed) and the reason for any failure."""
     from impl.plugin.process import ProcessFailed, ProcessTimedOut
 
     connection, reason = state.database.conn, ""

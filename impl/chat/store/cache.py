@@ -183,12 +183,12 @@ class TableCache:
         return self._responses[scope]
 
     def begin_entry(self, index: int, *, is_batch: bool) -> None:
-        """Set the row number for the responses to this log entry. A single command's response gets the entry's index.
-        Responses of a batch entry get numbers from ``BATCH_INDEX_BASE`` on, which also increase with the log."""
+        """Choose the row number from which the responses to this log entry are stored: the entry's index for a single
+        command, or, for a batch, a number above ``BATCH_INDEX_BASE`` that also grows with the index."""
         self._next_response = BATCH_INDEX_BASE + (index << BATCH_INDEX_SHIFT) if is_batch else index
 
     def add_response(self, scope: bytes, response: StoredResponse) -> None:
-        """Buffer a response, replacing an expired one that has not been purged yet."""
+        """Buffer a response to store under the idempotency key ``scope``, replacing any expired response."""
         if self._responses.get(scope, UNKNOWN) is not None and self.response(scope) is not None:
             self.flush()
             self._connection.execute("DELETE FROM answers WHERE scope = ?", (scope,))
@@ -196,11 +196,11 @@ class TableCache:
         self._responses[scope] = response
 
     def is_new(self, scope: bytes) -> bool:
-        """Return whether this idempotency key was looked up in this batch and has no response, even an expired one."""
+        """Return whether a lookup in this batch found no stored response (even expired) for this idempotency key."""
         return self._responses.get(scope, UNKNOWN) is None
 
     def are_new(self, scopes: Sequence[bytes]) -> bool:
-        """Return whether these idempotency keys are distinct and ``is_new`` holds for each."""
+        """Return whether these idempotency keys are distinct and all known to have no stored response (``is_new``)."""
         found = [self._responses.get(scope, UNKNOWN) for scope in scopes]
         return found.count(None) == len(scopes) == len(set(scopes))
 
@@ -226,13 +226,13 @@ class TableCache:
             del self._responses[scope]  # as above
 
     def forget_responses(self) -> None:
-        """Discard the loaded responses, after some were deleted from the table."""
+        """Clear the cache of stored responses. Call it after deleting responses from the database."""
         self._responses = {}
 
     # --- rows --------------------------------------------------------------------------------------------------
 
     def add_message(self, row: MessageRow) -> None:
-        """Buffer a row of ``messages``, with its mentions, and record it for subscribers."""
+        """Buffer a new message and its @mentions for insertion, and record the message for delivery to subscribers."""
         message_id, chat_id, seq, kind, _, _, text = row
         if chat_id in self._lengths:
             self._lengths[chat_id] = seq
@@ -253,7 +253,7 @@ class TableCache:
         self._new_messages += rows
 
     def erase_text(self, chat_id: int, seq: int) -> None:
-        """Erase the text of a message and of its edits, keeping the sequence number that each refers to."""
+        """Erase the text of a message and of its edits. References to other messages (sequence numbers) are kept."""
         self.flush()
         self._connection.execute(ERASE_MESSAGE, (chat_id, seq))
         self._connection.execute(ERASE_EDITS, (chat_id, seq))

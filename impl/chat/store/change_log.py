@@ -37,8 +37,8 @@ class Change(msgspec.Struct, gc=False):
 
 
 class ChangeLog:
-    """The changes of the entries applied since the last ``take``, in order. After a rollback, an entry may be recorded
-    twice."""
+    """Collects the effects of applied log entries, in order, for delivery to subscribers. After a rollback, an entry
+    may be recorded twice."""
 
     def __init__(self) -> None:
         self.is_enabled = False
@@ -135,7 +135,7 @@ def _first_unseen(connection: sqlite3.Connection, chat_id: int, user_id: int, po
 def _departures(
     connection: sqlite3.Connection, member_of: Container[int], position: int, query: CatchUp
 ) -> list[tuple[Any, ...]]:
-    """Return the last leave or removal message after ``position`` of each chat that the user has left, oldest first."""
+    """For each chat that the user left or was removed from after ``position``, return the message that says so."""
     rows = connection.execute(
         f"""
         SELECT {_COLUMNS} FROM messages INDEXED BY departures

@@ -54,7 +54,7 @@ SAVE_PROGRESS: Final = f"UPDATE progress SET {', '.join(f'{name} = ?' for name i
 
 
 class LogicalTable(NamedTuple):
-    """A replicated table: its sort ``key``, its columns, and a decoder that validates its ``rows``."""
+    """Describes a table of the replicated state: its name, sort key, columns, and a decoder that validates its rows."""
 
     name: str
     key: str
@@ -144,7 +144,7 @@ def rows_of(connection: sqlite3.Connection, table: LogicalTable, horizon_ms: int
 
 
 def begin_digest(progress: ProgressRow) -> hashlib.blake2b:
-    """Return a hash of the progress row. The caller adds each table's rows, if any, and then ``END_OF_TABLE``."""
+    """Start a state digest by hashing ``progress``. The caller adds each table's rows, followed by ``END_OF_TABLE``."""
     return hashlib.blake2b(_encoder.encode(tuple(progress)) + END_OF_TABLE, digest_size=DIGEST_BYTES)
 
 

@@ -221,8 +221,8 @@ class StateSnapshot:
         self.end("it was closed")
 
     def end(self, reason: str) -> None:
-        """Close the snapshot after the current fetch, so that further reads raise ``SnapshotAbandoned`` with this
-        reason."""
+        """Close the snapshot once any running database read has finished. Further reads raise ``SnapshotAbandoned``
+        with this reason."""
         with self._lock:
             if not self._end_reason:
                 self._end_reason = reason
@@ -425,7 +425,7 @@ def _fill(connection: sqlite3.Connection, blocks: Iterable[bytes] | None, origin
 
 
 def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origin) -> Footer:
-    """Insert all rows of the stream, checking that it is complete and in order, and return its footer."""
+    """Insert a snapshot's rows into the database, check that they are complete and in order, and return its footer."""
     stream = read_blocks(chunks)
     first = next(stream, None)
     if first is None:
