@@ -184,7 +184,8 @@ class GlobalLog:
         return guesses
 
     def _insert(self, shown: Sequence[EntryHeader], guesses: Sequence[_Guess], timing: _Timing) -> list[EntryHeader]:
-        """Return the ordered entries ``shown``, merged with the guessed entries that no reply shows."""
+        """Return the ordered entries ``shown``, merged with the guessed entries that no reply shows. Each guess is
+        assigned a slot, where slot n is the gap before ``shown[n]``."""
         locations = [(log, position) for _, log, position, _, _ in shown]
         index = {location: n for n, location in enumerate(locations)}
         at_slot: dict[int, list[_Guess]] = defaultdict(list)
