@@ -116,8 +116,9 @@ LISTED_GROUPS = frozenset({"harness", "bench", "model"})
 def build(command: str | None = None) -> typer.Typer:
     """Register the subcommands of the other packages, sorted by entry point, and return the application.
 
-    Given a ``command`` (empty for the command list), import only the package that registers it, or else the packages
-    that are not in ``LISTED``. The other commands get placeholders, which only show them in the help.
+    If ``command`` is given (empty for the command list), only the package that provides it is imported. If no package
+    is known to provide it, those whose commands are not named in ``LISTED`` are imported. Commands that are not
+    imported get placeholders, so that they still appear in the help.
     """
     found = sorted(importlib.metadata.entry_points(group=COMMANDS_GROUP), key=lambda entry_point: entry_point.name)
     chosen = [one for one in found if command in (one.name, *LISTED.get(one.value, ()))]

@@ -33,7 +33,8 @@ class ConnectionHints:
     """Prints how to connect to a local cluster, once every node has attempted to start and a majority is up."""
 
     def __init__(self, urls: Mapping[int, str], *, has_program: bool = False) -> None:
-        """``urls`` maps each node id to its URL. ``has_program`` adds a hint for a state-machine plug-in."""
+        """``urls`` maps each node id to its URL. ``has_program`` says that the cluster runs a state-machine plug-in, in
+        which case the printed instructions include the URL that accepts its commands."""
         self._has_program = has_program
         self._urls = urls
         self._tried: set[int] = set()
@@ -41,7 +42,7 @@ class ConnectionHints:
         self._is_printed = False
 
     def tried(self, node_id: int, *, is_up: bool) -> None:
-        """Record whether a node's start succeeded, and print the hints if they are now due."""
+        """Record whether a node started. Once all have tried and a majority is up, print how to connect."""
         self._tried.add(node_id)
         if is_up:
             self._up.add(node_id)

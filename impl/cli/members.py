@@ -168,7 +168,7 @@ class ClusterAdmin:
         )
 
     async def _once_caught_up(self, node_id: int, change: Callable[[Json], Awaitable[None]]) -> None:
-        """Call ``change`` once the member has caught up. If the leader finds that it lags again, wait and retry."""
+        """Call ``change`` once the member's log has caught up. Retry if the leader refuses because the member lags."""
         deadline = trio.current_time() + CATCH_UP_TIMEOUT_S
         is_reported = False
         while True:
@@ -184,7 +184,7 @@ class ClusterAdmin:
                 await trio.sleep(POLL_S)
 
     async def _caught_up(self, node_id: int, deadline: float) -> Json:
-        """Wait until the member is at most ``CAUGHT_UP_ENTRIES`` behind, and return the cluster state."""
+        """Wait until the member's log lags by at most ``CAUGHT_UP_ENTRIES`` entries, and return the cluster state."""
         reported_s = -math.inf
         while trio.current_time() < deadline:
             group = await self.look()
@@ -202,7 +202,7 @@ class ClusterAdmin:
         )
 
     async def _settled(self) -> Json:
-        """Return the cluster state once no change is in progress, or after a timeout."""
+        """Wait until no membership change is in progress or a timeout expires, and return the cluster state."""
         deadline = trio.current_time() + LEADER_TIMEOUT_S
         while True:
             group = await self.look()
@@ -236,7 +236,7 @@ class ClusterAdmin:
                 raise
 
     async def _check_incarnation(self, member: Json) -> None:
-        """Raise ``OperatorError`` if the running node has another data directory than the cluster recorded for it."""
+        """Raise ``OperatorError`` if the running node's data directory is not the one that the cluster recorded."""
         if not member["url"]:
             return
         try:

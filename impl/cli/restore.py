@@ -88,7 +88,7 @@ def restore(config: NodeConfig, backup: Path, *, same_name: bool = False) -> Hea
 
 @contextmanager
 def _all_or_nothing(target: Path) -> Iterator[None]:
-    """Require ``target`` to be empty or absent, and return it to that state on error."""
+    """Check that the directory ``target`` is empty or absent, and undo all writes to it if the block raises."""
     was_there = target.exists()
     names = [path.name for path in _content(target)] if was_there else []
     if STAGING_FOLDER in names and IDENTITY_FILE not in names:
@@ -112,7 +112,7 @@ def _content(directory: Path) -> list[Path]:
 
 
 def move_into_place(disk: Disk, staging_folder: Path, target: Path) -> None:
-    """Move the staged files into place, ``identity`` last, because a node cannot start without it."""
+    """Move the restored files into ``target``. The ``identity`` file goes last, so a partial restore cannot start."""
     for name in disk.list_directory(staging_folder):
         if name not in (IDENTITY_FILE, LOCK_FILE):
             disk.rename(staging_folder / name, target / name)
@@ -135,7 +135,8 @@ def check_backup(disk: Disk, backup: Path) -> Header:
 
 
 def members_of(config: NodeConfig, backup: Path) -> Configuration:
-    """Return the new cluster's membership. Data directory ids derive from the cluster name and the backup's digest."""
+    """Return the restored cluster's membership. Each member's incarnation (the number that distinguishes it from
+    earlier nodes with its id) is derived from the cluster name and a hash of the backup."""
     with backup.open("rb") as file:
         digest = hashlib.file_digest(file, lambda: hashlib.blake2b(digest_size=32)).digest()
     group = initial_configuration(config.voters)
@@ -149,7 +150,7 @@ def members_of(config: NodeConfig, backup: Path) -> Configuration:
 
 
 def write_term(disk: Disk, directory: Path, identity: Identity, term: int) -> None:
-    """Write the snapshot's term to the log, so that the new cluster's terms continue from it."""
+    """Write the backup's Raft term to the new log, so that the restored cluster's terms continue from there."""
     wal, _ = Wal.open(disk, directory, identity)
     with closing(wal):
         wal.append(HardState(term), [])

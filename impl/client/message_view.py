@@ -39,7 +39,7 @@ class ChatLog:
 
     @property
     def first(self) -> int:
-        """The lowest sequence number held; 0 if the log is empty."""
+        """The sequence number of the oldest message that the client holds for this chat, or 0 if it holds none."""
         return next(iter(self._messages), 0)
 
     @property
@@ -47,8 +47,8 @@ class ChatLog:
         return next(reversed(self._messages), 0)
 
     def add(self, messages: Iterable[Message]) -> bool:
-        """Add messages that directly follow the last one or precede the first, skipping duplicates. If that would leave
-        a gap, add none and return False."""
+        """Add messages that directly follow the newest stored message or precede the oldest, skipping duplicates. If
+        that would leave a gap in the sequence numbers, add none and return False."""
         new = [message for message in messages if message.seq not in self._messages]
         if not new:
             return True

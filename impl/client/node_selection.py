@@ -57,7 +57,8 @@ class NodeSelector:
         return advertised if advertised in self.urls and not self._ids_given else None
 
     def after(self, failed: str, leader: str | None, failed_in_call: set[str]) -> str:
-        """Return the URL to try after ``failed``. Clears ``failed_in_call`` once it contains every node."""
+        """Return the URL to try after a request to ``failed`` has failed: the leader's, or else the next untried one.
+        The set of URLs already tried, ``failed_in_call``, is cleared once it contains every node."""
         if leader is not None and leader not in failed_in_call:
             return leader
         if len(failed_in_call) >= len(self.urls):

@@ -42,7 +42,7 @@ class Request(NamedTuple):
 
 
 class Response(NamedTuple):
-    """The result of one message in a batch, in the form of the response to a single send."""
+    """The HTTP status and body for one message of a batch, as if that message had been sent in its own request."""
 
     status: int
     body: bytes
@@ -157,7 +157,7 @@ def _checked_txn_id(txn_id: str) -> str:
 
 
 def _object_of(kind: Any) -> Any:
-    """Return the type that describes ``kind`` in the API's JSON, where structs are objects instead of arrays."""
+    """Return a copy of the type ``kind`` whose structs decode from JSON objects, as the API sends them, not arrays."""
     if get_origin(kind) is tuple:
         return tuple[_object_of(get_args(kind)[0]), ...]  # type: ignore[misc]
     if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
@@ -180,7 +180,7 @@ _plain_messages = decoder(commands.Messages)
 
 
 class _About(msgspec.Struct):
-    """The sequence number of the message that an item refers to."""
+    """The ``about`` field of a message in JSON: the sequence number of the earlier message that it refers to, or 0."""
 
     about: int = 0
 
@@ -190,7 +190,8 @@ class _AboutList(msgspec.Struct):
 
 
 def messages(body: bytes) -> commands.Messages:
-    """Decode a page of messages. One that refers to another gets that one's number before its text, as in the log."""
+    """Decode a page of messages. The text of a reply, edit or other message that refers to an earlier message is
+    prefixed with the earlier message's sequence number, which is how the log stores it."""
     reply: commands.Messages = _plain_messages(body)
     if b'"about":' not in body:
         return reply
@@ -234,7 +235,7 @@ def event_of(data: bytes) -> commands.Event:
 
 
 def missed_of(body: bytes) -> commands.Missed:
-    """Decode a page of events, or a WebSocket frame with messages. Raises ``msgspec.MsgspecError``."""
+    """Decode a page of events or a WebSocket frame into a ``Missed`` reply. Raises ``msgspec.MsgspecError``."""
     page = _event_page.decode(body)
     events = tuple(event.to_event() for event in page.items)
     return commands.Missed(events, page.position, not page.more, last_id=page.position)
@@ -292,7 +293,7 @@ def ignore_body(_body: bytes) -> None:
 
 
 def _either(flag: str, if_true: type, if_false: type) -> Decode:
-    """Return a decoder that chooses between two reply types by a boolean member of the body."""
+    """Return a decoder that parses a JSON body as ``if_true`` or ``if_false``, depending on its field ``flag``."""
     flagged = msgspec.json.Decoder(msgspec.defstruct("Flagged", [("flag", bool)], rename={"flag": flag}))
     one, other = decoder(if_true), decoder(if_false)
     return lambda body: (one if flagged.decode(body).flag else other)(body)  # type: ignore[attr-defined]

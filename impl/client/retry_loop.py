@@ -113,7 +113,7 @@ class CallCounters:
 
     @contextmanager
     def counted(self) -> Iterator[None]:
-        """Count the enclosed call as open while it runs, and by its outcome when it ends."""
+        """Update the counters around a client call: it is in progress during the block, then answered or failed."""
         self._open += 1
         try:
             yield
@@ -228,15 +228,15 @@ class RetryingClient:
         return self.user_id
 
     async def _run(self, request: Request, timeout_s: float, only: str | None = None) -> tuple[Attempt, int, int]:
-        """Return the result of ``_retry``, and record it as one call in the client's statistics."""
+        """Send a request with retries (see ``_retry``), and record it as one call in the client's statistics."""
         with self._calls.counted():
             return await self._retry(request, timeout_s, only)
 
     # --- attempts ------------------------------------------------------------------------------------------------
 
     async def _retry(self, request: Request, timeout_s: float, only: str | None) -> tuple[Attempt, int, int]:
-        """Make attempts until one ends the call, and return it with the number of attempts and the responding node's
-        id. ``only`` restricts the call to one URL."""
+        """Send a request repeatedly until the state machine replies; raise if it is invalid or time runs out. Return
+        the last attempt, the number of attempts and the responding node's id. ``only`` restricts them to one URL."""
         deadline = trio.current_time() + timeout_s
         attempts = 0
         maybe_applied = False
@@ -278,7 +278,7 @@ class RetryingClient:
         raise NotDone(attempt.reason, summary, attempts=attempts, node=node, wait_s=attempt.wait_s)
 
     async def _back_off(self, attempts: int, deadline: float) -> bool:
-        """Back off exponentially with full jitter. Return False if there is no time for another attempt."""
+        """Sleep for a random time whose limit doubles with each attempt. Return False if no time is left to retry."""
         left_s = deadline - trio.current_time() - ATTEMPT_MIN_S
         if left_s <= 0:
             return False
@@ -371,7 +371,7 @@ def _number(text: str) -> int:
 
 
 def _is_final(sent: SendOutcome) -> bool:
-    """Return whether this is a message's definite outcome, even if an earlier attempt's outcome is unknown."""
+    """Return whether this result of sending a message is conclusive, even if an earlier attempt went unanswered."""
     return isinstance(sent, Posted) or (isinstance(sent, RequestRejected) and not masks_stored_response(sent.reply))
 
 

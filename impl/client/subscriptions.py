@@ -92,8 +92,8 @@ class Events(trio.abc.AsyncResource):
         return self
 
     async def begin(self) -> int:
-        """Wait for the stream's starting position and return it. A read made after this call sees every message that
-        precedes the stream. Raises the same errors as iterating over the stream."""
+        """Wait until the server reports the message id after which the stream starts, and return that id. A later read
+        sees every message that precedes the stream. Raises the same errors as iterating over the stream."""
         while self.position is None:
             await self._read()
         return self.position

@@ -44,7 +44,7 @@ class Handover:
         """Set after ``http.response.start``. Called once the application returns; the connection then closes."""
 
     def prepare(self) -> str:
-        """Reserve a slot for a streaming response before it starts. Return why none is free, or "" on success."""
+        """Reserve capacity for a streaming response. Return "" on success, or else which limit was reached."""
         return self._connection.convert_to_stream()
 
 
@@ -159,7 +159,7 @@ class AsgiCall:
             await trio.lowlevel.checkpoint()  # an application that writes forever must not starve other tasks
 
     async def _begin(self, piece: bytes, more: bool) -> None:
-        """Send the response head and the first piece of the body."""
+        """Send the response's status line and headers, together with the first piece of its body."""
         if self._start is None:
             raise InvalidResponse("the response body was sent before its head")
         status, lines = self._start["status"], []

@@ -25,11 +25,11 @@ POLL_S = 0.1
 
 
 class NoFreeSlot(Exception):
-    """No slot is free; the message names the limit that was reached."""
+    """The server cannot accept another connection. The message names the connection limit that was reached."""
 
 
 class Slot:
-    """One connection's claim on the limiter's capacity, with its client address and whether it is idle."""
+    """One open connection as the connection limiter tracks it: its client address and whether it is idle."""
 
     def __init__(self, stream: trio.abc.AsyncResource, address: str, limiter: ConnectionLimiter) -> None:
         self.stream = stream
@@ -40,7 +40,7 @@ class Slot:
 
 
 class ConnectionLimiter:
-    """A pool of ``count`` connection slots, at most ``for_address`` per address, and a similar pool for streams."""
+    """Limits open connections to ``count`` (``for_address`` per client address); streams have separate limits."""
 
     def __init__(self, count: int, for_address: int, streams: int = 0, streams_for_address: int = 0) -> None:
         self._count = count
@@ -56,17 +56,17 @@ class ConnectionLimiter:
 
     @property
     def max_per_address(self) -> int:
-        """The largest number of connection slots held by one address."""
+        """The largest number of connections, not counting streams, that any one client address has open."""
         return max(self._addresses.values(), default=0)
 
     def refusal_reason(self, address: str) -> str:
-        """Return why no slot is free for this address, or an empty string if one is."""
+        """Return which limit forbids another connection from this address, or an empty string if none does."""
         if self._is_at_limit(address):
             return f"The address {address or 'of this client'} has {self._for_address:,} connections open"
         return f"The node has {self._count:,} connections open" if len(self._taken) >= self._count else ""
 
     async def take(self, stream: trio.abc.AsyncResource, address: str) -> Slot:
-        """Acquire a slot for a new connection. Raises ``NoFreeSlot``."""
+        """Admit a new connection and return the ``Slot`` that counts it against the limits. Raises ``NoFreeSlot``."""
         with trio.move_on_after(SLOT_TIMEOUT_S):
             while self.refusal_reason(address):
                 idle = self._longest_idle(address if self._is_at_limit(address) else None)
@@ -82,7 +82,7 @@ class ConnectionLimiter:
         return slot
 
     def convert_to_stream(self, slot: Slot) -> str:
-        """Exchange a connection slot for a stream slot. Return why none is free, or "" on success."""
+        """Count a connection against the stream limits instead. Return "", or else which of those limits is reached."""
         if self._stream_addresses[slot.address] >= self._streams_for_address:
             return f"The address {slot.address or 'of this client'} has {self._streams_for_address:,} streams open"
         if len(self._streams) >= self._streams_max:
@@ -93,7 +93,7 @@ class ConnectionLimiter:
         return ""
 
     def release(self, slot: Slot) -> None:
-        """Free a slot. Idempotent."""
+        """Stop counting a connection against the limits. Idempotent."""
         for taken, addresses in (self._taken, self._addresses), (self._streams, self._stream_addresses):
             if slot in taken:
                 del taken[slot]
@@ -120,7 +120,7 @@ class ConnectionLimiter:
         return self._addresses[address] >= self._for_address
 
     def _longest_idle(self, address: str | None) -> Slot | None:
-        """Return the longest-idle slot of ``address``, or of any address if it is None."""
+        """Return the connection from ``address`` (or from anywhere, if None) that has been idle for longest."""
         idle = (slot for slot in self._taken if slot.is_idle and address in (None, slot.address))
         return min(idle, key=lambda slot: slot.since, default=None)
 

@@ -143,7 +143,7 @@ def invalid(errors: list[tuple[str, str]]) -> Problem:
 
 
 def unknown_chat(text: str) -> Problem:
-    """Return a 404 for a malformed chat id. It omits the log index ``as_of``, because no state was read."""
+    """Return a 404 for a malformed chat id. Unlike other unknown-chat errors, it has no log index (``as_of``)."""
     return Problem(UNKNOWN_CHAT, f"{text[:64]!r} is not a chat id: send the decimal number from POST /v1/chats.")
 
 

@@ -97,7 +97,7 @@ class ClientStream(trio.abc.AsyncResource):
             return b""
 
     async def send(self, data: bytes) -> None:
-        """Send ``data``. Raises ``trio.BrokenResourceError`` if the client disconnects or a piece times out."""
+        """Send ``data``. Raises ``trio.BrokenResourceError`` if the client disconnects or reads too slowly."""
         try:
             try:
                 sent = 0 if self._file is None else os.write(self._file, data)

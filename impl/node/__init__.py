@@ -1,1 +1,1 @@
-"""Drives one Raft core and one ``StateMachine`` on trio. Start reading at ``node`` and ``state_machine``."""
+"""Runs the Raft algorithm and one ``StateMachine`` on trio. Start reading at ``node`` and ``state_machine``."""

@@ -60,7 +60,7 @@ class WriteQueue:
         return bool(self._waiting) and now_s - next(iter(self._waiting.values()))[0] > LONG_WAIT_S
 
     def take_expired(self, now_s: float) -> list[Token]:
-        """Remove the writes that have waited longer than ``MAX_WAIT_S``, and return their tokens."""
+        """Remove the writes that have waited longer than ``MAX_WAIT_S``, and return their request ids."""
         late = []
         while self.wait_s(now_s) > MAX_WAIT_S:
             late.append(self._waiting.popitem(last=False)[0])
@@ -80,7 +80,7 @@ class WriteQueue:
 
 
 def count_within_bytes(sizes_bytes: Iterable[int], limit_bytes: int) -> int:
-    """Return how many items from the start fit into ``limit_bytes`` together. The first is included at any size."""
+    """Return how many leading items fit into ``limit_bytes`` together. The first counts even if it is too large."""
     total = count = 0
     for size_bytes in sizes_bytes:
         total += size_bytes

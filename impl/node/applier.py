@@ -78,7 +78,7 @@ class ApplierStatistics(msgspec.Struct):
 
 
 class _WaitingQuery(msgspec.Struct, frozen=True, order=True):
-    """A pending query, ordered by read index and unique token."""
+    """A query that waits until log entry ``index`` is applied. Instances sort by that index, then by request id."""
 
     index: int
     token: Token
@@ -144,15 +144,15 @@ class Applier(Generic[M]):
             self._has_delayed.set()
 
     def take_snapshot(self, base: Base) -> None:
-        """Schedule a restore from the received snapshot that ends at ``base``, and drop the queued entries."""
+        """Schedule a restore from the received snapshot whose last entry is ``base``, and drop the queued entries."""
         self._entries.clear()
         self._last_index = base.index
         self._snapshot = base
         self._wake.notify()
 
     async def query(self, query: Any, index: int, deadline: float = math.inf) -> Any:
-        """Answer a query once ``index`` is applied (0: now). Raises ``NotDone``, or ``DeadlineExceeded`` at the
-        deadline."""
+        """Answer a query once the log entry at ``index`` has been applied (0: do not wait). Raises ``NotDone``, or
+        ``DeadlineExceeded`` at the deadline."""
         if (
             index <= self.machine.applied_index
             and not self._entries
@@ -211,7 +211,7 @@ class Applier(Generic[M]):
         self._committed = trio.Event()
 
     async def _flush_delayed(self) -> None:
-        """Background task: have entries that were held back for batching applied after ``MAX_BATCH_DELAY_S``."""
+        """Background task: wake the applier ``MAX_BATCH_DELAY_S`` after entries were held back to form a batch."""
         while True:
             await self._has_delayed.wait()
             await trio.sleep(MAX_BATCH_DELAY_S)
@@ -277,7 +277,7 @@ class Applier(Generic[M]):
         return self._wake.is_awaited
 
     def _can_run_inline(self, queries: Iterable[Any]) -> bool:
-        """Return whether these queries and a small batch may run on the event loop."""
+        """Return whether these queries and a few entries can run on the event loop, with no risk of blocking it."""
         is_disk_healthy = not self._disk_monitor.is_full_for(WRITER) and not self._disk_monitor.may_hang
         return is_disk_healthy and not self._application.may_block and all(map(self._application.is_short, queries))
 
@@ -303,7 +303,7 @@ class Applier(Generic[M]):
                 return result
 
     async def _serve_queries_until(self, time_s: float) -> None:
-        """While the disk is full, answer the queries that the current state can serve and reject the rest."""
+        """Until ``time_s``, answer queries that need no unapplied entries and reject the rest, as the disk is full."""
         while trio.current_time() < time_s:
             queries = self._take_due(self.machine.applied_index)
             while self._queries:  # reject before awaiting: new arrivals may be answerable

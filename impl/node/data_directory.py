@@ -109,7 +109,7 @@ def last_index(base: Base | None, entries: list[Entry]) -> int:
 
 
 def log_contains(snapshot: Base, base: Base | None, entries: list[Entry]) -> bool:
-    """Return whether the log contains the snapshot's last entry or starts after it."""
+    """Return whether the log contains the snapshot's last entry or has already been compacted past that entry."""
     begin = base or Base()
     if snapshot.index <= begin.index:
         return True
@@ -119,8 +119,8 @@ def log_contains(snapshot: Base, base: Base | None, entries: list[Entry]) -> boo
 
 
 def reset_log_to(wal: Wal, base: Base, hard_state: HardState) -> tuple[HardState, Base, list[Entry]]:
-    """Reset the log to start at a snapshot. Also restores the snapshot's term, which this node had reached on receiving
-    it but may not have persisted."""
+    """Discard the log's entries so that it continues from the snapshot ``base``. If the stored term is below the
+    snapshot's, raise it: the node reached that term on receiving the snapshot but may not have persisted it."""
     if hard_state.term < base.term:
         hard_state = HardState(base.term, NOBODY)
     wal.append(hard_state, [], base)

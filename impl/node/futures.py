@@ -116,7 +116,7 @@ class Tokens:
 
 
 class Futures(dict[Token, Future[T]]):
-    """The open futures of one kind of request, by token."""
+    """The futures of all pending requests of one kind, keyed by request id (token)."""
 
     def __init__(self, tokens: Tokens) -> None:
         super().__init__()
@@ -131,7 +131,7 @@ class Futures(dict[Token, Future[T]]):
         return future
 
     def put(self, token: Token, outcome: T | Exception) -> bool:
-        """Set a future's outcome. Return False if the token has no open future."""
+        """Set the result or exception of the request with id ``token``. Return False if no such request is pending."""
         future = self.get(token)
         if future is not None and future.value is None:
             future.wake(outcome)

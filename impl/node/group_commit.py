@@ -69,7 +69,7 @@ class LogWriter:
         self._counts = [0] * (len(SYNC_BUCKETS_S) + 1)
 
     def take(self, batch: Persist) -> None:
-        """Queue a batch. The core is notified once it is durable."""
+        """Queue a batch of Raft state changes for writing to the log. The Raft core is notified once it is durable."""
         self._waiting.append(batch)
         if self._is_idle:
             self._write_next()
@@ -106,7 +106,7 @@ class LogWriter:
             self._is_idle = False
 
     def _write_next(self) -> None:
-        """Start writing the next frame, or go idle. The previous write must have finished."""
+        """Start writing the next queued batches to the log, or go idle. The previous write must have finished."""
         self._is_idle = not self._waiting
         if self._is_idle:
             self._disk_monitor.log_writes_since_s = math.inf
@@ -114,13 +114,13 @@ class LogWriter:
             self._begin(self._next_batches())
 
     def _begin(self, batches: Sequence[Persist]) -> None:
-        """Start writing these batches as one frame."""
+        """Start writing these batches to the log as a single record (frame)."""
         self._begun = batches
         self._disk_monitor.log_writes_since_s = current_time()
         self._disk.begin(self._write, *merged(batches))
 
     def _next_batches(self) -> Sequence[Persist]:
-        """Return the oldest batches that fit into one frame."""
+        """Return the oldest queued batches that can be merged into a single log record (frame)."""
         if len(self._waiting) == 1:
             return self._waiting[:]
         count = count_within_bytes((_payload_bytes(batch.entries) for batch in self._waiting), MAX_GROUP_BYTES)
@@ -128,7 +128,7 @@ class LogWriter:
         return self._waiting[:count]
 
     def _write(self, hard_state: HardState | None, entries: Sequence[Entry], base: Base | None) -> tuple[float, int]:
-        """Write and sync one frame. Return the duration in seconds and the payload size in bytes."""
+        """Append one record to the log and sync it. Return the duration in seconds and the payload size in bytes."""
         started = self._clock_s()
         self._is_writing = True
         try:
@@ -167,7 +167,8 @@ class LogWriter:
 
 
 def merged(batches: Sequence[Persist]) -> tuple[HardState | None, Sequence[Entry], Base | None]:
-    """Merge batches into one (hard state, entries, base) log frame. Only the first batch may have a log base."""
+    """Merge batches of log writes into one (term and vote, entries, base) record. ``base`` is the snapshot position at
+    which the log now starts; only the first batch may set it."""
     if not batches:
         return None, (), None
     if len(batches) == 1:

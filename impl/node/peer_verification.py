@@ -64,7 +64,8 @@ log = structlog.get_logger()
 
 
 class MemberAt(NamedTuple):
-    """The log index of a committed configuration, and the incarnation that it lists for one node (0: none)."""
+    """The log index of a committed configuration, and the incarnation that it lists for one node (0: none). An
+    incarnation is a number that distinguishes successive nodes with the same id."""
 
     configuration_index: int
     incarnation: int  # 0: none
@@ -76,13 +77,13 @@ EMPTY_CONFIGURATION = Configuration()
 
 
 def member_at(index: int, configuration: Configuration, node_id: NodeId) -> MemberAt:
-    """Return a node's incarnation in the configuration at log index ``index``."""
+    """Return ``index`` and the incarnation (instance number) that ``configuration`` lists for a node, or 0 if none."""
     member = configuration.member(node_id)
     return MemberAt(index, member.incarnation if member is not None else 0)
 
 
 class PeerVerifierStatistics(msgspec.Struct, frozen=True):
-    """The number of recorded peer directories and rejected connections, and whether this node is superseded."""
+    """Counts of recorded peer data directories and rejected connections, and whether this node has been replaced."""
 
     pins: int  # recorded directories (gauge)
     refused: dict[NodeId, int]  # rejected streams, by claimed node id
@@ -91,7 +92,7 @@ class PeerVerifierStatistics(msgspec.Struct, frozen=True):
 
 @dataclass(eq=False, repr=False)
 class PeerVerifier:
-    """Accepts or rejects incoming peer streams."""
+    """Checks the identity of each connecting peer, and rejects those that were replaced or reformatted."""
 
     _identity: Identity
     directory_id: str
@@ -114,7 +115,7 @@ class PeerVerifier:
         return (*self._pins.all, Pin(self._identity.node_id, self._identity.incarnation, self.directory_id))
 
     async def admit(self, hello: Hello, index: int = 0, configuration: Configuration = EMPTY_CONFIGURATION) -> None:
-        """Accept a peer whose directory is new or matches the record, and whose incarnation is current.
+        """Accept a peer unless it has been replaced, or its data directory id differs from the one recorded earlier.
 
         ``configuration`` is the local active configuration, from log index ``index``. Raises ``NotAdmitted``, or the
         fatal ``StorageFailed`` if the directory cannot be recorded.
@@ -144,7 +145,7 @@ class PeerVerifier:
         self._check_superseded(hello)
 
     def _compare(self, shows: MemberAt, presented: Pin, here: MemberAt) -> None:
-        """Reject a peer if a configuration at least as new as the peer's lists another incarnation of it."""
+        """Reject a peer if a configuration at least as new as its own lists a different instance of its node id."""
         present = self._present.get(presented.node_id, UNKNOWN)
         known = here if here.incarnation and here.configuration_index >= present.configuration_index else present
         is_newer = shows.configuration_index > known.configuration_index

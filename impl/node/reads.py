@@ -46,7 +46,7 @@ class ReadsStatistics(msgspec.Struct):
 
 
 class Reads:
-    """Obtains a read index for each query on this node, and answers the query once that index is applied."""
+    """Answers each query on this node once the node has applied enough of the log for the requested consistency."""
 
     def __init__(self, driver: Driver, applier: Applier[Any], tokens: Tokens) -> None:
         self._stored = Wakeup()
@@ -58,7 +58,7 @@ class Reads:
     async def query(
         self, query: Any, consistency: Consistency, deadline: float, stale_index: StaleIndex | None = None
     ) -> Any:
-        """Answer a query, or raise ``NotDone``. ``stale_index`` returns the index that a stale read waits for."""
+        """Answer a query, or raise ``NotDone``. ``stale_index`` returns the log index that a stale read waits for."""
         if consistency == "stale":
             self._counters.stale += 1
             index = ANY_INDEX if stale_index is None else await stale_index(deadline)
@@ -71,7 +71,8 @@ class Reads:
             raise NotDone("read-timeout", problem) from None
 
     async def read_index(self, deadline: float = math.inf, *, lease: bool = False) -> int:
-        """Return the index that must be applied for a read that starts now. Raises ``NotDone`` if unconfirmed."""
+        """Return the log index that must be applied before a read that starts now is answered. Raises ``NotDone`` if
+        the leader cannot confirm its leadership in time."""
         with self._futures.open(deadline) as future:
             self._driver.read(future.token, lease=lease)
             try:
@@ -85,7 +86,7 @@ class Reads:
         self._stored.notify()
 
     async def poll_commits(self) -> None:
-        """Background task: after ``poll_soon``, request read indexes until the stored entries are committed."""
+        """Background task: after ``poll_soon``, ask the leader for its commit index until stored entries commit."""
         core = self._driver.core
         while True:
             await self._stored.wait()
@@ -103,7 +104,7 @@ class Reads:
         self._counters.confirmed += self._futures.put(ready.token, ready.index)
 
     def refused(self, refused: Refused) -> bool:
-        """Fail the read that the core refused with ``NotDone``. Return False if the request is not a read."""
+        """Raise ``NotDone`` in the pending read that Raft refused. Return False for any other kind of request."""
         is_ours = self._futures.put(refused.token, NotDone(refused.reason, f"the read was refused: {refused.reason}"))
         self._counters.refused += is_ours
         return is_ours

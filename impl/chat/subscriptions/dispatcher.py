@@ -90,7 +90,7 @@ class Dispatcher:
 
     @property
     def last_id(self) -> int:
-        """The greatest id assigned so far, which is the position of a subscriber that has read everything."""
+        """The greatest message id assigned so far. A subscriber that has read everything is at this position."""
         return self._machine.last_id
 
     def has_subscribers(self) -> bool:
@@ -106,10 +106,10 @@ class Dispatcher:
         skips: bool = False,
         wants_presence: bool = False,
     ) -> Subscriber:
-        """Subscribe a user to the messages after ``position``. The caller must close the subscriber.
+        """Subscribe a user to the messages with ids above ``position``. The caller must close the subscriber.
 
-        A position beyond the last id means "from now". With ``skips``, a subscriber that is far behind gets a ``Gap``.
-        With ``wants_presence``, it gets presence updates.
+        A position beyond the last id means "from now". With ``skips``, a subscriber that is far behind gets a ``Gap``
+        notice instead of the old messages. With ``wants_presence``, it also learns who is online or typing.
         """
         subscriber = Subscriber(self, user_id, session_id, position, only_chat, skips=skips)
         subscriber.end_reason = self.close_reason
@@ -134,7 +134,7 @@ class Dispatcher:
         self.wake(self._subscribers)
 
     def wake(self, subscribers: Iterable[Subscriber]) -> None:
-        """Schedule subscribers to be woken in batches."""
+        """Ask the background task to wake these subscribers, a batch at a time, so that they check for new data."""
         self._to_wake.update(dict.fromkeys(subscribers))
         self._has_work.set()
 
@@ -161,7 +161,7 @@ class Dispatcher:
     # --- changes of the state machine --------------------------------------------------------------------------------
 
     def applied(self) -> None:
-        """Fetch the changes of newly applied entries and queue them for dispatch. Nearly free without subscribers."""
+        """Queue the changes made by newly applied log entries for delivery. Does nothing without subscribers."""
         if not self._machine.changes.is_enabled:
             return
         if self._machine.needs_sessions != self._needs_sessions:
@@ -181,7 +181,7 @@ class Dispatcher:
         self.wake(self._subscribers)
 
     async def run(self) -> None:
-        """Background task: dispatch changes and wake subscribers."""
+        """Background task: deliver newly applied chat changes to the subscribers' queues and wake those readers."""
         while True:
             await self._has_work.wait()
             self._has_work = trio.Event()
@@ -228,7 +228,7 @@ class Dispatcher:
                     to_wake[subscriber] = None
 
     def _deliver(self, chat_id: int, events: Iterable[Event], to_wake: dict[Subscriber, None]) -> None:
-        """Deliver consecutive messages of one chat to its live subscribers."""
+        """Append consecutive messages of one chat to the queues of its subscribers that have caught up."""
         audience = self._by_chat.get(chat_id)
         if audience:
             live = [SharedMessage(chat_id, event.message) for event in events]
@@ -240,7 +240,7 @@ class Dispatcher:
                 self.fall_behind(subscriber)
 
     def _affected(self, change: Change, user_id: int) -> list[Subscriber]:
-        """Return the live subscribers of a user that have not seen the change."""
+        """Return the user's caught-up subscribers whose last read of the state machine predates ``change``."""
         return [subscriber for subscriber in self._by_user.get(user_id, ()) if subscriber.index < change.index]
 
     def _retain(self, event: SharedMessage) -> None:
@@ -267,12 +267,12 @@ class Dispatcher:
         return True
 
     def _reauthorize(self, subscriber: Subscriber) -> None:
-        """Make the state machine recheck a subscriber's authorization."""
+        """Empty a subscriber's queue and flag it, so that its access rights are checked again before it gets more."""
         subscriber.needs_auth_check = True
         self.fall_behind(subscriber)
 
     def fall_behind(self, subscriber: Subscriber) -> None:
-        """Make a subscriber read its next messages from the state machine."""
+        """Stop queuing messages for a subscriber, which must then fetch them from the state machine to catch up."""
         if subscriber.is_live:
             self._fallen_behind += 1
             self._forget(subscriber)

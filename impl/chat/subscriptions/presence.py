@@ -104,7 +104,7 @@ class Presence:
         return subscriber in self._audience
 
     def on_change(self, change: Change) -> None:
-        """Handle an applied change: a message ends its author's typing, and membership changes trigger an update."""
+        """Clear the typing status of new messages' authors, and schedule updates for chats whose members changed."""
         if self._typing:
             for event in change.events:
                 self._typing.pop((event.chat_id, event.message.author), None)
@@ -121,7 +121,7 @@ class Presence:
             self._typing[chat_id, user_id] = trio.current_time() + TYPING_S
 
     def receive_report(self, node_id: int, payload: bytes) -> None:
-        """Record another node's report. Invalid reports are ignored."""
+        """Record which users another node reports as online or typing. Invalid reports are ignored."""
         try:
             report = msgspec.msgpack.decode(payload, type=PresenceReport)
         except (msgspec.MsgspecError, RecursionError):

@@ -77,7 +77,7 @@ class Ended(Exception):
 
 
 class Subscriptions(Protocol):
-    """The part of ``dispatcher.Dispatcher`` that subscribers and presence use."""
+    """The methods of ``dispatcher.Dispatcher`` that the ``Subscriber`` and ``Presence`` classes call."""
 
     query: RunQuery
 
@@ -125,7 +125,8 @@ class Subscriber:
         self._queue: deque[SharedMessage] = deque()
 
     async def read(self, limit: int = READ_EVENTS) -> Sequence[SharedMessage] | Gap:
-        """Return up to ``limit`` messages, possibly none, or a ``Gap``. Raises ``Ended`` or ``NotDone``."""
+        """Return up to ``limit`` unread messages, possibly none, or a ``Gap`` that says which messages were skipped.
+        Raises ``Ended`` or ``NotDone``."""
         if self.end_reason:
             raise Ended(self.end_reason)
         if self.is_live:
@@ -154,7 +155,7 @@ class Subscriber:
         return [SharedMessage(event.chat_id, event.message) for event in reply.events]
 
     async def check(self) -> None:
-        """Check authorization without consuming messages. Raises ``Ended`` or ``NotDone``."""
+        """Check that the user may still read, without consuming messages. Raises ``Ended`` or ``NotDone``."""
         await self._read_state(1)
 
     async def _read_state(self, limit: int) -> Missed:
@@ -187,7 +188,7 @@ class Subscriber:
     # --- called by the dispatcher ------------------------------------------------------------------------------------
 
     def put(self, events: Sequence[SharedMessage]) -> bool:
-        """Queue messages. Return False if the queue overflows."""
+        """Append new messages to this subscriber's queue. Return False if the queue now exceeds its limit."""
         if events[0].message_id > self.position:
             self._queue.extend(events)
         else:  # some were read from the state

@@ -109,7 +109,7 @@ class Report(msgspec.Struct):
 
 
 class Inspection(Recovery):
-    """A log recovery that only summarizes each segment, instead of keeping the entries in memory."""
+    """Reads the write-ahead log as startup does, but keeps only a summary of each segment file, not its entries."""
 
     def __init__(self, directory: Path, names: list[str], read: Callable[[Path], bytes], identity: Identity) -> None:
         super().__init__(directory, names, read, identity)

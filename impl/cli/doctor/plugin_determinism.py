@@ -30,7 +30,8 @@ class Comparison(NamedTuple):
 
 
 def compare(digests: Mapping[int, Mapping[int, tuple[str, str]]]) -> Comparison:
-    """Find the first differing entry in a mapping of node -> log index -> (digest, command)."""
+    """Find the first log entry for which the nodes' state-machine plug-ins produced different results. ``digests`` maps
+    node id -> log index -> (hash of the result, command)."""
     counts = Counter(index for known in digests.values() for index in known)
     shared = sorted(index for index, count in counts.items() if count > 1)
     for index in shared:
@@ -44,7 +45,8 @@ def compare(digests: Mapping[int, Mapping[int, tuple[str, str]]]) -> Comparison:
 
 
 async def ask(api: NodeApi) -> Comparison:
-    """Fetch and compare the nodes' digests, reporting nodes that fail to respond. Raises ``OperatorError``."""
+    """Fetch each node's hashes of its recent plug-in results, and return where they first differ. Unresponsive nodes
+    are skipped with a message. Raises ``OperatorError``."""
     digests = {}
     for member in (await api.cluster())["members"]:
         try:

@@ -108,7 +108,8 @@ def access(report: Report) -> str:
 
 
 def _set_aside(directory: Path) -> int:
-    """Run ``--set-aside``, print the operator's next steps and return the exit status. Raises ``StorageError``."""
+    """Move a damaged data directory's files to a quarantine folder and format it anew. Print the operator's next steps
+    and return the exit status. Raises ``StorageError``."""
     if (verdict := examine(directory).verdict) in ("healthy", "torn tail", "in use"):
         return print_error(f"{directory} is {verdict}: nothing was set aside.")
     try:

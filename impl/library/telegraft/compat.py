@@ -51,7 +51,7 @@ _ROOT = _HERE if _IS_WHEEL else os.path.join(_HERE, "..", "..", "..")
 
 
 def released_name(module: str) -> str:
-    """Return the name by which files and JSON output refer to a module. It is the same in every layout and release."""
+    """Return a module's stable name for use in files and JSON output, which survives moves and repackaging."""
     name = module.removeprefix("telegraft.")
     if name.partition(".")[0] not in PACKAGES:
         return module
@@ -59,14 +59,14 @@ def released_name(module: str) -> str:
 
 
 def install() -> None:
-    """Enable the aliases in this interpreter. Idempotent."""
+    """Install the import hook that makes old and alternative module paths importable. Idempotent."""
     if not any(type(finder).__module__ == __name__ for finder in sys.meta_path):
         # Ahead of the path finder, which would load a second copy of each submodule of an aliased package.
         sys.meta_path.insert(0, _AliasFinder())
 
 
 class _AliasFinder:
-    """Import hook that resolves aliases, and supplies empty packages for the former parents of moved modules."""
+    """Import hook that maps old or alternative module paths to real modules, and fakes vanished parent packages."""
 
     def find_spec(self, fullname: str, path: object = None, target: object = None) -> "ModuleSpec | None":
         name = fullname.removeprefix("telegraft.")

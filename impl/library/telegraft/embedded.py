@@ -138,7 +138,7 @@ class _Config(NodeConfig):
 
 
 class _Request(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """The payload of a log entry. The tag is the format version."""
+    """A user's command and its request id, as stored in a log entry. The msgspec tag is the format version."""
 
     request_id: str
     command: bytes
@@ -154,7 +154,7 @@ class _Response(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class _State(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """The payload of a snapshot. The tag is the format version."""
+    """The user's state and the stored responses, as saved in a snapshot. The msgspec tag is the format version."""
 
     applied_index: int
     evicted_index: int
@@ -198,7 +198,8 @@ class _Replica:
 
     @contextmanager
     def _fatal(self, action: str) -> Iterator[None]:
-        """Raise ``StateMachineError`` if this or an earlier block failed, since the state may be half changed."""
+        """Wrap a call to the user's state machine: if it raises, the state may be half changed, so raise
+        ``StateMachineError`` now and on every later use."""
         if self._failure is not None:
             raise self._failure
         try:
@@ -239,7 +240,7 @@ class _Replica:
         return response
 
     def query(self, query: Any) -> tuple[bytes, Exception | None]:
-        """Return the query's result and its exception, if any. The result is serialized so it shares no state."""
+        """Run a query and return (result, exception or None). The result is serialized so it shares no state."""
         if self._failure is not None:
             return b"", NotDone("stopped", "The node is stopping because its state machine failed")
         try:
