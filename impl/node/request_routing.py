@@ -189,7 +189,8 @@ class RequestRouter:
         return NotDone("overloaded", f"node {self._node_id} has {self.open} requests in progress")
 
     def overload(self, count: int) -> NotDone | None:
-        """Return an error if ``count`` more requests exceed the limit, or None. Can be called before parsing."""
+        """Return an error if ``count`` more requests would exceed the limit on open requests, or else None. Can be
+        called before the requests are parsed."""
         if self.open + count <= self.max_open:
             return None
         self._counters.failed += count
@@ -245,7 +246,7 @@ class RequestRouter:
         return Forward(self._group, self._node_id, target, self._run_id, token, kind, body, timeout_ms)
 
     def finish(self, message: ForwardReply) -> None:
-        """Pass the leader's reply to the forwarded request that waits for it, unless that request has ended."""
+        """Deliver the leader's reply to the task that forwarded the request, if that task is still waiting."""
         if message.run_id != self._run_id:
             return
         outcome: bytes | Exception
@@ -261,7 +262,7 @@ class RequestRouter:
         self._futures.put(message.request, outcome)
 
     def lost(self, peer: NodeId) -> None:
-        """Fail the requests forwarded to a peer with ``LeaderChanged``, after possible message loss."""
+        """Fail the requests forwarded to ``peer`` with ``LeaderChanged``, because messages to it may have been lost."""
         for token, asked in self._asked.items():
             if asked == peer:
                 self._futures.put(token, LeaderChanged())
@@ -274,8 +275,9 @@ class RequestRouter:
     # --- forwarded requests ------------------------------------------------------------------------------------------
 
     def take(self, message: Forward) -> Sequence[_ForwardedRequest] | None:
-        """Accept a forwarded request if this node leads. Return a batch for a new ``serve`` task, or None if the
-        request was rejected or joined a pending batch."""
+        """Accept a request that another node forwarded, or reject it if this node is not the leader or is overloaded.
+        Return a batch of requests for the caller to pass to ``serve``; None if this one was rejected or added to a
+        pending batch."""
         try:
             if self._driver.core.role != "leader":
                 raise NotDone("not-leader", "the request was forwarded to a node that is not the leader")

@@ -118,7 +118,7 @@ class BackupView(msgspec.Struct, frozen=True):
 
 
 class BackupReader(NamedTuple):
-    """Reads a snapshot file in chunks, exactly as stored."""
+    """Reads a snapshot file for a backup, in chunks and exactly as it is stored."""
 
     view: BackupView
     read: Callable[[int, int], Awaitable[bytes]]

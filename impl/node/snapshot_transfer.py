@@ -86,11 +86,11 @@ class SnapshotTransfers:
         return max((transfer.ends_s for transfer in self._transfers.values()), default=float("-inf"))
 
     def reverify_all(self) -> None:
-        """Make every transfer verify its file again, after the newest snapshot has changed."""
+        """Make outgoing transfers verify the snapshot's checksums again. Called when the newest snapshot changes."""
         self._begun.clear()
 
     def send_chunk(self, wanted: SendChunk) -> None:
-        """Queue a chunk to be read and sent."""
+        """Queue the Raft core's request to read a chunk of a snapshot and send it to another member."""
         self._wanted[wanted.target] = wanted
         now, reached = trio.current_time(), (wanted.base.index, wanted.offset)
         transfer = self._transfers.get(wanted.target)
@@ -102,7 +102,7 @@ class SnapshotTransfers:
         self._send_wake.set()
 
     async def send_chunks(self) -> None:
-        """Background task: send requested chunks. Raises ``StorageError``."""
+        """Background task: read the requested snapshot chunks and send them to peers. Raises ``StorageError``."""
         while True:
             await self._send_wake.wait()
             self._send_wake = trio.Event()
@@ -124,7 +124,7 @@ class SnapshotTransfers:
                 self._send(self._message(wanted, data, total_bytes))
 
     def _begins(self, wanted: SendChunk) -> bool:
-        """Return whether a request starts or restarts a transfer, rather than resending the first of several chunks."""
+        """Return whether a chunk request starts or restarts a snapshot transfer, and is not just a retransmission."""
         return wanted.offset == 0 and self._begun.get(wanted.target) != (wanted.base, 0)
 
     def _message(self, wanted: SendChunk, data: bytes, total_bytes: int) -> InstallSnapshot:
@@ -150,7 +150,7 @@ class SnapshotTransfers:
             self._store_wake.set()
 
     async def store_chunks(self) -> None:
-        """Background task: store received chunks. Raises ``StorageError``."""
+        """Background task: write the received snapshot chunks to disk. Raises ``StorageError``."""
         while True:
             await self._store_wake.wait()
             self._store_wake = trio.Event()

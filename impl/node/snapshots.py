@@ -115,7 +115,7 @@ class Snapshotter:
                 self._due.set()
 
     async def _wait_for_transfers(self) -> None:
-        """Wait until no transfer is active or the newest snapshot is lost."""
+        """Wait until no snapshot is being sent to a peer, or the newest snapshot is found damaged or missing."""
         while not self._is_lost:
             until_s = self._transfers.sends_until_s()
             if trio.current_time() >= until_s:
@@ -159,7 +159,7 @@ class Snapshotter:
         return self.newest if self.newest is not None and self.newest.base.index >= index else None
 
     def shorten_log(self, snapshot: Snapshot, index: int) -> None:
-        """Compact the log up to ``index``, which the snapshot must include, ignoring ``keep_entries``."""
+        """Discard the log up to ``index``, which ``snapshot`` must cover, regardless of the ``keep_entries`` option."""
         self._driver.post(Compact(snapshot.base, self._compaction_limit(index)))
 
     def _compaction_limit(self, end: int) -> int:
@@ -175,7 +175,8 @@ class Snapshotter:
         )
 
     def _base_at(self, index: int) -> Base | None:
-        """Return the ``Base`` of a snapshot at ``index``; None if it is outdated or this node has not joined."""
+        """Return the metadata (``Base``) for a new snapshot at log index ``index``. Return None if an existing snapshot
+        already covers that index, or if this node has not joined a cluster yet."""
         core = self._driver.core
         if index <= self._newest_index or index < core.log.base.index:
             return None
@@ -199,13 +200,13 @@ class Snapshotter:
         self._bytes_since = 0
 
     async def remove_older(self) -> None:
-        """Remove the snapshots that are older than the newest one and than those being read."""
+        """Remove the snapshots that are older than both the newest snapshot and every snapshot that is being read."""
         if self.newest is not None:
             oldest = min([self.newest.base.index, *self._readers])
             await self._run_blocking(self._store.retain, oldest)
 
     async def verified(self, *, fresh: bool) -> Snapshot | None:
-        """Return the newest snapshot if it is intact and not ``fresh``, or else a new one; None on failure."""
+        """Return the newest snapshot; take a new one if ``fresh`` is set or there is no intact one. None on failure."""
         snapshot = None if fresh else self.newest
         if snapshot is None:
             snapshot = await self._take_for_backup()

@@ -47,9 +47,9 @@ class StateMachine(Protocol):
         ...
 
     def apply(self, entries: Sequence[Entry], *, commit: bool) -> Sequence[Any]:
-        """Apply committed entries in order and return a response for each (None only if it holds no command).
+        """Apply committed log entries in order, and return one response per entry (None only if it has no command).
 
-        Without ``commit``, the effects may stay in an open transaction: the node replays them after a crash.
+        If ``commit`` is false, the changes may stay in an open transaction; the node replays the entries after a crash.
         """
         ...
 

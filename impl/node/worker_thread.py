@@ -30,7 +30,7 @@ class Worker(Protocol):
     """Runs one blocking call at a time."""
 
     def begin(self, function: Callable[..., object], /, *arguments: Any) -> None:
-        """Start a call. The previous result must have been collected."""
+        """Start a blocking call without waiting for it. The previous call's result must have been collected."""
         ...
 
     async def result(self) -> Any:
@@ -39,7 +39,7 @@ class Worker(Protocol):
 
 
 class WorkerThread:
-    """A ``Worker`` and ``RunBlocking`` backed by one thread, which starts on first use."""
+    """Runs blocking calls one at a time on a dedicated thread, which starts on first use."""
 
     def __init__(self, name: str, cancel_timeout_s: float = math.inf) -> None:
         self._name = name
@@ -105,7 +105,7 @@ class WorkerThread:
 
 
 class InlineWorker:
-    """A ``Worker`` for simulations. It runs each call through a ``RunBlocking`` in the task that awaits it."""
+    """A threadless ``Worker`` for simulations: a call runs, via ``run_blocking``, only when its result is awaited."""
 
     def __init__(self, run_blocking: RunBlocking) -> None:
         self._run_blocking = run_blocking

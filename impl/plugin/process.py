@@ -62,7 +62,7 @@ class Outcome(NamedTuple):
 
 
 class _Line(msgspec.Struct, forbid_unknown_fields=True):
-    """One line of the process's output: a request or result, with its arguments."""
+    """One parsed line of the plug-in's output: a request to access rows, or the result of a command or query."""
 
     ready: int = 0
     get: str | None = None

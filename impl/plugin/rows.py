@@ -63,12 +63,12 @@ class Rows:
             self._connection.execute("DELETE FROM custom_rows WHERE key = ?", (key,))
 
     def digest(self, outcome: str) -> str:
-        """Return the hex digest of the command's changes, in order, and its outcome."""
+        """Return a hex hash of the row changes that this command made, in order, followed by its ``outcome``."""
         self._add_to_digest(outcome)
         return self._effects.hexdigest()
 
     def _record_change(self, *change: str) -> bool:
-        """Add a change to the digest and return True. In a query, reject the request and return False instead."""
+        """Add a row change to the command's hash and return True. A query may not write: reject it and return False."""
         if not self._may_change:
             self._refuse("a query changes nothing: send a command")
             return False

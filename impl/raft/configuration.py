@@ -41,7 +41,7 @@ def configuration_of(entry: Entry) -> Configuration | None:
 
 
 def all_voters(configuration: Configuration) -> frozenset[NodeId]:
-    """Return the union of the old and new voters."""
+    """Return all voters of a configuration, including the outgoing ones during a membership change."""
     return frozenset(configuration.voters) | frozenset(configuration.outgoing)
 
 
@@ -76,5 +76,5 @@ def changed(current: Configuration, members: Collection[Member], voters: Collect
 
 
 def final(joint: Configuration) -> Configuration:
-    """Return the configuration that completes a joint one: only the new voters, and no leaving members."""
+    """Return the configuration that ends a joint-consensus change: the new voters only, without the removed members."""
     return Configuration(tuple(member for member in joint.members if member.node_id not in joint.leaving), joint.voters)

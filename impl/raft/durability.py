@@ -54,7 +54,7 @@ class Durability:
         self._entries.extend(entries)
 
     def begin_after(self, base: Base) -> None:
-        """Add a new log base to the current step's write batch, so that the stored log begins after it."""
+        """Add to this step's disk write that the log now starts after ``base``, the last entry of a snapshot."""
         self._base = base
 
     def hold(self, message: Message) -> None:
@@ -64,7 +64,7 @@ class Durability:
     # --- at its end --------------------------------------------------------------------------------------------------
 
     def batch(self, hard_state: HardState) -> Persist | None:
-        """Return the next ``Persist`` batch, with all changes since the previous one, or None if there are none."""
+        """Return the next disk write, with all term, vote and log changes since the last; None if there are none."""
         changed = hard_state != self._saved
         if not changed and not self._entries and self._base is None:
             return None
@@ -99,6 +99,6 @@ class Durability:
         return True
 
     def tick(self, count: int) -> None:
-        """Count the ticks that a write has been pending, to detect a hung disk. A full disk is not hung."""
+        """Count the ticks during which a disk write is pending, to detect a hung disk. Reset while the disk is full."""
         unconfirmed = self._durable_sequence < self.sequence and not self.disk_full
         self.stalled_ticks = self.stalled_ticks + count if unconfirmed else 0

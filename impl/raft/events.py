@@ -75,7 +75,7 @@ class Read(msgspec.Struct, frozen=True):
 
 
 class Persisted(msgspec.Struct, frozen=True):
-    """The batch with this sequence number, and all before it, are durable."""
+    """The event that the disk write (``Persist``) with this sequence number, and all earlier ones, are durable."""
 
     sequence: int
 
@@ -177,8 +177,8 @@ class Persist(msgspec.Struct, frozen=True):
 
 
 class Accepted(msgspec.Struct, frozen=True):
-    """A proposal is in the leader's log. It is committed if the entry applied at ``index`` has this ``term``,
-    and certainly lost if that entry has another."""
+    """Reports that a proposal was appended to the leader's log. It is committed if the entry later applied at ``index``
+    has this ``term``, and certainly lost if that entry has a different term."""
 
     token: Token
     index: int
@@ -211,14 +211,14 @@ class Refused(msgspec.Struct, frozen=True):
 
 
 class ReadReady(msgspec.Struct, frozen=True):
-    """The read may be served from any state in which the entry at ``index`` has been applied."""
+    """Tells the caller that a linearizable read may be served once the entry at ``index`` has been applied."""
 
     token: Token
     index: int
 
 
 class Completed(msgspec.Struct, frozen=True):
-    """A reconfiguration is committed (``index`` is that of its final entry), or a transfer has begun an election."""
+    """Reports that a membership change has committed at ``index``, or a leadership transfer has started an election."""
 
     token: Token
     index: int = 0
@@ -248,7 +248,7 @@ class StoreChunk(msgspec.Struct, frozen=True):
 
 
 class Effects(msgspec.Struct):
-    """The work for the driver after a step; empty lists and None mean that there is none."""
+    """The work that one Raft step asks its caller to do: write to disk, send messages, apply entries and reply."""
 
     persist: Persist | None = None
     send: list[Message] = []

@@ -218,7 +218,7 @@ class Follower:
             )
 
     def answered(self, message: ReadIndexResponse) -> None:
-        """Grant or refuse the reads that a read-index response covers, unless it was meant for an earlier process."""
+        """Grant or refuse the reads that waited for this ReadIndex response. Ignore responses from before a restart."""
         if message.run_id != self._settings.run_id:
             return
         tokens = self._read_requests.answered(message.context)

@@ -65,12 +65,12 @@ def view(core: Core) -> View:
 
 
 def stable_within_log(core: Core) -> bool:
-    """The durable entries are part of the log."""
+    """The last durable index is never beyond the end of the log."""
     return 0 <= core.log.stable <= core.log.last_index
 
 
 def commit_within_log(core: Core) -> bool:
-    """Only entries that the member has can be known to be committed (figure 2: min with the last new entry)."""
+    """A member's commit index is never beyond the end of its log (Raft paper, figure 2)."""
     return core.commit_index <= core.log.last_index
 
 
@@ -80,7 +80,7 @@ def released_is_committed_and_durable(core: Core) -> bool:
 
 
 def terms_never_decrease_along_the_log(core: Core) -> bool:
-    """The end of the log has the greatest term in it, and no term beyond the member's own (paper 5.4.1)."""
+    """The last entry's term is at least the previous entry's, and at most the member's current term (paper 5.4.1)."""
     last = core.log.last_index
     before = core.log.term_at(last - 1)
     return (before or 0) <= core.log.last_term <= core.term
@@ -92,7 +92,7 @@ def next_above_match(core: Core) -> bool:
 
 
 def match_within_log(core: Core) -> bool:
-    """A follower cannot match more entries than the leader has."""
+    """The last index that a leader records as replicated on a follower is never beyond the leader's own log."""
     return all(progress.match <= core.log.last_index for progress in core.progress.values())
 
 
@@ -112,12 +112,12 @@ def snapshot_covers_the_base(core: Core) -> bool:
 
 
 def nothing_released_before_restore(core: Core) -> bool:
-    """Until the state machine is replaced by a snapshot, it is given no entries after the snapshot (section 7)."""
+    """Entries that follow a received snapshot are not applied until that snapshot has been restored (section 7)."""
     return core._restore is None or core.released_index < core._restore.index
 
 
 def configuration_is_in_the_log(core: Core) -> bool:
-    """The configuration in force is that of an entry in the log, or that of the log's base (section 6)."""
+    """The active configuration comes from an entry in the log, or from the log's compacted prefix (section 6)."""
     base, index = core.log.base, core.configuration_index
     if index <= base.index:
         return index == base.configuration_index and core.configuration == base.configuration
@@ -139,7 +139,8 @@ def no_lease_while_handing_over(core: Core) -> bool:
 
 
 def in_flight_adds_up(core: Core) -> bool:
-    """The count of bytes in flight is the sum over the appends in flight; while probing there are none."""
+    """A leader's count of unacknowledged bytes for each follower equals the total size of its unacknowledged appends.
+    It tracks no such appends while it is still searching for the point where the two logs agree."""
     return all(progress.adds_up for progress in core.progress.values())
 
 
@@ -176,22 +177,22 @@ STATE_INVARIANTS: tuple[Callable[[Core], bool], ...] = (
 
 
 def term_monotonic(before: View, after: View) -> bool:
-    """currentTerm "increases monotonically" (figure 2)."""
+    """A member's current term never decreases (Raft paper, figure 2)."""
     return after.term >= before.term
 
 
 def one_vote_per_term(before: View, after: View) -> bool:
-    """Within a term a vote, once given, stands (paper 5.2)."""
+    """A member never changes or withdraws its vote within a term (paper 5.2)."""
     return after.term != before.term or before.voted_for in (NOBODY, after.voted_for)
 
 
 def commit_monotonic(before: View, after: View) -> bool:
-    """commitIndex "increases monotonically" (figure 2)."""
+    """A member's commit index never decreases (Raft paper, figure 2)."""
     return after.commit_index >= before.commit_index
 
 
 def released_monotonic(before: View, after: View) -> bool:
-    """lastApplied "increases monotonically" (figure 2)."""
+    """The index of the last entry handed to the state machine never decreases (lastApplied in figure 2 of the paper)."""
     return after.released_index >= before.released_index
 
 

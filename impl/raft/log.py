@@ -78,7 +78,7 @@ class RaftLog:
         return self._configurations[-2][0] if len(self._configurations) > 1 else 0
 
     def term_at(self, index: int) -> int | None:
-        """Return the term of the entry at ``index``, or None if that is before the base or past the end."""
+        """Return the term of the entry at ``index``; None before the last compacted entry or past the log's end."""
         position = index - self.base.index - 1
         if position == -1:
             return self.base.term
@@ -125,7 +125,7 @@ class RaftLog:
         return max(self.base.index - 1, 0)
 
     def base_at(self, index: int) -> Base:
-        """Return the ``Base`` for a log that begins after ``index``. Raises ``ValueError`` if it is out of range."""
+        """Return the index, term and configuration at entry ``index``. Raises ``ValueError`` if it is out of range."""
         term = self.term_at(index)
         if term is None:
             raise ValueError(f"the log holds {self.base.index} to {self.last_index}, not {index}")
@@ -179,7 +179,7 @@ class RaftLog:
                 self._configurations.append((entry.index, found))
 
     def compact(self, index: int) -> Base:
-        """Forget the entries up to ``index``, which must be in the log and durable. Returns the new base."""
+        """Discard the entries up to ``index``, which must be in the log and durable. Return the log's new ``Base``."""
         base = self.base_at(index)
         self._drop_before(base)
         return base
@@ -213,11 +213,11 @@ class RaftLog:
         return False
 
     def writing(self, sequence: int) -> None:
-        """Record that batch ``sequence`` will make the current log durable."""
+        """Record that all entries now in the log will be durable once disk write number ``sequence`` completes."""
         self._open.append((sequence, self.last_index))
 
     def persisted(self, sequence: int) -> None:
-        """Advance ``stable`` once batch ``sequence`` and all before it are durable."""
+        """Advance the last durable index (``stable``), now that the disk writes up to ``sequence`` have completed."""
         while self._open and self._open[0][0] <= sequence:
             _, last = self._open.popleft()
             self.stable = max(self.stable, last)

@@ -47,7 +47,7 @@ class Observed(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class HiddenState(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Core state that is not compared with the specification, but decides which allowed step the core takes next."""
+    """Raft state that the specification does not model, but that determines which allowed step a node takes next."""
 
     promised: bool = False  # it hears from a leader, and ignores requests for votes
     heard: tuple[int, ...] = ()  # the peers whose answers count
@@ -88,7 +88,7 @@ def observed(core: Core) -> Observed:
 
 
 def stable(stable_index: int, base_index: int) -> int:
-    """Return the log's last durable index, ``stable_index``, or -1 if the log's base is not durable yet."""
+    """Return the log's last durable index, or -1 if the log's new start after a snapshot is not durable yet."""
     return stable_index if stable_index >= base_index else -1
 
 

@@ -58,7 +58,7 @@ class Progress:
 
     @property
     def adds_up(self) -> bool:
-        """Whether the in-flight byte count is the sum over the in-flight appends, of which a probe has none."""
+        """Whether the in-flight byte count matches the in-flight appends, and none are tracked unless pipelining."""
         total = sum(size_bytes for _, size_bytes in self._in_flight)
         return self._in_flight_bytes == total and (self.replicating or not self._in_flight)
 
@@ -72,8 +72,10 @@ class Progress:
             self._in_flight_bytes += size_bytes
 
     def succeeded(self, index: int) -> bool:
-        """Record that the member's log matches up to ``index``, and return whether ``match`` advanced. This ends the
-        state *probe*, but not the state *snapshot*."""
+        """Record that the member's log matches the leader's up to ``index``, and return whether that is new progress.
+
+        Appends are pipelined from now on, unless a snapshot is being sent.
+        """
         is_new = index > self.match
         self.match = max(self.match, index)
         if not self.replicating and self.snapshot is None:
@@ -85,16 +87,18 @@ class Progress:
         return is_new
 
     def rejected(self, index: int, retry_next: int) -> bool:
-        """Handle the rejection of an append whose ``prev_log_index`` was ``index``, by probing from ``retry_next``.
-        Return False, and change nothing, if the rejection is outdated."""
+        """Handle a rejected append whose ``prev_log_index`` was ``index``: stop pipelining and retry at ``retry_next``.
+
+        Return False, and change nothing, if the rejection is outdated.
+        """
         if self.snapshot is not None or index <= self.match or (not self.replicating and index != self.next - 1):
             return False
         self.probe(min(retry_next, index))
         return True
 
     def denied(self, index: int, round: int) -> None:
-        """Set ``has_lost`` if the member rejected an append after ``index`` although it had acknowledged that entry
-        before the append's ``round`` began."""
+        """Set ``has_lost`` if the member has lost entries: it rejected an append that follows entry ``index``, although
+        it had acknowledged that entry before the append's heartbeat ``round`` began."""
         if index <= self.match and round > self.match_round:
             self.has_lost = True
 
@@ -106,7 +110,7 @@ class Progress:
             self.probe(self.match + 1)
 
     def probe(self, next_index: int) -> None:
-        """Stop pipelining and test whether the logs agree before ``next_index``, or at ``match`` if that is later."""
+        """Stop pipelining, and send one append at a time from ``next_index`` (at least ``match + 1``) until one fits."""
         self.replicating = False
         self.probe_pending = False
         self.snapshot = None

@@ -34,7 +34,7 @@ class ReadIndexRequests:
         return self._timeout_ticks - (self._ticks if self.pending else 0)
 
     def add(self, tokens: Sequence[Token]) -> Sequence[Token]:
-        """Queue reads; returns those for which there is no room."""
+        """Queue reads for the next ReadIndex request to the leader, and return those that exceed the queue's limit."""
         room = self._max_pending - self.pending
         self._next.extend(tokens[:room])
         return tokens[room:]
@@ -49,7 +49,7 @@ class ReadIndexRequests:
         return self._context
 
     def answered(self, context: int) -> list[Token]:
-        """Remove and return the reads of request number ``context``; none if that request is outdated."""
+        """Remove and return the reads that waited for ReadIndex request number ``context``; none if it is outdated."""
         if context != self._context:
             return []
         tokens, self._in_flight = self._in_flight, []

@@ -70,7 +70,7 @@ class PendingReads:
 
     @property
     def awaits_round(self) -> bool:
-        """Whether a heartbeat round should start: reads wait for one, and none for earlier reads is in progress."""
+        """Whether the leader should start a heartbeat round: reads are queued, and no earlier reads await a quorum."""
         return bool(self._next_round) and not self._in_round
 
     def take(self, readers: Sequence[Reader], *, committed: bool) -> Sequence[Reader]:
@@ -81,7 +81,7 @@ class PendingReads:
         return readers[room:]
 
     def committed(self) -> None:
-        """Record that an entry of this term has committed, and queue the reads that waited for the next round."""
+        """Queue for the next heartbeat round the reads that waited for the leader's first commit in this term."""
         self._next_round += self._before_commit
         self._before_commit = []
 
@@ -93,7 +93,7 @@ class PendingReads:
             self._next_round = []
 
     def confirmed(self, number: int) -> list[tuple[Reader, int]]:
-        """Record that a quorum has acknowledged round ``number``. Return the released reads with their indexes."""
+        """Record that a quorum answered heartbeat round ``number``. Return (read, index) for each read now confirmed."""
         while self._round_starts and self._round_starts[0][0] <= number:
             self._lease_from_ms = self._round_starts.popleft()[1]
         released: list[tuple[Reader, int]] = []

@@ -1,4 +1,4 @@
-"""The settings and the statistics of a member."""
+"""Defines the settings of a Raft member and the statistics that it reports."""
 
 from __future__ import annotations
 

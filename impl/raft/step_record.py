@@ -88,7 +88,7 @@ class TraceEncoder:
         self._encode = msgspec.json.Encoder().encode
 
     def start(self, core: Core, cluster: str, term: int, voted_for: int, base: Base, entries: Sequence[Entry]) -> bytes:
-        """Encode the start record: the recovered state and the core's state."""
+        """Encode a process's first trace record: what it recovered from disk, and the Raft core's initial state."""
         return self._line(
             RecordedStart(
                 self._node,

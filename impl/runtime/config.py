@@ -80,7 +80,8 @@ NodeKey = Annotated[int, Field(gt=0, le=MAX_NODE_ID)]
 
 
 class NodeConfig(BaseModel):
-    """The options of one node. Environment variables override the given values. A tick lasts ``tick_ms``."""
+    """The options of one node. Environment variables override the constructor's arguments. Timeouts that are given in
+    ticks are multiples of ``tick_ms``."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, validate_default=True)
 

@@ -121,7 +121,7 @@ class Waiter(Generic[T]):
         return self.value
 
     def wake(self, value: T, *, last: bool = False) -> None:
-        """Set the value and schedule the waiting task; with ``last``, only after all pending input is read."""
+        """Set the value and wake the waiting task. With ``last``, it resumes only after all pending input is read."""
         self.value = value
         if (task := self.task) is not None:
             self.task = None

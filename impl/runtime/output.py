@@ -106,8 +106,8 @@ Errors = tuple[type[BaseException], ...]
 
 
 def report_errors(raised: BaseException, usage_errors: Errors, failures: Errors) -> int:
-    """Print the errors that ended a process and return its exit code: ``EXIT_FAILED`` for an interrupt or a
-    ``failures`` error, ``EXIT_USAGE`` if all are ``usage_errors``. Re-raise any other error."""
+    """Print the errors that ended a process, and return its exit code: ``EXIT_FAILED`` if any is an interrupt or of a
+    type in ``failures``, or ``EXIT_USAGE`` if all are of types in ``usage_errors``. Re-raise any other error."""
     errors = leaf_exceptions(raised)
     if not all(isinstance(error, (*usage_errors, *failures, KeyboardInterrupt)) for error in errors):
         raise raised

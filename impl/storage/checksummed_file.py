@@ -24,7 +24,7 @@ class _FormatOnly(msgspec.Struct, frozen=True):
 
 
 def encode_line(value: msgspec.Struct) -> bytes:
-    """Return the file content for ``value``, a struct with a ``format`` field."""
+    """Return ``value``, a struct with a ``format`` field, as a line of JSON followed by a line with its checksum."""
     line = msgspec.json.encode(value)
     return line + b"\n" + _checksum_line(line)
 

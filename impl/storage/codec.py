@@ -88,7 +88,7 @@ class RecordTooLarge(ValueError):
 
 
 class Record(msgspec.Struct, frozen=True, array_like=True):
-    """The content of one atomic append, applied in the order base, hard state, entries.
+    """The content of one atomic log append, applied in this order: new log start (``base``), term and vote, entries.
 
     ``drops`` is true if the log had no entry with the base's index and term, so all its entries were dropped.
     """
@@ -100,7 +100,7 @@ class Record(msgspec.Struct, frozen=True, array_like=True):
 
 
 class SegmentHeader(msgspec.Struct, frozen=True, array_like=True):
-    """A segment's owner, its position in the log, and the log's state at that position."""
+    """The header of a log segment file: the owning node, the segment's position, and the log's state at its start."""
 
     cluster: str
     node_id: int
@@ -144,7 +144,7 @@ def segment_name(first_sequence: int) -> str:
 
 
 def first_sequence_of(name: str) -> int | None:
-    """Return the sequence number in a segment's file name, or None for any other name."""
+    """Return the sequence number of a log segment's first frame, from its file name; None for other file names."""
     match = _SEGMENT_NAME.fullmatch(name)
     return int(match[1]) if match else None
 
@@ -153,7 +153,7 @@ def first_sequence_of(name: str) -> int | None:
 
 
 def encode_segment_header(header: SegmentHeader, *, version: int = FORMAT_VERSION) -> tuple[bytes, int]:
-    """Return the encoded header and the CRC that the segment's first frame chains to."""
+    """Return the encoded segment header and its CRC, which the segment's first frame stores as its predecessor's."""
     body = _encoder.encode(header)
     preamble = _SEGMENT_PREAMBLE.pack(SEGMENT_MAGIC, version, len(body))
     padded_body = body + bytes(-len(body) % ALIGNMENT_BYTES)
@@ -213,7 +213,7 @@ def encode_frame(seed: int, sequence: int, previous_crc: int, body: bytes, *, ki
 
 
 def decode_frame(seed: int, data: bytes, offset: int) -> Frame:
-    """Decode the frame at ``offset``, without checking its place in the chain. Raises ``InvalidEncoding``."""
+    """Decode the log frame at ``offset``, without checking it against the previous one. Raises ``InvalidEncoding``."""
     if len(data) - offset < FRAME_HEADER_BYTES:
         raise InvalidEncoding("a frame is truncated in its header")
     magic, kind, length, sequence, previous_crc = _FRAME_PREFIX.unpack_from(data, offset)

@@ -94,7 +94,7 @@ class Disk(Protocol):
         ...
 
     def read_ahead(self, path: Path) -> None:
-        """Hint that ``read_file`` reads this file next and that it is not written before, so it can be prefetched."""
+        """Hint that this file will be read next and will not change until then, so that it can be prefetched."""
         ...
 
     def read_at(self, path: Path, offset: int, size_bytes: int) -> bytes:

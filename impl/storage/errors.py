@@ -117,7 +117,7 @@ class SnapshotNeeded(StorageError):
 
 
 class SnapshotMissing(StorageError):
-    """The snapshot does not exist, or was quarantined as damaged (see ``why``)."""
+    """The snapshot file does not exist, or was moved aside because it is damaged; ``why`` gives the details."""
 
     def __init__(self, file: Path, why: str = "") -> None:
         super().__init__(f"snapshot {file} does not exist{f': {why}' if why else ''}")
@@ -148,7 +148,7 @@ class NotFormatted(StorageError):
 
 
 class QuarantineInterrupted(NotFormatted):
-    """A quarantine was interrupted: the files were moved to ``folder``, but the directory was not reformatted."""
+    """A damaged node's files were moved aside to ``folder``, but the data directory was not formatted again."""
 
     def __init__(self, directory: Path, folder: Path) -> None:
         StorageError.__init__(

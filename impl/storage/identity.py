@@ -69,7 +69,8 @@ class Identity(msgspec.Struct, frozen=True):
 
 
 def new_incarnation() -> int:
-    """Return a random incarnation for a joining node, never that of an initial member."""
+    """Return a random incarnation, the number that tells a joining node's data directory from its earlier ones. It
+    never equals the incarnation of an initial member."""
     return FIRST_INCARNATION + 1 + secrets.randbelow(2**63 - FIRST_INCARNATION - 1)
 
 
@@ -187,7 +188,7 @@ def note_accounts(disk: Disk, directory: Path) -> None:
 
 
 def check_identity(disk: Disk, directory: Path, identity: Identity) -> None:
-    """Raise ``WrongIdentity`` unless the identity file matches. Also raises the errors of ``read_identity``."""
+    """Raise ``WrongIdentity`` unless ``identity`` owns the directory. Also raises the errors of ``read_identity``."""
     found = read_identity(disk, directory)
     if found != identity:
         raise WrongIdentity(directory / IDENTITY_FILE, str(found), str(identity))

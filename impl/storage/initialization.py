@@ -136,12 +136,12 @@ def check_formatted(disk: Disk, directory: Path) -> list[str]:
 
 
 def last_quarantine_number(names: list[str]) -> int:
-    """Return the number of the newest quarantine folder, or 0 if there is none."""
+    """Return the highest n among the ``damaged-<n>`` folders, which hold files moved aside; 0 if there is none."""
     return max((int(match[1]) for name in names if (match := QUARANTINE_NAME.fullmatch(name))), default=0)
 
 
 def _remove_partial_format(disk: Disk, directory: Path) -> None:
-    """Remove the files of an interrupted formatting. The identity draft, which marks that state, is removed last."""
+    """Remove the files of an interrupted formatting. The temporary identity file, which marks that state, goes last."""
     remove_draft(disk, directory / DRAFT_NAME)
     remove_draft(disk, directory / segment_name(FIRST_SEQUENCE))
     sync_directory(disk, directory)

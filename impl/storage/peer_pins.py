@@ -31,7 +31,7 @@ MAX_PINS_PER_NODE = 8
 
 
 class Pin(NamedTuple):
-    """The only data directory that is accepted for one incarnation of a node."""
+    """A record that binds a peer's node id and incarnation to the id of the only data directory accepted for it."""
 
     node_id: int
     incarnation: int
@@ -44,10 +44,10 @@ class _PinsLine(msgspec.Struct, frozen=True):
 
 
 class Pins:
-    """The pins of one data directory. One thread at a time may call ``add``."""
+    """The stored records (pins) of which data directory each peer must use. One thread at a time may call ``add``."""
 
     def __init__(self, disk: Disk, directory: Path) -> None:
-        """Load the pins, if the file exists. Raises ``LogDamaged``, ``FormatTooNew``, ``StorageFailed``."""
+        """Load the peers' stored directory ids, if any. Raises ``LogDamaged``, ``FormatTooNew``, ``StorageFailed``."""
         self._disk = disk
         self._directory = directory
         self.all: tuple[Pin, ...] = self._read()
@@ -62,13 +62,14 @@ class Pins:
         return decode_line(file, content, _PinsLine, what, oldest=PINS_FORMAT, newest=PINS_FORMAT).pins
 
     def directory_of(self, node_id: int, incarnation: int) -> str:
-        """Return the directory id pinned for this incarnation, or an empty string."""
+        """Return the data directory id recorded for this node id and incarnation, or an empty string."""
         return next((pin.directory_id for pin in self.all if pin[:2] == (node_id, incarnation)), "")
 
     def new_pins(self, own: Pin, reported: Iterable[Pin] = ()) -> list[Pin]:
-        """Return the pins that are not recorded yet, out of a connecting peer's ``own`` pin and those it reports.
+        """Return the pins (node-to-directory bindings) from a connecting peer that are not recorded yet.
 
-        A reported pin is skipped if its node has reached ``MAX_PINS_PER_NODE``; only ``own`` can evict an older pin.
+        ``own`` is the peer's own pin, and only it can evict an older one. A ``reported`` pin, which is about another
+        node, is skipped if that node already has ``MAX_PINS_PER_NODE``.
         """
         found: list[Pin] = []
         count = Counter(pin.node_id for pin in self.all)
@@ -80,7 +81,7 @@ class Pins:
         return found
 
     def add(self, new_pins: Sequence[Pin]) -> None:
-        """Record new pins durably. Raises ``DiskFull``, which changes nothing, or ``StorageFailed``."""
+        """Durably record peers' directory ids. Raises ``DiskFull``, which changes nothing, or ``StorageFailed``."""
         remembered = [*self.all, *new_pins]
         for node_id in {pin.node_id for pin in new_pins}:
             of_the_node = [pin for pin in remembered if pin.node_id == node_id]

@@ -41,7 +41,7 @@ _HEADER_BYTES = SEGMENT_PREAMBLE_BYTES + MAX_SEGMENT_BODY_BYTES + 8
 
 
 class SetAside(msgspec.Struct, frozen=True):
-    """The result of a quarantine: the folder with the moved files, and the node's identity before and after."""
+    """The result of moving a damaged node's files aside: their new folder, and the node's identity before and after."""
 
     folder: Path  # the quarantine folder
     before: Identity
@@ -49,7 +49,7 @@ class SetAside(msgspec.Struct, frozen=True):
 
 
 def set_aside(disk: Disk, directory: Path, *, segment_bytes: int = DEFAULT_SEGMENT_BYTES) -> SetAside:
-    """Quarantine the node's files and format the directory for a joining node.
+    """Move a damaged node's files into a subfolder, and format the data directory so that the node can join again.
 
     Raises ``NotFormatted``, ``OrphanedNodeFiles``, ``LogDamaged`` (neither the identity file nor a segment names the
     owner), ``DirectoryInUse``, ``DiskFull``, ``StorageFailed``.

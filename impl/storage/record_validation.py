@@ -35,7 +35,7 @@ def _is_continuation(entries: Sequence[Entry], index: int, term: int) -> bool:
 
 
 class LogEnd:
-    """The state needed to validate the next record: hard state, base, last index and the first index of each term."""
+    """The log state needed to validate the next record: term, vote, first and last index, and where each term starts."""
 
     def __init__(
         self, hard_state: HardState | None = None, base: Base | None = None, last_index: int = 0, last_term: int = 0
@@ -63,14 +63,17 @@ class LogEnd:
         return self._run_terms[-1] if self._run_terms else self.base_term
 
     def term_at(self, index: int) -> int | None:
-        """Return the term at an index from the base to ``last_index``, or None if its segment was removed."""
+        """Return the term of the entry at ``index``, or None if the segment file that held it was removed.
+
+        ``index`` must be between the last compacted index and ``last_index``.
+        """
         if index == self.base_index:
             return self.base_term
         run = bisect_right(self._run_indexes, index)
         return self._run_terms[run - 1] if run else None
 
     def drops(self, base: Base) -> bool | None:
-        """Return whether a new base would discard all entries, or None if the term at its index is unknown."""
+        """Return whether restarting the log after ``base`` discards all entries; None if the term there is unknown."""
         if base.index > self.last_index:
             return True
         term = self.term_at(base.index)
@@ -147,7 +150,7 @@ class LogEnd:
         *,
         drops: bool = False,
     ) -> None:
-        """Apply a record that passed ``check``. Entries at or below ``last_index`` replace the log from there on."""
+        """Update this state for a record that passed ``check``. Its entries replace any from the same index on."""
         if base is not None:
             self._follow_base(base, drops=drops)
         if hard_state is not None:

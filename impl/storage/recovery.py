@@ -146,7 +146,8 @@ class Recovery:
         self._broken = (path, offset, problem) if problem and end_of_data(data, offset) > offset else None
 
     def _report_broken_segment(self) -> None:
-        """Raise ``LogDamaged`` if the previous segment ended in an invalid frame, the likely cause of a mismatch."""
+        """Raise ``LogDamaged`` if the previous segment ended in an invalid frame. Called when the next segment does not
+        continue the log, to report the likely cause."""
         if self._broken is not None:
             path, offset, problem = self._broken
             raise self._damage(path, offset, f"{problem}, and later segments exist")
@@ -183,7 +184,7 @@ class Recovery:
         return header_end, header.previous_crc
 
     def _check_torn(self, path: Path, data: bytes, offset: int, problem: str) -> None:
-        """Record the length of the torn tail. Raise ``LogDamaged`` if the data cannot be one incomplete frame."""
+        """Record the size of a partly written last frame. Raise ``LogDamaged`` if a crash cannot explain the data."""
         end = end_of_data(data, offset)
         self.torn_bytes = end - offset
         if not self.torn_bytes:

@@ -27,12 +27,12 @@ SEGMENT_PART = 4
 
 
 def reserve_file_count(segment_bytes: int) -> int:
-    """Return the number of reserve files for this segment size."""
+    """Return how many placeholder files reserve emergency disk space for a log with this segment size."""
     return segment_bytes // SEGMENT_PART // FILE_BYTES
 
 
 class Reserve:
-    """The reserve files of one log. Not thread-safe."""
+    """Placeholder files that hold disk space for the log to use when the disk is full. Not thread-safe."""
 
     def __init__(self, disk: Disk, directory: Path, segment_bytes: int) -> None:
         self._disk = disk
@@ -42,7 +42,7 @@ class Reserve:
         """Whether a write has used the reserve, and not all files are complete again."""
 
     def open(self) -> None:
-        """Find the reserve files that an earlier process left, and note if one was used. Raises ``StorageFailed``."""
+        """Find existing space-reserving files, and note if one was already emptied. Raises ``StorageFailed``."""
         for path in list(self._missing):
             with disk_operation("read", path):
                 try:
@@ -56,7 +56,7 @@ class Reserve:
                 self.is_spent = True
 
     def make(self) -> None:
-        """Create the reserve files that are missing or were used. Raises ``DiskFull`` or ``StorageFailed``."""
+        """Create the space-reserving files that are missing or were emptied. Raises ``DiskFull``, ``StorageFailed``."""
         while self._missing:
             path = self._missing[-1]
             remove_draft(self._disk, path)

@@ -55,7 +55,7 @@ class Segments:
         """The last segment; unset before the first ``begin``."""
 
     def begin(self, segment: Segment) -> None:
-        """Add a new, empty segment. If the newest segment is also empty, the new one replaces it under its name."""
+        """Add a new, empty segment to the list. If the last segment has no frames, the new one replaces it."""
         if self.files and not self.newest.frames:
             self.files.pop()
         self.files.append(segment)
@@ -82,7 +82,7 @@ class Segments:
             segment.last_index = min(segment.last_index, last_index)
 
     def removable(self, base_index: int) -> int:
-        """Return how many of the oldest segments are obsolete once a base at ``base_index`` is durable."""
+        """Return how many of the oldest segments can be deleted once the log is compacted up to ``base_index``."""
         count = 0
         while count + 1 < len(self.files) and self.files[count].last_index <= base_index:
             count += 1
@@ -117,7 +117,7 @@ def create_draft(disk: Disk, path: Path, content: bytes, size_bytes: int) -> Dis
 
 
 def rename_draft(disk: Disk, draft: Path, path: Path) -> None:
-    """Rename a draft to ``path``. Raises ``StorageFailed``, or ``DiskFull`` after removing the draft."""
+    """Rename a temporary file to ``path``. Raises ``StorageFailed``, or ``DiskFull`` after removing the file."""
     try:
         disk.rename(draft, path)
     except OSError as error:
@@ -128,7 +128,7 @@ def rename_draft(disk: Disk, draft: Path, path: Path) -> None:
 
 
 def remove_draft(disk: Disk, path: Path) -> None:
-    """Remove a draft that a crash or a full disk has left, if there is one. Raises ``StorageFailed``."""
+    """Remove the temporary file that a crash or a full disk left behind, if any. Raises ``StorageFailed``."""
     with disk_operation("remove", path), suppress(FileNotFoundError):
         disk.remove(path)
 

@@ -34,7 +34,7 @@ TLS = b"\x16\x03"
 
 
 class Hello(msgspec.Struct, frozen=True, array_like=True, tag=10):
-    """The first frame of every stream."""
+    """The handshake that starts every stream between nodes; it identifies the sender, its cluster and the target."""
 
     version: int
     cluster: str

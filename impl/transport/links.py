@@ -69,7 +69,7 @@ class Links(Generic[L]):
         self._others[node_id] = address, link
 
     def end_linger(self, peer: NodeId, link: L) -> None:
-        """End the link to a former peer, unless it was replaced meanwhile."""
+        """Close ``link`` when a former peer's grace period ends, unless a newer link has replaced it."""
         if peer in self._others and self._others[peer][1] is link:
             self.forget(peer)
 

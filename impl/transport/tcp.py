@@ -186,8 +186,11 @@ class _Link:
         return True
 
     def push(self) -> None:
-        """Write as much of the queue as possible without blocking, which saves a scheduler turn. The link's task sends
-        the rest and handles stream errors."""
+        """Write queued messages now, as far as possible without blocking, instead of waiting for the sender task to
+        run.
+
+        That task sends the rest and handles stream errors.
+        """
         if not self._write_nonblocking():
             self._wake.notify()
 
@@ -315,8 +318,6 @@ def _enable_keepalive(stream: PeerStream) -> None:
 
 
 class _Reader:
-    """Reads the bytes that arrive on a stream."""
-
     def __init__(self, stream: PeerStream) -> None:
         self._stream = stream
         self._socket = stream.socket if isinstance(stream, trio.SocketStream) else None
@@ -504,7 +505,7 @@ class TcpNetwork:
                 pass
 
     async def _send_removal(self, stream: PeerStream, peer: NodeId) -> None:
-        """Send a former peer a ``Hello`` with the current configuration index."""
+        """Tell a former peer that it was removed, by sending it a ``Hello`` with the current configuration index."""
         with trio.move_on_after(SEND_TIMEOUT_S), suppress(*CANNOT_SEND):
             await stream.send_all(encode(self._introduce(peer)))
 

@@ -121,7 +121,7 @@ def _reject_encrypted_key() -> str:
 
 
 def handshake(contexts: PeerContexts, name: str) -> set[str]:
-    """Run an in-memory handshake and return the certificate's names. Raises ``ssl.SSLError`` on rejection."""
+    """Test a node's certificate in an in-memory handshake, and return its DNS names. Raises ``ssl.SSLError``."""
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     server = contexts.accepting.wrap_bio(to_server, to_client, server_side=True)
     client = contexts.dialing.wrap_bio(to_client, to_server, server_hostname=name)
@@ -144,7 +144,7 @@ def describe_ssl_error(error: ssl.SSLError) -> str:
 
 
 class Certificates(Generic[Loaded]):
-    """Keeps certificates loaded: ``current`` is the result of ``load`` for the last usable files."""
+    """Loads TLS certificate files and reloads them on change. ``current`` holds the last successful ``load`` result."""
 
     def __init__(self, files: CertificateFiles, load: Callable[[CertificateFiles], Loaded]) -> None:
         """Load the files. Raises ``CertificateUnusable``."""

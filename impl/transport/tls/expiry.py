@@ -53,7 +53,7 @@ class Expiry:
         return None if self._end is None else (self._end - datetime.now(UTC)).days
 
     def warn(self) -> None:
-        """Log one warning for each threshold in ``WARNING_DAYS`` as it is reached."""
+        """Log a warning, once per threshold, when the days until expiry fall below a value in ``WARNING_DAYS``."""
         days = self.days()
         reached = min((limit for limit in WARNING_DAYS if days is not None and days < limit), default=None)
         if reached is None or reached == self._warned:
