@@ -192,7 +192,7 @@ def commit_monotonic(before: View, after: View) -> bool:
 
 
 def released_monotonic(before: View, after: View) -> bool:
-    """The index of the last entry handed to the state machine never decreases (lastApplied in figure 2 of the paper)."""
+    """The index of the last entry handed to the state machine never decreases (Raft paper, figure 2)."""
     return after.released_index >= before.released_index
 
 

@@ -87,7 +87,7 @@ class Progress:
         return is_new
 
     def rejected(self, index: int, retry_next: int) -> bool:
-        """Handle a rejected append whose ``prev_log_index`` was ``index``: stop pipelining and retry at ``retry_next``.
+        """Stop pipelining and retry at ``retry_next``, because the append following entry ``index`` was rejected.
 
         Return False, and change nothing, if the rejection is outdated.
         """
@@ -110,7 +110,7 @@ class Progress:
             self.probe(self.match + 1)
 
     def probe(self, next_index: int) -> None:
-        """Stop pipelining, and send one append at a time from ``next_index`` (at least ``match + 1``) until one fits."""
+        """Stop pipelining; send single appends from ``next_index`` (at least ``match + 1``) until one is accepted."""
         self.replicating = False
         self.probe_pending = False
         self.snapshot = None

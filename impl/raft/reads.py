@@ -93,7 +93,7 @@ class PendingReads:
             self._next_round = []
 
     def confirmed(self, number: int) -> list[tuple[Reader, int]]:
-        """Record that a quorum answered heartbeat round ``number``. Return (read, index) for each read now confirmed."""
+        """Record that a quorum answered heartbeat round ``number``. Return the confirmed (read, index) pairs."""
         while self._round_starts and self._round_starts[0][0] <= number:
             self._lease_from_ms = self._round_starts.popleft()[1]
         released: list[tuple[Reader, int]] = []

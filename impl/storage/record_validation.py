@@ -35,7 +35,7 @@ def _is_continuation(entries: Sequence[Entry], index: int, term: int) -> bool:
 
 
 class LogEnd:
-    """The log state needed to validate the next record: term, vote, first and last index, and where each term starts."""
+    """The log state needed to validate the next record: term, vote, index range, and where each term starts."""
 
     def __init__(
         self, hard_state: HardState | None = None, base: Base | None = None, last_index: int = 0, last_term: int = 0
