@@ -47,8 +47,10 @@ SEEDS = 1_000_000
 
 
 def _reset_report(context: typer.Context, option: typer.CallbackParam, path: Path | None) -> Path | None:
-    """Write an ``unknown`` report before the other options are parsed. A bad path then fails early, and a usage error
-    or a kill cannot leave the report of an earlier run in place."""
+    """Write a placeholder CI report with the verdict ``unknown`` to ``path``, before the other options are parsed.
+
+    A bad path then fails early, and a usage error or a kill cannot leave the report of an earlier run in place.
+    """
     if path is not None:
         command = context.command_path
         result = CheckResult(
@@ -123,7 +125,7 @@ def demo(
 
 
 def _restart_for_guests(nodes: Path) -> None:
-    """Restart the demo's nodes for interactive use, until the time limit or Ctrl-C."""
+    """Restart the demo's nodes so that people can try the chat, until the time limit or Ctrl-C."""
     import trio
 
     from harness.chat.demo.guest_chat import restart_for_guests
@@ -361,7 +363,7 @@ def day_command(
 
 
 def run_class(params: RunParams) -> type[Run[Any]]:
-    """Return the class that executes this run: the system's own, or the generic one."""
+    """Return the ``Run`` subclass for these parameters: the tested system's own if it has one, else ``SystemRun``."""
     from harness.systems import registry
 
     runs = registry.load(params.system_name).capabilities.runs
@@ -431,7 +433,7 @@ def choose_seed(seed: int | None) -> int:
 
 
 def validate_bug(bug: str) -> str:
-    """Return the name of the injected bug, which may be empty. Raise ``BadParameter`` if it is unknown."""
+    """Return ``bug`` if it is empty or names a bug that can be injected; otherwise raise ``BadParameter``."""
     if bug and bug not in DEMONSTRATED:
         near = difflib.get_close_matches(bug, DEMONSTRATED, n=1)
         hint = f"did you mean {near[0]}? " if near else ""

@@ -105,7 +105,7 @@ class Recorder:
         return self._write(process, "invoke", f, request)
 
     def complete(self, process: int, outcome: EndType, value: Value) -> int:
-        """Record the outcome of the process's pending operation. Return the client's next process number."""
+        """Record an operation's outcome. Return the client's process number, a new one if the outcome is unknown."""
         f = self._open.pop(process, None)
         if f is None:
             raise MalformedHistory(f"process {process} completed an operation that it never invoked")

@@ -12,7 +12,7 @@ import msgspec
 
 
 class DiskState(msgspec.Struct, frozen=True):
-    """The faults of a disk; none by default."""
+    """The faults that are active on a node's disk: full, slow or hung. The default is a healthy disk."""
 
     full: bool = False
     slow_ms: int = 0  # added to every sync
@@ -23,7 +23,7 @@ HEALTHY_DISK = DiskState()
 
 
 class DiskControl:
-    """Writes the control file of one node's disk."""
+    """Injects faults into one node's disk by writing them to a control file, which the node reads."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -36,12 +36,12 @@ class DiskControl:
         return DiskState(any(s.full for s in held), max(s.slow_ms for s in held), any(s.hung for s in held))
 
     def hold(self, holder: Hashable, state: DiskState) -> None:
-        """Apply these faults until ``holder`` releases them."""
+        """Apply the disk faults in ``state`` until ``release`` is called with the same key, ``holder``."""
         self._held[holder] = state
         self._write()
 
     def release(self, holder: Hashable) -> None:
-        """End the faults of ``holder``, if it holds any."""
+        """End the disk faults that ``hold`` applied under the key ``holder``, if there are any."""
         if self._held.pop(holder, None) is not None:
             self._write()
 

@@ -13,7 +13,7 @@ class NodeFailed(RuntimeError):
 
 
 class FaultableCluster(Protocol):
-    """The parts of ``harness.cluster.node.SupervisedCluster`` that faults use."""
+    """The interface through which fault injection acts on a cluster; ``SupervisedCluster`` implements it."""
 
     nodes: dict[int, Any]
     links: Links

@@ -29,8 +29,10 @@ class FaultUnsupported(RuntimeError):
 
 
 def compile_shared_library(source: str, folder: Path, purpose: str) -> Path:
-    """Compile a C file of this package into a shared library in ``folder``. Raises ``FaultUnsupported``, with the verb
-    phrase ``purpose`` in its message."""
+    """Compile the C file ``source`` of this package into a shared library in ``folder``, and return its path.
+
+    On failure, raise ``FaultUnsupported`` with a message that says what the library is needed for (``purpose``).
+    """
     compiler = shutil.which("gcc") or shutil.which("cc")
     if compiler is None:
         raise FaultUnsupported(f"to {purpose}, the harness compiles a small library: install gcc")
@@ -50,7 +52,10 @@ def merge_environments(environment: Mapping[str, str], more: Mapping[str, str]) 
 
 
 def bypassed_by(process: int, mapped: Path) -> str:
-    """Return why the process bypasses the preloaded library that maps the file ``mapped``, or "" if it does not."""
+    """Return why an ``LD_PRELOAD`` library has no effect on the process, such as static linking, or "" if it works.
+
+    The library counts as loaded if the process has the file ``mapped`` in its memory map.
+    """
     folder = Path("/proc", str(process))
     with suppress(FileNotFoundError, ProcessLookupError):  # the process has exited
         name = (folder / "exe").readlink().name
@@ -72,7 +77,7 @@ class SteppedClock:
 
     @staticmethod
     def compile_library(folder: Path) -> Path:
-        """Compile the library into the folder and return its path. Raises ``FaultUnsupported``."""
+        """Compile the clock-shifting library into ``folder`` and return its path. Raises ``FaultUnsupported``."""
         return compile_shared_library("stepped_clock.c", folder, "step clocks")
 
     def __init__(self, path: Path, library: Path) -> None:
@@ -84,7 +89,7 @@ class SteppedClock:
 
     @property
     def environment(self) -> dict[str, str]:
-        """The environment variables for the node's processes."""
+        """The environment variables that make a node's processes read their time of day from this clock."""
         return {PRELOAD: str(self._library), "STEPPED_CLOCK": str(self._path)}
 
     def step(self, by_s: int) -> None:

@@ -1,8 +1,8 @@
 """The network of a cluster under test: one proxied link for each route from a node, or the clients, to a node's port.
 
 Only node i connects to node j through the link (i, j). A system may use one connection for both directions or one per
-direction, so messages from i to j travel either forward on (i, j) or backward on (j, i). A cut from i to j closes both
-of these valves, and a one-way partition is a single ordered pair. Faults between nodes leave client links alone.
+direction, so messages from i to j travel either forward on (i, j) or backward on (j, i). Blocking traffic from i to j
+closes both paths, so a one-way partition is a single ordered pair. Faults between nodes leave client links alone.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ Route: TypeAlias = tuple[int, int, str]
 
 
 def dedicated_routes(peers: Mapping[int, Address], clients: Mapping[int, Address]) -> dict[Route, Address]:
-    """Return each route's target address, for nodes that listen on one address for peers and on one for clients."""
+    """Map each route (source, target node, port name) to its address, given each node's peer and client address."""
     between = {(i, j, "peer"): address for i in peers for j, address in peers.items() if i != j}
     return between | {(CLIENTS, j, "client"): address for j, address in clients.items()}
 
 
 class Links:
-    """All links of a cluster. ``routes`` maps each route to the address at which its target really listens."""
+    """A cluster's TCP proxies, one per route to a node's port. ``routes`` gives each route's real target address."""
 
     def __init__(self, routes: Mapping[Route, Address]) -> None:
         self.routes = {route: Link(f"{route[0] or 'clients'}->{route[1]}", real) for route, real in routes.items()}
@@ -66,7 +66,7 @@ class Links:
             link.interceptor = answer_to
 
     def cut(self, holder: Hashable, pairs: Iterable[tuple[int, int]]) -> None:
-        """Block traffic from node i to node j, for each pair (i, j), until ``heal`` is called for ``holder``."""
+        """Block traffic from node i to j, for each pair (i, j), until ``heal`` is called with the key ``holder``."""
         blocked = set(pairs)
         for (i, j), link in self.between_nodes():
             if (i, j) in blocked:
@@ -75,7 +75,7 @@ class Links:
                 link.close(holder, (Direction.BACKWARD,))
 
     def cut_clients(self, holder: Hashable, nodes: Collection[int], directions: tuple[Direction, ...] = BOTH) -> None:
-        """Block traffic between clients and these nodes in the given directions, until ``heal`` gets ``holder``."""
+        """Block these nodes' client traffic in ``directions`` until ``heal`` is called with the key ``holder``."""
         for (source, target, _), link in self.routes.items():
             if source == CLIENTS and target in nodes:
                 link.close(holder, directions)
@@ -87,6 +87,6 @@ class Links:
                 link.delay_s = delay_s
 
     def heal(self, holder: Hashable, *, reset: bool) -> None:
-        """Unblock the traffic that ``holder`` blocked. The affected connections resume, or are reset if ``reset``."""
+        """Unblock the traffic blocked under the key ``holder``. Its connections resume, or are reset if ``reset``."""
         for link in self.routes.values():
             link.release(holder, reset=reset)

@@ -57,7 +57,7 @@ async def note(nodes: Mapping[int, Any], folder: Path, now_ns: Callable[[], int]
 
 
 def read(folder: Path) -> dict[int, Growth]:
-    """Return the recorded growth by node, if any. Raise ``ValueError`` if the file is corrupt."""
+    """Return the recorded size over time of each node's log, if any. Raise ``ValueError`` if the record is corrupt."""
     try:
         lines = (folder / FILE).read_bytes().splitlines()
     except FileNotFoundError:

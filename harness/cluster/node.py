@@ -98,7 +98,7 @@ class SupervisedNode:
         """Prepare the node's files; a hook for subclasses. Raises ``NodeFailed``."""
 
     def state_machines(self) -> list[int]:
-        """Return the ids of child processes that the node restarts by itself, so that a fault may kill them."""
+        """Return the PIDs of the node's state machine subprocesses, which it restarts if a fault kills them."""
         return []
 
     async def start(self) -> None:
@@ -154,7 +154,7 @@ class SupervisedNode:
         return any(line.endswith(b"\n") and self._is_ready_line(line) for line in self._log().splitlines(keepends=True))
 
     async def kill(self) -> None:
-        """Send SIGKILL and wait for the processes to exit. If writes are journaled, also undo the unsynced ones."""
+        """Send SIGKILL and wait for the processes to exit. With ``--lose-unsynced``, also undo unsynced writes."""
         async with self._files:
             was_up = self.state != "down"
             await self._kill()
@@ -307,7 +307,7 @@ class SupervisedCluster(Generic[N]):
                     preload.remove()
 
     async def check_preloads(self) -> None:
-        """Raise ``FaultUnsupported`` if a process of a node bypasses a library that the faults depend on."""
+        """Raise ``FaultUnsupported`` if a fault-injecting ``LD_PRELOAD`` library has no effect on some node."""
         for number, node in self.nodes.items():
             for option, preload in (("--lose-unsynced", node.journal), ("--faults clock-step", node.clock)):
                 processes = with_descendants(process.pid for process in node.processes)

@@ -126,13 +126,13 @@ class Connection:
         self.reset = False
 
     def abort(self) -> None:
-        """Reset both sides."""
+        """Close the connections to both the client and the target with a TCP reset."""
         self.reset = True
         self.scope.cancel()
 
 
 class Link:
-    """A proxy that forwards connections to ``target`` through one valve per direction."""
+    """A TCP proxy that forwards connections to ``target``. Faults can block each direction of traffic separately."""
 
     def __init__(self, name: str, target: Address) -> None:
         self.name = name
@@ -156,12 +156,12 @@ class Link:
         await trio.serve_listeners(self.handle_connection, self._listeners)
 
     def close(self, holder: Hashable, directions: tuple[Direction, ...] = BOTH) -> None:
-        """Block traffic in these directions until ``holder`` calls ``release``."""
+        """Block traffic in these directions until ``release`` is called with the same key, ``holder``."""
         for direction in directions:
             self.valves[direction].close(holder)
 
     def release(self, holder: Hashable, *, reset: bool) -> None:
-        """Remove the blocks that ``holder`` placed. With ``reset``, first reset the open connections if it had any."""
+        """Remove any blocks placed under the key ``holder``; with ``reset``, first reset the blocked connections."""
         if reset and any(holder in valve.holders for valve in self.valves.values()):
             self.reset_connections()
         for valve in self.valves.values():
@@ -250,7 +250,7 @@ class Link:
 
 
 async def receive_forwarded(source: trio.abc.Stream, interceptor: Interceptor | None) -> bytes:
-    """Return the next chunk to forward, after answering any intercepted requests before it."""
+    """Read and return the next chunk to forward. If ``interceptor`` answers a chunk, send that answer and read on."""
     while True:
         chunk = bytes(await source.receive_some(CHUNK_BYTES))
         if interceptor is None or (response := interceptor(chunk)) is None:

@@ -53,7 +53,7 @@ def compile_library(folder: Path) -> Path:
 
 
 class Journal:
-    """The undo log of a node's writes under ``directory``. The journal files are siblings of that directory."""
+    """An undo log of a node's writes under ``directory``, used to discard unsynced writes when the node is killed."""
 
     def __init__(self, directory: Path, library: Path) -> None:
         self._directory = directory.resolve()
@@ -166,7 +166,7 @@ def _sizes(files: Mapping[FileId, Path]) -> dict[FileId, int]:
 
 
 def _records(content: bytes) -> Iterator[tuple[int, tuple[int, ...], bytes]]:
-    """Yield each journal record as (offset, fields, old bytes). Skip a truncated one: its write never began."""
+    """Yield each undo record as (offset, fields, overwritten bytes). Skip a truncated record: its write never began."""
     at = 0
     while at + RECORD.size <= len(content):
         record = RECORD.unpack_from(content, at)

@@ -1,1 +1,1 @@
-"""Fault injection: the families (types) of faults, their random schedule, and the nemesis, which executes it."""
+"""Fault injection: the families (types) of faults, their random schedule, and the ``Nemesis`` that injects them."""

@@ -24,7 +24,7 @@ class DiskFamily(NodeFamily):
 
     @abstractmethod
     def state(self, plan: FaultPlan) -> DiskState:
-        """Return the disk state that this plan injects."""
+        """Return the condition (full, slow or hung) in which the planned fault puts the affected disks."""
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         for node in hit:
@@ -50,7 +50,7 @@ class DiskFull(DiskFamily):
 
 
 class DiskSlow(DiskFamily):
-    """Delays every sync, which many systems handle worse than an outright failure."""
+    """A fault that delays every disk sync, which many systems handle worse than an outright failure."""
 
     name = "disk-slow"
     kinds = ("one", "majority", "all")
@@ -64,7 +64,7 @@ class DiskSlow(DiskFamily):
 
 
 class DiskHung(DiskFamily):
-    """Blocks syncs. An affected leader must step down and must not acknowledge unsynced writes."""
+    """A fault that makes disk syncs hang. An affected leader must step down and not acknowledge unsynced writes."""
 
     name = "disk-hung"
     kinds = ("one", "minority")

@@ -42,13 +42,13 @@ class FaultPlan(msgspec.Struct, frozen=True):
         return self.start_ms + self.duration_ms
 
     def select(self, strengths: Sequence[int]) -> int:
-        """Return the value of ``strengths`` (such as delays) for this fault. Consecutive plans cycle through them."""
+        """Return this fault's intensity, such as a delay, from ``strengths``, which successive faults use in turn."""
         return strengths[self.index % len(strengths)]
 
 
 @dataclass(frozen=True)
 class Target:
-    """The cluster that faults hit. ``leader`` returns the node last seen to lead, or None."""
+    """The cluster into which faults are injected. ``leader`` returns the node last seen to lead, or None."""
 
     cluster: FaultableCluster
     leader: Callable[[], int | None]
@@ -66,7 +66,7 @@ class Fault:
 
 @dataclass(frozen=True)
 class Draw:
-    """A family's random choices for one fault: its kind, the role it aims at, its node count and how it heals."""
+    """The random choices for one fault: its variant, targeted role, node count, and whether connections are reset."""
 
     kind: str
     aim: Aim
@@ -75,7 +75,7 @@ class Draw:
 
 
 def victims(plan: FaultPlan, target: Target) -> tuple[int, ...]:
-    """Return the nodes that the fault hits: the first ``count`` in the plan's order, adjusted for ``plan.aim``."""
+    """Return the nodes to disrupt: the first ``plan.count`` of ``plan.order``, moving the leader per ``plan.aim``."""
     leader = None if plan.aim == "anyone" else target.leader()
     if leader is None:
         return plan.order[: plan.count]
@@ -94,7 +94,7 @@ def format_nodes(nodes: tuple[int, ...], target: Target) -> str:
 
 @dataclass(frozen=True)
 class Track:
-    """A timeline of faults, one per time window, in parallel with other tracks. Families that share it take turns."""
+    """A timeline with one fault per time window, parallel to other timelines. Fault types that share it take turns."""
 
     name: str  # selects the random stream
     window_s: float
@@ -116,7 +116,7 @@ class Family(ABC):
 
     @property
     def removes_nodes(self) -> bool:
-        """Whether its faults take nodes out of the quorum. At most two such faults overlap."""
+        """Whether faults of this type keep nodes from taking part in a quorum. At most two such faults overlap."""
         return self.track is None
 
     def holder(self, plan: FaultPlan) -> Hashable:
@@ -128,12 +128,12 @@ class Family(ABC):
         """Randomly choose a fault's kind, target role and number of victims, for a cluster of ``nodes`` nodes."""
 
     def on_leader(self) -> Draw:
-        """Return the choices for a fault that disables or isolates only the leader; see ``LEADER_FAMILIES``."""
+        """Return the parameters of a fault of this type that disables or isolates only the leader."""
         return Draw("one", "leader", 1)
 
     @abstractmethod
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
-        """Describe the effect of the fault."""
+        """Return a short description of what the planned fault does to the affected nodes."""
 
     @abstractmethod
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
@@ -144,7 +144,7 @@ class Family(ABC):
         """Undo all effects of ``start``, even if it was interrupted. May raise ``NodeFailed``."""
 
     def prepare(self, plan: FaultPlan, target: Target) -> Fault:
-        """Select the victims and return the fault without starting it."""
+        """Choose the nodes that the planned fault affects, and return the ``Fault`` without starting it."""
         hit = victims(plan, target)
         return Fault(
             hit,
@@ -173,7 +173,7 @@ class LinkFamily(Family):
 
 
 def draw_size(rng: random.Random, nodes: int, kinds: tuple[str, ...]) -> tuple[str, int]:
-    """Pick one of ``kinds``, such as ``minority`` or ``some`` (fewer than all); return it and its number of nodes."""
+    """Randomly pick a group size from ``kinds``, such as ``minority`` or ``all``; return its name and node count."""
     kind = rng.choice(kinds)
     sizes = {
         "one": 1,

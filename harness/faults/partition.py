@@ -52,5 +52,5 @@ class Partition(LinkFamily):
 
 
 def others(hit: tuple[int, ...], target: Target) -> tuple[int, ...]:
-    """Return the nodes on the other side of the partition."""
+    """Return the cluster's nodes that are not in ``hit``, which form the other side of the partition."""
     return tuple(node for node in sorted(target.cluster.nodes) if node not in hit)

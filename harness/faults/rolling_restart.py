@@ -37,4 +37,4 @@ class RollingRestart(Family):
             await trio.sleep_until(turn_ends_s)  # the start may have used up the turn
 
     async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
-        """Do nothing: ``start`` has restarted each node."""
+        """Do nothing, because ``start`` has already restarted every node that it killed."""

@@ -142,7 +142,7 @@ def draw_slots(rng: random.Random, duration_s: float, fault_s: tuple[float, floa
 
 
 def packed_slots(rng: random.Random, room: Slot, fault_s: tuple[float, float], count: int) -> list[Slot]:
-    """Return exactly ``count`` random time slots in ``room``, shortening faults and gaps as needed to fit."""
+    """Return exactly ``count`` random time slots for faults in the interval ``room``, shortened as needed to fit."""
     ranges = ([fault_s, GAP_S] * count)[:-1]
     extras_s = [rng.uniform(0, high - low) for low, high in ranges]
     scale = min(1.0, (room.duration_s - sum(low for low, _ in ranges)) / sum(extras_s))
@@ -154,7 +154,7 @@ def packed_slots(rng: random.Random, room: Slot, fault_s: tuple[float, float], c
 def fill_slots(
     rng: random.Random, slots: list[Slot], removing: list[str], nodes: int, *, by_rank: bool = False
 ) -> list[Placed]:
-    """Assign a fault to each time slot: first those aimed at the leader, then one per other family, then random ones.
+    """Assign a fault to each time slot: first faults on the leader, then one of each other type, then random faults.
 
     With ``by_rank`` and too few slots, a partition is preferred to a pause, since an isolated leader still responds.
     """
@@ -184,7 +184,7 @@ def fill_slots(
 
 
 def fill_track(track: Track, names: list[str], params: ScheduleParams) -> list[Placed]:
-    """Return one fault for each time window of the track. The families in ``names`` take turns in a random order."""
+    """Return one fault for each time window of the timeline ``track``. The fault types in ``names`` take turns."""
     rng = substream(params.seed, "schedule", track.name)
     rng.shuffle(names)
     slots = one_per_window(rng, params.duration_s, track.window_s, track.fault_s, len(names))
@@ -195,8 +195,10 @@ def fill_track(track: Track, names: list[str], params: ScheduleParams) -> list[P
 def one_per_window(
     rng: random.Random, duration_s: float, window_s: float, length_s: tuple[float, float], wanted: int
 ) -> Iterator[Slot]:
-    """Split the fault interval into equal windows of about ``window_s`` and yield a random slot in each. Use at least
-    ``wanted`` windows if each is then still twice as long as the shortest fault."""
+    """Split the time available for faults into windows of about ``window_s``, and yield a random time slot in each.
+
+    Use at least ``wanted`` windows if each is then still twice as long as the shortest fault.
+    """
     begin_s, end_s = fault_interval(duration_s)
     room_s = end_s - begin_s
     windows = max(1, int(room_s // window_s), min(wanted, int(room_s // (2 * length_s[0]))))

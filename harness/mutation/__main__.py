@@ -64,7 +64,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def print_rate(path: str, trials: Sequence[Trial], floor: int) -> bool:
-    """Print the share of a folder's mutants that tests killed. Return whether it is significantly below ``floor``."""
+    """Print the percentage of a folder's mutants that tests caught; return True if significantly below ``floor``."""
     if not trials:
         print(f"{path}: no mutant was tested")
         return False

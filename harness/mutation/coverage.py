@@ -129,7 +129,7 @@ class Sources:
             copy.write(path, text)
 
     def executed(self, numbers: Iterable[int]) -> dict[str, list[int]]:
-        """Return, for each file, the indexes of the code blocks whose coverage flags have these numbers."""
+        """Translate the ``numbers`` of set coverage flags into the indexes of the executed code blocks, by file."""
         by_path: dict[str, list[int]] = defaultdict(list)
         for number in numbers:
             path, index = self._by_number[number]

@@ -75,7 +75,7 @@ class SelectedTests:
 
 
 class MarkRecorder:
-    """Pytest plugin that records the coverage and CPU time of each passing test. It stops at half of ``limit_s``.
+    """Pytest plugin that records each passing test's coverage and CPU time, until half of ``limit_s`` is used up.
 
     Code that runs while the test files are imported counts as covered by each of their tests.
     """

@@ -88,7 +88,7 @@ class _Finder(ast.NodeVisitor):
         return self._source[start:end].decode()
 
     def _add(self, enclosing: ast.expr | ast.stmt, start: int, end: int, new: str) -> None:
-        """Record a mutant. The text of ``enclosing`` distinguishes it from others in the same function."""
+        """Record a mutant that replaces bytes ``start`` to ``end`` with ``new``. Its id depends on ``enclosing``."""
         where = ".".join(self._inside)
         context = " ".join(self._text(enclosing).split())
         known_by = "\n".join((self._path, where, context, self._source[start:end].decode(), new))

@@ -120,7 +120,7 @@ async def run_mutants(root: Path, drawn: Sequence[tuple[str, Mutant]], minutes: 
 
 
 async def _run_mutant(copy: ProjectCopy, folder: str, mutant: Mutant, coverage: Coverage) -> Trial:
-    """Run the tests that execute a mutant. Two test files go first, in a run of their own: they kill most mutants."""
+    """Test a mutant and return the result. Two test files run ahead of the rest, as they detect most mutants."""
     by_file = coverage.tests_for(mutant, TEST_BUDGET_S)
     copy.write(mutant.path, mutant.applied())
     try:

@@ -33,7 +33,7 @@ def next_steps(run: RecordedRun) -> str:
 
 
 def _traces(run: RecordedRun) -> str:
-    """Render the steps for recording traces and checking them against the specification."""
+    """Render the HTML instructions for recording the nodes' traces and checking them against the specification."""
     folder, replay = PurePosixPath(run.verdict.run_dir or "runs/latest"), run.verdict.replay or ""
     purpose = "This finds the first step that violates the specification, if there is one."
     if run.params.get("trace") is True:

@@ -77,7 +77,7 @@ def node_logs(run: RecordedRun) -> str:
 
 
 def intervals(run: RecordedRun) -> list[tuple[int, int]]:
-    """Return the sorted, disjoint time intervals around the violating operations and the faults that overlap them."""
+    """Return the sorted, disjoint time intervals around the operations that prove a violation and concurrent faults."""
     found: list[tuple[int, int]] = []
     for op in run.core:
         begin, end = _times(op, run)
@@ -128,7 +128,10 @@ def format_line(line: str) -> str:
 
 
 def select_lines(run: RecordedRun, lines: Iterable[Line]) -> list[Line]:
-    """Group lines that differ only in numbers. From the rarest groups, return the line nearest to the violation."""
+    """Choose the log lines to show: of lines that differ only in numbers, the one nearest in time to the violation.
+
+    If more than ``MAX_LINES`` remain, prefer those with the fewest similar lines.
+    """
     instants = [at for op in run.core for at in _times(op, run)]
 
     def distance(line: Line) -> int:

@@ -168,7 +168,7 @@ def differs_from_verdict(run: RecordedRun) -> bool:
 
 
 def families(run: RecordedRun) -> str:
-    """Render the count and the total duration of each fault family."""
+    """Render an HTML table with the number of faults of each type and their total duration."""
     present = {fault.family for fault in run.faults} | set(run.verdict.faults)
     if not present:
         return note("No fault was injected.")
@@ -181,7 +181,7 @@ def families(run: RecordedRun) -> str:
 
 
 def coverage(run: RecordedRun) -> str:
-    """Render a table of the events that the run had to observe, with their counts. It is collapsed if all suffice."""
+    """Render a table of the events that a valid run must observe, with counts; collapsed if every minimum is met."""
     if not (required := run.verdict.sanity):
         return ""
     unmet = sum(not row.ok for row in required)
@@ -192,7 +192,7 @@ def coverage(run: RecordedRun) -> str:
 
 
 def params(values: Mapping[str, Any]) -> str:
-    """Render the run's parameters, collapsed."""
+    """Render the run's parameters as an HTML section that is initially collapsed."""
     if not values:
         return ""
     rows = [[key, as_text(value)] for key, value in values.items()]

@@ -48,7 +48,7 @@ class WallClock:
         self.steps: list[tuple[int, int]] = []
 
     def add(self, time_ns: int, utc: object) -> None:
-        """Add a record's two timestamps, in history order. A ``utc`` without a time zone is ignored."""
+        """Record that history time ``time_ns`` was time of day ``utc``, if it has a time zone. Call in time order."""
         try:
             at = datetime.fromisoformat(utc) if isinstance(utc, str) else None
             if at is None or at.tzinfo is None:
@@ -90,7 +90,7 @@ class Requirement(BaseModel):
 
 
 class Machine(BaseModel):
-    """The load of the machine during the run."""
+    """The part of verdict.json that says how busy the machine was during the run."""
 
     busy: str = ""  # describes the load, if the machine was busy
 
@@ -203,7 +203,7 @@ class RecordedRun(HistoryView):
         return {key: [self.completion_field(op, key) or 0 for op in self.operations] for key in ("node", "attempts")}
 
     def script_data(self) -> dict[str, Any]:
-        """Return extra data for the page's JavaScript. ``utc`` is ``WallClock.steps``, with the start times in ms."""
+        """Return extra data for the report's JavaScript. Its ``utc`` maps history times to times of day."""
         return {"utc": [[at_ns, start_us / 1000] for at_ns, start_us in self.wall_clock.steps]}
 
     def request_text(self, op: Operation) -> str:

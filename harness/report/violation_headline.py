@@ -10,12 +10,12 @@ from linearizability.report.headline import NO_FAULT_YET, counts_sentence, split
 
 
 def title(record: Mapping[str, Any]) -> str:
-    """Return the name of the violation in lower case. Records of earlier releases have no ``anomaly``."""
+    """Return the lower-case name of the violation in a verdict.json, also if an earlier release wrote the file."""
     return headline.title("lost-write" if record.get("lost") else record.get("anomaly") or record.get("class") or "")
 
 
 def statements(record: Mapping[str, Any]) -> list[str]:
-    """Return the sentences that summarize a violation: its short reason, the counts by class and the active faults."""
+    """Return sentences that summarize a violation: the short reason, the count per anomaly, and the active faults."""
     reason, lost, faults = record.get("reason") or "", record.get("lost") or "", record.get("fault_context", "")
     if record.get("core"):  # its operations are listed below the headline, with the details
         reason = split_reason(reason, record.get("class"))[0]

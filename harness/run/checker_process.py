@@ -27,8 +27,8 @@ MAX_ERROR_CHARS = 400
 class HistoryCheck(msgspec.Struct):
     """The result of a linearizability check. ``core`` holds the indices of the operations that prove a violation.
 
-    ``violations`` maps each class of violation to a lower bound on its count, the core's class first. ``active_faults``
-    lists the faults that were active during those operations, and ``fault_context`` describes them in a sentence.
+    ``violations`` maps each type of violation to a lower bound on its count, starting with the type that ``core``
+    proves. ``active_faults`` lists the faults during those operations, and ``fault_context`` says so in a sentence.
     """
 
     verdict: Literal["valid", "invalid", "unknown"]

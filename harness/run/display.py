@@ -36,7 +36,7 @@ PLAIN_LINE_EVERY_S = 5.0
 
 @dataclass
 class View:
-    """The state of a run as seen by displays. Fields are set as the run creates its components."""
+    """The current state of a fault-injection run, for progress displays. Fields are filled in as the run starts up."""
 
     params: RunParams
     recorder: Recorder
@@ -70,7 +70,7 @@ class View:
         return f"{now_s:.0f} of {now_s - elapsed_s + self.planned_s:.0f} s"
 
     def sample(self) -> None:
-        """Sample the number of completed operations, for ``rate``."""
+        """Record the current time and number of completed operations, from which ``rate`` computes the throughput."""
         now = trio.current_time()
         self._counts.append((now, self.recorder.operations_completed))
         while len(self._counts) > 2 and self._counts[1][0] < now - RATE_WINDOW_S:
@@ -86,7 +86,7 @@ class View:
 
 
 class Display:
-    """Base class of displays. It prints nothing itself."""
+    """Base class of the displays that show a run's progress. It prints nothing itself."""
 
     _has_printed_addresses = False
 

@@ -194,8 +194,10 @@ class KeyedWorkload:
         return f"{len(keys)} keys could not be read through every node at the end" if keys else ""
 
     async def read_remaining_keys(self) -> None:
-        """Try the final reads on a stalled cluster, where they may still reveal lost writes. Nothing is retried, and a
-        node is skipped after ``MAX_FAILED_READS`` consecutive failures."""
+        """Try to read every key through each node of a cluster that failed to recover, to reveal lost writes.
+
+        Nothing is retried, and a node is skipped after ``MAX_FAILED_READS`` consecutive failures.
+        """
         lane = self._lanes[0]
         with self._move_on_after(FINAL_READ_TIMEOUT_S):
             for node in range(1, self._params.nodes + 1):

@@ -98,7 +98,7 @@ class LoadMonitor:
         return min(slowdown(self._sums[-1][1] - self._sums[0][1]), MAX_SLOWDOWN)
 
     def record(self) -> dict[str, Any]:
-        """Return the ``machine`` object of verdict.json. Its ``busy`` is a sentence, or empty if not busy."""
+        """Return the load statistics for verdict.json. The key ``busy`` has a warning if the machine was busy."""
         _, total = self._sums[-1]
         passed, stolen = (now - then for now, then in zip(self._ticks(), self._ticks_at_start, strict=True))
         found: dict[str, Any] = {

@@ -25,7 +25,7 @@ class NodeView:
 
 
 class StatusObserver(ABC):
-    """Base class of observers, which poll the nodes' status."""
+    """Base class for polling the nodes' status during a run, to track which nodes respond and which one leads."""
 
     def __init__(self, nodes: Iterable[int], recorder: Recorder) -> None:
         self._recorder = recorder

@@ -89,7 +89,7 @@ class RunParams(BaseModel):
 
     @property
     def required_faults(self) -> tuple[str, ...]:
-        """The fault families that must take effect for a valid verdict: those named, not just implied by ``all``."""
+        """The fault types that must take effect for a valid verdict: those requested by name, not through ``all``."""
         default = type(self).model_fields["faults"].default
         implied = default if set(self.faults).issuperset(default) else ()
         return tuple(name for name in self.faults if name in self.named_faults or name not in implied)
@@ -111,7 +111,7 @@ class RunParams(BaseModel):
 
     @property
     def partition_by(self) -> str:
-        """The request field that identifies independent objects; empty if the model partitions by itself."""
+        """The request field by which the history is split for checking; empty if the model does the splitting."""
         return ""
 
     @property
@@ -126,7 +126,7 @@ class RunParams(BaseModel):
 
     @property
     def expects_leader_changes(self) -> bool:
-        """Whether faults on the leader must cause a leader change."""
+        """Whether the run must see a change of leader when faults are injected into the current leader."""
         return self.nodes > 1 and self.duration_s >= MIN_LEADER_CHANGE_S
 
     @property
@@ -163,7 +163,7 @@ class RunParams(BaseModel):
 
 
 class CustomParams(RunParams):
-    """Parameters of a run with ``--state-machine``."""
+    """Parameters of a run that tests a user's own state machine (``--state-machine``)."""
 
     kind: ClassVar[str] = "state-machine"
     state_machine: str  # the path of the program
@@ -183,7 +183,7 @@ class CustomParams(RunParams):
 
 
 class SystemParams(RunParams):
-    """Parameters of a run with ``--system``."""
+    """Parameters of a run that tests a system through its adapter (``--system``)."""
 
     kind: ClassVar[str] = "system"
 

@@ -101,7 +101,7 @@ def create(out: Path, params: RunParams, schedule: Schedule, now: datetime | Non
 
 
 def replay_command(folder: RunFolder, params: RunParams, schedule: Schedule) -> str:
-    """Return the command that repeats the run: by its seed if that still yields this schedule, else by its folder."""
+    """Return the command that repeats the run, naming its seed if that reproduces ``schedule``, else its folder."""
     if schedule == draw_schedule(params):
         return params.replay_command(folder.root)
     return shlex.join(["telegraft", "harness", "replay", str(folder.path), "--out", str(folder.root)])

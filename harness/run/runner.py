@@ -183,7 +183,7 @@ class Run(ABC, Generic[C]):
 
     @abstractmethod
     async def run_clients(self, cluster: C, params: RunParams) -> None:
-        """Run the setup, workload and final reads. The operation timeout in ``params`` is scaled to machine load."""
+        """Run the clients' setup, workload and final reads. The timeout in ``params`` allows for machine load."""
 
     async def inject_faults(self, cluster: C, observer: StatusObserver) -> None:
         """Execute the fault schedule. The workload stops when this returns."""
@@ -201,7 +201,7 @@ class Run(ABC, Generic[C]):
 
     @property
     def cluster_options(self) -> dict[str, Any]:
-        """The arguments of ``harness.systems.cluster.prepare`` that this run's faults and options call for."""
+        """The keyword arguments for ``harness.systems.cluster.prepare`` that enable this run's faults and tracing."""
         return {
             "lose_unsynced": self.params.lose_unsynced,
             "step_clocks": any(FAMILIES[name].requires == "clock" for name in self.params.faults),
@@ -289,7 +289,7 @@ class Run(ABC, Generic[C]):
             watchers.cancel_scope.cancel()
 
     async def _end_when_all_exited(self, cluster: C) -> None:
-        """Watch for all nodes having exited. Then stop the faults if they are running, or else raise ``NodeFailed``."""
+        """Whenever all nodes have exited, cancel the fault injection if it is running, or else raise ``NodeFailed``."""
         while True:
             await trio.sleep(CRASH_POLL_S)
             if cluster.all_exited and self._faults_scope is not None:

@@ -142,7 +142,7 @@ class Actions(InvariantChecker):
             self._step(member, Tick(entropy, int(member.clock_ms)))
 
     def elapse(self, chance: random.Random, quarters: int = 4, paused: NodeId = NOBODY) -> None:
-        """Advance all clocks by ``quarters`` quarter ticks, with drift. Node ``paused`` misses its ticks."""
+        """Advance each node's clock by ``quarters``/4 ticks at its own rate. Node ``paused`` gets no tick events."""
         self.journal.append(("elapse", quarters, paused))
         for _ in range(quarters):
             nodes = list(self.members.values())
@@ -155,7 +155,7 @@ class Actions(InvariantChecker):
                         self._step(member, Tick(chance.randrange(1 << 16), int(member.clock_ms)))
 
     def propose(self, node_id: NodeId, count: int = 1, size_bytes: int = 0) -> list[Token]:
-        """Propose ``count`` entries at a node and return their request tokens. Each payload is its token, padded."""
+        """Propose ``count`` entries at a node and return their request ids. Each payload is its id plus padding."""
         tokens = self._new_tokens(count)
         self.journal.append(("propose", node_id, tokens))
         proposals = tuple((token, (b"%d" % token).ljust(size_bytes, b".")) for token in tokens)
@@ -257,8 +257,10 @@ class Actions(InvariantChecker):
     # --- Snapshot actions ---
 
     def compact(self, node_id: NodeId, index: int | None = None, keep: int = 0) -> None:
-        """Make a snapshot at an applied index durable, and compact the log up to ``keep`` entries before it. Does
-        nothing if the log has no configuration yet, or if there is a snapshot at that index or after it."""
+        """Snapshot a node's state at the applied ``index``, and discard its log up to ``index - keep``.
+
+        Does nothing if the log has no configuration yet, or if there is a snapshot at that index or after it.
+        """
         member = self.members[node_id]
         index = member.applied if index is None else index
         if index <= max(member.snapshots, default=0):
@@ -336,7 +338,7 @@ class Actions(InvariantChecker):
         self._report(member, sequences[-1], count)
 
     def _report(self, member: Member, sequence: int, count: int) -> None:
-        """Tell the core that the last of ``count`` writes is durable, then the previous: syncs may end out of order."""
+        """Tell Raft that write ``sequence`` is durable; if ``count`` > 1, report the previous write out of order."""
         self._step(member, Persisted(sequence))
         if count > 1:
             self._step(member, Persisted(sequence - 1))
@@ -362,7 +364,7 @@ class Actions(InvariantChecker):
                 self.hang(member.node_id, hung=False)
 
     def crash(self, node_id: NodeId, survive: int = 0, applied: int | None = None) -> None:
-        """Crash a node. The oldest ``survive`` pending batches persist; the state machine restarts at ``applied``."""
+        """Crash a node, keeping its oldest ``survive`` pending writes and its state up to log index ``applied``."""
         member = self.members[node_id]
         self.journal.append(("crash", node_id, survive, applied))
         for _ in range(min(survive, len(member.pending))):
@@ -415,7 +417,7 @@ class Actions(InvariantChecker):
     # --- Network actions ---
 
     def deliver(self, source: NodeId, target: NodeId, position: int = 0, *, keep: bool = False) -> Message:
-        """Deliver one message of a link; ``keep`` leaves a copy of it in flight."""
+        """Deliver and return the in-flight message at ``position`` on a link. With ``keep``, a copy stays in flight."""
         link = self.links[source, target]
         message = link[position] if keep else link.pop(position)
         self.journal.append(("deliver", source, target, position, keep, message))
@@ -435,7 +437,7 @@ class Actions(InvariantChecker):
         self.links[source, target].clear()
 
     def receive(self, message: Message) -> None:
-        """Deliver a message whether or not it is in flight. It is lost if the target is down."""
+        """Hand a message directly to its target node, bypassing the simulated links. Drop it if the node is down."""
         member = self.members[message.target]
         if member.up:
             self._step(member, Receive(message))

@@ -299,7 +299,7 @@ class SimulatedDisk:
             raise PowerLost
 
     def _begin(self, operation: str, path: Path) -> None:
-        """Start an operation: raise ``PowerLost`` if due, otherwise count it and call ``observe``."""
+        """Raise ``PowerLost`` if the power is off; else increment ``operations`` and call the ``observe`` hook."""
         if self._operations_to_power_off is not None:
             if self._operations_to_power_off == 0:
                 self._powered = False

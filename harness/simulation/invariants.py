@@ -133,7 +133,7 @@ class InvariantChecker:
         raise NotImplementedError
 
     def _disk_of(self, node_id: NodeId, incarnation: int) -> list[Entry]:
-        """Return the log entries on a node's disk: the current one, or a wiped one if ``incarnation`` is older."""
+        """Return the log entries on a node's disk, or on its earlier, wiped disk if ``incarnation`` names that."""
         member = self.members[node_id]
         if member.incarnation == incarnation:
             return member.disk_entries
@@ -181,8 +181,10 @@ class InvariantChecker:
             )
 
     def _begin_history(self, history: list[Entry], base: Base) -> list[Entry]:
-        """Overwrite ``history`` up to the snapshot point ``base`` with the committed entries. If they conflict there,
-        also remove the later entries and return them."""
+        """Overwrite the log ``history`` with the committed entries up to a snapshot's last index, ``base.index``.
+
+        If the log disagreed with the committed entry at that index, also remove its later entries and return them.
+        """
         dropped: list[Entry] = []
         if base.index and history[base.index - 1 : base.index] != self.committed[base.index - 1 : base.index]:
             dropped = history[base.index :]
@@ -192,15 +194,17 @@ class InvariantChecker:
         return dropped
 
     def _lose(self, entries: Iterable[Entry]) -> None:
-        """Check that committed entries that a member drops remain on enough other disks."""
+        """Check that any committed entries among those that a node is discarding remain on enough other disks."""
         for old in entries:
             if _holds(self.committed, old):
                 self.reached["committed entry replaced at a minority"] += 1
                 self._check_durable(old)
 
     def _check_base(self, member: Member, base: Base, *, of_log: bool = False) -> None:
-        """Check that the snapshot point ``base`` covers only committed entries and has the right configuration. Only
-        the log of a newly joined node may start with an empty configuration."""
+        """Check that a snapshot's metadata (``base``) names a committed entry, with the right term and configuration.
+
+        Only the log of a newly joined node may start with an empty configuration.
+        """
         if base.index > len(self.committed):
             raise Violation("snapshot_holds_the_prefix", f"node {member.node_id}: {base} is not committed")
         if base.index and base.term != self.committed[base.index - 1].term:
@@ -210,7 +214,7 @@ class InvariantChecker:
             raise Violation("snapshot_holds_the_prefix", f"{base}: not {self.configuration_at(base.index)}")
 
     def _check_configuration(self, member: Member, effects: Effects) -> None:
-        """Check a member's active configuration and, for a leader, its configuration changes."""
+        """Check that a node uses the latest configuration in its log and, as leader, changes membership legally."""
         core = member.core
         if effects.persist is None:
             return
@@ -510,7 +514,7 @@ class InvariantChecker:
                 raise Violation("losses_are_true", f"node {leader.node_id} reports that node {peer} has lost entries")
 
     def _check_expected_configuration(self, member: Member, before: View, request: Reconfigure) -> None:
-        """Check that a membership change is refused if it expects a configuration other than the member's own."""
+        """Check that a node refuses a membership change based on a configuration other than its current one."""
         same_index = request.expected_index == before.configuration_index
         same_term = request.expected_term in (ANY_COMMITTED, before.configuration_term)
         if not (same_index and same_term) and request.token in member.asked:
@@ -542,7 +546,7 @@ class InvariantChecker:
             self._check_state(member)
 
     def _restore(self, member: Member, base: Base) -> None:
-        """Replace the state machine by the content of a snapshot, before anything else is applied."""
+        """Check that a node may restore the snapshot described by ``base``, and load it into its state machine."""
         snapshot = member.snapshots.get(base.index)
         if base.index <= member.applied:
             raise Violation("state_machine_safety", f"node {member.node_id} goes back from {member.applied} to {base}")

@@ -93,5 +93,5 @@ def after_entry(state: bytes, entry: Entry) -> bytes:
 
 
 def token_of(entry: Entry) -> Token:
-    """Return the token of the proposal that created this entry, or 0 for a no-op or a configuration entry."""
+    """Return the request id of the proposal that created this log entry, or 0 for a no-op or a configuration entry."""
     return 0 if entry.kind == CONFIGURATION else int(entry.payload.rstrip(b".") or b"0")

@@ -48,7 +48,7 @@ T = TypeVar("T")
 
 
 class InlineRunner:
-    """Runs blocking work in the calling task, halfway through a virtual delay that simulates disk latency."""
+    """Runs a blocking function without a thread, and simulates disk latency by sleeping before and after the call."""
 
     def __init__(self, delay_s: float = 0.0) -> None:
         self.delay_s = delay_s
@@ -107,7 +107,7 @@ class MemoryCluster(MemoryNetwork):
         )
 
     def format(self, node_id: int) -> None:
-        """Format the disk of an initial member or a joining node."""
+        """Initialize the data directory on a node's simulated disk, for an initial member or a joining node."""
         founding_base = Base(configuration=initial_configuration(tuple(range(1, self.count + 1))))
         joins = node_id > self.count
         incarnation = self.random.getrandbits(62) + 2 if joins else 1
@@ -290,7 +290,6 @@ class MemoryCluster(MemoryNetwork):
 
 
 async def ask(node: ChatNode, command: Command, timeout_s: float = 3.0) -> Reply:
-    """Execute a command on a node."""
     return await node.execute(command, timeout_s=timeout_s)
 
 

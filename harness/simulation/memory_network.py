@@ -72,7 +72,7 @@ class Link:
             self._put.send_nowait((trio.current_time() + HELLO_LATENCY_S, sender, receiver, hello))
 
     def hang_up(self) -> None:
-        """Close the stream and notify the receiver."""
+        """Close the link's simulated connection, and make the receiving node forget the sender."""
         self._dialed = None
         if self._admitted is not None:
             self._admitted = None
@@ -128,7 +128,7 @@ class Link:
                 links.add_stranger(self._source, ADDRESS)
 
     def source_left(self) -> None:
-        """Notify the source, if connected, that it is no longer a peer of the target."""
+        """Tell the sending node, if it is connected, that the receiving node has removed it from its peers."""
         if self._admitted is not None:
             self._network.nursery.start_soon(self._notify_removed_peer, *self._admitted)
 

@@ -24,7 +24,7 @@ STORM_LIMIT = 20_000
 
 @dataclass(slots=True)
 class World(Actions):
-    """A simulated cluster with compound steps, such as elections, on top of the single ``Actions``."""
+    """A simulated Raft cluster that adds multi-step operations, such as electing a leader, to those of ``Actions``."""
 
     def settle(self, among: Sequence[NodeId] | None = None) -> None:
         """Complete writes and deliver messages until none are left. ``among`` limits this to the given nodes."""
@@ -59,8 +59,10 @@ class World(Actions):
         return max(leading, key=lambda m: m.core.term).node_id if leading else None
 
     def elect(self, node_id: NodeId, among: Sequence[NodeId] | None = None) -> None:
-        """Advance clocks and deliver messages until ``node_id`` is the leader. Other nodes get clock ticks only until
-        they consider the leader lost, and current leaders get none."""
+        """Advance clocks and deliver messages until ``node_id`` is the leader.
+
+        Other followers' clocks advance only until they would grant a vote, and a current leader's clock stands still.
+        """
         nodes = list(self.members) if among is None else among
         for _ in range(6 * self.election_ticks):
             for other in nodes:

@@ -158,7 +158,7 @@ class SystemClient:
             raise
 
     async def _connect(self) -> None:
-        """Try to connect to the next node."""
+        """Try to connect to the first node in the list. On failure, record the error and move that node to the end."""
         site = self._sites[0]
         self.node = site.node
         try:
@@ -184,8 +184,10 @@ class SystemClient:
 
 
 class SystemCaller:
-    """Executes one workload client's operations through an adapter (``harness.run.recorded_calls.Caller``). It has a
-    connection per node, and one that fails over, whose first node depends on the client number ``lane``."""
+    """Executes one workload client's operations on the system under test, through the system's adapter.
+
+    It has a connection to each node, plus one that fails over, starting at a node chosen by the client number ``lane``.
+    """
 
     def __init__(self, system: System, sites: Mapping[int, Site], lane: int) -> None:
         ids = sorted(sites)

@@ -35,7 +35,7 @@ OPERATION_TIMEOUT_S = 5.0
 
 
 class SmokeTestResult(msgspec.Struct, frozen=True):
-    """The result of an adapter's fault-free trial run: ``adapter`` in verdict.json. ``headline`` omits the verdict."""
+    """The result of an adapter's trial run without faults, stored as ``adapter`` in verdict.json."""
 
     works: bool
     headline: str

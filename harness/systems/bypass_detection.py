@@ -47,7 +47,7 @@ class Bypass(NamedTuple):
 
 
 def udp_socket(port: int) -> str:
-    """Return the label of a UDP port, in the form that the field ``Bypass.socket`` uses."""
+    """Return the text ``UDP port N``, which names the socket in reports of traffic that bypassed the proxies."""
     return f"UDP port {port}"
 
 
@@ -156,7 +156,7 @@ def _peer(addresses: Mapping[Address, int], end: socket_owners.Endpoint) -> Addr
 
 @cache
 def _dialed_ports() -> set[int]:
-    """Return a self-updating set of the ports that this process connects to or passes to the adapter's subprocesses."""
+    """Return a set that keeps collecting the ports that this process connects to or passes to adapter commands."""
     ports: set[int] = set()
 
     def note(event: str, arguments: tuple[Any, ...]) -> None:

@@ -68,7 +68,7 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def status_of(record: dict[str, Any], expected: str) -> ExitCode:
-    """Return the exit code for one run. An empty ``expected`` accepts both *valid* and *invalid*."""
+    """Return the exit code that says whether a run's verdict is the ``expected`` one; "" expects valid or invalid."""
     verdict = record["verdict"]
     if verdict == "invalid":
         is_brief = record.get("lost") or 0 < len(record["core"]) <= MAX_CORE_SIZE
@@ -79,7 +79,7 @@ def status_of(record: dict[str, Any], expected: str) -> ExitCode:
 
 
 def run_once(name: str, option: str, seed: int, duration_s: float, out: Path) -> dict[str, Any]:
-    """Run the harness once and return its verdict record, or a substitute with the last error line if it has none."""
+    """Run the harness once and return its JSON verdict, or else a "no verdict" record with its last error line."""
     command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", "--system", name]
     command += ["--option", option] if option else []
     command += ["--name", name, "--seed", str(seed), "--duration", f"{duration_s:g}", "--out", str(out)]
@@ -92,7 +92,7 @@ def run_once(name: str, option: str, seed: int, duration_s: float, out: Path) ->
 
 
 def row(name: str, option: str, records: Sequence[dict[str, Any]], expected: str = "") -> str:
-    """Format a table row with the verdicts in run order and the reason for the last one that is not valid."""
+    """Format a system's Markdown table row: each run's verdict, and the reason for the last verdict not ``valid``."""
     version = next((record["system"]["version"] for record in records if "system" in record), "")
     verdicts = ", ".join(record["verdict"] for record in records)
     reasons = [record["reason"].splitlines()[0] for record in records if record["verdict"] != "valid"]

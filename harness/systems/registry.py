@@ -114,7 +114,7 @@ def _from_file(path: Path) -> type[System]:
 
 
 def display_name(system: str) -> str:
-    """Return the default display name of a system."""
+    """Return the name to show for a system: the file's stem if ``system`` is a .py path, else ``system`` itself."""
     return Path(system).stem if system.endswith(".py") else system
 
 

@@ -77,7 +77,7 @@ class SharedProxies(Links):
             nursery.start_soon(self._poll_bypasses)
 
     async def _mirror_listeners(self, nursery: trio.Nursery) -> None:
-        """Keep each advertised proxy port open exactly while its node listens on the corresponding real port."""
+        """Keep each proxy port open only while its node listens, so that a node that is down refuses connections."""
         listening: dict[tuple[int, str], trio.CancelScope] = {}
         while True:
             own = socket_owners.descriptors([os.getpid()])  # links listen at the same ports of other hosts

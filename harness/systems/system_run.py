@@ -87,7 +87,7 @@ async def _query(question: Callable[[dict[int, Site]], Any], cluster: SystemClus
 
 
 def _describe_call(function: str, answer: Any, error: Exception | None) -> str:
-    """Describe the outcome of an adapter call."""
+    """Return a sentence that says what the adapter's ``function`` returned, or with which error it failed."""
     ended = f"returned {answer!r}" if error is None else f"failed: {describe_error(error)}"
     return f"`{function}` of the adapter {ended}"
 
@@ -164,8 +164,11 @@ class SystemRun(Run[SystemCluster]):
             await self._read_after_set_up(workload, cluster)
 
     async def _read_after_set_up(self, workload: KeyedWorkload, cluster: SystemCluster) -> None:
-        """Run ``set_up`` again and repeat the final reads: a system that lost its data has lost its table too, and
-        fails every read. The reads are skipped if ``set_up`` itself may delete data."""
+        """Call the adapter's ``set_up`` again and read every key, to detect data loss when no operation succeeds.
+
+        A system that lost its data has also lost its table, so all reads fail until ``set_up`` recreates the table. The
+        reads are skipped if ``set_up`` itself may delete data.
+        """
         self.enter("no operation succeeds: running `set_up` again")
         for site in cluster.sites.values():
             await trio.to_thread.run_sync(_copy_data, site.directory, abandon_on_cancel=True)

@@ -1,7 +1,7 @@
 """A minimal WebSocket client that exchanges JSON text frames (``docs/api.md``).
 
-The client library uses server-sent events, which have no credits. This client exposes every frame, so that the harness
-can check flow control.
+It exposes every frame, so that the harness can check flow control, in which a client grants the server credits to send.
+The client library cannot check that: it uses server-sent events, which have no credits.
 """
 
 from __future__ import annotations
@@ -53,7 +53,6 @@ class Socket:
             raise SocketClosed(f"no WebSocket was opened: {status}")
 
     async def send_json(self, frame: Any) -> None:
-        """Send a value as JSON."""
         await self.send(TextMessage(msgspec.json.encode(frame).decode("utf-8")))
 
     async def send(self, event: Event) -> None:
@@ -75,7 +74,7 @@ class Socket:
                     return text.encode("utf-8")
 
     async def next(self) -> Event:
-        """Return the next event of any kind, or ``CloseConnection`` at end of stream."""
+        """Return the next WebSocket event (text, ping and so on), or ``CloseConnection`` at end of stream."""
         while not self._events:
             data = bytes(await self._stream.receive_some(READ_BYTES))
             if not data:

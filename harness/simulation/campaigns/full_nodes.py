@@ -205,7 +205,7 @@ class Campaign:
     # --- faults ------------------------------------------------------------------------------------------------------
 
     def _pause_at_stamp(self, node_id: int) -> None:
-        """Occasionally advance the clock as a node timestamps a write, so that it can time out before its proposal."""
+        """Sometimes advance the clock as a node timestamps a write, so the write may expire before it is proposed."""
         if self.random.random() < 0.02:
             pause_s = self.random.choice((0.02, 0.2, 1.0))
             self._note(f"the machine pauses for {pause_s} s")
@@ -367,7 +367,7 @@ class Campaign:
 
 
 def run(seed: int) -> Campaign:
-    """Run one seed in a temporary folder. Raises ``Violation``."""
+    """Run the simulation of complete chat nodes for one seed, in a temporary folder. Raises ``Violation``."""
     campaign = Campaign(seed)
     with tempfile.TemporaryDirectory() as folder:
         campaign.run(Path(folder))

@@ -40,14 +40,14 @@ class Leases(Membership):
         self.world.elapse(self.rng, self.rng.choice([1, 2, 4]))
 
     def _advance_clock(self) -> None:
-        """Pause a member's process while its clock keeps running. The missed ticks are lost."""
+        """Simulate a pause of a random node: advance its clock by three ticks without delivering the tick events."""
         if node := self._random_live_node():
             member = self.world.members[node]
             member.ticked_ms += 3 * TICK_MS
             member.clock_ms += 3 * TICK_MS
 
     def _depose(self) -> None:
-        """Isolate the leader. Messages that were in flight to it may still arrive at any time."""
+        """Usually isolate the leader, then let time pass while it gets lease read requests and delayed responses."""
         world, rng = self.world, self.rng
         leader = world.leader()
         if leader and rng.random() < 0.7:
@@ -114,7 +114,7 @@ class Leases(Membership):
                 world.flush(other)
 
     def _deliver_responses(self, leader: int) -> None:
-        """Deliver the responses of a random subset of followers to the leader; one from the rest might depose it."""
+        """Deliver only some followers' responses to the leader, since any withheld response might make it step down."""
         for other in self.world.members:
             if other != leader and self.rng.random() < 0.6:
                 self.world.deliver_all(other, leader)

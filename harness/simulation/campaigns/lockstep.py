@@ -103,7 +103,7 @@ def in_lockstep(campaign: type[Campaign]) -> type[Campaign]:
         module = "harness.simulation.campaigns.lockstep"
 
         def _wipe(self) -> None:
-            """Never wipe a disk."""
+            """Skip the action that erases a node's disk, which the specification does not model."""
 
     return InLockstep
 

@@ -71,7 +71,7 @@ cluster {{
         return replicas is None or (len(replicas) == len(sites) - 1 and all(replica.current for replica in replicas))
 
     def _replicas(self, connection: Connection) -> list[Any] | None:
-        """Return the stream's followers, or None if the bucket does not exist."""
+        """Return the follower replicas of the JetStream stream that stores the bucket, or None without a bucket."""
         from nats.js.errors import NotFoundError
 
         try:

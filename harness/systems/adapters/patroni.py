@@ -118,8 +118,10 @@ class Patroni(PostgreSQL):
 
 
 def _version() -> str:
-    """Return Patroni's version, or "" if its user cannot run it. Uses a shell, because setpriv's direct child has more
-    privileges."""
+    """Return Patroni's version, or "" if the user account that runs PostgreSQL cannot execute Patroni.
+
+    The command runs in a shell, because a direct child of ``setpriv`` would have more privileges than that account.
+    """
     return executables.version(
         *postgresql.switch_user_command(), "sh", "-c", '"$0" --version', executables.find("patroni")
     )

@@ -99,7 +99,7 @@ class Redis(System):
         return _node_of(port, sites) if votes > len(sites) // 2 else None
 
     def connect(self, site: Site) -> Any:
-        """Ask this node's sentinel for the master, as clients do."""
+        """Connect to the master that this node's Sentinel names. Raise ``NotDone`` if that server is not a master."""
         port = _master(site.advertise["sentinel"])
         connection = _open_client(port, TIMEOUT_S)
         if connection.execute_command("ROLE")[0] != "master":

@@ -16,7 +16,7 @@ PR_SET_CHILD_SUBREAPER = 36
 
 
 def main(command: list[str]) -> int:
-    """Return the program's exit status, once its orphans have exited too."""
+    """Run the program, then kill and wait for its orphans. Return its exit code, or 1 if it had 0 or was killed."""
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1)
     program = os.spawnvp(os.P_NOWAIT, command[0], command)
     status = 0
