@@ -61,7 +61,7 @@ class _MovedModules:
         return ModuleSpec(fullname, self) if package == __name__ and name in _MOVED else None
 
     def create_module(self, spec: ModuleSpec) -> None:
-        """Let the import system create a placeholder."""
+        """Return None, so that Python creates an empty module, which ``exec_module`` replaces with the real one."""
 
     def exec_module(self, placeholder: ModuleType) -> None:
         sys.modules[placeholder.__name__] = import_module(f"{__name__}.{_MOVED[placeholder.__name__.split('.', 1)[1]]}")

@@ -254,7 +254,8 @@ def _write_report(model: Model[Any], recorded: History, result: Result, argument
 def _json_report(
     model: Model[Any], recorded: History, result: Result, arguments: Arguments, end: StopReason | None
 ) -> dict[str, Any]:
-    """Return the object that ``--json`` prints. ``core`` holds operation indices; ``seconds`` excludes reading."""
+    """Return the object that ``--json`` prints. ``core`` holds the indices of the contradicting operations; ``seconds``
+    excludes the time to read the file."""
     offending = result.offending
     reported: dict[str, Any] = {
         "verdict": str(result.verdict),

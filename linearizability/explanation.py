@@ -201,12 +201,11 @@ def _find_core(model: Model[Any], violation: Violation, before: StateBefore | No
 
 
 def _last_return(operations: Sequence[Operation]) -> Operation:
-    """Return the operation that returned last."""
     return max((op for op in operations if op.ret is not None), key=lambda op: (op.ret or 0, op.index))
 
 
 def _last_return_of(known: Contradiction | None) -> Operation | None:
-    """Return the operation of a contradiction that returned last, or None unless all of them are ok."""
+    """Return the last operation of a contradiction to return, or None unless all have the outcome ok."""
     if known is None or not known.operations or any(op.outcome is not Outcome.OK for op in known.operations):
         return None
     return _last_return(known.operations)
@@ -218,7 +217,7 @@ def partition_suffix(model: Model[Any], label: Any) -> str:
 
 
 def prefix_partition(text: str, where: str) -> str:
-    """Prepend a ``partition_suffix`` to the reason from a monitor, which does not know its partition."""
+    """Prefix a violation's reason with the partition in which it occurred (``where``, such as " in key 'x'")."""
     return f"{where.strip()}: {text}" if where else text
 
 
@@ -236,7 +235,7 @@ def _unexplained_reply(model: Model[Any], op: Operation | None, where: str) -> s
 
 
 def _describe_core(model: Model[Any], core: Core, where: str) -> str:
-    """Describe a core, for models that do not implement ``explain``."""
+    """Return a generic sentence saying that the operations in ``core`` contradict each other."""
     reported = "; ".join(_name_operation(model, op) for op in core.operations[:MAX_NAMED_OPERATIONS])
     reported += "; ..." if len(core.operations) > MAX_NAMED_OPERATIONS else ""
     rest = "whatever else happened" if core.is_open_world else "whether or not the others took effect"
@@ -273,7 +272,7 @@ def _describe_state_before(model: Model[Any], before: StateBefore, violation: Vi
 
 
 def _concurrent_updates(model: Model[Any], before: StateBefore, operations: Sequence[Operation]) -> list[Operation]:
-    """Return the updates that were in progress when the offending reply arrived."""
+    """Return the state-changing operations that were in progress when the first impossible reply arrived."""
     end = before.offending.ret or 0
     reported = {before.offending.index, *(op.index for op in before.causes)}
     return [

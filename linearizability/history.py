@@ -43,7 +43,7 @@ UNKNOWN: Final = Unknown.UNKNOWN
 
 
 class Outcome(enum.StrEnum):
-    """How an operation ended; see the module docstring."""
+    """How an operation ended: it happened, certainly did not, may have (unknown), or is still in progress."""
 
     OK = "ok"
     FAIL = "fail"

@@ -91,7 +91,7 @@ class _TickingList(list[Item]):
 
 
 def interruptible_like(items: list[Item], given: Sequence[object]) -> list[Item]:
-    """Return ``items``, as a list that checks the limits during iteration if ``given`` is such a list."""
+    """If iterating over ``given`` checks the time and memory limits, wrap ``items`` to do so too; else return it."""
     return _TickingList(items, given.tick) if isinstance(given, _TickingList) else items
 
 

@@ -37,7 +37,7 @@ MAX_CAPACITIES = 32
 
 
 class _Times(NamedTuple):
-    """The calls and returns of a value's enqueue and dequeue."""
+    """The call and return times of one value's enqueue and dequeue."""
 
     put_call: float
     put_end: float
@@ -67,7 +67,8 @@ class _PrunedQueue(ModelWrapper):
 def check(
     model: Model[Any], operations: Sequence[Operation], tick: Callable[[], None], empty: Callable[[int], Any]
 ) -> FastResult | None:
-    """Return a valid verdict, or None if undecided. ``empty(capacity)`` returns the state of an empty queue."""
+    """Search for a linearization of a bounded queue; return the verdict valid if it finds one, otherwise None.
+    ``empty(capacity)`` returns the state of an empty queue."""
     puts = [op for op in operations if op.input[0] == "enqueue"]
     takes = [op for op in operations if op.input[0] == "dequeue"]
     if len({op.input[1] for op in puts}) < len(puts):

@@ -35,7 +35,7 @@ NOTHING = -1
 
 
 def _events(grouped: ValueHistory) -> list[tuple[int, int, int]]:
-    """Return the sorted events as (instant, kind, index of the value or operation)."""
+    """Return a history's calls and put returns in time order, as (time, kind, index of the value or operation)."""
     events = [(op.call, EMPTY_CALLED, number) for number, op in enumerate(grouped.empty)]
     events += [(op.call, UNANSWERED_CALLED, number) for number, op in enumerate(grouped.unanswered)]
     for number, lifetime in enumerate(grouped.lifetimes):
@@ -52,7 +52,7 @@ def _events(grouped: ValueHistory) -> list[tuple[int, int, int]]:
 def priority_queue_order(
     grouped: ValueHistory, ranks: Sequence[int], tick: Callable[[], None]
 ) -> list[Operation] | None:
-    """Return a candidate order for replay, or None if there are peeks or a take stays blocked."""
+    """Guess a linearization in one pass; the caller must verify it. Return None on peeks or a blocked dequeue."""
     lifetimes = grouped.lifetimes
     if any(lifetime.peeks for lifetime in lifetimes):
         return None
@@ -98,7 +98,7 @@ def priority_queue_order(
 
 
 def stack_order(grouped: ValueHistory, tick: Callable[[], None]) -> list[Operation] | None:
-    """Return a candidate order for replay, or None if there are peeks or a pop stays blocked."""
+    """Guess a linearization in one pass; the caller must verify it. Return None on peeks or a blocked pop."""
     if any(lifetime.peeks for lifetime in grouped.lifetimes):
         return None
     sweep = _StackSweep(grouped)
@@ -125,7 +125,6 @@ class _StackSweep:
         self._placed: list[tuple[int, int, Operation]] = []  # by time; then the outer push first, the outer pop last
 
     def process(self, now: int, kind: int, number: int) -> None:
-        """Process the next event."""
         if kind == PUT_CALLED:
             self._called[number] = now
         elif kind == PUT_RETURNED:
@@ -144,7 +143,7 @@ class _StackSweep:
             self._apply_waiting(now)
 
     def _apply_waiting(self, now: int) -> None:
-        """Apply every waiting operation that is no longer blocked."""
+        """Add to the order every waiting operation that the values on the stack no longer block."""
         inside, waiting = self._inside, self._waiting
         while waiting or self._waiting_empty:
             while inside and self._is_gone[inside[0][1]]:

@@ -38,7 +38,7 @@ METHOD = "grow-only-set"
 
 
 class Bound(NamedTuple):
-    """A time bound on when the elements of a level were added, and the operation that sets it."""
+    """An earliest or latest time at which a group of elements was added, and the operation that implies it."""
 
     instant: float
     operation: Operation | None
@@ -57,7 +57,7 @@ def check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResu
 
 
 def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Operation] | Refutation | None:
-    """Return a linearization or a contradiction, or None if the assumptions do not hold."""
+    """Return a linearization of a grow-only set's history or a contradiction, or None if this check does not apply."""
     adds: dict[Hashable, Operation] = {}
     reads: list[Operation] = []
     uninformative: list[Operation] = []
@@ -98,13 +98,13 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
 
 
 def _incomparable_reads(adds: dict[Hashable, Operation], one: Operation, other: Operation) -> list[Operation]:
-    """Return two incomparable reads and, for each, the addition of an element that the other lacks."""
+    """Return two reads that each saw an element that the other lacks, and the additions of those two elements."""
     elements = [min(one.output - other.output, key=repr), min(other.output - one.output, key=repr)]
     return [one, other, *(adds[element] for element in elements if element in adds)]
 
 
 def _schedule(levels: list[Level], uninformative: list[Operation]) -> list[Operation] | Refutation:
-    """Return a linearization that satisfies all bounds, or two operations whose bounds conflict."""
+    """Return a linearization of the additions and reads, or a refutation if their times contradict the reads."""
     lower: list[Bound] = []
     upper: list[Bound] = []
     below: list[Operation] = []  # the reads of the level before
@@ -132,7 +132,7 @@ def _schedule(levels: list[Level], uninformative: list[Operation]) -> list[Opera
 
 
 def _with_witnesses(levels: list[Level], suspects: list[Operation]) -> list[Operation]:
-    """Return the ``suspects`` plus, for each addition among them, a read of the smallest result with its element."""
+    """Return ``suspects`` plus, for each addition among them, the smallest read that contains the added element."""
     return suspects + [read[0] for op in suspects for added, read in levels if read and op in added]
 
 

@@ -24,7 +24,7 @@ from linearizability.history import UNKNOWN, Operation, Outcome
 
 @dataclass(slots=True)
 class Span:
-    """The first return and last call among one value's operations, and its puts minus its takes (``balance``)."""
+    """The first return and last call among one value's operations, and its insertions minus removals (``balance``)."""
 
     first_return: float = NEVER
     last_call: float = -NEVER
@@ -32,13 +32,13 @@ class Span:
 
 
 def has_repeated_put(operations: Sequence[Operation], puts: str) -> bool:
-    """Return whether any value is put twice."""
+    """Return whether any value is inserted into the collection twice."""
     values = [op.input[1] for op in operations if op.input[0] == puts]
     return len(set(values)) < len(values)
 
 
 def split(operations: Sequence[Operation], puts: str, takes: str) -> list[list[Operation]]:
-    """Split a history into consecutive parts. ``operations`` must be sorted by call time."""
+    """Split a history, sorted by call time, at the instants when the collection was certainly empty."""
     spans: dict[Hashable, Span] = {}
     values: list[Hashable] = []  # by operation; None if it belongs to no value
     open_from: float = NEVER

@@ -35,7 +35,7 @@ def is_read(op: Operation) -> bool:
 
 
 def sort_by_instant(placed: list[Placed], uninformative: Sequence[Operation]) -> list[Operation]:
-    """Return the operations ordered by their assigned instants, with ``uninformative`` reads at their call times."""
+    """Sort operations by the times chosen for them to take effect; ``uninformative`` reads use their call times."""
     placed.extend((op.call, -1, 0, op) for op in uninformative if op.outcome is Outcome.OK)
     placed.sort(key=lambda each: (*each[:3], each[3].index))
     return [op for *_, op in placed]

@@ -35,7 +35,7 @@ IsInvalid = Callable[[list[Operation]], bool]
 
 
 class Conflict(NamedTuple):
-    """Values that cannot be linearized, alone or with operations that found the collection empty."""
+    """Values whose operations have no legal order, given the operations in ``empty`` that saw an empty collection."""
 
     lifetimes: Sequence[Lifetime]
     empty: Sequence[Operation]
@@ -43,7 +43,7 @@ class Conflict(NamedTuple):
 
 
 def deadline_conflict(grouped: ValueHistory, late: MissedDeadline, names: Vocabulary) -> Conflict:
-    """Return the conflict for a value that no take removed before another was returned or the collection was empty."""
+    """Return the conflict for a value that had to be removed before some reply, but that no removal can have taken."""
     lifetime, blocked = grouped.lifetimes[late.number], late.demand.operation
     reason = f"no operation can have {names.was_taken} {literal(lifetime.value)} before operation {blocked.index}"
     if blocked.input[0] == "empty":
@@ -71,7 +71,7 @@ def explain(
 
 
 def cite_puts(found: Contradiction, history: Sequence[Operation], names: Vocabulary) -> Contradiction:
-    """Extend an explanation with the puts of its values that it omits, since their timing causes the conflict."""
+    """Append to a contradiction's reason which operations inserted its values, unless it already lists them."""
     values = {value_of(op, names) for op in found.operations if op.input[0] != "empty"}
     listed = {op.index for op in found.operations}
     puts = [op for op in history if op.input[0] == names.puts and op.input[1] in values and op.index not in listed]
@@ -107,8 +107,9 @@ def select_core(
     names: Vocabulary,
     is_invalid: IsInvalid,
 ) -> tuple[Operation, ...]:
-    """Return the operations to report for a contradiction among ``subset`` and ``empty``, or none if the history is
-    short."""
+    """Return the operations to report for a contradiction among the values in ``subset`` and the operations in
+    ``empty``, which found the collection empty. Return none for a short history, which is left to the general
+    explanation."""
     if is_short(history):
         return ()
     trial = {op.index: op for op in empty}

@@ -84,7 +84,7 @@ def check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResu
 
 
 def _append_hold(holds: list[Hold], acquire: Operation, release: Operation | None) -> None:
-    """Append a hold, and end the previous one when this one begins or its release returns, whichever is first."""
+    """Add to ``holds`` the period in which ``acquire`` may hold the mutex, ending the previous period by then."""
     begins: float = acquire.call
     if holds:
         before = holds[-1]

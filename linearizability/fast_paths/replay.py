@@ -24,14 +24,13 @@ class Collection(Protocol):
         """Insert a value."""
 
     def blocker(self, wanted: Hashable) -> Hashable:
-        """Return a value that must be taken before ``wanted`` (any value if ``wanted`` is None), or None if none
-        blocks."""
+        """Return a value that must be removed before ``wanted`` (if None: before the collection is empty), or None."""
 
     def holds(self, value: Hashable) -> bool:
-        """Return whether the value is present. Called only if nothing blocks it."""
+        """Return whether the value is present. Called only if no other value must be removed before it."""
 
     def take(self, value: Hashable) -> None:
-        """Remove a value that is present and not blocked."""
+        """Remove a value that is present and may come out next."""
 
 
 class Fifo:
@@ -90,10 +89,9 @@ class PriorityQueue:
 def replay_order(
     order: Sequence[Operation], collection: Collection, names: Vocabulary, grouped: ValueHistory
 ) -> list[Operation] | None:
-    """Replay ``order`` and return it with the takes of unknown outcome that it needs, or None if it is invalid.
-
-    ``order`` holds all operations that certainly happened, and the puts of unknown outcome whose values were observed.
-    """
+    """Replay ``order`` on a sequential collection. Return it with any removals of unknown outcome that it needs, or
+    None if it is illegal. ``order`` holds all operations that certainly happened, and the insertions of unknown outcome
+    whose values were observed."""
     latest: list[float] = [NEVER]  # earliest return from each position on
     for op in reversed(order):
         latest.append(latest[-1] if op.ret is None or latest[-1] < op.ret else op.ret)

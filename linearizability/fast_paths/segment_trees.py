@@ -17,7 +17,7 @@ from linearizability.history import Operation
 
 
 class Requirement(NamedTuple):
-    """The range of levels, ``first`` to ``last``, that an operation spans. At one, its value must be unblocked."""
+    """The time slots (levels) ``first`` to ``last`` that an operation spans; in one, no value may block its value."""
 
     first: int
     last: int
@@ -26,12 +26,12 @@ class Requirement(NamedTuple):
 
 
 class LevelHistory:
-    """A history expressed in levels.
+    """A collection's history with time compressed into numbered slots, called levels.
 
-    - ``covers``: per value, the half-open range of levels that it covers.
-    - ``last_calls``: per value, the level of its last call; past the last level if it is never taken.
-    - ``requirements``: those of all certain operations with a value, sorted by first level. A pop of unknown outcome
-      has none, since the value may be gone from its call on.
+    - ``covers``: per value, the half-open range of levels in which it is certainly present.
+    - ``last_calls``: per value, the level of its last call; past the last level if it is never removed.
+    - ``requirements``: the levels spanned by each operation that has a value and certainly happened, sorted by first
+      level. A pop of unknown outcome has none, since the value may be gone from its call on.
     - ``found_empty``: the levels of the operations that found the collection empty.
     """
 
@@ -69,7 +69,7 @@ class LevelHistory:
 
 
 class StabbingTree:
-    """Stabbing-query tree that finds and removes the requirements that contain a given level."""
+    """A tree of the operations' time ranges that finds and removes all ranges containing a given time slot."""
 
     def __init__(self, requirements: Sequence[Requirement]) -> None:
         self._needs = requirements
@@ -87,12 +87,12 @@ class StabbingTree:
             self._begins.setdefault(required.value, place)
 
     def range_of(self, value: int) -> tuple[int, int]:
-        """Return the index range of one value's requirements. The requirements must be sorted by value."""
+        """Return the index range of the entries for one value's operations. The entries must be sorted by value."""
         begin = self._begins[value]
         return begin, self._begins.get(value + 1, len(self._needs))
 
     def pop_containing(self, level: int, begin: int, after: int) -> Iterator[Requirement]:
-        """Remove and yield the requirements that contain ``level``, from an index range sorted by first level."""
+        """Remove and yield the time ranges that contain the slot ``level``, from an index range sorted by start."""
         after = bisect_right(self._firsts, level, begin, after)
         while (place := self._next(level, begin, after)) is not None:
             self._remove(place)
@@ -103,7 +103,7 @@ class StabbingTree:
         self._remove(self._places[required.operation.index, required.value])
 
     def _next(self, level: int, begin: int, after: int) -> int | None:
-        """Return the first index in [begin, after) of a requirement that ends at ``level`` or later, or None."""
+        """Return the first index in [begin, after) whose time range ends at the slot ``level`` or later, or None."""
         node, last = begin + self._size, self._last
         if begin >= after:
             return None
@@ -130,7 +130,7 @@ class StabbingTree:
 
 
 class CoverageTree:
-    """Segment tree that counts the values covering each level and identifies the value if there is only one."""
+    """Segment tree that counts the values certainly present in each time slot, and identifies a sole value."""
 
     NONE = 1 << 60
     """Greater than any count: marks a level that was processed."""
@@ -159,7 +159,7 @@ class CoverageTree:
                 self._numbers[node] += value
 
     def least_covered(self) -> tuple[int, int]:
-        """Return the minimum count among unprocessed levels, and the first level with that count."""
+        """Return the lowest count of present values in any unprocessed time slot, and the first slot with it."""
         wanted = least = self._least[1]
         node = 1
         while node < self._size:
@@ -168,7 +168,7 @@ class CoverageTree:
         return least, node - self._size
 
     def mark_processed(self, level: int) -> None:
-        """Exclude a level from later results of ``least_covered``."""
+        """Exclude the time slot ``level`` from later results of ``least_covered``."""
         least, node = self._least, level + self._size
         least[node] = self.NONE
         while node > 1:
@@ -179,7 +179,7 @@ class CoverageTree:
             least[node] = now
 
     def next_uncovered(self, level: int) -> int:
-        """Return the first uncovered level at or after ``level``."""
+        """Return the first time slot at or after ``level`` in which no value is certainly present."""
         leaf, above = level + self._size, [0]
         for height in range(self._size.bit_length() - 1, 0, -1):
             above.append(above[-1] + self._added[leaf >> height])
@@ -196,7 +196,7 @@ class CoverageTree:
         return node - self._size
 
     def sole_value(self, level: int) -> int:
-        """Return the index of the only value that covers ``level``."""
+        """Return the index of the only value that is certainly present in the time slot ``level``."""
         node, found = level + self._size, 0
         while node:
             found += self._numbers[node]
@@ -204,7 +204,7 @@ class CoverageTree:
         return found
 
     def uncover(self, value: int) -> None:
-        """Remove a value from the counts of all levels that it covers."""
+        """Remove a value from the counts of all time slots in which it is certainly present."""
         first, after = self._covers[value]
         if first == after:
             return
@@ -235,7 +235,7 @@ class CoverageTree:
             right >>= 1
 
     def _nodes(self, first: int, after: int) -> Iterator[int]:
-        """Yield the tree nodes that together span the levels [first, after)."""
+        """Yield the tree nodes that together span the time slots [first, after)."""
         first, after = first + self._size, after + self._size
         while first < after:
             if first & 1:

@@ -44,7 +44,7 @@ def check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResu
 
 
 def _common_order(operations: Sequence[Operation]) -> list[Operation] | None:
-    """Return the operations in the usual order (misses, add, hits, remove, misses), or None if they do not fit it."""
+    """Try the usual order: negative lookups, add, positive lookups, remove, negative lookups. Return it or None."""
     hits: list[Operation] = []
     misses: list[Operation] = []
     add = remove = None
@@ -93,7 +93,7 @@ def _is_linearization(order: Sequence[Operation]) -> bool:
 
 
 def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Operation] | Refutation | None:
-    """Return a linearization or a contradiction, or None if the assumptions do not hold."""
+    """Return a linearization of one set element's operations or a contradiction; None if this check does not apply."""
     add: Operation | None = None
     remove: Operation | None = None
     hits: list[Operation] = []
@@ -135,7 +135,7 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
 def _assign_instants(
     add: Operation | None, remove: Operation | None, hits: Sequence[Operation], misses: Sequence[Operation]
 ) -> list[Placed] | Refutation:
-    """Assign an instant to each operation, or return a contradiction."""
+    """Choose the time at which each operation takes effect, or return a contradiction if that is impossible."""
     if add is None:
         return [(op.call, 0, 0, op) for op in ([remove, *misses] if remove is not None else misses)]
     evidence = [add, *hits]

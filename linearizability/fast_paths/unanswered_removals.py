@@ -21,8 +21,8 @@ from linearizability.history import OK, Operation
 
 
 class Demand(NamedTuple):
-    """The requirement that an operation's value is the next to come out at some instant from ``after`` to ``by``. All
-    values of greater ``rank`` must have been removed by then."""
+    """The requirement that the value which ``operation`` returned is next in line to leave the collection at some
+    instant from ``after`` to ``by``. All values of greater ``rank`` must have been removed by then."""
 
     rank: float
     after: float
@@ -31,7 +31,7 @@ class Demand(NamedTuple):
 
 
 class UntakenValue(NamedTuple):
-    """A value that no response reports as taken."""
+    """A value in the collection that no dequeue or pop is known to have returned."""
 
     rank: float
     known: float
@@ -39,7 +39,7 @@ class UntakenValue(NamedTuple):
 
 
 class MissedDeadline(NamedTuple):
-    """A violation: no take can have removed the value with index ``number`` in time for ``demand``."""
+    """A violation: value ``number`` had to be gone before the operation in ``demand``, but no removal came in time."""
 
     number: int
     demand: Demand
@@ -48,10 +48,10 @@ class MissedDeadline(NamedTuple):
 def assignments(
     grouped: ValueHistory, rank_below: Sequence[float], rank_above: Sequence[float]
 ) -> Iterator[tuple[Sequence[Lifetime] | MissedDeadline, bool]]:
-    """Yield ways to assign unanswered takes to values, each with whether its failure proves the history invalid.
+    """Yield ways to match removals whose replies were lost with the values that they may have removed.
 
-    A value must be taken before another if its ``rank_above`` exceeds the other's ``rank_below``. Both are indexed by
-    lifetime.
+    Each comes with a flag that is true if its failure proves the history invalid. A value must be removed before
+    another if its ``rank_above`` exceeds the other's ``rank_below``. Both lists are indexed like ``grouped.lifetimes``.
     """
     lifetimes, unanswered = grouped.lifetimes, grouped.unanswered
     if not unanswered and all(p.take is None or p.take.outcome is OK for p in lifetimes):
@@ -64,7 +64,7 @@ def assignments(
 def find_deadlines(
     grouped: ValueHistory, rank_below: Sequence[float], rank_above: Sequence[float]
 ) -> dict[int, Demand]:
-    """Return the deadlines of the values not reported as taken. See ``assignments`` for the ranks."""
+    """Return, by value index, when each value that no reply reports as removed must have left the collection."""
     remaining = [
         UntakenValue(rank_above[number], lifetime.present_from, number)
         for number, lifetime in enumerate(grouped.lifetimes)
@@ -86,7 +86,7 @@ def _demands(grouped: ValueHistory, ranks: Sequence[float]) -> list[Demand]:
 
 
 def _earliest_demands(demands: Sequence[Demand], remaining: Sequence[UntakenValue]) -> dict[int, Demand]:
-    """Return, by value index, the demand with the earliest deadline for each value in ``remaining`` that has one."""
+    """Map each value in ``remaining`` to the earliest-ending operation (``Demand``) that needs it gone, if any."""
     if not remaining:
         return {}
     starts = sorted(demand.after for demand in demands)
@@ -119,7 +119,7 @@ def _earliest_demands(demands: Sequence[Demand], remaining: Sequence[UntakenValu
 def assign_takes(
     lifetimes: Sequence[Lifetime], unanswered: Sequence[Operation], deadlines: dict[int, Demand]
 ) -> list[Lifetime] | MissedDeadline:
-    """Assign a take to each value with a deadline, then any spare takes to the other values."""
+    """Match removals with lost replies to values, most urgent first. Return the lifetimes, or a missed deadline."""
     found = list(lifetimes)
     needy: list[int] = []
     others: list[int] = []
@@ -142,8 +142,8 @@ def assign_takes(
 
 
 def earliest_removals(lifetimes: Sequence[Lifetime], unanswered: Sequence[Operation]) -> list[Lifetime]:
-    """Return the lifetimes with each value that is not reported as taken removed by the earliest possible take. If this
-    is not linearizable, then no assignment of takes to values is."""
+    """Return the lifetimes, assuming that every value not reported as removed left with the earliest removal whose
+    reply was lost. If even this is not linearizable, then no assignment of those removals to values is."""
     found = list(lifetimes)
     for number, lifetime in enumerate(lifetimes):
         take = lifetime.take

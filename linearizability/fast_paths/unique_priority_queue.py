@@ -39,8 +39,8 @@ Rank = Callable[[Hashable], Any]
 def check(
     model: Model[Any], rank_of: Rank, operations: Sequence[Operation], tick: Callable[[], None]
 ) -> FastResult | None:
-    """Return the verdict, or None if a value is put twice, a certain take has an unknown value, or takes without a
-    response leave the history undecided. ``model`` is used to minimize a contradiction."""
+    """Return the verdict, or None if a value is enqueued twice, a successful dequeue has an unknown value, or dequeues
+    without a response leave the history undecided. ``model`` is used to minimize a contradiction."""
     grouped = group_by_value(operations, QUEUE, tick)
     if grouped is None:
         return None
@@ -97,7 +97,7 @@ def _by_levels(
 
 
 class UncoveredLevels:
-    """Union-find over the levels that no value covers yet."""
+    """Union-find structure that finds the time slots (levels) not yet marked as occupied by a value."""
 
     def __init__(self, levels: int) -> None:
         # A covered level links to a neighbor; an uncovered level links to itself.
@@ -105,11 +105,11 @@ class UncoveredLevels:
         self._previous = list(range(levels + 2))  # shifted by one: index 0 means "none"
 
     def next(self, level: int) -> int:
-        """Return the first uncovered level at or after ``level``, or an index past the last level."""
+        """Return the first unoccupied time slot at or after ``level``, or an index past the last slot."""
         return _find_root(self._next, level)
 
     def previous(self, level: int) -> int:
-        """Return the last uncovered level at or before ``level``, or -1."""
+        """Return the last unoccupied time slot at or before ``level``, or -1."""
         return _find_root(self._previous, level + 1) - 1
 
     def cover(self, first: int, after: int) -> None:
@@ -130,7 +130,7 @@ def _find_root(links: list[int], start: int) -> int:
 
 
 def build_order(history: LevelHistory, ranks: Sequence[int], tick: Callable[[], None]) -> list[Operation] | Requirement:
-    """Return a legal order of all operations, or the requirement of one that cannot be placed."""
+    """Return a legal order of all operations, or else the time range of an operation that other values always block."""
     uncovered = UncoveredLevels(history.levels)
     own: list[list[Requirement]] = [[] for _ in ranks]
     for required in history.requirements:
@@ -169,7 +169,7 @@ def build_order(history: LevelHistory, ranks: Sequence[int], tick: Callable[[], 
 
 
 def _blocking_values(lifetimes: Sequence[Lifetime], ranks: Sequence[int], required: Requirement) -> Conflict:
-    """Return the conflict between an unplaceable operation's value and the fewest values that block it."""
+    """Return the conflict between a dequeued or peeked value and the fewest values that had priority over it."""
     lifetime = lifetimes[required.value]
     op = required.operation
     lower_ranked = [other for other, rank in zip(lifetimes, ranks, strict=True) if rank < ranks[required.value]]

@@ -63,7 +63,7 @@ NOT_FIFO = "values were not dequeued in FIFO order"
 
 
 def check(model: Model[Any], operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-    """Return the verdict, or None if a value is enqueued twice or a certain dequeue has an unknown value.
+    """Return the verdict, or None if a value is enqueued twice or a successful dequeue has an unknown value.
 
     ``model`` is used to minimize a contradiction with the general search, which can handle dequeues of unknown value.
     """
@@ -209,7 +209,7 @@ def _take_assignments(grouped: ValueHistory) -> Iterator[tuple[Sequence[Lifetime
 
 
 def _order_values(lifetimes: Sequence[Lifetime], tick: Callable[[], None]) -> tuple[list[Lifetime], list[Lifetime]]:
-    """Order the values greedily; return that order and the leftover values, each of which must follow another."""
+    """Return the values in a feasible queue order, and those left over because their ordering constraints conflict."""
     left = set(range(len(lifetimes)))
     by_presence = sorted(left, key=lambda n: lifetimes[n].present_from, reverse=True)
     by_return = sorted(left, key=lambda n: lifetimes[n].first_return, reverse=True)
@@ -270,7 +270,7 @@ def _predecessor(lifetime: Lifetime, left: list[Lifetime]) -> Lifetime | None:
 
 
 def _assign_instants(order: list[Lifetime], empty: list[tuple[float, Operation]]) -> list[Placed]:
-    """Assign an instant to every operation except dequeues of unknown outcome."""
+    """Choose the time at which each operation takes effect, except for dequeues of unknown outcome."""
     placed: list[Placed] = []
     enqueued_at = dequeued_at = -NEVER
     instants = [instant for instant, _ in empty]

@@ -54,7 +54,7 @@ class Zone(NamedTuple):
         return self.reads[0].output if self.write is None else self.write.input[1]
 
     def evidence(self) -> list[Operation]:
-        """Return the operations that define the zone: the write, one read, the first to return and the last called."""
+        """Return the value's write, one read, and its first operation to return and its last to be called."""
         operations = [*([self.write] if self.write is not None else []), *self.reads]
         ends = min(operations, key=end)
         calls = max(operations, key=lambda op: op.call)
@@ -71,7 +71,7 @@ def check(
 def decide(
     operations: Sequence[Operation], initial: Hashable, as_value: Callable[[Any], Hashable], tick: Callable[[], None]
 ) -> list[Operation] | Refutation | None:
-    """Return a linearization or a contradiction, or None if the assumptions do not hold."""
+    """Return a linearization of a register's history or a contradiction, or None if this check does not apply."""
     writes: dict[Hashable, Operation] = {}
     reads: dict[Hashable, list[Operation]] = {}
     uninformative: list[Operation] = []
@@ -130,7 +130,7 @@ def decide(
 
 
 def _assign_instants(placed: list[tuple[float, float, Zone]]) -> list[Placed]:
-    """Assign an instant to each operation, zone by zone, with each write before its reads."""
+    """Choose the time at which each operation takes effect, value by value, with each write before its reads."""
     placed.sort(key=lambda each: each[:2])
     found: list[Placed] = []
     for rank, (begins, _, zone) in enumerate(placed):

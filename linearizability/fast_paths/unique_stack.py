@@ -68,7 +68,7 @@ NOT_LIFO = "values were not popped in LIFO order"
 
 
 def check(model: Model[Any], operations: Sequence[Operation], tick: Callable[[], None]) -> FastResult | None:
-    """Return the verdict, or None if a value is pushed twice, a certain pop has an unknown value, or pops without a
+    """Return the verdict, or None if a value is pushed twice, a successful pop has an unknown value, or pops without a
     response leave the history undecided. ``model`` is used to minimize a contradiction."""
     grouped = group_by_value(operations, STACK, tick)
     if grouped is None:
@@ -120,7 +120,7 @@ def _by_elimination(grouped: ValueHistory, tick: Callable[[], None]) -> list[Ope
 def _with_earlier_deadlines(
     grouped: ValueHistory, deadlines: dict[int, Demand], tick: Callable[[], None]
 ) -> list[Operation] | None:
-    """Try to find a linearization by advancing the deadlines of values that block several others."""
+    """Return a linearization found by assuming that pops with lost replies removed blocking values sooner, or None."""
     for _ in range(MAX_DEADLINE_ROUNDS):
         lifetimes = assign_takes(grouped.lifetimes, grouped.unanswered, deadlines)
         if isinstance(lifetimes, MissedDeadline):
@@ -151,7 +151,7 @@ def _with_earlier_deadlines(
 def _advance_deadline(
     grouped: ValueHistory, lifetimes: Sequence[Lifetime], subset: Sequence[int], deadlines: dict[int, Demand]
 ) -> list[int]:
-    """Give one value of ``subset`` an earlier deadline, and return ``[its index]``; ``[]`` if no pop can meet one."""
+    """Require one value of ``subset`` to be popped sooner. Return ``[its index]``, or ``[]`` if no pop can do so."""
     ends = [end(op) for number in subset for op in lifetimes[number].operations() if op.input[0] != STACK.puts]
     earlier: list[tuple[float, int]] = []
     for number in subset:
@@ -178,8 +178,8 @@ def _is_invalid(operations: list[Operation]) -> bool:
 
 
 class PlacedOperation(NamedTuple):
-    """A placed operation. ``place`` is its value's position in the elimination order (-1 if it has no value); ``kind``
-    is 0 for a push, 1 for a peek and 2 for a pop."""
+    """An operation and the time slot (``level``) chosen for it. ``place`` is its value's position in the order from
+    ``eliminate`` (-1 if it has no value); ``kind`` is 0 for a push, 1 for a peek and 2 for a pop."""
 
     place: int
     level: int
@@ -227,7 +227,7 @@ def eliminate(history: LevelHistory, tick: Callable[[], None]) -> tuple[list[int
 
 
 def build_order(history: LevelHistory, eliminated: Sequence[int], tick: Callable[[], None]) -> list[Operation]:
-    """Build a legal stack order, given that every value was eliminated."""
+    """Return a legal order of the stack operations, given the bottom-first order of all values from ``eliminate``."""
     levels = CoverageTree(history)
     own: list[list[Requirement]] = [[] for _ in eliminated]
     for required in history.requirements:
@@ -261,7 +261,7 @@ def build_order(history: LevelHistory, eliminated: Sequence[int], tick: Callable
 
 
 def conflicting_subset(history: LevelHistory, left: Sequence[int]) -> list[int]:
-    """Return a small conflicting subset of the remaining values."""
+    """Return a small subset of the values in ``left`` whose operations alone have no legal stack order."""
     starts = sorted(left, key=lambda value: history.lifetimes[value].first_return)[:START_VALUES]
     best = min(closures(history, left, starts), key=len)
     for value in tuple(best):
@@ -284,7 +284,7 @@ def closures(history: LevelHistory, left: Sequence[int], starts: Sequence[int]) 
     )
 
     def chain(required: Requirement) -> list[int] | None:
-        """Return the fewest values that cover all levels of the requirement, or None."""
+        """Return the fewest other values that together are on the stack throughout an operation, or None."""
         found: list[int] = []
         level = required.first
         while level <= required.last:

@@ -42,7 +42,7 @@ def check(operations: Sequence[Operation], tick: Callable[[], None]) -> FastResu
 
 
 def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Operation] | Refutation | None:
-    """Return a linearization or a contradiction, or None if the assumptions do not hold."""
+    """Return a linearization of a counter's history or a contradiction, or None if this check does not apply."""
     adds: list[Operation] = []
     reads: list[Operation] = []
     uninformative: list[Operation] = []
@@ -90,7 +90,7 @@ def decide(operations: Sequence[Operation], tick: Callable[[], None]) -> list[Op
 
 
 def _match(adds: Sequence[Operation], after: list[float], by: list[float]) -> dict[int, Operation]:
-    """Return a maximum matching of positions to additions. Each position gets the fitting one that returns first."""
+    """Map as many counter steps as possible to additions; each gets the first-returning one within its time bounds."""
     waiting = sorted(adds, key=lambda op: (op.call, op.index))
     ready: list[tuple[float, int, Operation]] = []
     found: dict[int, Operation] = {}
@@ -108,7 +108,7 @@ def _match(adds: Sequence[Operation], after: list[float], by: list[float]) -> di
 
 
 def _choose_additions(adds: Sequence[Operation], after: list[float], by: list[float]) -> list[Operation] | None:
-    """Return additions that fill all positions, followed by the remaining certain ones, or None if impossible."""
+    """Return an addition for each counter step that reads saw, then the other acknowledged ones; None if impossible."""
     positions = len(by) - 1
     certain = [op for op in adds if op.outcome is Outcome.OK]
     # Any number of additions fit after the last position.

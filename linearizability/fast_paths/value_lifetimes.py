@@ -41,7 +41,7 @@ QUEUE = Vocabulary("queue", "enqueue", "dequeue", "enqueued", "dequeued")
 
 @dataclass(slots=True, init=False, eq=False)
 class Lifetime:
-    """The put, take and peeks of one value in a collection, and the period in which it was certainly present."""
+    """The insertion (put), removal (take) and peeks of one value, and the period when it was certainly present."""
 
     put: Operation
     take: Operation | None  # the operation that removed it, if any
@@ -66,7 +66,7 @@ class Lifetime:
         self.present_until = last_call if last_call > put.call else put.call
 
     def taken_by(self, take: Operation) -> Lifetime:
-        """Return a copy with a different take."""
+        """Return a copy in which the operation ``take`` removes the value."""
         return Lifetime(self.put, take, self.peeks)
 
     def operations(self) -> list[Operation]:
@@ -74,14 +74,14 @@ class Lifetime:
 
 
 def value_of(op: Operation, names: Vocabulary) -> Hashable:
-    """Return the value that an operation put, took or peeked."""
+    """Return the value that an operation inserted, removed or peeked at."""
     value: Hashable = op.input[1] if op.input[0] == names.puts else op.output
     return value
 
 
 class ValueHistory(NamedTuple):
     """A history grouped by value. ``empty``: operations that found the collection empty. ``violation``: a contradiction
-    within one value; such values are omitted. ``unanswered``: takes of unknown outcome and value, in call order."""
+    within one value; such values are omitted. ``unanswered``: removals of unknown outcome and value, in call order."""
 
     lifetimes: list[Lifetime]
     empty: list[Operation]
@@ -91,8 +91,8 @@ class ValueHistory(NamedTuple):
 
 @gc_paused()
 def group_by_value(operations: Sequence[Operation], names: Vocabulary, tick: Callable[[], None]) -> ValueHistory | None:
-    """Group operations by value. Return None if a value is put while it may be present, a certain take or peek has an
-    unknown value, or a take of unknown outcome has a return."""
+    """Group operations by value. Return None if a value is inserted while it may be present, a successful removal or
+    peek has an unknown value, or a removal of unknown outcome has a return time."""
     puts: dict[Hashable, Operation] = {}
     takes: dict[Hashable, Operation] = {}
     peeks: dict[Hashable, list[Operation]] = defaultdict(list)
@@ -154,7 +154,7 @@ def group_by_value(operations: Sequence[Operation], names: Vocabulary, tick: Cal
 def _lifetime(
     value: Hashable, put: Operation | None, take: Operation | None, peeks: list[Operation], names: Vocabulary
 ) -> Lifetime | Refutation | None:
-    """Return one value's lifetime or its contradiction, or None if nothing shows that it was ever present."""
+    """Build one value's ``Lifetime``. Return a refutation if its operations conflict, None if it may never exist."""
     is_taken = take is not None and take.outcome is OK
     if is_taken and not peeks and put is not None and take is not None and put.call <= end(take):  # most values
         return Lifetime(put, take)

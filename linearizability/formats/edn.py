@@ -125,7 +125,7 @@ class Scanner:
         self._simple = SimpleMapParser()
 
     def take(self, line: int, text: str) -> list[Form]:
-        """Return the forms that this piece completes. Raise ``HistoryError`` for invalid EDN."""
+        """Parse the next piece of text; return the top-level values it completes. Raise ``HistoryError`` if invalid."""
         if not (self._stack or self._rest or self.is_closed) and (begin := MAP_START.match(text)):
             found = self._simple.parse(text[begin.end() :])
             if found is not None:
@@ -145,7 +145,7 @@ class Scanner:
         return forms[0].value
 
     def _scan(self, line: int, text: str, max_forms: int) -> list[Form]:
-        """Return up to ``max_forms`` forms that this piece completes."""
+        """Parse ``text`` token by token, and return up to ``max_forms`` top-level values that it completes."""
         if self._rest:
             text, line = self._rest + text, self._rest_line
             self._rest = ""

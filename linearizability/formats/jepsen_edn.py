@@ -32,7 +32,7 @@ NOTATION = Notation(":{}".format, _format_value, "{:process 0, :type :invoke, :f
 
 
 def recognises(head: str) -> bool:
-    """Return whether a file that starts with ``head`` has this format."""
+    """Return whether a file that starts with ``head`` is a Jepsen history in EDN."""
     return FILE_START.match(head) is not None
 
 

@@ -56,7 +56,7 @@ MESSAGE = re.compile(r"\b(?:INFO|WARN)\b.*\bjepsen\.[a-z]")
 
 
 def recognises(head: str) -> bool:
-    """Return whether a file that starts with ``head`` has this format."""
+    """Return whether a file that starts with ``head`` is a Jepsen text log."""
     return any(MESSAGE.search(line) or OPERATION.match(line) for line in COLOR.sub("", head).splitlines())
 
 

@@ -23,7 +23,7 @@ LINE = re.compile(
 
 
 def recognises(head: str) -> bool:
-    """Return whether a file that starts with ``head`` has this format."""
+    """Return whether a file that starts with ``head`` is a Porcupine key-value history."""
     return LINE.match(head.partition("\n")[0].strip()) is not None
 
 

@@ -138,7 +138,7 @@ class RecordReader(ABC):
         return (self._complete(line, time, process, f, OUTCOMES[kind], value, request),)
 
     def _invoke(self, line: int, index: int, time: int, process: Process, f: str, value: Any) -> Operation:
-        """Open a call and return it as a pending operation. Raise ``HistoryError`` if it overlaps the previous one."""
+        """Record a new call and return it as pending. Raise ``HistoryError`` if it overlaps its process's last call."""
         if process in self._pending:
             other, other_line = self._pending[process]
             fault = f"process {process} starts {f!r} while its {other.input[0]!r} of line {other_line} is still open"
@@ -261,7 +261,7 @@ def read_with(new_reader: Callable[[str], RecordReader], path: str | Path) -> Hi
 
 
 def read_stream(new_reader: Callable[[str], RecordReader], file: IO[bytes], source: str) -> History:
-    """Like ``read_with``, for the rest of an open file."""
+    """Read the rest of an open file as a history. Raise ``HistoryError`` if it is malformed, or ``OSError``."""
     reader = new_reader(source)
     for line, text in numbered_lines(file, source):
         reader.take(line, text)

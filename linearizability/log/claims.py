@@ -33,9 +33,8 @@ class Append(NamedTuple):
 
 
 class Observation(NamedTuple):
-    """Claims that an operation saw ``least`` to ``most`` entries, with ``shown`` from position ``start`` on.
-
-    If the reply reports no length, ``about`` is the message from whose position the bounds were derived.
+    """The fact that an operation saw a log of ``least`` to ``most`` entries, with the messages ``shown`` from position
+    ``start`` on. If the reply reports no length, ``about`` is the message from whose position the bounds were derived.
     """
 
     op: Operation
@@ -47,14 +46,14 @@ class Observation(NamedTuple):
 
 
 class Range(NamedTuple):
-    """An inclusive range of lengths."""
+    """An inclusive range of log lengths."""
 
     least: int
     most: int
 
 
 class Predicate(NamedTuple):
-    """Claims that an operation saw a length in one of several sorted, disjoint ranges, which ``words`` describes."""
+    """The fact that an operation saw a log length in one of several sorted, disjoint ranges; ``words`` is its text."""
 
     op: Operation
     words: str
@@ -69,7 +68,7 @@ class Presence(NamedTuple):
     holds: bool
 
     def observation(self, position: int) -> Observation:
-        """Return the equivalent observation, given the position of the message."""
+        """Return the bounds on the log's length that this lookup implies, given the position of its message."""
         least, most = (position, NO_BOUND) if self.holds else (0, position - 1)
         return Observation(self.op, least, most, about=self.message)
 
@@ -83,7 +82,7 @@ class Flaw(NamedTuple):
 
 @dataclass(slots=True, init=False)
 class Claims:
-    """All claims about one log. ``appends`` and ``observations`` are in call order.
+    """Everything that the replies prove about one log. ``appends`` and ``observations`` are in call order.
 
     ``conditional`` has each append of unknown outcome that fits only one position, with that position. These appends
     are also in ``appends``, without a position. ``looks`` is an alias of ``observations``.
@@ -129,7 +128,7 @@ def key_of(message: Any) -> Hashable:
 
 
 def keys_of(messages: Sequence[Any]) -> Sequence[Hashable]:
-    """Return the keys of several messages; a list of plain values is returned as it is."""
+    """Return the hashable keys of several messages; a list of plain values is returned as it is."""
     if PLAIN.issuperset(map(type, messages)):
         return messages if type(messages) is list else list(messages)
     return [key_of(message) for message in messages]

@@ -42,7 +42,7 @@ class Binding:
         self.appended = appended if isinstance(appended, dict | set) else set(appended)
 
     def add(self, op: Operation, position: int, message: Hashable) -> ContentConflict | None:
-        """Bind a message that ``op`` shows to its position. Return the conflict, if there is one."""
+        """Record that ``op`` shows ``message`` at ``position``. Return the conflict with other replies, if any."""
         there = self.at[position]
         if there is not None:
             return None if there == message else ContentConflict("diverged", op, position, message, other=there)
@@ -57,7 +57,7 @@ class Binding:
 
 
 class SparseBinding(Binding):
-    """A binding for positions that may be far apart. It is slower per message."""
+    """A one-to-one map of log positions and messages, for positions that may be far apart. Slower than ``Binding``."""
 
     def __init__(self, appended: Iterable[Hashable]) -> None:
         super().__init__(0, appended)
@@ -65,7 +65,7 @@ class SparseBinding(Binding):
 
 
 def length_claimed(claims: Claims) -> int:
-    """Return the length that the log must have reached according to the claims."""
+    """Return the length that the log must have reached according to the replies."""
     appended = max((append.position for append in claims.appends), default=0)
     return max(appended, max((observation.least for observation in claims.observations), default=0))
 
@@ -77,7 +77,7 @@ def appends_by_message(appends: Sequence[Append]) -> dict[Hashable, Append] | No
 
 
 def bind(claims: Claims, binding: Binding) -> ContentConflict | None:
-    """Add all messages that the claims show to an empty binding. Return the first conflict, if any."""
+    """Fill the empty ``binding`` with each message position that a reply shows. Return the first conflict, if any."""
     at, position_of, append_at = binding.at, binding.position_of, binding.append_at
     if isinstance(binding, SparseBinding):
         return next(filter(None, starmap(binding.add, shown_messages(claims))), None)
@@ -110,7 +110,7 @@ def shown_messages(claims: Claims) -> Iterator[tuple[Operation, int, Hashable]]:
 
 
 def first_to_show(claims: Claims, position: int, message: Hashable) -> Operation | None:
-    """Return the first operation to return that shows this message at this position."""
+    """Return the earliest-returning operation whose reply shows this message at this position."""
     showing = [append.op for append in claims.appends if append.position == position and append.message == message]
     for observation in claims.observations:
         at = position - observation.start

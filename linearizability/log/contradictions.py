@@ -186,7 +186,8 @@ def _explain_later_append(operations: Sequence[Operation], prefix: Prefix, claim
 
 
 def _explain_count(violation: TooLong | Predicate | Unplaced, claims: Claims) -> tuple[Sequence[Operation], str, str]:
-    """Return the operations, anomaly class and reason for too few appends, a lost append or a false predicate."""
+    """Return the operations, anomaly class and reason for a log with more entries than appends, a lost append, or a
+    reply that is false at every length that the log can have had."""
     if isinstance(violation, TooLong):
         op, length = violation
         reason = f"{_name(op)} saw at least {length} entries when only {len(claims.appends)} appends had been called"

@@ -82,11 +82,11 @@ def shortest_invalid_prefix(
 
 
 class _UndecidableError(Exception):
-    """The log check does not apply to a modified history."""
+    """The fast check for logs cannot decide a history that was shortened or altered to diagnose a violation."""
 
 
 def _solve(operations: Sequence[Operation], claims_of: ClaimsOf) -> tuple[Claims, Solution | Violation]:
-    """Return the claims of a modified history and the solver's result, or raise ``_UndecidableError``."""
+    """Return what a history's replies prove about the log and the solver's result, or raise ``_UndecidableError``."""
     claims = claims_of(operations)
     if claims is None or (found := solve(claims)) is None:
         raise _UndecidableError
@@ -97,7 +97,7 @@ def _solve(operations: Sequence[Operation], claims_of: ClaimsOf) -> tuple[Claims
 
 
 class BoundSource(NamedTuple):
-    """A claim whose call or return bounds the instant at which ``position`` was written."""
+    """An append or read whose call or return time bounds the instant at which ``position`` was written."""
 
     claim: Append | Observation
     position: int
@@ -108,7 +108,7 @@ class BoundSource(NamedTuple):
 
 
 def lower_bound_source(claims: Claims, position_of: Mapping[Hashable, int], position: int) -> BoundSource | None:
-    """Return the claim that determines ``earliest[position]``."""
+    """Return the append or read whose call sets the earliest time at which ``position`` can have been written."""
     located = ((a, position_of.get(a.message, NO_BOUND)) for a in claims.appends)
     seen = ((observation, observation.most + 1) for observation in claims.observations)
     sources: Iterable[tuple[Append | Observation, int]] = chain(located, seen)
@@ -117,7 +117,7 @@ def lower_bound_source(claims: Claims, position_of: Mapping[Hashable, int], posi
 
 
 def upper_bound_source(claims: Claims, position_of: Mapping[Hashable, int], position: int) -> BoundSource | None:
-    """Return the claim that determines ``latest[position]``."""
+    """Return the append or read whose return sets the latest time at which ``position`` can have been written."""
     located = ((a, position_of.get(a.message, NO_POSITION)) for a in claims.appends if a.op.ret is not None)
     seen = ((observation, observation.least) for observation in claims.observations if observation.op.ret is not None)
     sources: Iterable[tuple[Append | Observation, int]] = chain(located, seen)
@@ -126,8 +126,8 @@ def upper_bound_source(claims: Claims, position_of: Mapping[Hashable, int], posi
 
 
 def position_source(claims: Claims, source: BoundSource, other: BoundSource) -> Operation | None:
-    """Return the operation whose reply shows the position of the message behind the bound ``source``. Return None if
-    ``source`` or ``other`` already shows that position."""
+    """Return the operation whose reply reveals the position of the message that ``source`` appended or looked up.
+    Return None if ``source`` or ``other`` already shows that position."""
     claim = source.claim
     if isinstance(claim, Observation):
         if claim.about is None:
@@ -144,7 +144,7 @@ def position_source(claims: Claims, source: BoundSource, other: BoundSource) -> 
 
 
 def _guess_offending(claims: Claims, violation: Violation) -> Operation:
-    """Guess the operation whose return is the first that no order explains."""
+    """Guess which operation's return first makes the history non-linearizable."""
     if isinstance(violation, Flaw | ContentConflict | TooLong | Absent | Predicate):
         return violation.op
     if isinstance(violation, Misplaced):

@@ -27,7 +27,7 @@ Log: TypeAlias = Hashable
 
 
 class Statement(NamedTuple):
-    """An observation of one log. An operation can make one for each log."""
+    """The length and messages that an operation saw in one log. An operation can have one statement per log."""
 
     log: Log
     observation: Observation

@@ -136,7 +136,7 @@ class Following:
         return self._is_placed(append.op, append.message, position)
 
     def _is_placed(self, operation: Operation, message: Hashable, position: int) -> bool:
-        """Add the bounds that follow from a message's newly known position. Return whether they can be met."""
+        """Record when a message's newly known position can have been written. Return False if the times conflict."""
         for presence in self._unlocated.pop(message, ()):
             if not self._is_observation_possible(presence.observation(position)):
                 return False

@@ -74,7 +74,7 @@ class TooLong(NamedTuple):
 
 
 class Misplaced(NamedTuple):
-    """A violation: a conditional append is at ``position`` but can only be at ``expected``."""
+    """A violation: an append that requires a certain log length is shown at ``position`` instead of ``expected``."""
 
     append: Append
     position: int
@@ -89,7 +89,7 @@ class Absent(NamedTuple):
 
 
 class BoundsConflict(NamedTuple):
-    """A violation: the time bounds conflict. In ``claims``, presences have been converted to observations."""
+    """A violation: the write times that replies imply conflict. ``claims`` has lookups converted to length bounds."""
 
     claims: Claims
     bounds: Bounds
@@ -97,9 +97,9 @@ class BoundsConflict(NamedTuple):
 
 
 class Unplaced(NamedTuple):
-    """A violation: the hole ``position`` has no candidate (``lost`` is None), or the append ``lost`` has no position.
+    """A violation: no append can have written ``position`` (``lost`` is None), or the append ``lost`` fits nowhere.
 
-    ``claims`` is as in ``BoundsConflict``.
+    In ``claims``, lookups of messages have been converted to bounds on the log's length.
     """
 
     position: int
@@ -165,7 +165,7 @@ def _decide(claims: Claims, trials_left: Iterator[int]) -> Solution | Violation 
 def _try_conditional_append(
     claims: Claims, conditional: Append, position: int, trials_left: Iterator[int]
 ) -> Solution | Violation | None:
-    """Solve assuming that a conditional append of unknown outcome took ``position``; failing that, without it."""
+    """Solve assuming that an ``append_if`` of unknown outcome wrote ``position``, or else that it never happened."""
     found: Solution | Violation | None = None
     others = [c for c in claims.conditional if c[0] is not conditional]
     for placed in ([conditional._replace(position=position)], []):
@@ -182,8 +182,8 @@ def _try_conditional_append(
 def _resolve_presences(
     claims: Claims, position_of: Mapping[Hashable, int], unlocated: set[Hashable]
 ) -> Claims | Absent | None:
-    """Return the claims with each ``Presence`` converted to an ``Observation``, or an ``Absent`` violation. Return None
-    if one concerns an appended message whose position is unknown."""
+    """Return ``claims`` with each message lookup converted to bounds on the log's length, or a violation if a message
+    was found but never appended. Return None if a lookup concerns an appended message whose position is unknown."""
     observations = list(claims.observations)
     for presence in claims.presences:
         op, message, holds = presence
@@ -201,7 +201,7 @@ def _resolve_presences(
 
 @dataclass(slots=True)
 class _Assignment:
-    """The last stage of the solver: chooses a range for each predicate and fills the holes."""
+    """The solver's last stage: chooses the log length that each reply saw and an append for each unknown position."""
 
     claims: Claims
     binding: Binding
@@ -256,7 +256,7 @@ class _Assignment:
         return first.predicate
 
     def _try_longer(self, pending: OpenPredicate) -> Solution | Violation | None:
-        """Rerun the solver for each range of a predicate that may hold at a length beyond the proven one."""
+        """Rerun the solver for each range of log lengths that ``pending`` allows, even beyond the proven length."""
         others = [p for p in self.claims.predicates if p is not pending.predicate]
         for chosen in pending.ranges:
             if next(self.trials_left, None) is None:
@@ -287,7 +287,8 @@ class _Assignment:
         return Solution(order, bounds.earliest, _by_call([*claimed, *observations]) if observations else claimed)
 
     def _match(self, holes: Sequence[int], bounds: Bounds) -> dict[int, Append] | Unplaced:
-        """Assign a candidate to every hole, and the remaining acknowledged ones to positions after the claimed length.
+        """Assign a *candidate* (an append of unknown position) to every *hole* (a position with no known message), and
+        the remaining acknowledged candidates to positions after the length that the replies prove.
 
         ``holes`` must be ascending. ``bounds`` must be propagated, and cover one position per acknowledged candidate
         beyond that length.
@@ -330,7 +331,7 @@ def _by_call(observations: Iterable[Observation]) -> list[Observation]:
 
 
 class Change(NamedTuple):
-    """A log length at which a predicate takes the value ``holds``, which it keeps until the next change."""
+    """A log length from which a condition on the log has the truth value ``holds``, until the next change."""
 
     length: int
     holds: bool
@@ -351,13 +352,13 @@ def ranges_where(changes: Iterable[Change], wanted: bool) -> tuple[Range, ...]:
 
 
 class OpenPredicate(NamedTuple):
-    """An undecided predicate and its remaining ranges."""
+    """A reply that allows several ranges of log lengths (``Predicate``), and the ranges not yet ruled out."""
 
     predicate: Predicate
     ranges: tuple[Range, ...]
 
     def narrowed(self, bounds: Bounds) -> OpenPredicate:
-        """Return the predicate with only the ranges that the time bounds allow."""
+        """Return a copy with only the ranges of lengths that the log can have had during the operation."""
         op = self.predicate.op
         assert op.ret is not None
         highest = bisect_right(bounds.earliest, op.ret) - 1  # the greatest length that is possible at the return

@@ -29,7 +29,7 @@ PLACEHOLDER = -NO_BOUND
 
 
 class Window(NamedTuple):
-    """A read of up to ``limit`` messages from ``start``, with the positions and keys shown and the reported index."""
+    """A read of up to ``limit`` messages from ``start``, with the (position, message) pairs and index it returned."""
 
     op: Operation
     start: int
@@ -39,7 +39,7 @@ class Window(NamedTuple):
 
 
 class Gap(NamedTuple):
-    """A violation: ``window`` omits the message that is known to be at ``position``."""
+    """A violation: the read ``window`` omits the message that is known to be at ``position``."""
 
     window: Window
     position: int
@@ -47,9 +47,10 @@ class Gap(NamedTuple):
 
 
 def by_rank(appends: Sequence[Append], windows: Sequence[Window]) -> Claims | ContentConflict | Gap | Flaw | None:
-    """Return the claims in terms of ranks, or a violation found on the way. Both arguments must be in call order.
+    """Return the log's ``Claims`` with positions renumbered consecutively, or a violation found on the way.
 
-    Return None if messages are not unique or an acknowledged append has no known position.
+    Both arguments must be in call order. Return None if messages are not unique or an acknowledged append has no known
+    position.
     """
     by_message = appends_by_message(appends)
     if by_message is None:
@@ -89,7 +90,7 @@ def _placeholder(point: int, rank: int) -> Append:
 def _observation(
     window: Window, known: Sequence[int], rank_of: Mapping[int, int], message_at: Mapping[int, Hashable]
 ) -> Observation | Gap | Flaw:
-    """Return the observation of a read in terms of ranks, or its violation."""
+    """Return the bounds that a read puts on the log's length after gaps are removed, or the violation that it shows."""
     op, start, limit, shown, as_of = window
     positions = [position for position, _ in shown]
     if any(b <= a for a, b in pairwise(positions)):

@@ -18,7 +18,7 @@ from linearizability.log.claims import NO_BOUND, NO_POSITION, Append, Claims, Ob
 
 
 class Bounds:
-    """The time bounds of positions 1 to ``size``. Index 0 stands for the empty log, which always existed."""
+    """The earliest and latest write times of log positions 1 to ``size``. Index 0 stands for the empty log."""
 
     def __init__(self, size: int) -> None:
         self.size = size
@@ -43,7 +43,7 @@ class Bounds:
             self.not_after[position] = instant
 
     def add(self, claims: Claims, position_of: Mapping[Hashable, int]) -> None:
-        """Add the bounds from all observations and all appends with a known position."""
+        """Narrow the write times using every read of the log and every append whose position is known."""
         not_before, not_after, size = self.not_before, self.not_after, self.size
         for op, message, position in claims.appends:
             if position == NO_POSITION:
@@ -73,12 +73,12 @@ class Bounds:
             self.written_by(observation.least, observation.op.ret)
 
     def propagate(self) -> bool:
-        """Compute ``earliest`` and ``latest``. Return whether a schedule exists."""
+        """Tighten the bounds, given that positions are written in order. Return whether they can all be met."""
         self.earliest = list(accumulate(self.not_before, max))
         self.latest = list(accumulate(reversed(self.not_after), min))
         self.latest.reverse()
         return not any(map(gt, self.earliest, self.latest))
 
     def excess(self) -> int:
-        """Return the largest amount by which ``earliest`` exceeds ``latest``; not positive if a schedule exists."""
+        """Return the most by which any position's earliest write time exceeds its latest; positive means a conflict."""
         return max(map(int.__sub__, self.earliest, self.latest))

@@ -169,7 +169,7 @@ def _claims(operations: Sequence[Operation]) -> Claims | None:
 
 
 def _add_claim(claims: Claims, op: Operation, length: int | None, ranges: Sequence[Range], text: str) -> None:
-    """Add the claim that the log's length was in ``ranges``, or was exactly ``length`` if the reply gave one."""
+    """Record that an operation saw a log length in ``ranges``, or exactly ``length`` if its reply gave a length."""
     if length is not None and any(r.least <= length <= r.most for r in ranges):
         claims.observations.append(Observation(op, length, length))
     else:
@@ -192,7 +192,7 @@ class _Members:
 
     @classmethod
     def of(cls, operations: Sequence[Operation]) -> _Members | None:
-        """Build the membership history. Return None if an entry is uncertain, or positions are unknown or repeated."""
+        """Build the membership history; None if a write's outcome is unknown, or positions are missing or repeated."""
         writes = [op for op in operations if op.input[0] in WRITES]
         if len({op.input[1][1] for op in writes}) < len(writes) or any(op.outcome is not Outcome.OK for op in writes):
             return None

@@ -151,7 +151,7 @@ def _has_unlocated(claims: Claims, found: Solution) -> bool:
 def _single_log_violation(
     name: Hashable, projected: Sequence[Operation], recorded: Mapping[int, Operation], tick: Callable[[], None]
 ) -> FastResult | None:
-    """Return the result for one invalid log, in terms of the recorded operations."""
+    """Check the log ``name`` alone, and return the result with its contradiction citing the original operations."""
     result = check_log(projected, tick)
     if result is None or result.contradiction is None:
         return result

@@ -82,7 +82,7 @@ class Register(Model[Hashable]):
         return bool(as_value(value if f == "write" else value[1]) == needed)
 
     def _required_value(self, op: Operation) -> Hashable:
-        """Return the only value that allows this reply, or ``UNKNOWN`` if several do."""
+        """Return the register value that the reply of ``op`` implies, or ``UNKNOWN`` if several values fit."""
         return as_value(op.output) if op.input[0] == "read" else UNKNOWN
 
     def describe_operation(self, operation: Operation) -> str:

@@ -184,7 +184,7 @@ def _contradiction(found: Any, appends: Sequence[Append], windows: Sequence[Wind
 
 
 def _read_window(op: Operation) -> Window:
-    """Return what a read with a known reply requested and saw."""
+    """Return the range that a read with a known reply requested, and the messages that it saw."""
     pairs, as_of = messages_read(op.output)
     return Window(op, *window_of(op.input[1]), [(position, key_of(message)) for position, message in pairs], as_of)
 

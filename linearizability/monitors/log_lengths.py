@@ -26,7 +26,7 @@ class LengthBounds(NamedTuple):
 
 @dataclass(eq=False)
 class LogLengths:
-    """Monitors log lengths. ``length_bounds`` returns the bounds that a known reply puts on each log."""
+    """Detects a log that appears to shrink. ``length_bounds`` returns the bounds that a reply puts on each log."""
 
     length_bounds: Callable[[Operation], Mapping[Hashable, LengthBounds]]
     describe: Callable[[Operation], str]

@@ -108,7 +108,7 @@ class Totals:
         return self._found
 
     def range_of(self, operation: Operation, name: Hashable) -> tuple[float, float]:
-        """Return the bounds of a total since a pending operation was called, excluding that operation's own changes."""
+        """Return the bounds of the sum ``name`` since ``operation`` was called, excluding its own changes."""
         at_call, lower_bounds = self._open[operation.index]
         (up, down), (added, taken) = self._flows[name], lower_bounds[name]
         own = [amount for other, amount in at_call.changes if other == name]

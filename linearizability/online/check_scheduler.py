@@ -119,7 +119,7 @@ class Watcher:
             self._checks.flush()
 
     def has_contradiction(self) -> bool:
-        """Poll the monitors if that is due, and return whether there is a ``contradiction``."""
+        """Return whether a monitor (a cheap incremental check) has found a violation, polling them if it is time."""
         started_s = self._clock()
         if self.contradiction is None and not self.unordered_line and started_s >= self._next_poll_s:
             self._poll_monitors()
@@ -134,7 +134,7 @@ class Watcher:
             self.contradiction = replace(contradiction, words=reason)
 
     def _search_clock(self) -> float:
-        """Return the time to a running check. When due, also read more of the file or abort a slow explanation."""
+        """Return the current time, as a check's clock. Periodically also read new lines or abort a slow explanation."""
         if self._is_searching and self._clock() >= self._next_read_s:
             self.read_more()
             self._next_read_s = self._clock() + MONITOR_INTERVAL_S
@@ -143,11 +143,12 @@ class Watcher:
         return time.monotonic()
 
     def is_due(self) -> bool:
-        """Return whether there are new replies to check and the pause is over."""
+        """Return whether there are new replies to check and enough time has passed since the last check."""
         return self._has_changed and not self.unordered_line and self._clock() >= self._next_check_s
 
     def is_violated(self, history: Callable[[], History | None]) -> bool:
-        """Check the settled operations, and return whether they are invalid. ``history`` returns what was read."""
+        """Return whether the history so far is invalid, ignoring replies that a later record could still justify.
+        ``history`` returns what was read."""
         started_s = self._clock()
         self._has_changed = False
         self._is_searching, self._next_read_s = True, started_s + MONITOR_INTERVAL_S
@@ -162,9 +163,9 @@ class Watcher:
         return is_violated and not self.unordered_line  # lines were read during the search
 
     def check_while_idle(self, history: Callable[[], History | None]) -> str:
-        """Check the held-back replies when the file stops growing. Return a message on why the verdict must wait.
+        """Check all replies, even the newest, when the file stops growing. Return why the verdict must wait.
 
-        Return "" if they are valid so far, or if they give a ``contradiction`` that no later record can explain.
+        Return "" if they are valid so far, or if they give a ``contradiction`` that no later record can resolve.
         """
         is_settled = not (self._unsettled_line or self.unordered_line)
         if is_settled and not self._is_online:  # an online check always holds back the last reply
@@ -186,7 +187,7 @@ class Watcher:
         )
 
     def _check(self, model: Model[Any], operations: Sequence[Operation], **options: Any) -> Result:
-        """Run ``check`` with the limits for a growing history."""
+        """Check ``operations`` for linearizability, with a search budget that grows with their number."""
         options.setdefault("max_configurations", BASE_CONFIGURATIONS + CONFIGURATIONS_PER_OPERATION * len(operations))
         deadline_s = math.inf if self._deadline_s is None else self._deadline_s  # with None the clock is never read
         return check(model, operations, deadline_s=deadline_s, clock=self._search_clock, **options)

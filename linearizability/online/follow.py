@@ -33,7 +33,7 @@ IDLE_POLLS = 6
 
 
 class StopReason(enum.StrEnum):
-    """The reason why following ended."""
+    """The reason why ``--follow`` stopped reading a growing history file."""
 
     VIOLATION = "violation"
     MARK = "end-of-run"

@@ -167,7 +167,7 @@ class IncrementalCheck:
         return False
 
     def _finds_any_order(self, settled: int, end: int) -> bool:
-        """Return whether any order explains all events. Raise ``Exhausted`` if there are too many to try."""
+        """Return whether the events so far have a linearization. Raise ``Exhausted`` if there are too many orders."""
         with suppress(Exhausted):
             return self._has_order()
         return self._advance(settled, end, EXHAUSTIVE_BUDGET) and self._has_order()
@@ -179,7 +179,7 @@ class IncrementalCheck:
         return ResumedSearch(frontier, since, self._limits, UNLIMITED_MOVES).run_up_to()
 
     def _resume_at(self, checkpoint: tuple[int, Frontier | None]) -> tuple[Frontier, list[Operation]]:
-        """Return a copy of a checkpoint's frontier, and the operations called since."""
+        """Return a copy of the search state saved at a checkpoint, and the operations called since."""
         events = self._events_between(checkpoint[0], self._first + len(self._events))
         return self._frontier_at(checkpoint), [op for op, is_return in events if not is_return]
 
@@ -190,7 +190,7 @@ class IncrementalCheck:
         return [(op, is_return) for op, is_return in reported if op.outcome is not Outcome.FAIL]
 
     def _advance(self, settled: int, end: int, allowed: int) -> bool:
-        """Add checkpoints up to event number ``settled``, in ``allowed`` work units. Return False on a violation."""
+        """Save checkpoints up to event ``settled``, within ``allowed`` work units. Return False on a violation."""
         self._limits.remaining = allowed
         while settled - self._checkpoints[-1][0] >= STRIDE and self._limits.remaining > 0:
             start = self._checkpoints[-1][0]
@@ -210,7 +210,7 @@ class IncrementalCheck:
         return True
 
     def _frontier_at(self, checkpoint: tuple[int, Frontier | None], *, is_lazy: bool = True) -> Frontier:
-        """Return a copy of a checkpoint's frontier. The first one is built on demand."""
+        """Return a copy of the search state saved at a checkpoint. The initial state is built on demand."""
         if checkpoint[1] is not None:
             return checkpoint[1].copy(is_lazy=is_lazy)
         if self._limits is NO_BUDGET:
@@ -225,7 +225,7 @@ class IncrementalCheck:
         return frontier
 
     def _rejects(self, frontier: Frontier, event: tuple[int, bool]) -> bool:
-        """Feed an event to the frontier, and return whether no order explains it."""
+        """Apply a call or return to the search state ``frontier``, and return whether no legal order remains."""
         index, is_return = event
         op = self._operations[index]
         if is_return:

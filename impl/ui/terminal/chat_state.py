@@ -215,7 +215,7 @@ class ChatList:
             self._refresh_needed.notify()  # names may be missing
 
     async def _follow_open(self) -> None:
-        """Background task: load the open chat's missing messages and move the read marker."""
+        """Background task: load the open chat's missing messages and update how far the user has read."""
         while True:
             await self._refresh_needed.wait()
             if self._list_is_stale:

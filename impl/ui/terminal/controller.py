@@ -289,7 +289,7 @@ class Controller:
             self._enqueue(last[0], "/delete", partial(self._client.delete, *last))
 
     async def _find(self, words: str) -> None:
-        """Show the newest message that contains all of ``words``. If empty, show the last search's next match."""
+        """Show the newest message that contains all of ``words``; without words, the last search's next match."""
         others = "" if words else "else "
         words, before = (words, ID_MAX) if words else self._last_search
         if not words:
@@ -333,7 +333,6 @@ class Controller:
 
     @property
     def scroll(self) -> ScrollPosition:
-        """The current scroll position."""
         return self._scroll if self.chats.open is None else self.chats.open.scroll
 
     def view(self) -> View:

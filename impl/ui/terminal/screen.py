@@ -98,7 +98,7 @@ _BIDI_CONTROLS = frozenset("\u202a\u202b\u202c\u202d\u202e\u2066\u2067\u2068\u20
 
 
 class Screen:
-    """Renders for a fixed terminal size. Without ``colors``, the lines are plain text."""
+    """Renders the chat view as lines for a terminal of fixed size. Without ``colors``, the lines are plain text."""
 
     def __init__(self, width: int, height: int, *, colors: bool = True) -> None:
         self.width = max(width, 20)

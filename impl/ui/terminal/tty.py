@@ -60,7 +60,7 @@ async def chat(urls: list[str], username: str, chat_id: int | None) -> None:
 
 
 async def _run_ui(session: Client, username: str, chat_id: int | None) -> list[str]:
-    """Run the UI and return the unacknowledged lines."""
+    """Run the UI until the user quits, and return the entered lines that no node has acknowledged."""
     changed = Wakeup()
     controller = Controller(session, username, changed.notify)
 
