@@ -72,7 +72,7 @@ class EachServerStep(NamedTuple):
 
 
 class Sometimes(NamedTuple):
-    """A reachability goal: ``holds(constants, state)`` must be true in some state, or the model proves nothing."""
+    """A reachability goal: ``holds(constants, state)`` must be true in some state. It guards against vacuous checks."""
 
     name: str
     source: str

@@ -29,7 +29,7 @@ class Traffic:
 
 @dataclass(slots=True)
 class Flight:
-    """The lifetime of one message. Steps count from 1; ``sent_at`` 0 means the initial state."""
+    """The steps at which one message entered and left the network. They count from 1; 0 is the initial state."""
 
     message: Any
     sent_at: int
@@ -59,7 +59,7 @@ def _in_order(counted: Counter[Any]) -> tuple[Any, ...]:
 
 
 def flights(narration: Narration, path: Behavior) -> tuple[list[Traffic], list[Flight]]:
-    """Return the traffic of each step, and the lifetime of every message in the order sent."""
+    """Return the messages that each step of a path sent or removed, and each message's lifetime, in sending order."""
     found = [Flight(message, 0) for message in _in_order(narration.in_flight(path.states[0]))]
     by_step = [traffic(narration, *path.step_to(number)) for number in range(1, len(path.states))]
     for number, step in enumerate(by_step, 1):

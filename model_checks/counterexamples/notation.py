@@ -89,7 +89,7 @@ def brief_text(value: Any) -> str:
 
 
 def text_of(value: Any, select_fields: Callable[[Any], Mapping[str, Any] | None] = fields_of) -> str:
-    """Format a value as its canonical text."""
+    """Format a specification value as ``repr``-like text that is the same in every process and can be parsed back."""
     if isinstance(value, Enum):
         return f"{type(value).__name__}.{value.name}"
     if isinstance(value, str):
@@ -159,7 +159,7 @@ def action_parameters(action: Any) -> dict[str, Any]:
 
 
 def _positional_field(fields: Mapping[str, Any]) -> str | None:
-    """Return the field that holds a tuple of positional parameters: ``arguments``, or the only field."""
+    """Return the name of the action's field that holds its positional parameters as a tuple, or None."""
     others = [name for name in fields if name != "name"]
     if "name" not in fields:
         return None
@@ -214,7 +214,7 @@ class Vocabulary:
         return sorted(self._names.union(self._actions))
 
     def value(self, text: str) -> Any:
-        """Parse a value. Raises ``NotationError``."""
+        """Return the specification value that ``text`` denotes. Raises ``NotationError`` if the text is invalid."""
         return self._read(_parse(text), text)
 
     def action(self, text: str) -> Any:
@@ -243,7 +243,7 @@ class Vocabulary:
         return built
 
     def _build_without_example(self, name: str, arguments: list[tuple[str | None, ast.expr]], text: str) -> Any:
-        """Build an action that has no example, using the class that all actions share."""
+        """Build an action when no example with its name is known, using the class that all known actions share."""
         shared = {type(example) for example in self._actions.values() if "name" in (fields_of(example) or {})}
         if len(shared) != 1:
             raise NotationError(f"{name} was enabled nowhere near this path, so it is not known how it is written")
@@ -401,7 +401,7 @@ def _assign_to_fields(kind: type, fields: list[str], held: str, positional: list
 
 
 def suggestion(word: str, known: Iterable[str]) -> str:
-    """Return the end of an error message that suggests similar known words."""
+    """Return an error message hint, "did you mean ...?", or a list of all known words if none resembles ``word``."""
     words = sorted(known)
     close = difflib.get_close_matches(word, words, n=3, cutoff=0.5)
     lowered = [known_word for known_word in words if known_word.lower() == word.lower() and known_word not in close]

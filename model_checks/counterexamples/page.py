@@ -62,7 +62,7 @@ def path_file_section(path_file: str) -> str:
 
 
 def banner(trace: Trace) -> str:
-    """Return the HTML banner that states the result, violations first."""
+    """Return the HTML banner at the top of a trace page, which says which properties, if any, the trace violates."""
     first, *others = opening(trace)
     more = "".join(f"<p>{escaped(sentence(line))}</p>" for line in others)
     return f'<div class="banner {"violated" if trace.violated else "holds"}"><h1>{escaped(first)}</h1>{more}</div>'
@@ -117,7 +117,7 @@ ARROW = '<span class="to" aria-label="becomes">→</span>'
 
 
 def step_body(step: Step) -> str:
-    """Return the HTML for one step: its messages, its changes, and the properties that it violates or reaches."""
+    """Return the HTML for one step: its messages, state changes, violated properties and reached goals."""
     return (
         arrow_list(step.arrows)
         + change_list(step.changes)

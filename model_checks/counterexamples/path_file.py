@@ -35,7 +35,7 @@ RECREATE_HINT = "restore the original, or create a new one with `telegraft model
 
 
 class PathFileError(Exception):
-    """The file is not a path file, or no longer matches the specification starting at step number ``step``."""
+    """A file is not a valid saved path, or its replay diverges from the specification at step number ``step``."""
 
     def __init__(self, message: str, step: int | None = None) -> None:
         super().__init__(message if step is None else f"step {step}: {message}")

@@ -38,7 +38,7 @@ class Outcome(StrEnum):
 
 
 class Status(NamedTuple):
-    """A property's outcome, the step that first violated or reached it, and (in ``details``) what is wrong."""
+    """The result of checking one property on a path: the outcome, the step that decided it, and any failure text."""
 
     checked: Property
     outcome: Outcome
@@ -110,9 +110,10 @@ def violations(statuses: Sequence[Status]) -> list[Status]:
 
 
 def describe_violation(specification: Any, constants: Any, checked: Property, path: Behavior, since: int | None) -> str:
-    """Describe the first violation of a property (for liveness, the last state), or return "".
+    """Return a text that says how the path violates a property, or "" if no description is available.
 
-    The specification's own method missed() (see ``NarrationHooks``) takes precedence over ``describe_failure``.
+    The text describes the first violating step or, for a liveness property, the last state. It comes from the
+    specification's optional ``missed`` method (see ``NarrationHooks``), or else from ``describe_failure``.
     """
     last = len(path.states) - 1
     number = last if isinstance(checked, Eventually) or since is None else since
@@ -123,7 +124,7 @@ def describe_violation(specification: Any, constants: Any, checked: Property, pa
 
 
 def holds(constants: Any, checked: Property, before: Any, action: Any, state: Any) -> bool:
-    """Return whether a property holds in a state or the step to it, or whether a ``Sometimes`` is reached there."""
+    """Return whether a property's predicate is true for ``state`` or, for a step property, for the step to it."""
     results = (checked.holds(constants, *arguments) for _, arguments in predicate_calls(checked, before, action, state))
     return any(results) if isinstance(checked, SometimesStep) else all(results)
 

@@ -118,7 +118,7 @@ class Diagram:
             top += height
 
     def svg(self) -> str:
-        """Return the diagram as two SVG elements: the lane headings, then the rows."""
+        """Return the diagram as two SVG elements: the server names that head the columns, then one row per step."""
         names = "".join(
             f'<text x="{_n(self._lanes[id_])}" y="21" text-anchor="middle">{_truncate(name, NAME_COLUMNS)}</text>'
             for id_, name in self._trace.lanes
@@ -246,7 +246,7 @@ def _arrowhead(x1: float, y1: float, x2: float, y2: float) -> str:
 
 
 def _entry_label(entry: Any) -> str:
-    """Return an entry's term, or its first field if it has no term."""
+    """Return the label of a log entry in the diagram: its term, or its first field if it has no term."""
     fields = fields_of(entry) or {"": entry}
     return brief_text(fields.get("term", next(iter(fields.values()), "")))
 

@@ -40,7 +40,7 @@ class ModelInstance(NamedTuple):
     constants: Any
 
     def specification_name(self) -> str:
-        """Return the specification's module or class name as spelled in a release, for storing in path files."""
+        """Return the specification's module or class name as in the installed package, for use in saved paths."""
         if isinstance(self.specification, ModuleType):
             return released_name(self.specification.__name__)
         kind = type(self.specification)
@@ -63,7 +63,7 @@ class NarrationHooks(Protocol):
         ...
 
     def message_label(self, constants: Any, message: Any) -> str:
-        """Return a short label for the message's arrow."""
+        """Return a short label for the arrow that represents the message in the sequence diagram."""
         ...
 
     def message_fate(self, constants: Any, action: Any) -> str:
@@ -75,7 +75,7 @@ class NarrationHooks(Protocol):
         ...
 
     def describe(self, constants: Any, action: Any) -> str:
-        """Return the text that follows the actor's name, such as "asks server 2 for its vote"."""
+        """Return a phrase for the action to follow the acting server's name, such as "asks server 2 for its vote"."""
         ...
 
     def missed(self, constants: Any, name: str, before: Any, state: Any) -> str:
@@ -83,7 +83,7 @@ class NarrationHooks(Protocol):
         ...
 
     def absent_action_names(self, constants: Any) -> Iterable[str]:
-        """Return the names of the actions that these constants turn off. ``step`` rejects them with a reason."""
+        """Return the names of the actions that are never enabled because these constants turn their feature off."""
         ...
 
 
@@ -94,7 +94,7 @@ ACTOR_FIELDS = ("actor", "server", "id", "i", "node", "candidate", "leader", "ma
 
 
 class Fate(StrEnum):
-    """What an action does to its message."""
+    """What an action does to the in-flight message that it handles: receive, lose or duplicate it."""
 
     RECEIVED = "received"
     LOST = "lost"
@@ -156,7 +156,7 @@ class Narration:
     # --- messages -------------------------------------------------------------------------------------------------
 
     def message_fields(self) -> frozenset[str]:
-        """Return the state fields that hold only in-flight messages, whose changes are drawn as arrows."""
+        """Return the names of the state fields that hold in-flight messages, which traces show as arrows."""
         return frozenset() if self._override("in_flight") else frozenset({"messages"})
 
     def in_flight(self, state: Any) -> Counter[Any]:
@@ -215,7 +215,7 @@ class Narration:
     # --- actions --------------------------------------------------------------------------------------------------
 
     def message_of(self, action: Any, before: Counter[Any]) -> Any:
-        """Return the parameter of the action that is a message in flight, if any."""
+        """Return the in-flight message that the action has as a parameter, or None if it has no such parameter."""
         for value in action_parameters(action).values():
             try:
                 if value is not None and before.get(value):
@@ -235,7 +235,7 @@ class Narration:
         return Fate.DUPLICATED if name.startswith("duplicate") else Fate.RECEIVED
 
     def actor(self, action: Any, message: Any) -> Any:
-        """Return the id of the server that takes the action on ``message``, or None for the network."""
+        """Return the id of the server that performs the action, or None if the network does (as in a message loss)."""
         if override := self._override("actor"):
             return override(self._constants, action)
         if message is not None and self.fate(action) is not Fate.RECEIVED:

@@ -96,7 +96,7 @@ def status_text(status: Status) -> str:
 
 
 def status_when(status: Status) -> str:
-    """Return the suffix that names the step of a status, such as `` at step 5``, or ""."""
+    """Return the text that says at which step a property's outcome was decided, such as `` at step 5``, or ""."""
     if status.since is None or status.outcome in (Outcome.HOLDS, Outcome.NOT_REACHED):
         return ""
     if isinstance(status.checked, Eventually):

@@ -37,7 +37,7 @@ STATES_PER_CLOCK_CHECK = 1024
 
 
 def physical_memory_bytes() -> int:
-    """Return the physical memory in bytes, or the size of the largest table if it is unknown."""
+    """Return the machine's memory in bytes or, if that is unknown, the maximum size of the fingerprint table."""
     try:
         return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     except (AttributeError, ValueError, OSError):

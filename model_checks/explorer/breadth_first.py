@@ -26,7 +26,7 @@ from model_checks.explorer.transition_system import Key, no_deadline
 
 @dataclass
 class Level:
-    """The results of one level, for one process or summed over all."""
+    """The new-state counts, violations and reached goals at one search depth, for one process or summed over all."""
 
     new: int = 0
     timed_out: bool = False  # the time limit was reached during this level
@@ -41,21 +41,21 @@ class Communicator:
     size = 1
 
     def agree(self, parts: list[tuple[int, Any]]) -> list[tuple[int, Any]]:
-        """Exchange newly discovered state parts, and return those of all processes in the same order in each."""
+        """Return the state components that any process newly discovered, in the same order in every process."""
         return parts
 
     def share(self, reached: dict[str, set[Key]]) -> dict[str, set[Key]]:
-        """Send each state to the process that owns it, and return the states that this process owns."""
+        """Send each reached state to the process responsible for it, and return the states assigned to this process."""
         return reached
 
     def add_up(self, level: Level) -> Level:
-        """Return the sum of the results of all processes."""
+        """Return the counts and findings at the current search depth, combined over all processes."""
         return level
 
 
 @dataclass(eq=False)
 class BreadthFirst(BaseSearch):
-    """A breadth-first search that stores full states. ``levels`` holds only the states that this process owns."""
+    """A breadth-first search that stores full states. ``levels`` lists this process's share of them by depth."""
 
     communicator: Communicator = field(default_factory=Communicator)
     levels: list[list[Key]] = field(default_factory=list)
@@ -72,7 +72,7 @@ class BreadthFirst(BaseSearch):
         return path_through_orbits(self.system, chain_to(self.system, self.levels, finding.key), finding.action, shows)
 
     def run(self, fork: Callable[[BreadthFirst], None] | None = None) -> None:
-        """Run or, in a forked worker, resume the search. ``fork`` is called before each level until workers exist."""
+        """Run the search, or resume it in a forked worker. Until workers exist, ``fork`` is called at each depth."""
         if not self.levels:
             self._start()
         while not self.last.violations:

@@ -55,7 +55,7 @@ HASH_MULTIPLIER = 0x9E3779B1
 
 
 class Move(NamedTuple):
-    """One step of an action group: ``difference`` is added to any packed state that has the same group key."""
+    """A cached step: adding ``difference`` to a state packed as an integer gives the state after ``action``."""
 
     action: Any
     difference: int
@@ -63,7 +63,7 @@ class Move(NamedTuple):
 
 
 class CachedMoves:
-    """The cached moves of one ``Pass`` for one key, and the number of states that used them."""
+    """The cached steps shared by all states that agree in the bits that one ``Pass`` reads, with a use count."""
 
     __slots__ = ("cut", "differences", "generated", "uses")
 
@@ -85,7 +85,7 @@ class CachedMoves:
 
 
 class MoveTable:
-    """The cached moves of one action group, keyed by the state bits that the group reads."""
+    """The cached steps of one group of actions, keyed by the bits of the packed state that those actions read."""
 
     __slots__ = ("group", "mask", "moves", "shifts")
 
@@ -97,7 +97,8 @@ class MoveTable:
 
 
 class Pass(NamedTuple):
-    """Action groups that are expanded in one scan of a level. The first one uses every part that the others use."""
+    """Groups of actions whose successors are computed in one scan of the search frontier. The first group uses every
+    state component that the other groups use."""
 
     mask: int
     tables: list[MoveTable]
@@ -105,7 +106,7 @@ class Pass(NamedTuple):
 
 
 def plan_passes(tables: Sequence[MoveTable]) -> list[Pass]:
-    """Combine action groups into passes: each joins the first largest group whose state parts include its own."""
+    """Return the frontier scans to run. An action group joins the largest group that uses all its state components."""
     by_host: dict[MoveTable, Pass] = {}
     for table in tables:
         hosts = (other for other in tables if other.mask & table.mask == table.mask)
@@ -139,7 +140,7 @@ class GroupedSystem:
         self.servers = self._count_servers(states[0]) if states else 0
 
     def _count_servers(self, state: State) -> int:
-        """Return the number of servers if they are the state's first parts and so can be checked singly, else 0."""
+        """Return the number of servers, or 0 unless ``split`` puts them first, as per-server checking requires."""
         servers = getattr(state, "servers", None)
         if isinstance(servers, tuple) and self.specification.split(self.constants, state)[: len(servers)] == servers:
             return len(servers)
@@ -148,7 +149,7 @@ class GroupedSystem:
     # Part ids
 
     def _assign_id(self, position: int, part: Part) -> int:
-        """Assign the next id to a new part."""
+        """Record a newly seen value of the state component at ``position``, and return the id assigned to it."""
         known = self._parts[position]
         number = len(known)
         if number > ID_MASK:
@@ -167,7 +168,7 @@ class GroupedSystem:
                 self._orbits.intern(position, part)
 
     def part(self, position: int, key: int) -> Part:
-        """Return the part of a state at ``position``. Only that position's bits of ``key`` are read."""
+        """Return the component (such as one server) at ``position`` of the packed state ``key``."""
         return self._parts[position][key >> position * WIDTH & ID_MASK]
 
     # The System protocol
@@ -216,7 +217,7 @@ class GroupedSystem:
         return reached
 
     def _fill_cache(self, one_pass: Pass, keys: Sequence[int], agree: Agree) -> None:
-        """Compute and cache the moves for these keys by calling the specification."""
+        """Call the specification to compute and cache the steps for these ``keys``, which are masked packed states."""
         computed = []
         for table in one_pass.tables:
             unknown = dict.fromkeys(key & table.mask for key in keys)
@@ -276,7 +277,7 @@ class GroupedSystem:
         return keys if self._orbits is None else self._orbits.canonical(keys)
 
     def fingerprint(self, key: int) -> int:
-        """Return the 64-bit sum of the parts' fingerprints, which does not depend on their ids."""
+        """Return a 64-bit hash of a packed state: the sum of its components' hashes, independent of their ids."""
         total = 0
         for position in range(self.positions):
             number = key >> position * WIDTH & ID_MASK
@@ -289,8 +290,8 @@ class GroupedSystem:
         return total & FINGERPRINT_MASK
 
     def owned(self, keys: Iterable[int], worker: int, workers: int) -> list[int]:
-        """Return the keys that this worker owns. Only a state's first part decides the owner: most steps leave that
-        part unchanged, so most successors stay in the same worker."""
+        """Return the packed states among ``keys`` that are assigned to this worker. Only a state's first component
+        decides its worker: most steps leave that component unchanged, so most successors stay in the same worker."""
         return [key for key in keys if ((key & ID_MASK) * HASH_MULTIPLIER >> WIDTH) % workers == worker]
 
     # For properties of parts
@@ -298,8 +299,8 @@ class GroupedSystem:
     def group_moves(
         self, frontier: Collection[int], done: dict[int, set[int]]
     ) -> Iterator[tuple[MoveTable, int, Move]]:
-        """Yield each group's moves from the frontier, once per group key. Keys in ``done`` are skipped, and new ones
-        are added to it."""
+        """Yield (table, key, move) for each action group's steps from the frontier. A key is the bits of a state that
+        the group reads; ``done`` records the keys already handled, so that each is handled only once."""
         for k, table in enumerate(self._tables):
             seen = done.setdefault(k, set())
             fresh = set(map(table.mask.__and__, frontier)) - seen

@@ -52,7 +52,7 @@ class Clock:
         return f"the deadline of {self._deadline_s:g} s"
 
     def check(self) -> None:
-        """Raise ``OutOfTime`` if the search must end."""
+        """Raise ``OutOfTime`` if the search has passed its deadline or was interrupted."""
         if self.is_over:
             raise OutOfTime
 

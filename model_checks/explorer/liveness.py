@@ -30,7 +30,7 @@ from spec.language import Eventually
 
 
 class Edge(NamedTuple):
-    """A step in the graph; ``fair`` is its fairness class, if any."""
+    """A step in the liveness graph. ``fair`` names the set of actions, if any, whose weak fairness it satisfies."""
 
     action: Action
     target: int
@@ -99,7 +99,7 @@ class Graph:
         return canonical_bytes(self._system.decode(self.nodes[n].key))
 
     def lasso(self, component: Sequence[int]) -> tuple[Key, list[Edge], list[Edge]]:
-        """Return a start state, the steps from it into the component, and a fair cycle (empty for stuttering)."""
+        """Return a start state, the steps from it into ``component``, and a fair cycle (empty if it stays put)."""
         inside = set(component)
         start, steps = self._shortest_path(sorted(self.starts, key=self._encoding), inside, None)
         entry = steps[-1].target if steps else start

@@ -22,8 +22,8 @@ StepPredicate = Callable[[Any, Any, Any], bool]
 
 
 def chain_to(system: System, levels: Sequence[list[Key]], target: Key) -> list[Key]:
-    """Return a shortest sequence of states that ends with ``target``, in which each has a step to the next state or to
-    one symmetric to it."""
+    """Return the states on a shortest path from an initial state to ``target``. Under symmetry reduction, a step may
+    lead to a permutation of the next listed state instead of that state itself."""
     depth = next(n for n, level in enumerate(levels) if target in level)
     chain = [target]
     for level in reversed(levels[:depth]):
@@ -32,7 +32,7 @@ def chain_to(system: System, levels: Sequence[list[Key]], target: Key) -> list[K
 
 
 def _predecessors(system: System, level: list[Key], target: Key) -> list[Key]:
-    """Return the states of the level that have a step to the target or to a state symmetric to it."""
+    """Return the states in ``level`` (one search depth) that have a step to ``target`` or to a permutation of it."""
     found = system.expand(level)
     canonical = system.canonical(set().union(*found.values()))
     if target not in canonical:
@@ -44,14 +44,14 @@ def _predecessors(system: System, level: list[Key], target: Key) -> list[Key]:
 
 
 def smallest(system: System, keys: Sequence[Key]) -> Key:
-    """Pick one key deterministically: the one whose state has the smallest ``canonical_bytes``."""
+    """Return the key of the state with the smallest ``canonical_bytes``, as a deterministic choice among states."""
     if not keys:
         raise AssertionError("a visited state has no predecessor in the previous level")
     return min(keys, key=lambda key: canonical_bytes(system.decode(key)))
 
 
 def _steps_into(system: System, key: Key, orbit: Key) -> list[Successor]:
-    """Return the steps from ``key`` to any state symmetric to ``orbit``, ordered by their actions' encodings."""
+    """Return the steps from state ``key`` to state ``orbit`` or any permutation of it, in a deterministic order."""
     steps = (step for step in system.steps(key) if step.key is not None and orbit in system.canonical({step.key}))
     return sorted(steps, key=lambda step: canonical_bytes(step.action))
 
@@ -59,10 +59,10 @@ def _steps_into(system: System, key: Key, orbit: Key) -> list[Successor]:
 def path_through_orbits(
     system: System, chain: Sequence[Key], action: Action | None = None, shows: StepPredicate | None = None
 ) -> Path:
-    """Return a behavior that starts in an initial state and passes through the orbits of ``chain``.
+    """Return a real path from an initial state whose states equal those of ``chain`` up to symmetry.
 
-    If ``action`` is given, append a step with the same name that leads to the same orbit as ``action`` does from the
-    end of ``chain``, preferring one that satisfies ``shows``.
+    If ``action`` is given, append a step with the same name whose result is symmetric to that of ``action`` at the end
+    of ``chain``, preferring a step that satisfies the predicate ``shows``.
     """
     start = [key for key in system.initial() if chain[0] in system.canonical({key})]
     key = smallest(system, start)

@@ -31,7 +31,7 @@ class Finding(NamedTuple):
 
 
 class PropertyChecker:
-    """Checks the properties of one run and records which ``Sometimes`` and ``SometimesStep`` were reached."""
+    """Checks the properties during one search, and records which reachability goals (``Sometimes``) were met."""
 
     def __init__(self, system: System, properties: Sequence[Property]) -> None:
         self.properties = properties
@@ -91,7 +91,7 @@ class PropertyChecker:
                             yield from (Finding(index, key) for key in keys if key & mask == bits)
 
     def steps(self, frontier: Collection[Key]) -> Iterator[Finding]:
-        """Check every in-bounds step from these already expanded states and yield the violations."""
+        """Yield the property violations in the steps from these states, except steps beyond the model's bounds."""
         taken: list[Finding] = []
         yield from self._server_steps(frontier, taken)
         yield from self._full_steps(frontier, taken)
@@ -135,14 +135,14 @@ class PropertyChecker:
                         taken += [Finding(index, key, move.action) for key in frontier if key & table.mask == bits]
 
     def step_predicate(self, index: int) -> StepPredicate:
-        """Return a predicate for steps that violate this property, or that reach it if it is a ``SometimesStep``."""
+        """Return a test of whether a step violates property ``index`` or, for a reachability goal, satisfies it."""
         each, constants = self.properties[index], self._system.constants
         if isinstance(each, SometimesStep):
             return lambda before, action, after: is_taken(each, constants, before, action, after)
         return lambda before, action, after: not step_holds(each, constants, before, action, after)
 
     def record_reached(self, findings: Sequence[Finding]) -> None:
-        """Mark the reachability goals in these findings as reached, keeping the smallest finding for each."""
+        """Mark the reachability goals in these findings as reached, keeping one deterministic example of each."""
         for index in dict.fromkeys(each.property_index for each in findings):
             self.reached[index] = min((each for each in findings if each.property_index == index), key=self._order)
 
@@ -166,7 +166,7 @@ def holds(each: Property, constants: Any, state: Any) -> bool:
 
 
 def is_taken(goal: SometimesStep, constants: Any, before: Any, action: Any, after: Any) -> bool:
-    """Return whether a step satisfies a ``SometimesStep``."""
+    """Return whether a step satisfies the reachability goal ``goal`` for at least one server."""
     pairs = zip(before.servers, after.servers, strict=True)
     return any(goal.holds(constants, i, one, action, other) for i, (one, other) in enumerate(pairs, 1))
 

@@ -18,10 +18,10 @@ __all__ = ["ActionCount", "Behavior", "Cut", "Path", "Result", "Verdict", "Witne
 
 @dataclass(frozen=True, slots=True)
 class Path:
-    """A behavior from an initial state: action k leads from state k to state k + 1.
+    """A sequence of states, starting at an initial state, in which action k leads from state k to state k + 1.
 
-    A *lasso* has one more action, which leads from the last state back to the state at index ``loop``. That action is
-    None if the behavior stutters in its last state forever.
+    A looping path (a *lasso*) has one more action, which leads from the last state back to the state at index ``loop``.
+    That action is None if the path stays in its last state forever.
     """
 
     states: tuple[State, ...]
@@ -39,8 +39,7 @@ class Path:
 class Behavior(NamedTuple):
     """A path with its loop unrolled once, so that ``actions[k]`` always leads from ``states[k]`` to ``states[k + 1]``.
 
-    In a lasso, the last state repeats ``states[loop]``. If ``stutters``, the behavior stutters in its last state
-    forever.
+    If the path loops, the last state repeats ``states[loop]``. If ``stutters``, it stays in its last state forever.
     """
 
     states: tuple[Any, ...]
@@ -54,7 +53,7 @@ class Behavior(NamedTuple):
 
 
 def to_behavior(path: Path) -> Behavior:
-    """Convert a path to a ``Behavior``: append the state that its loop returns to, or drop a stuttering step."""
+    """Return the path with its loop unrolled once: append the loop's target state, or drop a final no-op step."""
     if path.loop is None:
         return Behavior(path.states, path.actions, None, False)
     if path.actions[-1] is None:
@@ -71,14 +70,14 @@ class ActionCount(NamedTuple):
 
 
 class Cut(NamedTuple):
-    """The number of steps that exceeded a bound. Their target states are neither counted nor checked."""
+    """How many steps exceeded one of the model's size bounds. Their target states are neither counted nor checked."""
 
     bound: str
     steps: int
 
 
 class Witness(NamedTuple):
-    """Whether a ``Sometimes`` property was reached, and by which path (a shortest one in breadth-first search)."""
+    """Whether a reachability goal (``Sometimes``) was met, and by which path (a shortest in breadth-first search)."""
 
     name: str
     reached: bool

@@ -15,7 +15,7 @@ from model_checks.explorer.transition_system import Key, Successor, System, Tall
 
 @dataclass(eq=False)
 class BaseSearch(ABC):
-    """The inputs and results of a search."""
+    """Base class of the model checker's search strategies, which holds their inputs and accumulates their results."""
 
     system: System
     checker: PropertyChecker
@@ -37,7 +37,7 @@ class BaseSearch(ABC):
 
     @abstractmethod
     def path_to(self, finding: Finding) -> Path:
-        """Return a path to the finding's state, extended by its action if it has one."""
+        """Return a path to the state in which a violation or goal was found, plus the step involved, if any."""
 
     def report_first(self, violations: Iterable[Finding]) -> bool:
         """Record the first violation with its path. Return False if there is none."""

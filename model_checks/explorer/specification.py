@@ -21,7 +21,7 @@ Part = Hashable
 
 
 class Specification(Protocol):
-    """The five functions of every specification, described in ``spec.language``. ``constants`` is immutable."""
+    """Protocol of a checkable specification: the five functions in ``spec.language``. ``constants`` is immutable."""
 
     def initial(self, constants: Any) -> Iterable[Any]: ...
 
@@ -39,7 +39,7 @@ class Grouped(Protocol):
     """A specification whose states split into parts, and whose actions form groups that each use only some parts."""
 
     def split(self, constants: Any, state: Any) -> tuple[Any, ...]:
-        """Return the parts of a state. Every state has the same number of parts."""
+        """Split a state into its components, such as each server and the network. All states have equally many."""
         ...
 
     def join(self, constants: Any, parts: tuple[Any, ...]) -> Any:
@@ -55,7 +55,7 @@ class Grouped(Protocol):
         ...
 
     def part_within(self, constants: Any, position: int, part: Any) -> str | None:
-        """Return the bound that a part exceeds, or None. A state is within bounds if all its parts are."""
+        """Return the name of a model bound that this state component exceeds, or None if it exceeds no bound."""
         ...
 
 
@@ -76,7 +76,7 @@ class SymmetricParts(Protocol):
     def permutations(self, constants: Any) -> Iterable[Any]: ...
 
     def permute_part(self, constants: Any, permutation: Any, position: int, part: Any) -> tuple[int, Any]:
-        """Return the new position of a part and the permuted part. No two parts get the same position."""
+        """Return a state component's position and value after a permutation. No two components share a position."""
         ...
 
 

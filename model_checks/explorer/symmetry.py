@@ -52,7 +52,7 @@ class Orbits:
         ids: Sequence[Mapping[Part, int]],
         number: Callable[[int, Part], int],
     ) -> None:
-        """``ids`` maps each known state part to its id, per position. ``number`` assigns an id to a new part."""
+        """Set up symmetry reduction. ``ids`` holds the ids of known state components; ``number`` assigns new ids."""
         if not hasattr(specification, "permute_part"):
             raise ExplorerError("this specification does not define permute_part; run without symmetry")
         self._spec = specification
@@ -79,7 +79,7 @@ class Orbits:
         self._least: dict[int, tuple[Tables, ...]] = Memo(self._minimizing_permutations)
 
     def intern(self, position: int, part: Part) -> None:
-        """Assign ids to a part and all its permutations."""
+        """Assign ids to a new state component, such as one server's state, and to all its permuted variants."""
         images: dict[tuple[int, Part], None] = {}
         for permutation in self._permutations:
             images[self._spec.permute_part(self._constants, permutation, position, part)] = None
@@ -96,7 +96,7 @@ class Orbits:
         return self._ids[where][image] << where * self._width
 
     def _classify_positions(self, key: int) -> None:
-        """Work out from one sample state which part positions never move, and where permutations put the others."""
+        """Find, from a sample state, which components keep their position and where permutations move the others."""
         mappings = []
         for permutation in self._permutations:
             parts = [(k, self._parts[k][key & self._masks[k]]) for k in range(self._positions)]
@@ -109,7 +109,7 @@ class Orbits:
             self._arrangements.append(itemgetter(*comes_from) if moving else tuple)
 
     def canonical(self, keys: Collection[int]) -> set[int]:
-        """Return the representatives of these states' orbits."""
+        """Map each packed state to the one representative of all its permutations, and return the set of results."""
         if keys and not self._arrangements:
             self._classify_positions(next(iter(keys)))
         sorting, least = self._sorting, self._least
@@ -133,7 +133,8 @@ class Orbits:
         return found
 
     def _sorting_permutations(self, ranked: int) -> tuple[Tables, ...]:
-        """Return the permutations that sort the parts by rank, each as lookup tables with moving positions first."""
+        """Return, as lookup tables, the permutations that sort a state's servers by rank (a number that is the same for
+        all permuted variants of a server's state). The tables for the servers precede those for other components."""
         ranks = self._unpack_ranks(ranked)
         pattern = tuple(map(sorted(set(ranks)).index, ranks))
         known = self._by_pattern.get(pattern)
@@ -148,7 +149,8 @@ class Orbits:
         return known
 
     def _minimizing_permutations(self, ranked_and_fixed: int) -> tuple[Tables, ...]:
-        """Among the permutations that sort the parts by rank, return those that minimize the non-moving parts."""
+        """Of the permutations that put a state's servers in canonical order, return those that give the smallest
+        encoding of the components that keep their position, such as the network."""
         ranks = self._unpack_ranks(ranked_and_fixed)
         fixed = [ranked_and_fixed & self._masks[k] for k in self._fixed]
         sorting = self._sorting[ranked_and_fixed & ~self._fixed_mask]

@@ -96,7 +96,7 @@ class Successor(NamedTuple):
 
 @dataclass(slots=True)
 class Tally:
-    """Step counts by action name and by exceeded bound."""
+    """The numbers of steps that a search generated, per action name and per model bound that they exceeded."""
 
     generated: Counter[str] = field(default_factory=Counter)
     cut: Counter[str] = field(default_factory=Counter)
@@ -108,7 +108,7 @@ class Tally:
 
 
 def agree_locally(parts: list[tuple[int, Any]]) -> list[tuple[int, Any]]:
-    """Return the new state parts unchanged: the default for a single process, which has nothing to exchange."""
+    """Return newly found state components unchanged: a single-process search has no workers to exchange them with."""
     return parts
 
 
@@ -117,7 +117,7 @@ def no_deadline() -> None:
 
 
 def name_of(action: Action) -> str:
-    """Return the name under which an action is counted."""
+    """Return an action's name for the search statistics: its ``name`` attribute, or else the action as a string."""
     return str(getattr(action, "name", action))
 
 
@@ -136,7 +136,7 @@ class System(Protocol):
     def expand(
         self, frontier: Collection[Key], agree: Agree = agree_locally, check_deadline: DeadlineCheck = no_deadline
     ) -> dict[str, set[Key]]:
-        """Return the keys reached in one step, by action name. A key may appear under several names."""
+        """Return the successor states of ``frontier``, grouped by action name. A state may be in several groups."""
         ...
 
     def tally(self) -> Tally:
@@ -150,7 +150,7 @@ class System(Protocol):
     def fingerprint(self, key: Key) -> int: ...
 
     def owned(self, keys: Iterable[Key], worker: int, workers: int) -> list[Key]:
-        """Return the keys that this worker owns. Each key has one owner, from 0 to ``workers`` - 1."""
+        """Return the states among ``keys`` assigned to ``worker``. Each belongs to one worker, 0 to ``workers`` - 1."""
         ...
 
 

@@ -119,7 +119,7 @@ class PipeCommunicator(Communicator):
         return total
 
     def gather(self, search: BreadthFirst, with_levels: bool) -> None:
-        """In worker 0, add the other workers' step counts, peak memory and optionally levels to ``search``."""
+        """In worker 0, add the other workers' step counts, peak memory and optionally visited states to ``search``."""
         for pipe in self._pipes.values():
             with _detecting_lost_workers():
                 pipe.send_bytes(pickle.dumps(with_levels))
@@ -140,7 +140,7 @@ class PipeCommunicator(Communicator):
 
 
 def pack(by_name: dict[str, list[Key]]) -> bytes:
-    """Serialize keys with ``marshal``, which is much faster, or with ``pickle`` if they are not integers."""
+    """Serialize states for another worker with the faster ``marshal``, or with ``pickle`` if they are not integers."""
     try:
         return b"m" + marshal.dumps(by_name)
     except ValueError:
@@ -187,7 +187,7 @@ class WorkerPool:
 
 
 def _join(worker: int, ends: Sequence[Pipes], search: BreadthFirst) -> PipeCommunicator:
-    """Set up this process as one worker: close the others' pipes, drop their states and return its communicator."""
+    """Make this process a search worker: drop the other workers' pipes and states, and return its communicator."""
     for one, pipes in enumerate(ends):
         if one != worker:
             for pipe in pipes.values():

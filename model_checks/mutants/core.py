@@ -64,19 +64,19 @@ def bug(source: str, *targets: tuple[object, str]) -> Callable[[Wrapper], Wrappe
 
 @bug("V1", (Durability, "batch"))
 def vote_not_persisted(original: Original, self: Durability, hard_state: HardState) -> Any:
-    """A node's vote is not written to disk."""
+    """A node fails to write its vote to disk, so it can vote again in the same term after a restart."""
     return original(self, HardState(hard_state.term, NOBODY))
 
 
 @bug("V1", (Core, "send_gated"))
 def vote_before_fsync(original: Original, self: Core, message: Message) -> None:
-    """A vote is sent before it is durable."""
+    """A node wrongly sends its vote before the vote is safely on disk."""
     _send_before_fsync(RequestVoteResponse, original, self, message)
 
 
 @bug("V10", (Core, "send_gated"))
 def candidate_asks_before_fsync(original: Original, self: Core, message: Message) -> None:
-    """A candidate asks for votes before its own is durable."""
+    """A candidate wrongly asks for votes before its new term and its vote for itself are on disk."""
     _send_before_fsync(RequestVote, original, self, message)
 
 
@@ -89,14 +89,14 @@ def _send_before_fsync(kind: type[Message], original: Original, self: Core, mess
 
 @bug("V2", (Durability, "batch"))
 def entries_persisted_before_term(original: Original, self: Durability, hard_state: HardState) -> Any:
-    """Entries are written without the new term and the vote."""
+    """A node writes log entries to disk but fails to write its new term and vote along with them."""
     batch: Persist | None = original(self, hard_state)
     return replace(batch, hard_state=None) if batch is not None and batch.entries else batch
 
 
 @bug("V4", (Durability, "batch"))
 def vote_forgotten_with_snapshot(original: Original, self: Durability, hard_state: HardState) -> Any:
-    """The vote is lost when the log is rewritten after a snapshot."""
+    """A node wrongly drops its vote from disk when it rewrites its log after a snapshot."""
     batch: Persist | None = original(self, hard_state)
     if batch is None or batch.base is None:
         return batch
@@ -105,46 +105,46 @@ def vote_forgotten_with_snapshot(original: Original, self: Durability, hard_stat
 
 @bug("V5", (Core, "become_follower"))
 def vote_cleared_in_same_term(original: Original, self: Core, term: int, leader_id: NodeId) -> None:
-    """A node that steps down within a term may vote again in it."""
+    """A node wrongly forgets its vote when it steps down within a term, so it may vote twice in that term."""
     self.voted_for = NOBODY
     original(self, term, leader_id)
 
 
 @bug("V6", (Core, "_receive_vote"))
 def stale_votes_counted(original: Original, self: Core, message: RequestVoteResponse) -> None:
-    """Votes of an earlier election count in this one."""
+    """A candidate wrongly counts votes from an earlier election toward the current election."""
     stale = not message.pre_vote and message.term < self.term
     original(self, replace(message, term=self.term, round=self.term) if stale else message)
 
 
 @bug("V6", (Core, "_receive_vote"))
 def pre_votes_counted_as_votes(original: Original, self: Core, message: RequestVoteResponse) -> None:
-    """A late pre-vote counts as a vote."""
+    """A candidate wrongly counts a late response to its pre-vote request as a real vote."""
     late = message.pre_vote and self.role == "candidate"
     original(self, replace(message, pre_vote=False, term=self.term) if late else message)
 
 
 @bug("V7", (Core, "hears_leader"))
 def leader_helps_candidates(original: Original, self: Core) -> bool:
-    """An active leader grants votes to candidates instead of ignoring their requests."""
+    """An active leader wrongly grants votes to candidates instead of ignoring their requests."""
     return self.leader is None and original(self)
 
 
 @bug("V8", (RaftLog, "is_up_to_date"))
 def up_to_date_by_length_first(original: Original, self: RaftLog, last_index: int, last_term: int) -> bool:
-    """In an election, the longer log counts as more up to date, whatever its last term is."""
+    """A voter wrongly treats the longer log as more up to date, even if that log ends in an older term."""
     return (last_index, last_term) >= (self.last_index, self.last_term)
 
 
 @bug("V9", (Core, "_receive_vote"))
 def refusals_counted_as_votes(original: Original, self: Core, message: RequestVoteResponse) -> None:
-    """Any response to a vote request counts as a vote."""
+    """A candidate wrongly counts every response to its vote request as a vote, even a refusal."""
     original(self, replace(message, granted=True))
 
 
 @bug("V11", (Core, "become_follower"))
 def leader_goes_on_in_a_newer_term(original: Original, self: Core, term: int, leader_id: NodeId) -> None:
-    """A leader that learns of a newer term keeps leading in it."""
+    """A leader that learns of a newer term fails to step down, and leads that term without being elected."""
     if self.leader is not None and term > self.term:
         self.term = self.leader.term = term
     else:
@@ -153,7 +153,7 @@ def leader_goes_on_in_a_newer_term(original: Original, self: Core, term: int, le
 
 @bug("V12", (quorum, "majority"))
 def majority_is_half(original: Original, voters: Sequence[NodeId]) -> int:
-    """Half of an even-sized cluster counts as a majority."""
+    """Exactly half of the voters of an even-sized cluster wrongly count as a majority."""
     return (len(voters) + 1) // 2
 
 
@@ -162,62 +162,62 @@ def majority_is_half(original: Original, voters: Sequence[NodeId]) -> int:
 
 @bug("P1, P4", (Core, "_receive_vote"))
 def term_in_refused_pre_vote_ignored(original: Original, self: Core, message: RequestVoteResponse) -> None:
-    """The newer term in a rejected pre-vote is ignored."""
+    """A node fails to adopt the newer term that it is told in a rejection of its pre-vote request."""
     original(self, replace(message, term=min(message.term, self.term)) if message.pre_vote else message)
 
 
 @bug("P1", (Follower, "_answer_old"))
 def old_append_not_answered(original: Original, self: Follower, message: AppendEntries) -> None:
-    """A stale append gets no response, so a deposed leader does not learn the newer term."""
+    """A follower fails to answer an append of an older term, so a deposed leader does not learn the newer term."""
 
 
 @bug("P6", (Core, "_receive_request_vote"))
 def transfer_refused(original: Original, self: Core, message: RequestVote) -> None:
-    """Voters reject the target of a leadership transfer."""
+    """Voters wrongly refuse to vote for the node to which the leader is transferring its leadership."""
     original(self, replace(message, transfer=False))
 
 
 @bug("P7", (Core, "_become_pre_candidate"))
 def no_pre_vote(original: Original, self: Core) -> None:
-    """Pre-voting is skipped, so a partitioned node rejoins with a higher term."""
+    """A node wrongly skips the pre-vote, so after a partition it rejoins with a higher term and deposes the leader."""
     self._become_candidate(transfer=False)
 
 
 @bug("P7", (leader, "has_quorum"))
 def no_check_quorum(original: Original, configuration: Configuration, agreeing: Sequence[NodeId]) -> bool:
-    """A leader without a quorum does not step down."""
+    """A leader fails to step down although it no longer hears from a quorum."""
     return True
 
 
 @bug("P8", (Durability, "tick"))
 def leader_with_hung_disk_stays(original: Original, self: Durability) -> None:
-    """A leader with a stalled disk sends heartbeats forever."""
+    """A leader whose disk has stalled fails to step down, and keeps sending heartbeats forever."""
     original(self)
     self.stalled_ticks = 0
 
 
 @bug("P8", (Core, "disk_lacks_only_entries"))
 def heartbeats_wait_for_the_disk(original: Original, self: Core) -> bool:
-    """A follower with a full disk acknowledges no heartbeats."""
+    """A follower whose disk is full fails to acknowledge heartbeats, although they need no disk write."""
     return False
 
 
 @bug("P9", (Leader, "_end_transfer"))
 def transfer_never_given_up(original: Original, self: Leader, *, done: bool) -> None:
-    """A failed transfer never times out and blocks proposals."""
+    """A leader fails to abandon an unsuccessful leadership transfer, which then blocks proposals forever."""
     if done:
         original(self, done=done)
 
 
 @bug("P9", (Core, "_receive_timeout_now"))
 def late_timeout_now_obeyed(original: Original, self: Core, message: TimeoutNow) -> None:
-    """A TimeoutNow from an earlier term starts an election."""
+    """A node wrongly starts an election on a leadership transfer request (TimeoutNow) from an earlier term."""
     original(self, replace(message, term=self.term, source=self.leader_id))
 
 
 @bug("P10", (Leader, "_begin_transfer"))
 def transfer_before_caught_up(original: Original, self: Leader, token: Token | None, target: NodeId) -> None:
-    """The transfer target starts an election before it has the full log."""
+    """A leader wrongly tells its chosen successor to start an election before the successor has the full log."""
     original(self, token, target)
     self._send_timeout_now(target)
 
@@ -227,7 +227,7 @@ def transfer_before_caught_up(original: Original, self: Leader, token: Token | N
 
 @bug("R1", (Leader, "maybe_commit"))
 def commit_counts_older_terms(original: Original, self: Leader) -> None:
-    """An entry of an older term is committed because a majority has it."""
+    """A leader wrongly commits an entry of an older term merely because a majority has stored that entry."""
     reached = {peer: progress.match for peer, progress in self.progress.items()}
     reached[self._core.node_id] = self._log.stable
     index = quorum.quorum_index(self._core.configuration, reached)
@@ -238,20 +238,20 @@ def commit_counts_older_terms(original: Original, self: Leader) -> None:
 
 @bug("R2", (Leader, "maybe_commit"))
 def commit_stops_at_older_terms(original: Original, self: Leader) -> None:
-    """A leader never commits entries of an older term, or any entries after them."""
+    """A leader that inherits uncommitted entries from an older term fails to commit them or any later entry."""
     if self._log.term_at(self._core.commit_index + 1) == self.term:
         original(self)
 
 
 @bug("R3", (Core, "advance_commit"))
 def commit_index_goes_back(original: Original, self: Core, index: int) -> None:
-    """A late append lowers the commit index."""
+    """A follower wrongly lowers its commit index when a delayed append arrives."""
     self.commit_index = index
 
 
 @bug("R4", (Progress, "succeeded"))
 def match_index_goes_back(original: Original, self: Progress, index: int) -> Any:
-    """A late response lowers a follower's match index."""
+    """A leader wrongly lowers a follower's match index when a delayed response arrives."""
     advanced = original(self, index)
     self.match = index
     return advanced
@@ -259,14 +259,14 @@ def match_index_goes_back(original: Original, self: Progress, index: int) -> Any
 
 @bug("R5", (Follower, "_store"))
 def truncate_on_every_append(original: Original, self: Follower, entries: Sequence[Entry]) -> None:
-    """A late append truncates acknowledged entries."""
+    """On a delayed append, a follower wrongly truncates later entries that it has already acknowledged."""
     if entries:
         self._core.append(entries)
 
 
 @bug("R6", (Follower, "append_entries"))
 def commit_to_last_index(original: Original, self: Follower, message: AppendEntries) -> None:
-    """A follower commits entries at the end of its log that it has not checked against the leader's log."""
+    """A follower wrongly commits entries at the end of its log that it has not checked against the leader's log."""
     original(self, message)
     if message.term == self._core.term:
         self._core.advance_commit(min(message.leader_commit, self._log.last_index))
@@ -274,33 +274,33 @@ def commit_to_last_index(original: Original, self: Follower, message: AppendEntr
 
 @bug("R7", (Core, "_receive"))
 def answers_of_older_terms_counted(original: Original, self: Core, message: Message) -> None:
-    """An acknowledgement from an earlier term counts in this one."""
+    """A leader wrongly counts an acknowledgement from an earlier term as if it were from the current term."""
     late = isinstance(message, AppendEntriesResponse) and message.term < self.term
     original(self, replace(message, term=self.term) if late else message)
 
 
 @bug("R9", (RaftLog, "agreement_before"))
 def back_tracking_entry_by_entry(original: Original, self: RaftLog, index: int, term: int) -> int:
-    """A conflict costs a round trip for each entry."""
+    """A leader fails to skip a follower's conflicting entries in bulk, and needs a round trip for each entry."""
     return max(min(index, self.last_index) - 1, 0)
 
 
 @bug("R10", (Follower, "_store"))
 def conflict_with_committed_entry_ignored(original: Original, self: Follower, entries: Sequence[Entry]) -> None:
-    """An append that conflicts with a committed entry is silently ignored."""
+    """A follower silently ignores an append that conflicts with a committed entry, instead of reporting an error."""
     with contextlib.suppress(ProtocolViolation):
         original(self, entries)
 
 
 @bug("R11", (Core, "send_gated"))
 def follower_acknowledges_before_fsync(original: Original, self: Core, message: Message) -> None:
-    """A follower acknowledges entries that its disk lacks."""
+    """A follower wrongly acknowledges entries before they are safely on its disk."""
     _send_before_fsync(AppendEntriesResponse, original, self, message)
 
 
 @bug("R13", (Progress, "probe"))
 def window_not_emptied(original: Original, self: Progress, next_index: int) -> None:
-    """Lost appends still count as in flight."""
+    """A leader wrongly keeps counting lost appends toward its limit on appends in flight to a follower."""
     in_flight = self._in_flight.copy()
     original(self, next_index)
     self._in_flight = in_flight
@@ -308,7 +308,7 @@ def window_not_emptied(original: Original, self: Progress, next_index: int) -> N
 
 @bug("R14", (Leader, "_send_append"))
 def lost_probe_not_repeated(original: Original, self: Leader, peer: NodeId, entries: tuple[Entry, ...]) -> None:
-    """A lost append that probes where a follower's log matches the leader's is never resent."""
+    """A leader fails to resend a lost probe, the append that finds where a follower's log matches its own."""
     progress = self.progress[peer]
     if progress.replicating or not progress.probe_pending:
         original(self, peer, entries)
@@ -316,7 +316,7 @@ def lost_probe_not_repeated(original: Original, self: Leader, peer: NodeId, entr
 
 @bug("R15", (Leader, "propose"))
 def proposals_never_settled(original: Original, self: Leader, proposals: Sequence[tuple[Token, bytes]]) -> None:
-    """Committed proposals still count toward the limit on uncommitted ones."""
+    """A leader wrongly counts committed proposals toward its limit on uncommitted proposals."""
     commit_index, self._core.commit_index = self._core.commit_index, 0
     original(self, proposals)
     self._core.commit_index = commit_index
@@ -334,13 +334,13 @@ def second_leader_followed(original: Original, self: Core, term: int, source: No
 
 @bug("D1", (Core, "_release_committed"))
 def applied_before_durable(original: Original, self: Core) -> None:
-    """Entries are applied before the node's own disk has them."""
+    """A node wrongly applies committed entries before they are safely on its own disk."""
     _treating_memory_as_durable(self.log, lambda: original(self))
 
 
 @bug("D4", (Leader, "maybe_commit"))
 def leader_counts_before_fsync(original: Original, self: Leader) -> None:
-    """A leader counts entries that its own disk lacks."""
+    """A leader wrongly counts its own copy of an entry toward a quorum before that copy is on disk."""
     _treating_memory_as_durable(self._log, lambda: original(self))
 
 
@@ -352,14 +352,14 @@ def _treating_memory_as_durable(log: RaftLog, action: Callable[[], None]) -> Non
 
 @bug("D2", (Core, "__init__"))
 def applied_again_after_restart(original: Original, self: Core, *args: Any, **kwargs: Any) -> None:
-    """Entries are applied a second time after a restart."""
+    """After a restart, a node wrongly applies entries that its state machine has already applied."""
     original(self, *args, **kwargs)
     self.released_index = self.log.base.index
 
 
 @bug("D4", (RaftLog, "append"))
 def overtaken_write_counts(original: Original, self: RaftLog, entries: Sequence[Entry]) -> Any:
-    """The fsync of an older write marks the entries that replaced it as durable."""
+    """When the fsync of since-overwritten log entries completes, their replacements wrongly count as durable."""
     open_writes = self._open.copy()
     changed = original(self, entries)
     self._open = open_writes
@@ -368,7 +368,7 @@ def overtaken_write_counts(original: Original, self: RaftLog, entries: Sequence[
 
 @bug("D5", (RaftLog, "append"))
 def stable_not_cut_by_truncation(original: Original, self: RaftLog, entries: Sequence[Entry]) -> Any:
-    """Entries that replace durable ones count as durable."""
+    """New log entries that overwrite durable entries wrongly count as durable before they are written to disk."""
     stable = self.stable
     changed = original(self, entries)
     self.stable = min(stable, self.last_index)
@@ -377,7 +377,7 @@ def stable_not_cut_by_truncation(original: Original, self: RaftLog, entries: Seq
 
 @bug("D9", (Core, "_counts"))
 def wiped_node_counts(original: Original, self: Core, source: NodeId, incarnation: int) -> bool:
-    """The votes and acknowledgements of a node that lost its disk still count toward a quorum."""
+    """The votes and acknowledgements of a node that lost its disk wrongly still count toward a quorum."""
     return self.configuration.member(source) is not None
 
 
@@ -386,32 +386,32 @@ def wiped_node_counts(original: Original, self: Core, source: NodeId, incarnatio
 
 @bug("N1", (RaftLog, "matches"))
 def gap_accepted(original: Original, self: RaftLog, index: int, term: int) -> Any:
-    """An append beyond the end of the log skips the consistency check."""
+    """A follower wrongly accepts an append that starts beyond the end of its log and so leaves a gap."""
     return index > self.last_index or original(self, index, term)
 
 
 @bug("N2", (RaftLog, "term_at"))
 def term_of_the_base_forgotten(original: Original, self: RaftLog, index: int) -> Any:
-    """The last entry of a snapshot is treated as having term 0."""
+    """A node wrongly treats the last entry that its snapshot covers as having term 0."""
     return 0 if index == self.base.index else original(self, index)
 
 
 @bug("N3", (Core, "install"))
 def snapshot_sets_the_term(original: Original, self: Core, base: Base) -> None:
-    """A snapshot of an older term lowers the term."""
+    """A node wrongly lowers its current term to that of the last entry in a snapshot that it installs."""
     original(self, base)
     self.term = base.term
 
 
 @bug("N4", (RaftLog, "last_term"))
 def empty_log_ends_with_term_0(original: Original, self: RaftLog) -> Any:
-    """A fully compacted log reports last term 0 and so wins no election."""
+    """A node whose log is fully compacted wrongly reports 0 as its last log term, and so wins no election."""
     return original(self) if self.last_index > self.base.index else 0
 
 
 @bug("N6", (Follower, "install_snapshot"))
 def old_snapshot_received(original: Original, self: Follower, message: InstallSnapshot) -> None:
-    """A snapshot is accepted although all its entries are already committed."""
+    """A follower wrongly accepts a snapshot although it has already committed every entry in that snapshot."""
     commit_index, self._core.commit_index = self._core.commit_index, 0
     original(self, message)
     self._core.commit_index = commit_index
@@ -419,13 +419,13 @@ def old_snapshot_received(original: Original, self: Follower, message: InstallSn
 
 @bug("N7", (RaftLog, "install"))
 def conflicting_suffix_kept(original: Original, self: RaftLog, base: Base) -> Any:
-    """Conflicting entries are kept after a snapshot is installed."""
+    """After installing a snapshot that conflicts with its log, a node fails to discard the later log entries."""
     return original(self, replace(base, term=self.term_at(base.index) or base.term))
 
 
 @bug("N8", (RaftLog, "base_at"))
 def snapshot_without_group(original: Original, self: RaftLog, index: int) -> Any:
-    """A snapshot carries an outdated configuration."""
+    """A new snapshot wrongly records the previous snapshot's cluster membership, ignoring later changes."""
     before = self.base
     return replace(
         original(self, index),
@@ -436,7 +436,7 @@ def snapshot_without_group(original: Original, self: RaftLog, index: int) -> Any
 
 @bug("N9", (Leader, "_tick_snapshots"))
 def piece_not_sent_again(original: Original, self: Leader) -> None:
-    """A snapshot transfer stalls when a chunk is lost."""
+    """A leader fails to resend a lost snapshot chunk, so the snapshot transfer stalls."""
 
 
 @bug("N11", (RaftLog, "base_at"))
@@ -453,33 +453,33 @@ QUORUM_FUNCTIONS = ((core, "has_quorum"), (leader, "has_quorum"), (leader, "quor
 
 @bug("M1, C2", (Leader, "_has_committed"))
 def own_term_not_awaited(original: Original, self: Leader) -> bool:
-    """A new leader changes membership and serves reads before committing an entry of its term."""
+    """A new leader wrongly changes membership and serves reads before it has committed an entry of its own term."""
     return True
 
 
 @bug("M2", (Core, "configuration"))
 def committed_configuration_in_force(original: Original, self: Core) -> Configuration:
-    """Votes are counted by the newest committed configuration, not by the newest in the log."""
+    """A node wrongly counts votes by the newest committed configuration instead of the newest in its log."""
     return self.log.configurations_since(self.commit_index)[0]
 
 
 @bug("M3", (Core, "_receive_request_vote"))
 def voter_that_does_not_know_refuses(original: Original, self: Core, message: RequestVote) -> None:
-    """A node that does not know yet that it is a voter refuses to vote."""
+    """A node that has not yet learned of its promotion to voter wrongly ignores vote requests."""
     if self.is_voter:
         original(self, message)
 
 
 @bug("M4", (Leader, "_configuration_committed"))
 def joint_never_left(original: Original, self: Leader) -> None:
-    """The cluster never leaves a joint configuration."""
+    """A leader fails to finish a membership change, so the joint (old plus new) configuration stays in force."""
     if not self._core.configuration.joint:
         original(self)
 
 
 @bug("M5", (Leader, "_configuration_committed"))
 def removed_leader_leads_on(original: Original, self: Leader) -> None:
-    """A removed leader does not step down."""
+    """A leader fails to step down after its own removal from the cluster is committed."""
     configuration = self._core.configuration
     if configuration.joint or self._core.node_id in configuration.voters:
         original(self)
@@ -487,20 +487,20 @@ def removed_leader_leads_on(original: Original, self: Leader) -> None:
 
 @bug("M6", *QUORUM_FUNCTIONS)
 def majority_of_the_union(original: Original, configuration: Configuration, counted: Any) -> Any:
-    """A joint configuration accepts one majority of all voters instead of separate old and new majorities."""
+    """During a membership change, one majority of all voters wrongly replaces separate old and new majorities."""
     union = tuple({*configuration.voters, *configuration.outgoing})
     return original(replace(configuration, voters=union, outgoing=()), counted)
 
 
 @bug("M7", *QUORUM_FUNCTIONS)
 def leaving_voters_not_asked(original: Original, configuration: Configuration, counted: Any) -> Any:
-    """Outgoing voters are ignored as soon as a change starts."""
+    """During a membership change, a majority of the new voters wrongly suffices without a majority of the old."""
     return original(replace(configuration, outgoing=()), counted)
 
 
 @bug("M8", (RaftLog, "append"))
 def configuration_not_rolled_back(original: Original, self: RaftLog, entries: Sequence[Entry]) -> Any:
-    """A configuration stays in effect after its entry is truncated."""
+    """A node wrongly keeps using a cluster configuration after the log entry that held it is truncated."""
     before = self._configurations.copy()
     changed = original(self, entries)
     self._configurations = before + [found for found in self._configurations if found not in before]
@@ -512,58 +512,58 @@ def configuration_not_rolled_back(original: Original, self: RaftLog, entries: Se
 
 @bug("C1", (Leader, "read"))
 def reads_without_confirmation(original: Original, self: Leader, tokens: Sequence[Token], lease: bool) -> None:
-    """A leader serves reads without confirming its leadership."""
+    """A leader wrongly serves reads without confirming with a quorum that it is still the leader."""
     self._core.effects.reads.extend(ReadReady(token, self._core.commit_index) for token in tokens)
 
 
 @bug("C3", (Leader, "answered"))
 def any_answer_confirms_reads(original: Original, self: Leader, message: AppendEntriesResponse) -> None:
-    """A late heartbeat response confirms a later read."""
+    """A leader wrongly accepts responses to heartbeats sent before a read as proof that it may serve that read."""
     original(self, replace(message, round=self.round))
 
 
 @bug("C3", (Follower, "_answer_old"))
 def old_append_confirms_reads(original: Original, self: Follower, message: AppendEntries) -> None:
-    """The response to an append of an older term confirms a read in the current term."""
+    """The response to an append of an older term wrongly counts as confirming the leadership for a current read."""
     self._answer_append(message, success=False, index=0)
 
 
 @bug("C3", (ReadIndexRequests, "answered"))
 def late_read_index_believed(original: Original, self: ReadIndexRequests, context: int) -> Any:
-    """A follower serves reads with a late response to a read-index request that it sent before they arrived."""
+    """A follower wrongly serves reads at a read index that it requested before those reads arrived."""
     return original(self, self._context)
 
 
 @bug("C4", (PendingReads, "has_lease"))
 def lease_without_end(original: Original, self: PendingReads, now_ms: int, lease_ms: int) -> Any:
-    """A confirmed lease never expires."""
+    """A leader's read lease fails to expire, so a deposed leader can serve stale reads."""
     return original(self, now_ms, 1 << 62)
 
 
 @bug("C4", (PendingReads, "forget_lease"))
 def lease_kept_after_handing_over(original: Original, self: PendingReads, *, for_good: bool) -> None:
-    """A leader still serves lease reads after starting a leadership transfer."""
+    """A leader wrongly keeps serving reads from its lease after starting a leadership transfer."""
     if not for_good:
         original(self, for_good=for_good)
 
 
 @bug("C4", (Core, "__init__"))
 def restarted_node_votes_at_once(original: Original, self: Core, *args: Any, **kwargs: Any) -> None:
-    """A restarted node votes while the leader's lease is still valid."""
+    """A restarted node wrongly votes at once, although the leader's lease may still be valid."""
     original(self, *args, **kwargs)
     self._hears_leader_ticks = 0
 
 
 @bug("C5", *QUORUM_FUNCTIONS)
 def learners_counted(original: Original, configuration: Configuration, counted: Any) -> Any:
-    """Learners count towards a majority."""
+    """Learners (non-voting members) wrongly count toward a majority."""
     members = tuple(member.node_id for member in configuration.members)
     return original(replace(configuration, voters=members), counted)
 
 
 @bug("C6", (Core, "step"))
 def refused_but_done(original: Original, self: Core, event: Event) -> Any:
-    """An accepted proposal is also reported as definitely failed."""
+    """A proposal is wrongly reported as definitely failed although the leader accepted it into the log."""
     effects: Effects = original(self, event)
     effects.refused += [Refused(accepted.token, "overloaded") for accepted in effects.accepted]
     return effects
@@ -573,7 +573,7 @@ def refused_but_done(original: Original, self: Core, event: Event) -> Any:
 
 
 def response_bug(change: Callable[[Effects], None]) -> None:
-    """Register a bug that applies ``change`` to the effects of every step."""
+    """Register a bug in which ``change`` corrupts the output (``Effects``) of every ``Core.step`` call."""
 
     def step(original: Original, self: Core, event: Event) -> Effects:
         effects: Effects = original(self, event)
@@ -586,23 +586,23 @@ def response_bug(change: Callable[[Effects], None]) -> None:
 
 @response_bug
 def read_at_0(effects: Effects) -> None:
-    """Every read gets read index 0, so it may be served before anything is applied."""
+    """Every read wrongly gets read index 0, so it may be served before any entry is applied."""
     effects.reads = [replace(ready, index=0) for ready in effects.reads]
 
 
 @response_bug
 def read_not_told(effects: Effects) -> None:
-    """The last of several reads gets no response."""
+    """A node fails to answer the last of the reads that become ready in one step."""
     del effects.reads[-1:]
 
 
 @response_bug
 def accepted_at_1(effects: Effects) -> None:
-    """Every proposal is reported as accepted at log index 1."""
+    """Every accepted proposal is wrongly reported at log index 1 instead of its real index."""
     effects.accepted = [replace(accepted, index=1) for accepted in effects.accepted]
 
 
 @response_bug
 def completed_without_index(effects: Effects) -> None:
-    """Every completed change is reported with log index 0 instead of its real index."""
+    """Every completed change is wrongly reported with log index 0 instead of its real index."""
     effects.completed = [replace(completed, index=0) for completed in effects.completed]

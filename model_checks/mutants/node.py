@@ -31,7 +31,7 @@ from model_checks.mutants.demo_bug_names import DEMONSTRATED
 
 
 async def _skipping_one_message(original: Original, self: Subscriber, limit: int) -> Sequence[SharedMessage] | Gap:
-    """Skip the first message that a reconnecting subscriber should receive."""
+    """Injected bug: wrongly skip the first message that a reconnecting subscriber should receive."""
     reconnects = self.position > 0 and not self._has_begun
     found: Sequence[SharedMessage] | Gap = await original(self, limit)
     return found[1:] if reconnects and not isinstance(found, Gap) else found
@@ -80,7 +80,7 @@ SUBSCRIPTION_BUGS = _by_name(
 
 
 def _without_confirmation(original: Original, self: ChatNode, command: Command, **options: Any) -> Any:
-    """Serve every query from local state, which is stale on followers and on a partitioned leader."""
+    """Injected bug: serve every query from local state, which may be stale on followers and partitioned leaders."""
     return original(self, command, **options | {"consistency": "stale"})
 
 
@@ -92,7 +92,7 @@ class _SpeculativeStateMachine:
         self._machine = ChatStateMachine.open(":memory:")
 
     def catch_up(self) -> tuple[Sequence[Entry], Sequence[EntryReply]]:
-        """Apply new log entries and return them with their responses. Return none if some were already compacted."""
+        """Apply new log entries and return (entries, responses); both are empty if a needed entry was compacted."""
         log, machine = self._core.log, self._machine
         if log.base.index > machine.applied_index:
             return (), ()
@@ -108,7 +108,7 @@ _speculative: WeakKeyDictionary[Writes, _SpeculativeStateMachine] = WeakKeyDicti
 
 
 def _acknowledged_before_commit(original: Original, self: Writes, write: Accepted) -> None:
-    """Acknowledge a write once it is in the leader's log, so that it is lost if it never commits."""
+    """Injected bug: acknowledge a write once it is in the leader's log, although it may never be committed."""
     original(self, write)
     if self not in _speculative:
         _speculative[self] = _SpeculativeStateMachine(self._driver.core)
@@ -122,9 +122,9 @@ def _without_hard_state(
 
 
 def _without_recovered_vote(open_log: Any) -> Any:
-    """Recover the last entry's term and no vote, so that a node may vote twice in a term.
+    """Injected bug: wrap ``Wal.open`` to recover the last entry's term and no vote, so a node may vote twice in a term.
 
-    This needs a restart between two candidates' requests, which the fault schedule does not aim for.
+    The bug shows only if a node restarts between two candidates' requests, which no injected fault is timed to cause.
     """
 
     def wrong(wal_class: type[Wal], *arguments: Any, **options: Any) -> tuple[Wal, Recovered]:
@@ -138,7 +138,7 @@ def _without_recovered_vote(open_log: Any) -> Any:
 def _session_optional(
     original: Original, state: ChatStateMachine, now_ms: int, session_id: int, *arguments: Any
 ) -> Any:
-    """Accept commands without a session, which a cluster that requires login would reject."""
+    """Injected bug: accept commands without a session, even in a cluster that requires login."""
     return original(state, now_ms, session_id, *arguments) if session_id else None
 
 

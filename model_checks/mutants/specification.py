@@ -40,7 +40,7 @@ from spec.raft.step_builder import Step, require, with_item
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SpecificationBug(Bug):
-    """A specification bug, the profile that exposes it and the property that it violates."""
+    """A bug injected into a specification, with the model profile that exposes it and the property that it violates."""
 
     profile: str
     violates: str
@@ -104,7 +104,8 @@ def copies_commit_index(step: Step, message: AppendEntriesRequest) -> dict[str, 
 
 
 def on_response(handle: Callable[[Step, AppendEntriesResponse], dict[str, object]], *, success: bool) -> Replacement:
-    """Make a leader apply a change after successful, or failed, responses of its own term."""
+    """Return a patch that makes a leader also apply ``handle``'s field changes after each append response of its own
+    term whose outcome equals ``success``."""
 
     def change(step: Step, message: AppendEntriesResponse) -> dict[str, object]:
         is_current = step.server.role == LEADER and message.term == step.server.current_term

@@ -50,7 +50,7 @@ def highest_server(constants: Constants) -> int:
 
 
 def option(name: str) -> str:
-    """Return the command-line option for a bound."""
+    """Return the command-line option that sets a model constant, such as ``--max-term`` for ``max_term``."""
     return "--" + name.replace("_", "-")
 
 

@@ -73,7 +73,7 @@ def initial() -> State:
 
 
 def apply(state: State, command: Command) -> tuple[State, Reply]:
-    """Return the new state and the response for any command, without side effects. Queries keep the state."""
+    """Return the new state and the response for any command, without side effects. Queries leave the state as is."""
     if isinstance(command, Query):
         return state, query(state, command)
 
@@ -179,7 +179,7 @@ def write(state: State, command: Write, new_id: int) -> tuple[State, Reply]:
 
 
 def manage(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[State, Reply]:
-    """Remove, uninvite or assign a role to a user, if the acting member's rank allows it."""
+    """Apply a command that removes, uninvites or assigns a role to a user, if the actor's own role permits it."""
     kind, user = command.kind, command.user_id
     rank, is_member = rank_of(chat, command.actor), user in chat.members
     if rank <= rank_of(chat, user) or (kind in ROLES and rank < 2):
@@ -244,7 +244,7 @@ def without_text(kind: str, text: str) -> str:
 
 
 def visible_reply(state: State, command: Command, reply: Reply) -> Reply:
-    """Return the response as the caller sees it, with ``as_of`` limited to the messages the caller may know of."""
+    """Return the response with its chat length (``as_of``) reduced to what the caller is allowed to know."""
     if not isinstance(command, OnChat):
         return reply
     if not isinstance(reply, Rejected | Unchanged):
@@ -277,7 +277,7 @@ def affected_members(message: Message) -> tuple[int, ...]:
 
 
 def query(state: State, command: Query) -> Reply:
-    """Answer a query."""
+    """Return the response to a read-only command about users, chats, members or messages."""
     if isinstance(command, FindUser):
         return Users(tuple(u for u in state.users if u.username == command.username), len(state.users))
     if isinstance(command, LookUpUsers | ListChats) and not user_exists(state, command.actor):
@@ -331,7 +331,7 @@ def rank_of(chat: Chat, user_id: int) -> int:
 
 
 def page_of(ids: Iterable[int], page: Page | None) -> tuple[int, ...]:
-    """Return the ids on the page, in ascending order."""
+    """Return, in ascending order, up to ``page.limit`` ids above ``page.after``, or all ids if ``page`` is None."""
     ordered = tuple(sorted(ids))
     return ordered if page is None else tuple(i for i in ordered if i > page.after)[: max(page.limit, 0)]
 
@@ -347,7 +347,7 @@ def reject_unknown(state: State, actor: int, chat_id: int) -> Rejected | None:
 
 
 def scope_of(command: Write) -> tuple[int | str, ...]:
-    """Return the command's transaction id with its scope. The same id in another scope is another transaction."""
+    """Return the key that identifies retries of a command: its transaction id plus its actor and chat, or username."""
     if isinstance(command, CreateUser):
         return ("user", command.username, command.txn_id)
     if isinstance(command, CreateChat | OpenDirect):
@@ -361,14 +361,15 @@ def body_of(command: Write) -> Write:
 
 
 def as_of_subject(state: State, command: Write) -> int:
-    """Return the ``as_of`` for a response to the command: its chat's length or, without a chat, the user count."""
+    """Return the version number (``as_of``) for a command's response: its chat's length, or else the user count."""
     if isinstance(command, CreateUser | CreateChat | OpenDirect):
         return len(state.users)
     return chat_of(state, command.chat_id).as_of
 
 
 def advance_time(state: State, stamp_ms: int) -> State:
-    """Advance log time by 0 to ``LOG_TIME_STEP_MS``, following ``stamp_ms``, and drop expired stored responses."""
+    """Advance the replicated clock by the time from the latest command timestamp to ``stamp_ms``, by at most
+    ``LOG_TIME_STEP_MS``, and drop the responses stored for retries that have expired."""
     passed_ms = max(stamp_ms - state.stamp_ms, 0)
     now_ms = state.time_ms + min(passed_ms, LOG_TIME_STEP_MS)
     kept = tuple(a for a in state.responses if a.time_ms >= now_ms - RETENTION_MS)

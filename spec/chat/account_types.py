@@ -169,7 +169,7 @@ class AskForSessions(NamedTuple):
 
 
 class ClaimAdministration(NamedTuple):
-    """Make the actor the first administrator, if ``claim`` matches the one set by ``AskForSessions``."""
+    """Make the actor the first administrator, if ``claim`` matches the secret digest set by ``AskForSessions``."""
 
     actor: int
     claim: str
@@ -245,7 +245,7 @@ class Done(NamedTuple):
 
 
 class DoneInPart(NamedTuple):
-    """Response: one batch is done; repeat the command. A repeated ``ForgetTexts`` passes ``next`` as ``after``."""
+    """Response: a batched deletion is unfinished, so repeat the command (``ForgetTexts`` with ``after=next``)."""
 
     next: int
 
@@ -256,7 +256,7 @@ class Account(NamedTuple):
 
 
 class Sessions(NamedTuple):
-    """Response to ``FindSession`` and ``ListSessions``: the matching open sessions and the current log time."""
+    """Response to ``FindSession`` and ``ListSessions``: the matching open sessions and the replicated clock's time."""
 
     items: tuple[Session, ...]  # ascending by session id
     time_ms: int  # log time

@@ -100,7 +100,7 @@ def initial() -> State:
 
 
 def apply(state: State, command: Command) -> tuple[State, Reply]:
-    """Return the new state and the response for any command, without side effects. Queries keep the state."""
+    """Return the new state and the response for any command, without side effects. Queries leave the state as is."""
     request = command.command if isinstance(command, InSession) else command
     if isinstance(request, chat.Write | AccountWrite | PersonalWrite):
         state = state._replace(chat=chat.advance_time(state.chat, request.proposed_id >> chat.TIME_SHIFT))
@@ -140,7 +140,7 @@ def apply(state: State, command: Command) -> tuple[State, Reply]:
 
 
 def visible_reply(state: State, command: Command, reply: Reply) -> Reply:
-    """Return the response as the caller sees it; see ``chat.visible_reply``."""
+    """Return the response with any chat length reduced to what the caller may know; see ``chat.visible_reply``."""
     request = command.command if isinstance(command, InSession) else command
     if isinstance(request, AccountWrite | AccountQuery | PersonalWrite | PersonalQuery):
         return reply

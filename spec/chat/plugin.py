@@ -36,7 +36,7 @@ Program: TypeAlias = Callable[[Rows, str], Reply | Error]
 
 
 class StoredResponse(NamedTuple):
-    """The stored response of a transaction."""
+    """The response to a command, stored so that a retry with the same transaction id gets the same response."""
 
     command: Command
     reply: Reply | Error

@@ -41,7 +41,7 @@ def is_open(state: State, session: Session) -> bool:
 def scope_allows(
     session: Session, request: chat.Command | AccountWrite | AccountQuery | PersonalWrite | PersonalQuery
 ) -> bool:
-    """Return whether the session's scope allows the request. Only API tokens are restricted."""
+    """Return whether the session has the rights for this request. Only API tokens have restricted rights."""
     if not session.scope:
         return True
     if isinstance(request, AccountWrite | AccountQuery | chat.CreateUser | user_views.SetProfile):

@@ -37,7 +37,8 @@ def events_after(state: State, user_id: int, position: int, only_chat: int | Non
 
 
 def visible(chat: Chat, user_id: int) -> tuple[Message, ...]:
-    """Return what a subscriber receives of a chat: all messages since joining, or only its leave or removal."""
+    """Return the messages of a chat that a subscriber receives: all since joining or, for a former member, only the
+    message that ended the membership."""
     membership_changes = [message for message in chat.messages if user_id in affected_members(message)]
     if user_id in chat.members:
         return chat.messages[membership_changes[-1].seq - 1 :]

@@ -40,7 +40,7 @@ class Chat(NamedTuple):
 
 
 class StoredResponse(NamedTuple):
-    """The stored response of a transaction, with its command."""
+    """A command and its response, stored so that a retry with the same transaction id gets the same response."""
 
     scope: tuple[int | str, ...]
     command: Write
@@ -184,7 +184,7 @@ class SendAbout(NamedTuple):
 
     @property
     def text(self) -> str:
-        """The text of the message that this command appends: the referenced message's number, then the remark."""
+        """The text of this reply, edit, deletion or reaction: the target message's number, then the content."""
         return f"{self.seq} {self.remark}"
 
 

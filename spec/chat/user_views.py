@@ -198,7 +198,7 @@ PersonalReply: TypeAlias = MarkerMoved | OwnChats | Roles | FoundMessages | Gran
 
 
 def write(state: State, service: chat.State, command: PersonalWrite) -> tuple[State, PersonalReply | Rejected]:
-    """Apply a write that passed the session checks. ``service`` holds the chats and their members."""
+    """Move a read marker or set a profile for an authorized caller. ``service`` holds the chats and their members."""
     if isinstance(command, SetProfile):
         if not chat.user_exists(service, command.actor):
             return state, Rejected("unknown-user", len(service.users))
@@ -220,7 +220,7 @@ def write(state: State, service: chat.State, command: PersonalWrite) -> tuple[St
 
 
 def reject_non_member(service: chat.State, actor: int, subject: chat.Chat, chat_id: int) -> Rejected | None:
-    """Return None if the actor is a member of the chat, and otherwise the rejection as the actor may see it."""
+    """Return None if the actor is a member of the chat, or else a rejection that hides the chat's current length."""
     rejection = chat.reject_unknown(service, actor, chat_id)
     if rejection is None and actor not in subject.members:
         rejection = Rejected("not-a-member", subject.as_of)
@@ -267,7 +267,7 @@ def own_chat(state: State, subject: chat.Chat, user_id: int, username: str) -> O
 
 
 def messages_around(subject: chat.Chat, command: ReadAround) -> chat.Messages:
-    """Return one page of messages, oldest first."""
+    """Return a page of messages centered on message ``command.seq``, oldest first, with their edits applied."""
     limit = max(command.limit, 0)
     begin = max(min(command.seq - 1 - limit // 2, subject.as_of - limit), 0)
     items = subject.messages[begin : begin + limit]
@@ -287,7 +287,7 @@ def as_edited(subject: chat.Chat, message: Message) -> Message:
 
 
 def mentions_of(service: chat.State, command: ListMentions) -> FoundMessages:
-    """Return one page of mentions. It may be short or empty even though more pages follow."""
+    """Return a page of messages that mention the actor, newest first. It may be short or empty although more follow."""
     name = username_of(service, command.actor)
     mentions = (
         Found(c.chat_id, m)
@@ -317,7 +317,7 @@ def names_in(text: str) -> Iterable[str]:
 
 
 def remove_user(state: State, user_id: int) -> State:
-    """Remove a user's markers and profile."""
+    """Return the state without this user's read markers and profile."""
     return State(
         tuple(marker for marker in state.markers if marker.user_id != user_id),
         tuple(profile for profile in state.profiles if profile.user_id != user_id),

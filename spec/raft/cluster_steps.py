@@ -50,7 +50,7 @@ def server_step(
 def update_history(
     constants: Constants, i: Id, before: Server, history: History, action: Action, outcome: StepResult
 ) -> History:
-    """Return the history after an action of server ``i``."""
+    """Return the history with the elections, commits, reads and counts from an action of server ``i`` recorded."""
     after = outcome.server
     if after.role == LEADER and (before.role != LEADER or before.current_term != after.current_term):
         history = history._replace(elections=tuple(sorted({*history.elections, (after.current_term, i)})))
@@ -74,7 +74,7 @@ def update_history(
 
 
 def count_action(history: History, action: Action) -> History:
-    """Return the history with its restart, loss or request counter incremented, so that models can bound them."""
+    """Return the history with the action counted if it is a restart, network fault or request, which models limit."""
     match action.name:
         case "Restart":
             return history._replace(restarts=history.restarts + 1)
@@ -86,7 +86,7 @@ def count_action(history: History, action: Action) -> History:
 
 
 def _advance_clock(constants: Constants, i: Id, history: History, action: Action) -> History:
-    """Apply a ``Tick`` to the clocks, which are stored relative to the slowest one."""
+    """Return the history with server ``i``'s clock advanced if the action is a ``Tick``. The slowest clock reads 0."""
     if action.name != "Tick":
         return history
     clocks = (*history.clocks[: i - 1], history.clocks[i - 1] + 1, *history.clocks[i:])
@@ -100,10 +100,10 @@ def _advance_clock(constants: Constants, i: Id, history: History, action: Action
 def candidates(
     constants: Constants, i: Id, server: Server, messages: tuple[Message, ...], history: History
 ) -> Iterator[Action]:
-    """Yield the actions of server ``i`` that may be enabled, subject to their guards.
+    """Yield the actions that server ``i`` might take; the caller must still check whether each is enabled.
 
-    Here a restarted server knows only the compacted part of its log to be committed. An implementation may know more,
-    which ``server_step`` also accepts.
+    The ``Restart`` actions yielded here reset the commit index to the end of the compacted part of the log. An
+    implementation may recover a higher commit index, which ``server_step`` also accepts.
     """
     features = constants.features
     leads = server.role == LEADER

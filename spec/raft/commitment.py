@@ -1,6 +1,6 @@
-"""Commitment and membership changes (paper 5.3, 5.4, section 6).
+"""Committing log entries and changing the cluster's membership (Raft paper 5.3, 5.4, section 6).
 
-Each depends on the other. A configuration is a log entry, in force as soon as it is in the log, and determines which
+The two depend on each other. A configuration is a log entry, in force as soon as it is in the log, and determines which
 servers must store an entry to commit it. When a joint configuration is committed, the leader appends the final one.
 """
 

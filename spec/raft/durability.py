@@ -15,7 +15,7 @@ from spec.raft.step_builder import Step, require
 
 
 def fsync(step: Step, writes: int) -> None:
-    """The oldest ``writes`` pending writes become durable, and messages that waited for them are sent."""
+    """Make the server's oldest ``writes`` pending disk writes durable, and send the messages that waited for them."""
     server = step.server
     require(step.features.fsync, "everything is durable at once in this model")
     require(0 < writes < len(server.disk), "fewer writes are pending")

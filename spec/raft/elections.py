@@ -63,9 +63,9 @@ def campaigns_in_model(constants: Constants, i: Id, term: int) -> bool:
 
 
 def may_campaign(step: Step) -> bool:
-    """Return whether this server is a voter in some configuration that may still be in force. A removed server may
-    stand until it knows the removing entry to be committed: it may be the only server that has this entry (dissertation
-    4.2.2)."""
+    """Return whether this server is a voter in some configuration that may still be in force. A removed server may run
+    for election until it knows that its removal is committed, because it may be the only server that has the log entry
+    for the removal (dissertation 4.2.2)."""
     server = step.server
     return any(
         step.id in all_voters(configuration_of(server.log[:index], step.constants.configuration))
@@ -197,7 +197,7 @@ def transfer(step: Step, j: Id) -> None:
 
 
 def receive_timeout_now(step: Step, message: TimeoutNow) -> None:
-    """The leader transfers its leadership: stand for election at once, without a pre-vote (dissertation 3.10)."""
+    """Handle the leader's request to take over: start an election at once, without a pre-vote (dissertation 3.10)."""
     server = step.server
     if message.term == server.current_term and server.leader == message.source and may_campaign(step):
         start_election(step, transfer=True)

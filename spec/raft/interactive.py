@@ -39,29 +39,29 @@ class Cluster(NamedTuple):
         return self._replace(state=raft.step(self.constants, self.state, action))
 
     def timeout(self, i: Id) -> Cluster:
-        """The election timeout of server ``i`` passes, and it stands for election."""
+        """Return the cluster after server ``i``'s election timeout expires and that server starts an election."""
         return self.take("Timeout", i)
 
     def client_request(self, i: Id, value: Value) -> Cluster:
-        """A client asks leader ``i`` to append a value."""
+        """Return the cluster after a client asks leader ``i`` to append a value."""
         return self.take("ClientRequest", i, value)
 
     def append_entries(self, i: Id, j: Id) -> Cluster:
-        """Leader ``i`` sends ``j`` the next entry that it may lack, or a heartbeat if there is none."""
+        """Return the cluster after leader ``i`` sends ``j`` the next entry that ``j`` may lack, or else a heartbeat."""
         for action in raft.actions(self.constants, self.state):
             if action.name == "AppendEntries" and action.server == i and action.arguments[0] == j:
                 return self.take(action.name, i, *action.arguments)
         return self.take("AppendEntries", i, j, 0, 0)  # raises ``Disabled`` with the reason
 
     def receive(self, i: Id, source: Id) -> Cluster:
-        """The oldest message from ``source`` to ``i`` arrives."""
+        """Return the cluster after server ``i`` receives the oldest message in flight from ``source``."""
         for message in self.state.messages:
             if (message.source, message.dest) == (source, i):
                 return self.take("Receive", i, message)
         raise Disabled(f"no message is in flight from {source} to {i}")
 
     def exchange(self, i: Id, j: Id) -> Cluster:
-        """All messages from ``i`` to ``j`` arrive, and then all messages from ``j`` to ``i``."""
+        """Return the cluster after delivering all messages from server ``i`` to ``j``, then all from ``j`` to ``i``."""
         cluster = self
         for source, dest in ((i, j), (j, i)):
             while any((message.source, message.dest) == (source, dest) for message in cluster.state.messages):

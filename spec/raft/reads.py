@@ -14,14 +14,14 @@ from spec.raft.step_builder import Step, require, with_item
 
 
 def read_request(step: Step) -> None:
-    """A client asks for a linearizable read."""
+    """Queue a client's linearizable read at the leader, where it waits for the next round of heartbeats."""
     require(step.features.reads, "there are no reads in this model")
     require(step.server.role == LEADER, "only a leader takes reads")
     step.become(waiting=(*step.server.waiting, Read(0, 0, step.committed)))
 
 
 def begin_round(step: Step) -> None:
-    """Begin a heartbeat round: later appends carry its number, and responses to them confirm the leadership."""
+    """Start a numbered round of heartbeats. A quorum of responses to it proves that this server still leads."""
     require(step.constants.has_rounds, "there are no reads in this model")
     require(step.server.role == LEADER, "only a leader is confirmed")
     start_round(step)

@@ -26,7 +26,7 @@ from spec.raft.step_builder import Step, follow, require, with_item
 
 
 def client_request(step: Step, *values: Value) -> None:
-    """Clients ask the leader to append these values (figure 2, Leaders)."""
+    """Append these client values to the leader's log (Raft paper, figure 2, Leaders)."""
     require(step.server.role == LEADER, "only a leader takes requests")
     for value in values:
         append(step, value)
@@ -96,8 +96,8 @@ def receive_append_entries(step: Step, message: AppendEntriesRequest) -> None:
 
 
 def respond_to_append(step: Step, message: AppendEntriesRequest, *, success: bool, match_index: int) -> None:
-    """Answer once the acknowledged entries are durable. A heartbeat is answered at once, with the index that is durable
-    by then, so that a slow disk does not keep a server from confirming its leader."""
+    """Respond to an append request once the acknowledged entries are durable. A heartbeat is answered at once, with the
+    last index that is already durable, so that a slow disk does not keep a server from confirming its leader."""
     server = step.server
     term = server.current_term
     is_heartbeat = step.features.fsync and success and not message.entries
@@ -114,7 +114,8 @@ def term_is_durable(server: Server) -> bool:
 
 
 def receive_append_entries_response(step: Step, message: AppendEntriesResponse | InstallSnapshotResponse) -> None:
-    """Update a follower's progress (figure 2, Leaders) and its acknowledged round (dissertation 6.4)."""
+    """Record at the leader how much of the log a follower has (Raft paper, figure 2, Leaders) and which round of
+    heartbeats the follower has answered (dissertation 6.4)."""
     server, j = step.server, message.source
     if not is_counted_member(step, j):
         return

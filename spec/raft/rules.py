@@ -57,18 +57,19 @@ def is_up_to_date(last_log_term: int, last_log_index: int, own_last_term: int, o
 
 
 def grants_vote(term: int, candidate: Id, current_term: int, voted_for: Id, up_to_date: bool) -> bool:
-    """Return whether the vote is granted (figure 2, RequestVote rules 1 and 2)."""
+    """Return whether a server votes for the candidate: the terms match, the server has not voted for another, and the
+    candidate's log is up to date (Raft paper, figure 2, RequestVote rules 1 and 2)."""
     return term == current_term and voted_for in (0, candidate) and up_to_date
 
 
 def log_is_ok(log: Log, prev_log_index: int, prev_log_term: int) -> bool:
-    """Return whether the log has the entry before the new ones (figure 2, AppendEntries rule 2; raft.tla, logOk)."""
+    """Return whether the log has an entry of ``prev_log_term`` at ``prev_log_index`` (AppendEntries rule 2; logOk)."""
     return prev_log_index <= len(log) and term_at(log, prev_log_index) == prev_log_term
 
 
 def with_entries(log: Log, prev_log_index: int, entries: Log) -> Log:
-    """Return the log after AppendEntries rules 3 and 4: a conflicting entry is deleted with all that follow it, and new
-    entries are appended. Entries that match stay, with everything after them. One entry at a time, as in raft.tla."""
+    """Return the log with ``entries`` merged in one by one, as in raft.tla (AppendEntries rules 3 and 4). A conflict
+    deletes the old entry and all that follow; new entries are appended; without a conflict, nothing is deleted."""
     index = prev_log_index
     for entry in entries:
         index += 1
@@ -96,8 +97,8 @@ def stable_index(disk: Sequence[Image]) -> int:
 
 
 def next_commit_index(commit_index: int, agreed_index: int, agreed_term: int, current_term: int) -> int:
-    """Return a leader's next commit index: the index that a quorum has, if that entry is of the leader's term. It never
-    falls."""
+    """Return a leader's new commit index: ``agreed_index``, which a quorum has stored, if that is higher and its entry
+    is of the leader's term; otherwise the unchanged ``commit_index``."""
     return agreed_index if agreed_index > commit_index and agreed_term == current_term else commit_index
 
 
@@ -119,7 +120,7 @@ def configuration_of(log: Log, initial: Configuration) -> Configuration:
 
 
 def configuration_before_change(log: Log, initial: Configuration) -> Configuration:
-    """Return the configuration before the last change began. (The joint configuration is part of the change.)"""
+    """Return the configuration in force before the latest membership change, that is, before its joint phase."""
     log = log[: max(configuration_index(log) - 1, 0)]
     while configuration_of(log, initial).outgoing:
         log = log[: configuration_index(log) - 1]

@@ -16,7 +16,7 @@ from spec.raft.step_builder import Step, require
 
 
 def compact(step: Step, index: int, base_index: int) -> None:
-    """Save the state machine at ``index``, and drop the log up to ``base_index`` <= ``index``."""
+    """Take a snapshot of the state machine at ``index``, and discard the log up to ``base_index`` <= ``index``."""
     server = step.server
     require(step.features.snapshots, "there are no snapshots in this model")
     require((server.snapshot_index, server.base_index) < (index, base_index), "the server already has this snapshot")

@@ -241,7 +241,7 @@ class Committed(NamedTuple):
 
 
 class Served(NamedTuple):
-    """The last answered read: its index, and how many entries it had to see."""
+    """The last read that was answered: its read index, and how many entries were committed when it was requested."""
 
     read_index: int
     floor: int
@@ -268,7 +268,7 @@ class State(NamedTuple):
 
 
 class Action(NamedTuple):
-    """One event with all its nondeterministic choices. Printed as ``Name(1, ...)``."""
+    """A step of the Raft specification: a name, the acting server, and arguments that fix every choice it makes."""
 
     name: str
     server: Id = NOBODY

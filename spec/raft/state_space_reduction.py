@@ -38,7 +38,7 @@ def action_names(constants: Constants) -> Sequence[str]:
 
 
 def absent_action_names(constants: Constants) -> Sequence[str]:
-    """Return the names of the actions that these constants turn off. ``step`` rejects them with a reason."""
+    """Return the names of the actions that are never enabled because these constants turn their feature off."""
     return [name for name, is_present in _actions_present(constants).items() if not is_present]
 
 
@@ -111,7 +111,7 @@ def group_steps(constants: Constants, group: Group, parts: tuple[Any, ...]) -> I
 
 
 def part_within(constants: Constants, position: int, part: Any) -> str | None:
-    """Return the bound that a server, the network or the history exceeds, or None."""
+    """Return the name of a model size limit that this server, network or history exceeds, or None."""
     if position < constants.servers:
         return _server_within(constants, part)
     if position == constants.servers:

@@ -20,7 +20,7 @@ from spec.raft.state import FOLLOWER, LEADER, NOBODY, Configuration, Id, Image, 
 
 
 class StepResult(NamedTuple):
-    """The result of an action of one server."""
+    """The result of one server's action: its new state, the messages that it sent and the reads that it answered."""
 
     server: Server
     sent: tuple[Message, ...] = ()
@@ -69,7 +69,8 @@ class Step:
         return stable_index(self.server.disk) if self.features.fsync else len(self.server.log)
 
     def outcome(self) -> StepResult:
-        """Return the step's result, with changed persistent state as a pending write that dependent messages await."""
+        """Return the step's result. If the model has fsync, changed persistent state becomes a pending disk write, and
+        messages that depend on that write are held back."""
         server = self.server
         if not self.features.fsync:
             return StepResult(server, (*self.gated, *self.sent), tuple(self.served))

@@ -105,7 +105,7 @@ class State(NamedTuple):
 
 
 class Action(NamedTuple):
-    """A step of ``server`` with its nondeterministic choices. 0 means no server, peer or value."""
+    """A raft.tla action taken by ``server``, with its parameters. 0 stands for no server, peer or value."""
 
     name: str
     server: int = 0
@@ -222,7 +222,7 @@ def request_vote(c: Constants, a: Action, s: Server, messages: Messages) -> Afte
 
 
 def append_entries(c: Constants, a: Action, s: Server, messages: Messages) -> After:
-    """Send at most one entry, and a commit index no greater than the last index sent."""
+    """Send a follower an AppendEntries request with at most one entry; its commit index is capped at the last sent."""
     if s.state != LEADER:
         raise Disabled("only a leader sends entries")
     if a.peer == a.server:
@@ -273,7 +273,7 @@ def handle_request_vote_request(c: Constants, a: Action, s: Server, messages: Me
 
 
 def handle_request_vote_response(c: Constants, a: Action, s: Server, messages: Messages) -> After:
-    """Record a vote regardless of the server's role; only a candidate reads the votes."""
+    """Record a vote response even if the server is not a candidate, which is harmless: only candidates count votes."""
     m = received(a)
     assert isinstance(m, RequestVoteResponse)
     if m.mterm != s.current_term:

@@ -46,7 +46,7 @@ def messages_within(c: Constants, messages: Messages) -> str | None:
 
 
 def normal(state: State) -> State:
-    """Reset a state's dead variables to their initial values.
+    """Return the state with its dead variables (those overwritten before they are next read) reset to initial values.
 
     Only a candidate reads ``votes_responded`` and ``votes_granted``, and only a leader reads ``next_index`` and
     ``match_index``; each resets them on taking that role. States that differ only in dead variables are therefore
@@ -113,7 +113,7 @@ class Permutation(NamedTuple):
 
 
 def permutations(c: Constants) -> Iterator[Permutation]:
-    """Yield every combination of a permutation of the servers and one of the values, the identity first."""
+    """Yield every pairing of a permutation of the servers with a permutation of the values, the identity first."""
     for servers in orders(range(1, c.servers + 1)):
         for values in orders(range(1, c.values + 1)):
             yield Permutation(servers, values)
