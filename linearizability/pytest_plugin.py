@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 
 class Linearizable:
-    """The value of the fixture ``linearizable``."""
+    """The object that the ``linearizable`` fixture gives a test; it records calls on objects and checks them."""
 
     def __init__(self) -> None:
         self._recordings: list[tuple[Recording, float | None]] = []

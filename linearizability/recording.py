@@ -140,7 +140,7 @@ class Recording:
         return index
 
     def _assign_to_caller(self, index: int) -> None:
-        """Assign the call to the task that awaits it, which need not be the one that made it."""
+        """Record the task that awaits a call as its process, even if another task made the call."""
         caller = _current_caller()
         with self._lock:
             process = self._processes.setdefault(caller, len(self._processes))
@@ -222,7 +222,7 @@ class Recorded:
         return f"<recorded {self._subject!r}>"
 
     def _context_call(self, name: str, method: str, *raised: Any) -> Any:
-        """Call ``__enter__`` or ``__exit__``, and record it without a reply as a call of the lock's ``method``."""
+        """Call ``__enter__`` or ``__exit__`` of a lock, and record that as a call of ``method`` with no reply."""
         found = getattr(self._subject, name)
         operation = self._recording.operation_of(method) if hasattr(self._subject, method) else None
         if operation is None:

@@ -29,7 +29,7 @@ def built_in(cls: Class) -> Class:
 
 
 def built_in_wrapper(cls: Class) -> Class:
-    """Like ``built_in``, but leave out ``partition``, which a wrapper may forward to a user's model."""
+    """Class decorator: mark all methods as built-in except ``partition``, which may forward to a user's model."""
     _BUILT_IN_METHODS.update(method for name, method in vars(cls).items() if callable(method) and name != "partition")
     return cls
 
@@ -57,7 +57,7 @@ def valid_for_any_init(method: Method) -> Method:
 
 
 def is_valid_for_step(model: Model[Any], method: object) -> bool:
-    """Return whether ``method``, the model's ``leads_to`` or ``prepares``, was written for its ``step``."""
+    """Return False if ``method`` (``leads_to`` or ``prepares``) is built-in but the model overrides ``step``."""
     return not (method in _BUILT_IN_METHODS and overrides_step(model))
 
 
@@ -67,22 +67,22 @@ def has_built_in_partition(model: Model[Any]) -> bool:
 
 
 def fast_whole_of(model: Model[Any]) -> FastCheck:
-    """Return ``model.fast_whole``, or a check that never decides if a subclass changed the rules that it assumes."""
+    """Return ``model.fast_whole``, or a check that never decides if a subclass overrode ``init`` or ``step``."""
     if is_invalidated(model, type(model).fast_whole):
         return lambda operations, tick: None
     return lambda operations, tick: decided(model.fast_whole(operations, tick))
 
 
 def online_of(model: Model[Any]) -> Monitor | None:
-    """Return ``model.online()``, or None if a subclass changed the rules that it assumes."""
+    """Return the model's incremental checker; None if it has none or a subclass overrode the rules behind it."""
     return None if is_invalidated(model, type(model).online) else model.online()
 
 
 def about_of(model: Model[Any], operation: Operation) -> tuple[Hashable, int] | None:
-    """Return ``model.about(operation)``, or None if a subclass changed the rules that it assumes."""
+    """Return ``model.about(operation)``; None if the model inherits that method but overrides the rules behind it."""
     return None if is_invalidated(model, type(model).about) else model.about(operation)
 
 
 def monitor_of(model: Model[Any]) -> Monitor | None:
-    """Return ``model.new_monitor()``, or None if a subclass changed the rules that it assumes."""
+    """Return a new violation monitor for the model; None if it has none or a subclass overrode the rules behind it."""
     return None if is_invalidated(model, type(model).new_monitor) else model.new_monitor()

@@ -76,7 +76,7 @@ class Keyword:
 
 @dataclass(frozen=True, slots=True)
 class Tagged:
-    """``#tag value`` in EDN."""
+    """A tagged element of the EDN data format, written ``#tag value``."""
 
     tag: str
     value: Any
@@ -139,7 +139,7 @@ def as_value(value: Any) -> Hashable:
 
 
 def as_key(value: Any) -> Hashable:
-    """Like ``as_value``, for partition keys and log messages: never return None, and turn lists into tuples."""
+    """Return a hashable form of a value for use as a partition key or log message: never None, lists as tuples."""
     if isinstance(value, ByContent):
         value = value.value
     if type(value) in (list, tuple):

@@ -97,7 +97,7 @@ class Result:
 
     @property
     def offending(self) -> Operation | None:
-        """Return the earliest operation whose return no order explains, if known."""
+        """Return the operation at whose return the history becomes invalid, if known."""
         found = [p.offending for p in self.partitions if p.offending is not None]
         return min(found, key=lambda op: (op.ret or 0, op.index), default=None)
 

@@ -55,7 +55,8 @@ class InitialOperations:
 
 
 class PartitionMonitors:
-    """One monitor for each partition. If the model has an online check (``is_online``), that is the only monitor."""
+    """Runs a monitor (a fast, incremental violation detector) on each partition of a growing history. If the model has
+    an online check (``is_online``), that check alone monitors the whole history."""
 
     def __init__(self, model: Model[Any], initial: InitialOperations) -> None:
         online = online_of(model) if initial.value is None else None  # it always starts from ``model.init()``
@@ -94,7 +95,7 @@ class PartitionMonitors:
         return None
 
     def _project(self, op: Operation) -> Mapping[Hashable, Operation]:
-        """Return an operation's form in each of its partitions. If it merges partitions, disable the monitors."""
+        """Map each partition of ``op`` to its form there. If ``op`` joins partitions, disable all monitors."""
         if self._is_unsplit:
             return {WHOLE: op}
         projected = self._model.projections(op)
@@ -114,7 +115,7 @@ class PartitionMonitors:
 
 
 class PartitionChecks:
-    """One check for each partition.
+    """Keeps a separate linearizability check for each partition of a growing history.
 
     ``clock`` is the clock of every search, and may call ``add``. ``check`` is ``checker.check`` with limits. After a
     violation, ``last_checked`` is the label of the invalid partition.
@@ -162,7 +163,7 @@ class PartitionChecks:
                 check.add(op if isinstance(check, Recheck) and not check.is_projected else own)
 
     def _project(self, op: Operation) -> dict[Hashable, Operation]:
-        """Return an operation's form in each of its partitions, after merging any partitions that it connects."""
+        """Map each partition of ``op`` to its form there, after merging any partitions that ``op`` connects."""
         projected = self._model.projections(op) if self._is_split else None
         if projected is None:
             if self._is_split:
@@ -180,7 +181,7 @@ class PartitionChecks:
         return {whole: next(iter(projected.values()))} if whole in self._joined else dict(projected)
 
     def is_any_violated(self, settled: Callable[[], Sequence[Operation]]) -> bool:
-        """Return whether a partition that changed is invalid. ``settled`` returns all operations added so far."""
+        """Return whether any partition with new operations is invalid. ``settled()`` lists all operations so far."""
         changed, self._changed = self._changed, {}
         return any(self.is_violated(label, settled) for label in changed)
 
@@ -220,7 +221,7 @@ class PartitionChecks:
         return check
 
     def result(self, count: int) -> Result | None:
-        """Return the explained verdict of the invalid partition, for a history of ``count`` operations."""
+        """Return the invalid partition's verdict and explanation as the result for all ``count`` operations."""
         check = self._checks.get(self.last_checked)
         if not isinstance(check, IncrementalCheck):
             return None if check is None or check.result is None else replace(check.result, operations=count)
@@ -248,7 +249,7 @@ class Recheck:
         self._window, self._check = window, check
 
     def is_violated(self) -> bool:
-        """Return True if the window is invalid, and False if it is valid or undecided."""
+        """Check the retained operations from scratch. Return True if invalid, False if valid or undecided."""
         result = self._check(self._window.operations())
         if result.verdict is Verdict.VALID:
             self._window.trim()
@@ -257,7 +258,7 @@ class Recheck:
 
 
 class _OnePartition(ModelWrapper):
-    """A model wrapper for operations that were already converted to their form in the partition ``label``."""
+    """Wraps a model so that it puts all operations, unchanged, into the single partition ``label``."""
 
     def __init__(self, model: Model[Any], label: Hashable) -> None:
         super().__init__(model)

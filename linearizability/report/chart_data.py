@@ -33,7 +33,7 @@ def pack(
     logs: Sequence[LogPlot],
     extra_columns: Mapping[str, Sequence[Any]] | None = None,
 ) -> dict[str, Any]:
-    """Return the chart data. ``core`` holds the indices of the contradicting operations."""
+    """Return the JSON data for a history's charts. ``core`` holds the indices of the contradicting operations."""
     kind_number = {kind: number for number, kind in enumerate(view.kinds)}
     outcome_number = {outcome: number for number, outcome in enumerate(DisplayOutcome)}
     responses: dict[str, int] = {}  # numbered as they first occur

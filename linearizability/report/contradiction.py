@@ -57,7 +57,7 @@ class Strip(NamedTuple):
 
 
 class Precedence(NamedTuple):
-    """``before`` had ended ``gap`` ticks before ``after`` was called. Both are positions in the list of rows."""
+    """A real-time ordering: the operation in row ``before`` ended ``gap`` ticks before row ``after`` began."""
 
     before: int
     after: int
@@ -97,7 +97,7 @@ OPEN_ENDED = "may take effect at any later time"
 
 
 class Contradiction:
-    """The first ``MAX_ROWS`` of at least one row, with their time window and real-time order."""
+    """The drawing of operations that contradict each other: up to ``MAX_ROWS`` rows, their time window and order."""
 
     def __init__(self, rows: Sequence[Row], clock: Clock = NANOSECONDS) -> None:
         self.rows = rows[:MAX_ROWS]
@@ -186,7 +186,7 @@ class Contradiction:
 
 
 def contradiction_lines(rows: Sequence[Row], clock: Clock = NANOSECONDS) -> list[str]:
-    """Render the rows for a terminal; return [] if there are none."""
+    """Return text lines that draw the contradicting operations ``rows`` in a terminal; [] if there are none."""
     return Contradiction(rows, clock).text_lines() if rows else []
 
 
@@ -375,7 +375,7 @@ class _Drawing:
                 )
 
     def band(self, start: int, end: int) -> tuple[float, float]:
-        """Return the x range of a strip. One that extends beyond the window runs to the edge of the plot."""
+        """Return the x range of a fault or leader interval, clipped to the edges of the plot."""
         x0 = self.x(start) if start > self.start else float(PLOT_LEFT)
         x1 = self.x(end) if end < self.until else float(WIDTH)
         return x0, x1

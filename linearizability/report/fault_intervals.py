@@ -59,7 +59,7 @@ class FaultPairing:
         self._faults: list[Fault] = []
 
     def add(self, at: int, family: str, value: Any) -> None:
-        """Add a fault record; an unrecognized one has zero duration. Raise ``ValueError`` for invalid nodes."""
+        """Add a fault's start or end record; any other is an instant. Raise ``ValueError`` for a bad node list."""
         fields: Mapping[str, Any] = value if isinstance(value, Mapping) else {}
         nodes = fields.get("nodes") or []
         if not isinstance(nodes, Sequence) or isinstance(nodes, str):
@@ -84,7 +84,7 @@ class FaultPairing:
 
 
 def leaderships(observations: Iterable[tuple[int, str, int]], history_end: int) -> tuple[Leadership, ...]:
-    """Merge chronological observations ``(time, node, term)`` into intervals."""
+    """Merge chronological leader observations ``(time, node, term)`` into one interval per leader and term."""
     changes: list[tuple[int, str, int]] = []
     for at, node, term in observations:
         if not changes or changes[-1][1:] != (node, term):

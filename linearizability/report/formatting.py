@@ -144,7 +144,7 @@ class Clock:
 
     @property
     def axis(self) -> str:
-        """The label of an axis of this clock."""
+        """The label for a chart's time axis, which names this clock's unit."""
         return "time, to scale" if self.tick_ns else f"{self.unit}s of the recording"
 
 

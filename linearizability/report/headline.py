@@ -62,12 +62,12 @@ def term(anomaly: str, number: int = 1) -> str:
 
 
 def title(anomaly: str) -> str:
-    """Return the lowercase title of a violation of this class."""
+    """Return the lowercase report title for a violation of the class ``anomaly``, such as ``stale read``."""
     return TITLES.get(anomaly) or term(anomaly)
 
 
 def split_reason(reason: str, anomaly: str | None) -> tuple[str, str]:
-    """Split a reason into its first sentence, without the leading anomaly class, and the remaining details."""
+    """Split a verdict's reason into its first sentence (minus a leading ``anomaly`` name) and the remaining text."""
     if anomaly and reason.startswith(f"{anomaly} in "):
         reason = reason.removeprefix(f"{anomaly} ")
     stop = next((found for found in _QUOTED_OR_PERIOD.finditer(reason) if found[1]), None)

@@ -1,4 +1,4 @@
-"""Prepares a history for display: operation text, client lanes, groups, faults and leaders.
+"""Prepares a history for display: operation text, one timeline row per client, groups, faults and leaders.
 
 Charts show the recorded requests and responses, in the same form for every model. Long values are abbreviated so that
 the page stays loadable. If the first timestamp is far from zero, as with Unix time, times are relative to it.
@@ -89,7 +89,7 @@ class HistoryView:
 
     @property
     def location_prefix(self) -> str:
-        """A phrase that, followed by an index, locates an operation in the history file."""
+        """The text before an operation's index in a reference to the file, such as ``In h.jsonl: operation``."""
         return f"In {self.name}: operation"
 
     def request_text(self, op: Operation) -> str:
@@ -140,7 +140,7 @@ class HistoryView:
         return name if name in self.kind_colors else OTHER_KINDS
 
     def _lanes(self, clients: int | None) -> tuple[tuple[str, ...], dict[Process, int]]:
-        """Return the lane names and the lane of each process."""
+        """Return the names of the timeline's rows (one per client or process), and the row of each process."""
         all_processes: list[Process] = list(dict.fromkeys(op.process for op in self.operations))
         processes = [process for process in all_processes if process != INITIAL]
         unknown = {op.process for op in self.operations if op.outcome in (Outcome.UNKNOWN, Outcome.PENDING)}
@@ -196,7 +196,7 @@ class HistoryView:
 
 
 def infer_clients(processes: Collection[int], unknown: Collection[Process]) -> int | None:
-    """Infer the smallest number of clients that explains the process numbers; None if there is none.
+    """Return the smallest number of clients that could have used these process numbers; None if no number fits.
 
     With c clients, every process p >= c replaces process p - c, which must be in ``unknown`` (had an unknown outcome).
     """

@@ -41,7 +41,7 @@ NAME_COLUMNS = 60
 
 @dataclass(frozen=True, slots=True)
 class LengthRead:
-    """An operation that observed a length from ``least`` to ``most`` (None if unbounded)."""
+    """A read that showed the log's length to be between ``least`` and ``most`` (None if there is no upper bound)."""
 
     index: int
     least: int
@@ -50,8 +50,8 @@ class LengthRead:
 
 @dataclass(frozen=True, slots=True)
 class LogPlot:
-    """The plot of one log. Entry p - 1 of ``earliest`` and ``latest`` bounds position p (None if unbounded).
-    ``appends`` holds (operation index, position) for each append whose position is known."""
+    """The data for plotting one log's length over time. ``earliest[p - 1]`` and ``latest[p - 1]`` bound when position p
+    was written (None if unbounded). ``appends`` holds (operation index, position) where the position is known."""
 
     name: str
     earliest: tuple[int | None, ...]
@@ -120,8 +120,8 @@ def _lines(size: int, appends: Sequence[tuple[Append, int]], reads: Sequence[Obs
 
 
 def _limit_crossings(of_core: _Lines, earliest: Sequence[int], latest: Sequence[int]) -> _Lines:
-    """Return the two lines, adjusted to just meet where they cross unless the lines ``of_core`` cross there too.
-    Pointwise minima and maxima keep them nondecreasing."""
+    """Return the lower and upper bounds on write times, adjusted so that they cross only where ``of_core``, the bounds
+    from the contradicting operations alone, cross. Pointwise minima and maxima keep them nondecreasing."""
     possible = [min(early, max(late, own)) for early, late, own in zip(earliest, latest, of_core[0], strict=True)]
     certain = [max(late, min(early, own)) for early, late, own in zip(possible, latest, of_core[1], strict=True)]
     return possible, certain
@@ -137,8 +137,8 @@ def _positions(claims: Claims) -> dict[Hashable, int]:
 
 
 def select_plots(logs: Mapping[str, Claims], core: Iterable[int]) -> list[LogPlot]:
-    """Select the plots for a page: logs with operations in ``core`` first, then the longest. ``core`` holds the indices
-    of the operations named by an invalid verdict."""
+    """Return the log-length plots for a report: first the logs that contain a contradicting operation (``core`` holds
+    their indices), then the longest logs."""
     core_indices = set(core)
 
     def is_in_core(claims: Claims) -> bool:

@@ -104,7 +104,7 @@ def reproduction(model: Model[Any], history: History, result: Result) -> Reprodu
 
 
 def _sources(core: Sequence[Operation], updates: Sequence[Operation]) -> tuple[list[Operation], list[Operation]]:
-    """Return two lists: the last update that mentions each value in ``core``, and a few earlier such updates."""
+    """Return the last update that mentions each value of the operations ``core``, and a few earlier such updates."""
     values = {value for op in core for value in _scalars((_value(op), op.output))}
     earlier: list[Operation] = []
     last: list[Operation] = []
@@ -135,7 +135,7 @@ def _scalars(value: Any) -> Iterator[str | int | float]:
 
 
 def _minimize(trials: _Trials, kept: Sequence[Operation]) -> Reproduction | None:
-    """Shrink ``kept`` by delta debugging. Return None if it shows a different violation or stays too long."""
+    """Shrink the history ``kept`` by delta debugging. Return None if it lacks the original violation or stays long."""
 
     def attempt(operations: Sequence[Operation]) -> Reproduction | None:
         candidate = trials.check(operations)
@@ -202,7 +202,7 @@ class _Trials:
         return Reproduction(lines, len(operations), result.anomaly, is_renumbered, result.reason, is_same)
 
     def _is_conflict_in_core(self, named: dict[int, Operation], operations: Sequence[Operation]) -> bool:
-        """Return whether the violation is a conflict between core operations, rather than one impossible response.
+        """Return whether the originally blamed operations still conflict, rather than one being impossible alone.
 
         ``named`` holds the violation's operations by their original index.
         """
@@ -215,7 +215,7 @@ class _Trials:
         )
 
     def _is_possible(self, held: Operation, operations: Sequence[Operation]) -> bool:
-        """Return whether ``held`` is possible if each other operation may or may not have taken effect."""
+        """Return whether the reply of operation ``held`` is legal if every other operation's outcome is unknown."""
         relaxed = [op if op is held else replace(op, outcome=Outcome.UNKNOWN) for op in operations]
         try:
             return self._run(relaxed, explain=False).verdict is not Verdict.INVALID

@@ -212,7 +212,7 @@ def partitions(model: Model[Any], result: Result) -> str:
 
 
 def valid_prefix(model: Model[Any], result: Result) -> str:
-    """Return a collapsed HTML table of a valid order up to the first impossible reply, with each step's states."""
+    """Return a collapsed HTML table of a legal operation order, with its states, up to the first impossible reply."""
     offending, order = result.offending, result.explained_order
     if offending is None or not order:
         return ""

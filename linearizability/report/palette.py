@@ -18,7 +18,7 @@ NODE_COLORS = 8
 
 
 def family_colors(families: Iterable[str]) -> dict[str, str]:
-    """Return a different color for each family: evenly spaced hues in name order, alternately dark and light."""
+    """Return a distinct color per fault family: evenly spaced hues in name order, alternately dark and light."""
     names = sorted(set(families))
     hues = len(names) + len(names) % 2  # an even number, so that the last differs in lightness from the first
     return {

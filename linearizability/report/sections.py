@@ -71,7 +71,7 @@ MAX_FAULT_ROWS = 1000
 
 
 def script() -> str:
-    """Return the report's script: all its parts in one function scope."""
+    """Return the report's JavaScript: all its source files, concatenated inside one function scope."""
     return '(() => {\n"use strict";\n' + "\n".join(asset(name) for name in SCRIPTS) + "})();\n"
 
 
@@ -95,7 +95,7 @@ def banner(verdict: str, headline: str, statements: Iterable[str], facts: Iterab
 
 
 def copyable(caption: str, element_id: str, text: str) -> str:
-    """Return a command with a copy button."""
+    """Return HTML that shows a shell command with a button for copying it."""
     named = f'<span class="caption">{escaped(caption)}</span>' if caption else ""
     return f'<div class="replay">{named}<code id="{element_id}">{escaped(text)}</code>{copy_button(element_id)}</div>'
 
@@ -127,7 +127,7 @@ def contradiction(view: HistoryView, rows: Sequence[Row], details: str, rest: st
 
 
 def _strips(view: HistoryView, start: int, end: int) -> list[Strip]:
-    """Return the leaders and then the faults that overlap a time window."""
+    """Return the leader intervals and then the fault intervals that overlap a time window."""
     last = view.ticks(view.end)
     strips = [Strip(view.node_colors[x.node], x.label, x.start, x.end, False) for x in view.leaders]
     strips += [Strip(view.family_colors[x.family], x.label, x.start, x.end_or(last), True) for x in view.faults]

@@ -68,7 +68,7 @@ def count_by_class(
 
 
 def violations(model: Model[Any], operations: Sequence[Operation]) -> Violations:
-    """Yield the violations that the rules find in validated operations; none for a model without rules."""
+    """Yield the violations that simple rules find without a search; none if the model has no such rules."""
     inner = model
     while isinstance(inner, Keyed | WithReplies):  # both accept no order that their model rejects
         inner = inner.model

@@ -19,10 +19,10 @@ from linearizability.verdict import Verdict
 
 
 class Engine(Protocol):
-    """The search of one partition.
+    """The interface of a search for a linearization of one partition of a history.
 
-    ``verdict`` is ``unknown`` until the search ends. ``explained`` is the number of returns that the best order so far
-    explains, and ``configurations`` is the number visited.
+    ``verdict`` is ``unknown`` until the search ends. ``explained`` counts the returns (responses, in time order) that
+    the best order so far makes legal, and ``configurations`` counts the search states visited.
     """
 
     verdict: Verdict
@@ -31,20 +31,20 @@ class Engine(Protocol):
 
     @property
     def events(self) -> int:
-        """The number of returns to explain."""
+        """The number of operation returns (responses) in the partition."""
 
     @property
     def offending(self) -> Operation | None:
-        """The operation with the first unexplained return so far. May be None for ``invalid`` until ``locate``."""
+        """The earliest-returning operation that no order tried so far makes legal. May be None until ``locate``."""
 
     def run(self, moves: int) -> bool:
-        """Make up to ``moves`` moves and return whether the search has ended. ``Exhausted`` also ends it."""
+        """Search for up to ``moves`` steps and return whether the search has ended. ``Exhausted`` also ends it."""
 
     def order(self) -> list[Operation]:
         """Return the linearization. Requires the verdict ``valid``."""
 
     def locate(self) -> None:
-        """Set ``offending`` to the earliest return that no order explains. Requires the verdict ``invalid``.
+        """Set ``offending`` to the operation at whose return the history becomes invalid. Requires ``invalid``.
 
         After ``Exhausted``, the history is invalid up to ``offending``, but that return may not be the earliest.
         """

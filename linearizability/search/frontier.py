@@ -1,4 +1,4 @@
-"""A breadth-first search that tracks every state an object can be in, return by return.
+"""A breadth-first search that tracks every state an object can be in after each response of a history.
 
 Theory of operation
 -------------------
@@ -70,7 +70,7 @@ MAX_STEPS = 20_000
 
 
 class Frontier:
-    """The configurations of one partition after the events so far.
+    """Tracks every state that one partition can be in, over all legal orders of the calls and returns so far.
 
     Events must arrive in time order, calls first at equal instants, and each operation with its final outcome and
     reply.
@@ -91,7 +91,7 @@ class Frontier:
         self._current: Configurations = {(0, self.steps.initial()): [(0, None)]}
 
     def copy(self, *, is_lazy: bool = True) -> Frontier:
-        """Return an independent frontier with the same configurations, but without the orders that led to them."""
+        """Return an independent copy with the same possible states, but without the operation orders behind them."""
         other = copy(self)
         other._is_lazy = is_lazy
         other._updates, other._reads = dict(self._updates), dict(self._reads)
@@ -116,7 +116,7 @@ class Frontier:
             self._unknown_by_class[number] = self._unknown_by_class.get(number, 0) | 1 << position
 
     def called(self, op: Operation) -> None:
-        """Process a call. Read-only operations without an ok outcome are ignored."""
+        """Register that an operation was called. Read-only operations without an ok outcome are ignored."""
         if op.outcome is not OK and self._only_reads(op.input, op.output):
             return
         number = self.steps.class_of(op)
@@ -130,7 +130,7 @@ class Frontier:
         (self._reads if self.steps.read_only[number] else self._updates)[op.index] = (bit, number, op)
 
     def returned(self, op: Operation) -> bool:
-        """Process a return, and return whether any order explains it. May raise ``Exhausted``.
+        """Register that ``op`` returned, and return whether a legal order still exists. May raise ``Exhausted``.
 
         After False, the results can be read but no further event may be added.
         """
@@ -196,7 +196,7 @@ class Frontier:
         return [op for _, _, op in (*self._updates.values(), *self._reads.values())] + self._unknown
 
     def configurations(self) -> Iterator[tuple[int, list[int], list[int]]]:
-        """Yield each state number with the indexes of the open and unknown operations that took effect."""
+        """Yield each possible state's number, with the indexes of the open and unknown-outcome operations applied."""
         opened = [(bit, op.index) for bit, _, op in (*self._updates.values(), *self._reads.values())]
         for (mask, state), variants in self._current.items():
             taken = [index for bit, index in opened if mask & bit]
@@ -225,11 +225,11 @@ class Frontier:
         return other
 
     def states(self) -> list[Hashable]:
-        """Return the distinct states of all configurations."""
+        """Return the distinct states that the object can be in after the events so far."""
         return [self.steps.states[state] for state in dict.fromkeys(state for _, state in self._current)]
 
     def order(self) -> list[Operation]:
-        """Return one order that explains all returns so far."""
+        """Return one legal order that includes every successful operation that has returned so far."""
         backwards: list[Operation] = []
         trail = next(iter(self._current.values()))[0][1]
         while trail is not None:
@@ -238,7 +238,7 @@ class Frontier:
         return backwards[::-1]
 
     def _returning_earlier(self) -> dict[int, int]:
-        """Map each open update with outcome ok, as a bit, to the mask of identical ones that return before it."""
+        """Map the bit of each successful update in progress to the mask of identical updates that return earlier."""
         if len({number for _, number, _ in self._updates.values()}) == len(self._updates):
             return {}
         found: dict[int, int] = {}
@@ -269,7 +269,7 @@ class Frontier:
         return bool(found[0] & ~mask or found[1] & ~used)
 
     def _undominated(self, found: Configurations) -> Configurations:
-        """Drop each configuration that another one can still reach later by applying a single operation."""
+        """Return ``found`` without the search states that another one can still reach by applying one operation."""
         kept: Configurations = {}
         by_mask: dict[int, list[tuple[int, Variants]]] = {}
         open_operations = (*self._reads.values(), *self._updates.values())
@@ -286,9 +286,9 @@ class Frontier:
         return kept
 
     def _reaches(self, before: int, state: int, less: Variants, variants: Variants) -> bool:
-        """Return whether at most one unknown operation leads from ``before`` to ``state``.
+        """Return whether state ``before`` leads to ``state`` by at most one operation of unknown outcome.
 
-        ``less`` and ``variants`` are the unknown operations already used in the two states.
+        ``less`` and ``variants`` hold the operations of unknown outcome already applied in the two states.
         """
         if before == state:
             return all(any(used & more == used for used, _ in less) for more, _ in variants)
@@ -299,8 +299,8 @@ class Frontier:
         )
 
     def _reaches_through(self, number: int, before: int, state: int, less: Variants, variants: Variants) -> bool:
-        """Like ``_reaches``, but first apply an open operation of class ``number``. An unknown operation may precede it
-        if enough of those are unused (``_is_unlimited``)."""
+        """Return whether state ``before`` leads to ``state`` by the open operation with class id ``number``, followed
+        by at most one of unknown outcome. Another unknown one may come first if many are unused (``_is_unlimited``)."""
         if any(self._reaches(after, state, less, variants) for after in self.steps.after(number, before)):
             return True
         return any(
@@ -311,7 +311,7 @@ class Frontier:
         )
 
     def _unknown_steps(self, state: int) -> dict[int, tuple[int, list[int]]]:
-        """Map each new state reachable by one unknown operation to the mask and classes of such operations."""
+        """Map each state one unknown-outcome operation away from ``state`` to those operations' mask and class ids."""
         found = self._unknown_steps_cache.get(state)
         if found is None:
             found = self._unknown_steps_cache[state] = {}
@@ -324,7 +324,7 @@ class Frontier:
 
 
 def _is_unlimited(spare: int) -> bool:
-    """Return whether so many unknown operations are unused that a lazy frontier stops counting them."""
+    """Return whether the mask ``spare`` has enough unused unknown-outcome operations to treat them as unlimited."""
     return spare.bit_count() > MAX_COUNTED_UNKNOWNS
 
 
@@ -334,10 +334,10 @@ def _lowest(bits: int) -> int:
 
 
 def _add(found: Configurations, mask: int, state: int, used: int, trail: Trail | None, max_count: int) -> bool:
-    """Add a configuration unless one that used a subset of its unknown operations exists. Return whether it was added.
+    """Add a search state to ``found`` unless it is there with a subset of ``used``. Return whether it was added.
 
-    If more than ``max_count`` configurations differ only in the unknown operations used, they are merged into one that
-    used the intersection.
+    ``used`` is the mask of the unknown-outcome operations applied. If more than ``max_count`` entries differ only in
+    that mask, they are merged into one with the intersection of the masks.
     """
     variants = found.get((mask, state))
     if variants is None:
@@ -355,9 +355,9 @@ def _add(found: Configurations, mask: int, state: int, used: int, trail: Trail |
 
 
 def feed(frontier: Frontier, operations: Sequence[Operation], budget: Limits | None = None) -> Operation | None:
-    """Feed a partition, in call order, to a frontier. Return the operation with the first unexplained return, if any.
+    """Run ``frontier`` over operations sorted by call. Return the first whose return leaves no legal order, if any.
 
-    If its limits are given as ``budget``, raise ``Exhausted`` early when it grows wide or keeps creating new states.
+    If ``budget`` (the frontier's limits) is given, raise ``Exhausted`` early when the possibilities keep multiplying.
     """
     position = 0
     max_count = budget.max_configurations if budget is not None else 0

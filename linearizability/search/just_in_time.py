@@ -120,12 +120,12 @@ class Timeline:
         self._eager: dict[int, Move] = {}
 
     def prepare(self, count: int) -> None:
-        """Prepare at least the first ``count`` returns."""
+        """Compute which operations are in progress at each of the first ``count`` returns, if not yet known."""
         while len(self.returns) < count:
             self.advance()
 
     def advance(self) -> None:
-        """Prepare the next few returns."""
+        """Compute which operations are in progress at each of the next few returns, and append that to ``returns``."""
         steps, operations, calls, ends = self._steps, self.operations, self._calls, self._ends
         branching, eager, place, free = self._branching, self._eager, self._next, self._free
         steps.tick()
@@ -169,7 +169,7 @@ class Timeline:
 
 
 class Search:
-    """The just-in-time search of one partition. See ``search.Engine`` for the interface."""
+    """A depth-first search for a linearization of one partition. It implements ``search.Engine``."""
 
     def __init__(
         self, model: Model[Any], operations: Sequence[Operation], limits: Limits, steps: Steps | None = None
@@ -184,7 +184,7 @@ class Search:
         self._restart(len(self.timeline.returning))
 
     def _restart(self, until: int) -> None:
-        """Restart the search, to explain the first ``until`` returns."""
+        """Restart the search, with the goal of a legal order for only the first ``until`` returns."""
         self._until = until
         self.verdict = Verdict.UNKNOWN
         self.explained = 0
@@ -195,19 +195,19 @@ class Search:
         self._start()
 
     def _start(self) -> None:
-        """Enter the initial configuration."""
+        """Begin the search at the model's initial state, with no operation applied."""
         self._enter(0, 0, self.steps.initial(), 0, None)
 
     # --- results ---------------------------------------------------------------------------------------------------
 
     @property
     def events(self) -> int:
-        """The number of returns to explain."""
+        """The number of operation returns (responses) in the partition."""
         return len(self.timeline.returning)
 
     @property
     def offending(self) -> Operation | None:
-        """The operation with the first unexplained return so far; None if there is none or it is not located."""
+        """The earliest-returning operation that no order tried makes legal; None if none is identified yet."""
         if self.explained >= self.events or (self.verdict is Verdict.INVALID and not self._is_located):
             return None
         return self.timeline.operations[self.timeline.returning[self.explained]]
@@ -223,7 +223,7 @@ class Search:
         return [operations[place] for place in reversed(backwards)]
 
     def locate(self) -> None:
-        """Find the earliest return that no order explains. Requires the verdict ``invalid``; may raise ``Exhausted``.
+        """Find the return at which the history becomes invalid. Requires ``invalid``; may raise ``Exhausted``.
 
         Only a search with lookahead has to do anything: it bisects prefixes of the history. If that is interrupted,
         ``explained`` is one less than the number of returns in the shortest prefix known to be invalid.
@@ -248,7 +248,7 @@ class Search:
     # --- the search ------------------------------------------------------------------------------------------------
 
     def run(self, moves: int) -> bool:
-        """Make up to ``moves`` moves and return whether the search has ended. It cannot resume after ``Exhausted``."""
+        """Take up to ``moves`` steps and return whether the search has ended. It cannot resume after ``Exhausted``."""
         stack, table, compute, enter = self._stack, self.steps.table, self.steps.compute, self._enter
         is_certain = self.timeline.is_certain
         while stack and self.verdict is Verdict.UNKNOWN:
@@ -276,7 +276,8 @@ class Search:
         return True
 
     def _enter(self, position: int, mask: int, state: int, used: int, trail: Trail | None) -> bool:
-        """Apply a configuration's legal reads and returns, and push it. Return whether it is new or ends the search."""
+        """Push a search state on the stack, after applying all legal reads and passing the returns of applied
+        operations. Return whether the search state is new or ends the search."""
         returns, lookahead = self.timeline.returns, self._lookahead
         table, compute = self.steps.table, self.steps.compute
         while True:
@@ -314,12 +315,13 @@ class Search:
         return True
 
     def _on_complete(self, mask: int, state: int, used: int, trail: Trail | None) -> bool:
-        """Handle a configuration that explains all returns. Return whether that ends the search."""
+        """Record the verdict valid for an order that covers all returns. Return whether the search should end."""
         self.explained, self.verdict, self._last = self._until, Verdict.VALID, trail
         return True
 
     def _use_uncertain(self, position: int, mask: int, state: int, used: int, trail: Trail | None) -> int:
-        """Try skipping an expiring operation and applying each unknown one. Return the number of moves."""
+        """Branch on the operations of unknown outcome: skip the one that returns now, if any, or apply one that never
+        returns. Return the number of branches tried."""
         timeline = self.timeline
         moves = 0
         if timeline.returning[position] in timeline.expiring:
@@ -344,7 +346,7 @@ class Search:
         return moves
 
     def _may_be_next(self, position: int, mask: int, state: int, changed: int, spare: int, unknown: int) -> bool:
-        """Return whether an unknown operation of this class may have to take effect next.
+        """Return whether an unknown-outcome operation with the class id ``unknown`` is worth applying next.
 
         The answer is False if no possible next operation depends on it (``Model.prepares``), or if an open ok operation
         with the same request can lead to the state ``changed`` instead.
@@ -387,7 +389,8 @@ class Search:
         return False
 
     def _is_dominated(self, key: int, before: int | list[int], used: int) -> bool:
-        """Return whether this configuration was seen with a subset of its unknown operations. If not, record it."""
+        """Return whether this search state was already reached using a subset of the unknown-outcome operations
+        ``used``. If not, record it."""
         if isinstance(before, int):
             if before & used == before:
                 return True
@@ -412,7 +415,7 @@ MAX_RESCUERS = 1_000
 
 @dataclass(slots=True)
 class WatchedRead:
-    """An ok read that the lookahead watches from return number ``first`` on."""
+    """A successful read that the search checks early, from return number ``first`` on, to prune hopeless orders."""
 
     operation: Operation
     first: int
@@ -426,7 +429,7 @@ Watched: TypeAlias = tuple[tuple[int, int, WatchedRead], ...]
 
 
 def looks_ahead(model: Model[Any]) -> bool:
-    """Return whether a model has a ``leads_to`` that matches its ``step``."""
+    """Return whether the search can prune with ``model.leads_to``: it is defined and valid for the model's ``step``."""
     return type(model).leads_to is not Model.leads_to and is_valid_for_step(model, type(model).leads_to)
 
 
@@ -466,7 +469,7 @@ class Lookahead:
         self._returning_update_calls = [operations[place].call for place in self._returning_updates]
 
     def is_dead(self, position: int, mask: int, state: int, used: int) -> bool:
-        """Return whether no continuation of a configuration explains all reads. May raise ``Exhausted``."""
+        """Return whether some upcoming read can never become legal from this search state. May raise ``Exhausted``."""
         watched = self._watched[position]
         if watched is None:
             watched = self._watched[position] = self._watched_at(position)
@@ -481,7 +484,7 @@ class Lookahead:
         return False
 
     def _watched_at(self, position: int) -> Watched:
-        """Return the reads to check at this return, in the order of their own returns."""
+        """Return the upcoming reads to test for feasibility at return number ``position``, in return order."""
         timeline = self._timeline
         next_one = bisect_left(self._read_returns, position)
         last = min(next_one + MAX_WATCHED, len(self._read_returns))
@@ -500,7 +503,7 @@ class Lookahead:
         return tuple(found)
 
     def _watch(self, return_number: int) -> WatchedRead | None:
-        """Return the read at this return with the updates that could make it legal; None if there may be too many."""
+        """Return the read with this return number and the updates that could make it legal; None if too many might."""
         timeline, rescues, operations = self._timeline, self._model.rescues, self._timeline.operations
         op = operations[timeline.returning[return_number]]
         assert op.ret is not None

@@ -59,7 +59,7 @@ class Core:
 
 
 def irreducible_core(model: Model[Any], operations: Sequence[Operation], offending: Operation, limits: Limits) -> Core:
-    """Return the core of a partition that is invalid up to the return of ``offending``.
+    """Return a minimal set of contradicting operations in a partition that is invalid once ``offending`` returns.
 
     When ``limits`` are reached, return the best core so far instead of raising, at worst the whole prefix.
     """
@@ -82,11 +82,11 @@ def quick_core(
     budget: int,
     before: StateBefore | None = None,
 ) -> Core | None:
-    """Return the core of a partition that is invalid up to the return of ``offending``, or None if that takes too long.
+    """Return a few contradicting operations of a partition that is invalid once ``offending`` returns.
 
-    ``is_first`` states that this is the first unexplained return, and ``before`` is the state before it, if known.
-    ``budget`` is the work budget: a configuration costs 2 and an operation of a trial 1. Raise ``Exhausted`` only at
-    the deadline or memory cap.
+    Return None if that takes too long. ``is_first`` states that the partition is valid before that return, and
+    ``before`` is the state there, if known. ``budget`` limits the work: a search state costs 2, and each operation in a
+    tested subset 1. Raise ``Exhausted`` only at the deadline or memory cap.
     """
     trials = _Trials(model, operations, offending, limits, budget, before and before.steps)
     # The history is valid without the first unexplained return, so that operation is in every core, unless another
@@ -107,7 +107,7 @@ def quick_core(
 
 
 def _finish(trials: _Trials, core: Core) -> Core:
-    """Return the core with its operations as recorded, minimized again if one returned after ``trials.last``."""
+    """Return the contradicting operations as recorded, minimized again if any returned after ``trials.last``."""
     recorded = {op.index: op for op in trials.operations}
 
     def as_recorded(found: Core) -> Core:
@@ -185,7 +185,7 @@ class _Trials:
         self._valid.append(frozenset(op.index for op in (*order, *uncertain)))
 
     def consistent_prefix(self, kept: Sequence[Operation], more: Sequence[Operation]) -> int:
-        """Return the length of the longest prefix of ``more`` that is known to be consistent with ``kept``."""
+        """Return how many leading operations of ``more`` are known not to contradict the operations ``kept``."""
         strict = {op.index for op in kept}
         lengths = (
             next((place for place, op in enumerate(more) if op.index not in explained), len(more))
@@ -220,7 +220,7 @@ class _Trials:
 
 
 def _best_of_both_directions(trials: _Trials, known: Sequence[Operation] = ()) -> Core:
-    """Run ``_shrink`` forward and backward in time, and return the smaller core."""
+    """Minimize the contradicting operations forward and then backward in time, and return the smaller result."""
     # Uncertain operations come last: a core of operations that did happen is easier to understand.
     forwards = sorted(trials.prefix, key=lambda op: (op.outcome is not Outcome.OK, op.ret or 0, op.call, op.index))
     forwards = [op for op in forwards if all(op is not other for other in known)]
@@ -236,7 +236,7 @@ def _best_of_both_directions(trials: _Trials, known: Sequence[Operation] = ()) -
 def _shrink(
     trials: _Trials, pool: Sequence[Operation], known: Sequence[Operation] = (), below: int | None = None
 ) -> Core:
-    """Return a core: ``known`` plus the necessary operations of ``pool``. The two together must be contradictory.
+    """Reduce the contradictory set ``known`` + ``pool`` to ``known`` plus the necessary operations of ``pool``.
 
     At a limit, or if the core would reach the size ``below``, return it with the rest of the pool, as not minimal.
     """

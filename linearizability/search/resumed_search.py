@@ -1,4 +1,4 @@
-"""Resumes the just-in-time search from the configurations of a frontier.
+"""Continues a depth-first linearizability search from all the states that a ``Frontier`` has found possible.
 
 A ``Frontier`` tracks all orders without knowing later events. Once those are known, a depth-first search from all of
 its configurations is much cheaper, because it stops at the first order and looks ahead. It is still exhaustive.
@@ -34,7 +34,7 @@ Arrived: TypeAlias = dict[int, list[tuple[int, int]]]
 
 
 class ResumedSearch(Search):
-    """A search that starts from a frontier and covers ``since``, the operations called after its last event."""
+    """A search that starts from a ``Frontier``'s possible states and orders the later operations ``since``."""
 
     def __init__(
         self, frontier: Frontier, since: Sequence[Operation], limits: Limits, up_to: int | None = None
@@ -63,7 +63,7 @@ class ResumedSearch(Search):
                 self._arrived.setdefault(mask, []).append((state, spent))
 
     def run_up_to(self) -> bool:
-        """Compute the configurations after ``up_to`` returns, and return whether there are any.
+        """Compute all search states that are possible after ``up_to`` returns, and return whether there are any.
 
         After ``Exhausted``, ``checkpoint`` still returns the last checkpoint.
         """
@@ -80,7 +80,7 @@ class ResumedSearch(Search):
         return True
 
     def _open_at(self, position: int) -> tuple[Move, ...]:
-        """Return the operations that are open at a return; none after the last one."""
+        """Return the operations in progress at return number ``position``; none if that is past the last return."""
         if position == self.events:
             return ()
         self.timeline.prepare(position + 1)
@@ -88,11 +88,11 @@ class ResumedSearch(Search):
         return (*moves, *eager)
 
     def _return_time(self, position: int) -> int | None:
-        """Return the instant of a return."""
+        """Return the timestamp of return number ``position``."""
         return self.timeline.operations[self.timeline.returning[position]].ret
 
     def longest_order(self, max_moves: int) -> tuple[list[Operation], Operation]:
-        """Return the order that explains the most returns, and the operation that returns next.
+        """Return a legal order for the longest possible prefix of the returns, and the operation that returns next.
 
         Each attempt is limited to ``max_moves`` moves. Requires that no order explains all returns.
         """
@@ -107,14 +107,14 @@ class ResumedSearch(Search):
         return order, self.timeline.operations[self.timeline.returning[explained]]
 
     def _find_order(self, returns: int, max_moves: int) -> list[Operation] | None:
-        """Return an order that explains this many returns, or None if ``max_moves`` moves find none."""
+        """Return a legal order for the first ``returns`` returns, or None if ``max_moves`` search steps find none."""
         self._up_to = None
         self._restart(returns)
         self.run(max_moves)
         return self.order() if self.verdict is Verdict.VALID else None
 
     def _advance(self, position: int) -> None:
-        """Advance the configurations past one return."""
+        """Replace the possible search states before return number ``position`` with those possible after it."""
         before, self._arrived = self._arrived, {}
         self._until = position + 1
         self._seen.clear()
@@ -136,7 +136,7 @@ class ResumedSearch(Search):
         return False
 
     def _drop_dominated(self) -> None:
-        """Drop each configuration that another one reaches by a few operations."""
+        """Drop each redundant search state: one that another can still reach by applying a few operations."""
         if self._until == self.events:
             return
         open_classes = {bit: number for bit, number, _, _ in self._open_at(self._until)}
@@ -181,7 +181,7 @@ class ResumedSearch(Search):
         return False
 
     def checkpoint(self) -> tuple[int, list[tuple[int, list[int], list[int]]]]:
-        """Return a checkpoint: a number of returns after which there are few configurations, and those configurations.
+        """Return a point to resume from: a number of returns after which few search states remain, and those states.
 
         The format is that of ``Frontier.configurations``. The number is 0 if there are many after every return.
         """

@@ -1,4 +1,4 @@
-"""Finds the state before the first unexplained reply, and the few calls that produced it.
+"""Finds the object's state just before the first impossible reply, and the few calls that produced that state.
 
 Theory of operation
 -------------------
@@ -50,7 +50,8 @@ States: TypeAlias = tuple[int, ...]
 
 
 class StateBefore(NamedTuple):
-    """The state before a violation. ``reached``, ``causes`` and ``since`` are empty in a brief explanation."""
+    """The object's state just before the first impossible reply, with an order and the calls that led to it.
+    ``reached``, ``causes`` and ``since`` are empty in a brief explanation."""
 
     offending: Operation
     order: tuple[Operation, ...]
@@ -72,7 +73,7 @@ def state_before(
     *,
     is_brief: bool = False,
 ) -> StateBefore | None:
-    """Return the state before the first unexplained return of an invalid partition, or None if it was not found.
+    """Return the object's state just before the first impossible reply of an invalid partition; None if not found.
 
     ``operations`` must be in call order. ``offending``, if given, is a return up to which they are invalid. ``budget``
     limits the configurations. With ``is_brief``, ``offending`` may be a guess, the calls behind the state are not
@@ -101,10 +102,9 @@ def state_before(
 def locate_violation(
     model: Model[Any], operations: Sequence[Operation], limits: Limits, budget: int
 ) -> Operation | None:
-    """Return the operation with the first unexplained return, or None if that takes more than ``budget``
-    configurations.
+    """Return the operation at whose return the history becomes invalid; None if ``budget`` search states run out.
 
-    A search with lookahead does not find it by itself. Raise ``Exhausted`` only at the deadline or memory cap.
+    A search that prunes by looking ahead needs this extra step. Raise ``Exhausted`` only at the deadline or memory cap.
     """
     with suppress(Exhausted):
         search = Search(model, operations, limits.for_subtask(budget))
@@ -125,7 +125,7 @@ def explain_order(
     start_states: Sequence[Hashable] = (),
     steps: Steps | None = None,
 ) -> StateBefore:
-    """Build the explanation from an order that explains all returns before the offending one. May raise ``Exhausted``.
+    """Replay ``order`` to find the state and calls that make ``offending`` impossible. May raise ``Exhausted``.
 
     ``start_states`` are the possible start states, if not the model's initial state. ``steps`` can be reused from a
     search.
@@ -146,7 +146,7 @@ def explain_order(
 def _fast_order(
     fast_check: FastCheck, operations: Sequence[Operation], offending: Operation, limits: Limits
 ) -> Sequence[Operation] | None:
-    """Return an order for all returns before the offending one, if the model's fast path finds one."""
+    """Return a legal order of the history before ``offending`` returns, if the model's fast check finds one."""
     prefix = next(_prefix_variants(operations, offending))
     if not _is_invalid_by(fast_check, operations, offending, limits):
         return None
@@ -178,7 +178,7 @@ def _one_order(
     limits: Limits,
     budget: int,
 ) -> tuple[Operation, Sequence[Operation] | None]:
-    """Return the offending operation, possibly an earlier one, and an order for all returns before it."""
+    """Return ``offending`` (or an earlier impossible operation) and a legal order up to its return, if one is found."""
     for _ in range(PREFIXES_TRIED):
         earlier = offending
         for prefix in _prefix_variants(operations, offending):
@@ -216,8 +216,7 @@ def _return_time(op: Operation) -> float:
 
 
 def _prefix_variants(operations: Sequence[Operation], offending: Operation) -> Iterator[list[Operation]]:
-    """Yield three variants of the history before the return of ``offending``; an order for any explains the earlier
-    returns.
+    """Yield three versions of the history before ``offending`` returns; if any is linearizable, so is that prefix.
 
     Operations that returned later are uncertain in the first, certain in the second, and omitted in the third.
     """
@@ -269,7 +268,7 @@ def _causes(
     offending: Operation,
     since: Operation | None,
 ) -> list[Operation]:
-    """Return at most ``MAX_CAUSES`` calls that produced the last state of the path."""
+    """Return at most ``MAX_CAUSES`` operations of ``order`` that are responsible for the state in which it ends."""
     updates = [op for op in order if not replay.steps.read_only[replay.steps.class_of(op)]]
     if not updates or path[-1] == replay.initial:
         return [since] if since is not None else []
@@ -284,7 +283,7 @@ def _causes(
 
 
 def _suffix(replay: _Replay, updates: Sequence[Operation], wanted: States) -> list[Operation] | None:
-    """Return a minimized suffix of the updates that leads to ``wanted``, or None if it exceeds ``MAX_SUFFIX``."""
+    """Return a few of the last ``updates`` that alone lead to ``wanted``; None if the last ``MAX_SUFFIX`` do not."""
     length = 1
     while True:
         states, found = replay.apply(updates[-length:])
@@ -329,7 +328,7 @@ def _blocking_calls(replay: _Replay, suffix: Sequence[Operation], offending: Ope
 def _last_blocking_call(
     replay: _Replay, order: Sequence[Operation], path: Sequence[States], offending: Operation
 ) -> Operation | None:
-    """Return the call after which the offending reply stays impossible, or None if it was never possible."""
+    """Return the operation in ``order`` that last made ``offending`` illegal; None if it was never legal."""
     for place in reversed(range(len(order))):
         if path[place] != path[place + 1] and replay.after(path[place], offending):
             return order[place]

@@ -39,7 +39,7 @@ class UnhashableState(ModelError):
 
 
 class Steps:
-    """The interned states and operation classes of one partition, and a cache of the steps between them.
+    """Caches a model's state transitions for one partition. States and classes of identical operations get numbers.
 
     ``table[class][state]`` is the tuple of next states, and ``compute`` fills in missing entries. ``tick`` may raise to
     end the search.
@@ -72,7 +72,7 @@ class Steps:
         return found
 
     def class_of(self, op: Operation) -> int:
-        """Return the class of an operation, assigning a new one if needed."""
+        """Return the id shared by all operations with this input and output, assigning a new one if needed."""
         input, output = op.input, op.output
         request = class_key(input)
         key = (request, output if type(output) in PLAIN else class_key(output))
@@ -85,7 +85,7 @@ class Steps:
         return found
 
     def prepares(self, unknown: int, other: int) -> bool:
-        """Return the cached result of ``Model.prepares`` for two classes."""
+        """Return whether operations with class id ``unknown`` may enable those of ``other`` (``Model.prepares``)."""
         found = self._prepares.get((unknown, other))
         if found is None:
             is_declared = is_valid_for_step(self.model, type(self.model).prepares)
@@ -98,12 +98,12 @@ class Steps:
         return self._requests[unknown] == self._requests[other] and self._examples[unknown].output is UNKNOWN
 
     def after(self, class_number: int, state_number: int) -> tuple[int, ...]:
-        """Return the states after an operation of this class, from the cache if possible."""
+        """Return the numbers of the states that an operation (given by class id) leads to from a state; cached."""
         successors = self.table[class_number].get(state_number)
         return self.compute(class_number, state_number) if successors is None else successors
 
     def compute(self, class_number: int, state_number: int) -> tuple[int, ...]:
-        """Call the model for one step and cache the result. Raise ``ModelError`` if a read-only one changes state."""
+        """Call ``model.step`` and cache the next states. Raise ``ModelError`` if a read changes the state."""
         self.tick()
         example = self._examples[class_number]
         input, output = example.input, example.output
@@ -135,7 +135,7 @@ class Steps:
 
 
 class CachingSteps(Steps):
-    """A ``Steps`` that also caches each operation's class, since explanations search the same operations often."""
+    """A transition cache that also remembers each operation's class id, for repeated searches of one history."""
 
     def __init__(self, model: Model[Any], tick: Callable[[], None]) -> None:
         super().__init__(model, tick)
@@ -180,7 +180,7 @@ def note_boolean_state(error: Exception, initial: Any, states: Iterable[Any]) ->
 
 
 def reject_ok_state_pairs(model: Model[Any], order: Sequence[Operation]) -> None:
-    """Raise ``ModelError`` if the model allows an order only because it returns (ok, state); warn if unsure."""
+    """Raise ``ModelError`` if ``order`` passed only because ``step`` wrongly returns (ok, state); warn if unsure."""
     state = model.init()
     states = [state]
     rejected: tuple[Any, Any] | None = None

@@ -60,7 +60,7 @@ class WingGong:
         self._cursor = self._next[HEAD]
 
     def _link(self) -> None:
-        """Build the linked list. Entries are numbered from 1."""
+        """Build the doubly linked list of all calls and returns in time order. Entries are numbered from 1."""
         entries: list[tuple[tuple[int, int], int, int]] = []
         for number, op in enumerate(self._operations):
             entries.append(((op.call, CALL), number, CALL))
@@ -98,7 +98,7 @@ class WingGong:
         return [self._operations[self._operation_at[entry]] for entry, _ in self._stack if self._kind[entry] == CALL]
 
     def locate(self) -> None:
-        """Do nothing: the search has already found the first unexplained return."""
+        """Do nothing, because this search always finds the return at which the history becomes invalid."""
 
     # --- the search ------------------------------------------------------------------------------------------------
 
@@ -110,7 +110,7 @@ class WingGong:
         return self.verdict is not Verdict.UNKNOWN
 
     def _move(self) -> None:
-        """Process the list entry at the cursor."""
+        """Take one search step: try to linearize the call at the cursor or, at a return, skip it or backtrack."""
         if not self._required_left:
             self.explained = self.events
             self.verdict = Verdict.VALID
@@ -127,7 +127,7 @@ class WingGong:
             self._backtrack()
 
     def _lift(self, entry: int, number: int, after: int) -> bool:
-        """Unlink an operation unless the resulting configuration was seen before. Return whether it was lifted."""
+        """Linearize an operation and unlink it, unless that repeats a search state. Return whether it was unlinked."""
         lifted = self._lifted | 1 << number
         key = (lifted, after)
         if key in self._seen:
@@ -146,7 +146,7 @@ class WingGong:
         return True
 
     def _backtrack(self) -> None:
-        """Undo the last lift at a call, and all later lifts at returns, which have no alternative."""
+        """Undo the last linearized operation and all skips after it. If there is none, the verdict is invalid."""
         while self._stack:
             entry, self._current = self._stack.pop()
             number = self._operation_at[entry]

@@ -210,7 +210,7 @@ def progress_printer() -> Iterator[ProgressCallback]:
 
 
 def constants_json(value: Any) -> Any:
-    """Convert nested named tuples to dicts for JSON."""
+    """Convert a model's constants, which are nested named tuples, to dicts for JSON."""
     return (
         {name: constants_json(each) for name, each in value._asdict().items()} if hasattr(value, "_asdict") else value
     )
@@ -252,7 +252,7 @@ def action_texts(path: Path) -> list[str]:
 
 
 def report_lines(name: str, constants: Any, result: Result) -> list[str]:
-    """Return the report as lines of text."""
+    """Return the report of a model-checking run as lines of text."""
     orbits = "orbits" if result.symmetry else "distinct states"
     lines = [
         f"{result.verdict}: {result.reason}",

@@ -105,7 +105,7 @@ def _trace_json(result: Result) -> dict[str, Any]:
 
 
 def _trace_lines(result: Result) -> list[str]:
-    """Return the report as lines of text."""
+    """Return the result of trace validation as lines of text."""
     lines = [
         f"{result.verdict}: {_truncate(result.why)}",
         f"  {result.explained:,} of {result.records:,} records; nodes: {len(result.nodes)}, processes: {result.lives}; "

@@ -1,1 +1,1 @@
-"""Checks the implementation against the specification: in lockstep, by edge cover, and on recorded traces."""
+"""Checks the implementation against the specification: step by step, on every transition, and on recorded traces."""

@@ -155,7 +155,7 @@ class LogicalState(NamedTuple):
 
 
 def specified_state(service: account_types.State) -> LogicalState:
-    """Return the logical state according to the specification."""
+    """Convert the specification's chat state to the form in which it is compared with the database."""
     state = service.chat
     responses = []
     for stored in state.responses:
@@ -188,7 +188,7 @@ def _with_storable_guests(chat: spec.Chat) -> spec.Chat:
 
 
 def implemented_state(machine: ChatStateMachine) -> LogicalState:
-    """Return the logical state in the database. Reads every row."""
+    """Read every row of the database into the form in which it is compared with the specification."""
     connection = machine.database.conn
     users = tuple(spec.User(*row) for row in connection.execute("SELECT user_id, username FROM users ORDER BY user_id"))
     chats = []
@@ -264,7 +264,7 @@ class Lockstep:
         assert self.last_index == 0, "lockstep begins with an empty database"
 
     def apply(self, steps: Sequence[LogCommand]) -> list[account_types.Reply | None]:
-        """Apply one batch of entries to both sides. A no-op begins a new term. Raises ``Divergence``."""
+        """Apply entries to the specification and the state machine; a no-op starts a term. Raises ``Divergence``."""
         self.agrees = False
         entries = [self._entry(step) for step in steps]
         replies = self.machine.apply(entries)
@@ -286,7 +286,7 @@ class Lockstep:
     def ask(
         self, query: spec.Query | account_types.AccountQuery | user_views.PersonalQuery | account_types.InSession
     ) -> account_types.Reply:
-        """Run one query on both sides. Raises ``Divergence``."""
+        """Run a query on the specification and the state machine. Raises ``Divergence`` if the replies differ."""
         command = to_impl(query)
         assert isinstance(command, impl.Query)
         wanted = accounts.visible_reply(self.state, query, accounts.apply(self.state, query)[1])

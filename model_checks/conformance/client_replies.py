@@ -64,7 +64,7 @@ class Pending(NamedTuple):
 
     @property
     def next_token(self) -> Token:
-        """Return a token greater than all pending ones."""
+        """Return a request id (token) greater than those of all unanswered requests."""
         return 1 + max(self.tokens, default=0)
 
 
@@ -72,7 +72,7 @@ NOTHING = Pending()
 
 
 class CoreStep(NamedTuple):
-    """One step of one core, and the result of the same step in the specification."""
+    """One event handled by a Raft core, its effects, and the specification's server state before and after."""
 
     node_id: NodeId
     event: Event
@@ -100,7 +100,7 @@ class CoreStep(NamedTuple):
 
     @property
     def committed_configuration(self) -> int:
-        """Return the index of the current configuration if it is final and committed, otherwise 0."""
+        """Return the log index of the current membership configuration if it is committed and not joint, else 0."""
         index = configuration_index(self.after.log)
         in_force = configuration_of(self.after.log, self.initial_configuration)
         return index if index <= self.after.commit_index and not in_force.outgoing else 0
@@ -133,7 +133,7 @@ def check_tokens(pending: Pending, step: CoreStep) -> None:
 
 
 def request_tokens(event: Event) -> tuple[Token, ...]:
-    """Return the tokens of the requests in an event."""
+    """Return the ids (tokens) of the client requests in an event."""
     match event:
         case events.Propose(proposals):
             return tuple(token for token, _ in proposals)
@@ -244,7 +244,7 @@ def lease_reads(step: CoreStep) -> list[ReadResponse]:
 
 
 def check_denied(step: CoreStep, left: Iterable[Reader]) -> None:
-    """Check that the node denies exactly the read-index requests that it cannot accept or drops on stepping down."""
+    """Check that a node denies exactly the read-index requests that it cannot accept or abandons as it steps down."""
     expected = Counter(reader for reader in left if isinstance(reader, ReadIndexId))
     event = step.event
     if isinstance(event, events.Receive) and isinstance(event.message, ReadIndex):

@@ -29,14 +29,14 @@ __all__ = ["FEATURES", "Lockstep", "NotRefined", "chunk_message"]
 
 @dataclass(slots=True)
 class Lockstep(ShadowState):
-    """Runs the specification alongside a cluster with initial members ``voters`` and node ids up to ``servers``."""
+    """Checks each step of a cluster's Raft cores by taking the same step in the specification."""
 
     hidden: dict[NodeId, HiddenState] = field(init=False, default_factory=dict)  # of each core, after its last step
 
     def step(
         self, node_id: NodeId, event: events.Event, effects: events.Effects, after: Observed, hidden: HiddenState
     ) -> None:
-        """Check one step of a core. On ``NotRefined``, the shadow state is left unchanged."""
+        """Check that the specification allows a Raft core's step; if not, raise ``NotRefined`` and change nothing."""
         if not self.features.reads:
             after, hidden = refinement.without_rounds(after, hidden)
         step = StepCheck(self, node_id, event, effects, after, self.hidden.get(node_id, HiddenState()))
@@ -63,7 +63,7 @@ class Lockstep(ShadowState):
         after: Observed,
         action: Action | None,
     ) -> str:
-        """Return why a step cannot be ``action`` (None stands for no action), or "" if it can. Changes nothing."""
+        """Return why a core's step does not match ``action`` (None: no action), or "" if it does. Changes nothing."""
         step = StepCheck(self, node_id, event, effects, after, self.hidden.get(node_id, HiddenState()))
         before = self.saved(node_id)
         try:
@@ -80,7 +80,7 @@ class Lockstep(ShadowState):
     def restarted(
         self, node_id: NodeId, hard_state: HardState, entries: Sequence[Entry], after: Observed, hidden: HiddenState
     ) -> None:
-        """Check a restart from the given disk contents. On ``NotRefined``, the shadow state is left unchanged."""
+        """Check a node's restart from this disk against the specification. On ``NotRefined``, nothing is changed."""
         before = self.saved(node_id)
         self.path = []
         try:

@@ -38,7 +38,7 @@ class NotRefined(AssertionError):
 
 @dataclass
 class Refinement:
-    """Runs the refinement check and counts what it compared."""
+    """Checks that every step of ``spec.raft`` corresponds to steps of raft.tla, and counts what it compared."""
 
     constants: Constants
     monotonic_commit: bool = True
@@ -119,7 +119,7 @@ class Refinement:
             raise NotRefined(f"{action} is not enabled in raft.tla: {guard}") from guard
 
     def _receive(self, tla_state: tla.State, message: tla.Message) -> tla.State:
-        """Receive a message until it is taken out of the bag. Each time exactly one step must be possible."""
+        """Repeat raft.tla's Receive action until the message leaves the network. Exactly one step must be enabled."""
         copies = dict(tla_state.messages).get(message, 0)
         for _ in range(MAX_SMALL_STEPS):
             if dict(tla_state.messages).get(message, 0) < copies:

@@ -123,7 +123,7 @@ def observe(server: state.Server, stable_index: int) -> Observed:
 
 
 def without_round(sent: state.Message | None) -> state.Message | None:
-    """Clear a message's round number, for models without reads."""
+    """Clear a message's heartbeat round number, which only models with linearizable reads track."""
     match sent:
         case (
             state.AppendEntriesRequest()
@@ -136,7 +136,7 @@ def without_round(sent: state.Message | None) -> state.Message | None:
 
 
 def without_rounds(after: Observed, hidden: HiddenState) -> tuple[Observed, HiddenState]:
-    """Clear the round numbers in an observation, for models without reads."""
+    """Clear the heartbeat round numbers in a core's state, which only models with linearizable reads track."""
     receiving = hidden.receiving
     return (
         replace(after, acked=(), round=0, waiting=0, reads=()),

@@ -1,4 +1,4 @@
-"""The specification state that shadows a running cluster in lockstep.
+"""A specification state that is advanced in parallel with a running cluster, so that the two can be compared.
 
 ``ShadowState`` takes actions, compares the result with what a core shows and evaluates the properties. ``step_check``
 decides which action each step of a core corresponds to.
@@ -32,7 +32,7 @@ REPR_ENTRIES = 3
 
 
 class _Branch:
-    """A branch that forks from ``parent`` after ``length`` entries, which it copies for fast access."""
+    """An append-only list of log entries that starts with a copy of the first ``length`` entries of ``parent``."""
 
     __slots__ = ("configurations", "entries", "forks", "length", "parent")
 
@@ -125,7 +125,7 @@ class LongLog:
 
 
 def empty_log() -> LongLog:
-    """Return a new empty log from which others can be derived."""
+    """Return a new empty ``LongLog``. Only logs that are built from the same empty log can be compared."""
     return LongLog(_Branch(None, 0), 0)
 
 
@@ -157,7 +157,7 @@ class NotRefined(AssertionError):
 
 
 class Saved(NamedTuple):
-    """The values that one node's step may change, saved for rollback."""
+    """A copy of the specification state and bookkeeping that one node's step may change, used to undo the step."""
 
     state: State
     committed: LongLog
@@ -227,7 +227,7 @@ class ShadowState:
         return sent if self.features.reads else refinement_mapping.without_round(sent)
 
     def take(self, node_id: NodeId, action: Action) -> StepResult:
-        """Take an action, and return its result. Raises ``Disabled``."""
+        """Apply a node's action to the specification state and return the result. Raises ``Disabled``."""
         server = self.server(node_id)
         outcome = apply_action(self.constants, node_id, server, action, len(self.state.history.committed))
         history = update_history(self.constants, node_id, server, self.state.history, action, outcome)

@@ -67,7 +67,7 @@ class StepCheck:
         self.taken[name] += 1
 
     def run(self, instead: tuple[Action | None, ...] = ()) -> None:
-        """Take the action that the event implies, or the one in ``instead``, and compare the results."""
+        """Take the specification action that the event implies (or ``instead``), and compare with the core's step."""
         before = self.server
         for action in filter(None, instead):
             self.take(action.name, *action.arguments)
@@ -202,7 +202,7 @@ class StepCheck:
     # --- actions without an event ----------------------------------------------------------------------------------
 
     def spontaneous_actions(self) -> None:
-        """Take the actions that the effects reveal: appends, rounds, leadership transfer and stepping down."""
+        """Take the specification actions that a leader starts itself: appends, heartbeats, transfers, stepping down."""
         self.first_round = self.server.round
         for sent in self.effects.send:
             if isinstance(sent, AppendEntries):
@@ -227,7 +227,7 @@ class StepCheck:
     # --- comparisons -----------------------------------------------------------------------------------------------
 
     def check_persist(self, before: tuple[state.Image, ...]) -> None:
-        """Check that the core asks for the same write as the specification."""
+        """Check that the Raft core requests the same disk write as the specification makes in this step."""
         batch, disk = self.effects.persist, self.server.disk
         pending = len(before) - self.synced
         if batch is None:
@@ -262,7 +262,7 @@ class StepCheck:
                 raise self.problem(f"the core sends {sent}, the specification does not")
 
     def check_indexes(self) -> None:
-        """Check the indexes that entries carry; in the specification they are implied by position."""
+        """Check that the log entries in messages and disk writes have consecutive indexes, as their positions imply."""
         messages = [self.event.message] if isinstance(self.event, events.Receive) else []
         for sent in (*messages, *self.effects.send):
             if isinstance(sent, AppendEntries) and not is_contiguous(sent.entries, sent.prev_log_index):
@@ -272,7 +272,7 @@ class StepCheck:
             raise self.problem(f"the entries of {batch} do not follow each other")
 
     def check_applied(self) -> None:
-        """Check that the core releases every committed, locally durable entry exactly once and in order."""
+        """Check that the core hands each committed, locally durable entry to the state machine once, in order."""
         shadow, node_id = self.shadow, self.node_id
         server, committed = self.server, shadow.committed
         stable = stable_index(server.disk)

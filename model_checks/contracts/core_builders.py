@@ -47,7 +47,7 @@ def follower(
     commit_index: int = 0,
     log_base: Base | None = None,
 ) -> Core:
-    """Return server 1 of three, just started. Entries with ``terms`` follow the compaction point ``log_base``."""
+    """Return a newly started Raft core, server 1 of 3, whose log has entries of these ``terms`` after ``log_base``."""
     log_base = log_base or base(0, 0)
     return Core(
         Settings(node_id=1, voters=VOTERS, election_ticks=3, heartbeat_ticks=1),

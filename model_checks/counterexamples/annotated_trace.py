@@ -112,8 +112,8 @@ def _step(narration: Narration, path: Behavior, number: int, moved: Traffic, sta
 
 
 def _names(statuses: Iterable[Status], outcome: Outcome, since: int) -> tuple[str, ...]:
-    """Return the names of the properties that got ``outcome`` at step ``since``. Liveness properties are excluded,
-    because a loop violates them, not a single step."""
+    """Return the names of the properties whose status became ``outcome`` at step number ``since``. Liveness properties
+    are excluded, because a loop violates them, not a single step."""
     return tuple(
         status.checked.name
         for status in statuses

@@ -58,7 +58,7 @@ def explain_action(model: ModelInstance, state: Any, action: Any) -> Explanation
 
 
 def vocabulary_of(model: ModelInstance, states: Iterable[Any], actions: Iterable[Any]) -> Vocabulary:
-    """Return an action parser that takes its examples from this path and from near the initial states."""
+    """Return a parser for action text, which learns argument types from actions on this path and near the start."""
     specification, constants = model.specification, model.constants
     names = Narration(specification, constants).action_names()
     enabled = [action for state in states for action in specification.actions(constants, state)]

@@ -41,7 +41,7 @@ def asset(name: str) -> str:
 
 
 def url_for(choices: Sequence[int], path: Path | None = None, *, page: str = "/") -> str:
-    """Return the URL for these choices, with the digest of the last state if ``path`` is given."""
+    """Return the URL of the path given by the action indexes ``choices``; ``path`` adds a digest of its last state."""
     query = {"path": format_choices(choices)}
     if path is not None:
         query["at"] = state_digest(path.states[-1])
@@ -49,7 +49,8 @@ def url_for(choices: Sequence[int], path: Path | None = None, *, page: str = "/"
 
 
 def render(browser: StateBrowser, choices: Sequence[int], query: Explanation | str | None = None) -> str:
-    """Return the page for these choices, with the result or error of an action ``query``. Raises ``InvalidPath``."""
+    """Return the HTML page for the path given by the action indexes ``choices``. Raises ``InvalidPath``. ``query`` is
+    the answer to the user's question whether an action is enabled, or an error message."""
     model = browser.model
     path = browser.path(choices)
     trace = build_trace(model.specification, model.constants, path, model.profile)
@@ -137,7 +138,7 @@ def _answer(query: Explanation | str | None, next_steps: Sequence[NextStep], cho
 
 
 def _example(disabled: Sequence[Explanation], next_steps: Sequence[NextStep]) -> str:
-    """Return the action with the shortest text, as an example query."""
+    """Return the shortest action text, preferring disabled actions, as an example for the page's query field."""
     return min(
         [action_text(answer.action) for answer in disabled] or [one.step.text for one in next_steps] or [""], key=len
     )

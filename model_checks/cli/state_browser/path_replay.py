@@ -1,4 +1,4 @@
-"""Follows a path given as choices, and lists the enabled and disabled actions at its end.
+"""Replays a path given as a list of action indexes, and lists the enabled and disabled actions at its end.
 
 The choices are the index of the initial state and, per step, the index among the enabled actions. The URL holds all of
 them, so the server needs no sessions. A shared URL also holds a digest of the last state, and is rejected if a changed
@@ -31,7 +31,7 @@ _CHOICES = re.compile(r"[0-9]{1,6}(\.[0-9]{1,6})*")
 
 
 class InvalidPath(Exception):
-    """The choices do not describe a path."""
+    """The list of action indexes in a URL does not describe a path of the model."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +55,7 @@ class StateBrowser:
     # --- choices --------------------------------------------------------------------------------------------------
 
     def path(self, choices: Sequence[int]) -> Path:
-        """Return the path for these choices. Raises ``InvalidPath``."""
+        """Return the path for ``choices``: an initial state's index, then action indexes. Raises ``InvalidPath``."""
         specification, constants = self.model.specification, self.model.constants
         if len(choices) > MAX_STEPS:
             raise InvalidPath(f"the path has more than {MAX_STEPS:,} steps: save it as a file and replay it")
@@ -73,7 +73,7 @@ class StateBrowser:
         return Path(tuple(states), tuple(actions))
 
     def choices_of(self, path: Path) -> list[int]:
-        """Return the choices that reproduce ``path``. If it ends in a cycle, the step that closes it is omitted."""
+        """Return the indexes of the initial state and actions of ``path``, omitting a step that closes a cycle."""
         specification, constants = self.model.specification, self.model.constants
         choices = [self.initial.index(path.states[0])]
         for state, action in zip(path.states, path.actions[: len(path.states) - 1], strict=False):
@@ -117,7 +117,7 @@ class StateBrowser:
 
 
 def parse_choices(text: str) -> list[int]:
-    """Parse choices such as ``0.3.1``. Raises ``InvalidPath``."""
+    """Parse a path such as ``0.3.1`` into its initial-state index and action indexes. Raises ``InvalidPath``."""
     if not _CHOICES.fullmatch(text):
         raise InvalidPath("the path in the address is invalid; expected numbers separated by dots, like 0.3.1")
     return [int(number) for number in text.split(".")]

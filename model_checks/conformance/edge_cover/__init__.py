@@ -1,1 +1,1 @@
-"""Edge cover: drives real Raft cores over every edge of the specification's state graph."""
+"""Edge cover: makes the real Raft implementation take every transition in the specification's state graph."""

@@ -1,4 +1,4 @@
-"""Immutable clusters of real cores that match a specification state, and trials that feed events to one core.
+"""Immutable clusters of real Raft cores that match a specification state, and a way to try events on one core.
 
 A ``Trial`` works on a copy of the core and checks every step in lockstep. The driver is simulated minimally: a snapshot
 is one chunk, stored when the specification stores it, and a disk holds what the specification says, which lockstep
@@ -55,7 +55,7 @@ class Cluster:
 
 
 class ClusterSetup:
-    """The constants and entries shared by all clusters of one model."""
+    """The constants and log entries shared by all simulated Raft clusters of one model."""
 
     def __init__(self, constants: Constants, core_class: type[Core]) -> None:
         self.constants = constants
@@ -82,7 +82,7 @@ class ClusterSetup:
 
 @dataclass(frozen=True, slots=True)
 class TrialResult:
-    """The actions and messages of one node in a trial, and the node afterwards."""
+    """The result of feeding events to a copy of a node: the specification actions, sent messages and new node."""
 
     node: Node
     server: values.Server
@@ -94,7 +94,7 @@ class TrialResult:
 
 
 class Trial:
-    """Feeds events to a copy of one node and checks them in lockstep. Its methods raise ``NotRefined``."""
+    """Feeds events to a copy of one Raft node, and raises ``NotRefined`` if the specification forbids a step."""
 
     def __init__(self, setup: ClusterSetup, state: State, node: Node, i: Id) -> None:
         self.setup = setup
@@ -128,7 +128,7 @@ class Trial:
 
     @property
     def token(self) -> Token:
-        """Return a token for the next request."""
+        """Return an unused request id for the next client request."""
         return self.node.pending.next_token
 
     def result(self) -> TrialResult:

@@ -1,4 +1,4 @@
-"""Drives real cores over the edges of a specification's state graph.
+"""Makes real Raft cores take the transitions (edges) of the specification's state graph, and records the coverage.
 
 Each reached state keeps a few clusters that differ only in unspecified state, such as a leader's view of follower
 progress. Every enabled action is attempted from each, lockstep reports which actions the core
@@ -75,9 +75,9 @@ STALLED_TICKS = (STALLED_ELECTION_TIMEOUTS + 2) * ELECTION_TICKS
 
 
 def attempts(features: Features, state: State, cluster: Cluster, action: Action) -> Iterator[Attempt]:
-    """Yield the event sequences that may make a core take an action, simplest first.
+    """Yield named event sequences that may make a Raft core take a specification action, simplest first.
 
-    An attempt that leads elsewhere is not an error, because its steps are edges too.
+    A sequence that causes other actions is not an error, because those cover transitions too.
     """
     i, node = action.server, cluster.nodes[action.server - 1]
     server = state.servers[i - 1]
@@ -137,7 +137,7 @@ def wait(trial: Trial) -> bool:
 
 
 def isolate_leader(trial: Trial) -> None:
-    """Tick without responses until the leader steps down."""
+    """Send clock ticks to a leader, without any responses from followers, until it steps down."""
     for _ in range(STALLED_TICKS):
         trial.do(Tick(0))
         if trial.core.leader is None:
@@ -145,7 +145,8 @@ def isolate_leader(trial: Trial) -> None:
 
 
 def expire_lease(trial: Trial) -> bool:
-    """Tick until the core accepts vote requests again. Return False if it already did, or took another action."""
+    """Send clock ticks until the Raft core stops ignoring vote requests, and return True. Return False if it is the
+    leader, was not ignoring them, or takes a specification action meanwhile."""
     if not trial.core.hears_leader or trial.core.leader is not None:
         return False
     while trial.core.hears_leader:
@@ -185,7 +186,7 @@ Edge = tuple[StateId, str, StateId]
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """A core step that is not an edge of the graph."""
+    """A step of a Raft core that matches no transition of the specification, with the path that led to it."""
 
     path: tuple[Action, ...]  # of the specification, to the state before
     action: Action  # that was tried
@@ -195,7 +196,7 @@ class Failure:
 
 @dataclass(slots=True)
 class Cover:
-    """The result of an edge-cover run: the edges covered and missed, and the ``failure`` that stopped it, if any."""
+    """The specification transitions that Raft cores took and missed in a run, and any ``failure`` that ended it."""
 
     graph: Graph
     covered: set[Edge] = field(default_factory=set)
@@ -207,7 +208,8 @@ class Cover:
 
 
 def cover(graph: Graph, core_class: type[Core] = Core) -> Cover:
-    """Drive cores over the graph and return the edges covered. Each state keeps at most ``MAX_VARIANTS`` clusters."""
+    """Make Raft cores take the transitions of ``graph``, from up to ``MAX_VARIANTS`` clusters per state, and return
+    which were taken."""
     run = _Run(graph, core_class)
     run.enqueue(0, run.setup.cluster())
     while run.queue and run.cover.failure is None:
@@ -226,7 +228,7 @@ class _Run:
         self.results: dict[object, TrialResult] = {}  # the cache of trials
 
     def enqueue(self, s: StateId, cluster: Cluster) -> None:
-        """Queue a cluster that reached state ``s``, unless ``s`` has an equivalent one or ``MAX_VARIANTS`` already."""
+        """Queue a cluster for exploration from state ``s``, unless ``s`` has an equal or ``MAX_VARIANTS`` clusters."""
         unspecified = tuple(map(_unspecified, cluster.nodes))
         known = self.unspecified.setdefault(s, set())
         if unspecified not in known and len(known) < MAX_VARIANTS:
@@ -235,7 +237,7 @@ class _Run:
             self.queue.append((s, cluster))
 
     def try_actions(self, s: StateId, cluster: Cluster) -> None:
-        """Try every action that is enabled in a state."""
+        """Try to make the cluster's Raft cores take each specification action that is enabled in state ``s``."""
         state = self.graph.state(s)
         tried: dict[tuple[int, str], str] = {}
         for action, t in self.graph.edges[s].items():
@@ -260,7 +262,7 @@ class _Run:
                 self.record_miss(s, state, cluster, action, reason or NO_ATTEMPT)
 
     def record_miss(self, s: StateId, state: State, cluster: Cluster, action: Action, instead: str) -> None:
-        """Record that an action was attempted but not taken. One unintended outcome makes the edge unexplained."""
+        """Record what a Raft core did ``instead`` of an attempted action, and whether that is by design."""
         i = action.server
         if is_intended(MissedEdge(self.graph.constants, state.servers[i - 1], cluster.nodes[i - 1], action), instead):
             self.cover.instead.setdefault((s, action), instead)
@@ -278,7 +280,7 @@ class _Run:
             self.enqueue(t, Cluster(cluster.nodes, messages, unsent))
 
     def try_attempt(self, s: StateId, state: State, cluster: Cluster, action: Action, attempt: Attempt) -> str:
-        """Make one attempt at an action and return a short description of the outcome."""
+        """Run one event sequence meant to trigger ``action``, and return a short description of what happened."""
         name = attempt[0]
         try:
             result = self.result(state, cluster, action, attempt)
@@ -292,7 +294,7 @@ class _Run:
         return _describe(result)
 
     def result(self, state: State, cluster: Cluster, action: Action, attempt: Attempt) -> TrialResult:
-        """Return the cached or newly computed result of an attempt, which depends on its node only."""
+        """Return the result of running an event sequence on one node; cached, since other nodes cannot affect it."""
         name, execute = attempt
         i, node = action.server, cluster.nodes[action.server - 1]
         message = cluster.messages[action.arguments[0]] if action.name in ("Receive", "Disregard") else None  # type: ignore[index]
@@ -307,7 +309,7 @@ class _Run:
         return self.results[key]
 
     def follow(self, s: StateId, cluster: Cluster, i: Id, result: TrialResult) -> None:
-        """Mark the edges that a trial took as covered, and queue a cluster for each state in which it may end."""
+        """Mark the transitions in ``result`` as covered, and queue a cluster for each state that they may end in."""
         reached = {s: None}
         for action in result.path:
             if action.name == "AppendEntries":
@@ -336,7 +338,7 @@ class _Run:
     def cover_ignored_message(
         self, s: StateId, state: State, cluster: Cluster, result: TrialResult, action: Action
     ) -> None:
-        """Cover the edge of a received message that changes no server and is only removed from the network."""
+        """Mark a receive transition as covered if it changes no server and only removes the message in flight."""
         t = self.graph.edges[s][action]
         after = self.graph.state(t)
         if after.servers == state.servers and not result.sent:

@@ -26,7 +26,7 @@ NO_ATTEMPT = "no way to try it"
 
 
 class MissedEdge(NamedTuple):
-    """An action that a core did not take when attempted, with that node and its state in the specification."""
+    """A specification action that a Raft core could not be made to take, with the node's real and specified state."""
 
     constants: Constants
     server: Server
@@ -101,7 +101,7 @@ def is_transferring(edge: MissedEdge) -> bool:
 
 
 def new_voter_lags(edge: MissedEdge) -> bool:
-    """Return whether a new voter is not yet a learner, or is not known to have the full log."""
+    """Return whether a server that the change would make a voter is no learner yet, or may lack log entries."""
     voters, _ = edge.arguments
     current = edge.configuration
     return any(
@@ -201,6 +201,6 @@ BY_DESIGN: dict[tuple[str, str], Reason] = {
 
 
 def is_intended(edge: MissedEdge, instead: str) -> bool:
-    """Return whether ``BY_DESIGN`` has an applicable reason why the core did ``instead`` rather than take the edge."""
+    """Return whether ``BY_DESIGN`` excuses a Raft core for doing ``instead`` in place of the attempted action."""
     reason = BY_DESIGN.get((edge.action.name, instead))
     return reason is not None and reason.holds(edge)

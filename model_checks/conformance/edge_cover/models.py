@@ -143,7 +143,7 @@ NO_CRASH = ("Store", "a stored but unreported snapshot is visible only after a c
 
 
 def bounded(features: Features, **bounds: Any) -> Constants:
-    """Return constants that default to two servers, one candidate, one term, and no restarts, losses or requests."""
+    """Return model constants; by default two servers, one candidate, one term, no restarts, losses or requests."""
     smallest = Constants(2, standing=(1,), initial_term=0, max_term=1, max_restarts=0, max_losses=0, max_requests=0)
     return smallest._replace(features=features, **bounds)
 

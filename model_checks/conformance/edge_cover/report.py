@@ -29,7 +29,7 @@ MIN_COVERAGE = 0.5
 
 @dataclass(slots=True)
 class Row:
-    """Coverage of one action in one model."""
+    """How many transitions of one specification action the Raft cores took in one model."""
 
     action: str
     edges: int = 0
@@ -41,7 +41,7 @@ class Row:
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """Coverage of one model."""
+    """How many of one model's transitions the Raft cores took, by action."""
 
     model: Model
     states: int
@@ -69,13 +69,13 @@ class Report:
 
     @property
     def untaken(self) -> tuple[str, ...]:
-        """Return the actions that no core took and that ``Model.never`` does not excuse."""
+        """Return the actions that no Raft core took, except those that ``Model.never`` lists as expected."""
         exempt = dict(self.model.never)
         return tuple(row.action for row in self.rows if not row.covered and row.action not in exempt)
 
     @property
     def below(self) -> tuple[tuple[str, int, int], ...]:
-        """Return ("all", covered, required) if too few edges are covered, otherwise nothing."""
+        """Return ``(("all", covered, required),)`` if fewer transitions were covered than required, else ``()``."""
         floor = int(self.in_reach * MIN_COVERAGE)
         return (("all", self.covered, floor),) if self.covered < floor else ()
 
@@ -87,7 +87,7 @@ class Report:
 
 
 def cover_model(model: Model, core_class: type[Core] = Core) -> Report:
-    """Run edge cover on a model and return its report."""
+    """Make Raft cores take as many of a model's transitions as possible, and return the coverage report."""
     graph = build_graph(model.constants, model.changes)
     reached = cover(graph, core_class)
     by_action = {name: Row(name) for name in RULES}

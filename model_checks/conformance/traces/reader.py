@@ -52,7 +52,7 @@ class InvalidTraceFile(Exception):
 
 @dataclass(frozen=True, slots=True)
 class StartRecord:
-    """A record of a process start."""
+    """A trace record of a node starting, with the state that it recovered from disk."""
 
     start: RecordedStart
     hard_state: HardState
@@ -64,7 +64,7 @@ class StartRecord:
 
 @dataclass(frozen=True, slots=True)
 class StepRecord:
-    """A record of one step of the core."""
+    """A trace record of one event handled by a node's Raft core, with its effects and the resulting state."""
 
     event: Event
     effects: Effects
@@ -282,7 +282,7 @@ class NodeTrace:
 
 @dataclass(slots=True)
 class Scan:
-    """The results of the first pass over the files."""
+    """What a first pass over the trace files finds before validation, such as the nodes and initial members."""
 
     nodes: list[NodeTrace]
     initial_members: tuple[NodeId, ...]

@@ -56,7 +56,7 @@ def refusals(lockstep: Lockstep, node: NodeId, body: StepRecord) -> list[Refusal
 
 
 def candidates(lockstep: Lockstep, node: NodeId, body: StepRecord) -> Iterator[Action | None]:
-    """Yield the actions that the step's event could correspond to, then None for a stutter."""
+    """Yield the specification actions that a recorded step's event could correspond to, then None for no action."""
     event, server = body.event, lockstep.server(node)
     match event:
         case events.Receive(message):
@@ -197,7 +197,7 @@ UNSPECIFIED = (ReadIndex, ReadIndexResponse)
 
 @dataclass(slots=True)
 class Result:
-    """The verdict on a trace; ``explained`` counts the valid records. The field names are JSON keys."""
+    """The verdict on a trace; ``explained`` counts the records that passed. The field names are used in JSON output."""
 
     verdict: Verdict
     why: str
@@ -245,7 +245,7 @@ class Search:
         self._turn = seed
 
     def run(self) -> str:
-        """Validate records until none can proceed. Return the reason if that leaves the verdict unknown, else ""."""
+        """Validate records until no node can proceed. Return why the verdict is unknown, or "" if it is known."""
         traces = self.scan.nodes
         progressed = True
         while progressed:
@@ -288,7 +288,7 @@ class Search:
             self.read_index_messages.update(sent for sent in body.effects.send if isinstance(sent, UNSPECIFIED))
 
     def awaited(self, body: StepRecord) -> Message | None:
-        """Return the message that this step receives, if it has not been sent yet."""
+        """Return the message that a recorded step receives if no validated record has sent it yet, otherwise None."""
         if not isinstance(body.event, events.Receive):
             return None
         message = body.event.message
