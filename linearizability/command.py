@@ -313,7 +313,7 @@ def _find_model(arguments: Arguments) -> Model[Any]:
 
 
 def _invalid_partition(model: Model[Any], result: Result) -> str | None:
-    """Describe the invalid partition. Return None if there is none, or the history has only one."""
+    """Describe the partition that is invalid. Return None if none is, or if the history has a single partition."""
     bad = [part.label for part in result.partitions if part.verdict is Verdict.INVALID]
     return model.describe_partition(bad[0]) if bad and len(result.partitions) > 1 else None
 

@@ -15,7 +15,7 @@ from typing import Any, TypeAlias
 from linearizability.fast_check import Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.model import WHOLE, Model, outcome_suffix, project_by_partition
-from linearizability.models.initial_values import require_initial
+from linearizability.models.initial_value_matching import require_initial
 from linearizability.models.operation_parsing import invalid_value, parse_request, require_acknowledgment
 from linearizability.monitors.totals import Effect, Totals
 from linearizability.subclass_overrides import built_in

@@ -15,7 +15,7 @@ from linearizability.fast_check import Contradiction, FastResult, Monitor
 from linearizability.fast_paths import bounded_queue, unique_queue
 from linearizability.history import OK, UNKNOWN, HistoryError, Operation, Outcome, by_call
 from linearizability.model import outcome_suffix
-from linearizability.models.initial_values import match_values, require_initial
+from linearizability.models.initial_value_matching import match_values, require_initial
 from linearizability.models.queue import Collection, Queue
 from linearizability.monitors import run_monitor
 from linearizability.monitors.recent_values import RecentValues

@@ -13,7 +13,7 @@ from linearizability.fast_check import FastResult, Monitor
 from linearizability.fast_paths import unit_counter
 from linearizability.history import UNKNOWN, HistoryError, Operation
 from linearizability.model import WHOLE, Model, outcome_suffix, project_by_partition
-from linearizability.models.initial_values import require_initial
+from linearizability.models.initial_value_matching import require_initial
 from linearizability.models.operation_parsing import parse_request, require_acknowledgment
 from linearizability.monitors.totals import Effect, Totals
 from linearizability.subclass_overrides import built_in

@@ -24,7 +24,7 @@ from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.log.claims import NO_BOUND, Append, Claims, Observation, Predicate, Range
 from linearizability.log.solver import Change, Solution, order_of, ranges_where, solve
 from linearizability.model import NO_REPLY, WHOLE, Model
-from linearizability.models.initial_values import require_initial
+from linearizability.models.initial_value_matching import require_initial
 from linearizability.monitors.log_lengths import LengthBounds, LogLengths
 from linearizability.subclass_overrides import built_in
 from linearizability.values import literal

@@ -21,7 +21,7 @@ from typing import Any, TypeAlias
 from linearizability.fast_check import Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation
 from linearizability.model import OUTCOME_UNKNOWN, WHOLE, Model, State, outcome_suffix, project_by_partition
-from linearizability.models.initial_values import match_keys, match_values, require_initial
+from linearizability.models.initial_value_matching import match_keys, match_values, require_initial
 from linearizability.models.operation_parsing import (
     is_acknowledgment,
     key_and_value,

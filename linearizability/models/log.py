@@ -18,7 +18,7 @@ from linearizability.log.claims import NO_BOUND, Claims, key_of, keys_of
 from linearizability.log.online import Following, FollowingEach
 from linearizability.log.operations import claims_of, is_read_only, messages_read, validate, window_of
 from linearizability.model import WHOLE, Model, outcome_suffix
-from linearizability.models.initial_values import match_keys, match_values, require_initial
+from linearizability.models.initial_value_matching import match_keys, match_values, require_initial
 from linearizability.models.operation_parsing import invalid_value
 from linearizability.subclass_overrides import built_in
 from linearizability.values import as_key, literal

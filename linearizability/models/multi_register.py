@@ -13,7 +13,7 @@ from typing import Any, TypeAlias
 from linearizability.fast_check import Monitor
 from linearizability.history import UNKNOWN, Operation
 from linearizability.model import WHOLE, Model, outcome_suffix
-from linearizability.models.initial_values import match_keys, match_values, require_initial
+from linearizability.models.initial_value_matching import match_keys, match_values, require_initial
 from linearizability.models.operation_parsing import invalid_value, is_word, parse_request, reject_reply
 from linearizability.monitors.last_writes import Access, LastWrites
 from linearizability.subclass_overrides import built_in

@@ -20,7 +20,7 @@ from linearizability.fast_check import FastResult, Monitor
 from linearizability.fast_paths import history_splitting, unique_priority_queue, unique_queue, unique_stack
 from linearizability.history import UNKNOWN, HistoryError, Operation
 from linearizability.model import WHOLE, Model, State, TrustedPartitions, outcome_suffix
-from linearizability.models.initial_values import match_values, require_initial
+from linearizability.models.initial_value_matching import match_values, require_initial
 from linearizability.models.operation_parsing import parse_request, require_acknowledgment
 from linearizability.monitors.recent_values import RecentValues
 from linearizability.subclass_overrides import built_in, overrides_rules

@@ -14,7 +14,7 @@ from linearizability.fast_check import FastResult, Monitor
 from linearizability.fast_paths import unique_register
 from linearizability.history import UNKNOWN, HistoryError, Operation
 from linearizability.model import OUTCOME_UNKNOWN, WHOLE, Model, outcome_suffix, project_by_partition
-from linearizability.models.initial_values import match_values
+from linearizability.models.initial_value_matching import match_values
 from linearizability.models.operation_parsing import is_word, parse_request, reject_reply, require_acknowledgment
 from linearizability.monitors.last_writes import Access, LastWrites
 from linearizability.subclass_overrides import built_in, valid_for_any_init

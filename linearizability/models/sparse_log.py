@@ -24,7 +24,7 @@ from linearizability.log.operations import is_window, messages_read, window_of
 from linearizability.log.solver import BoundsConflict, Solution, order_of, solve
 from linearizability.log.sparse import PLACEHOLDER, Gap, Window, by_rank
 from linearizability.model import WHOLE, Model
-from linearizability.models.initial_values import match_values, require_initial
+from linearizability.models.initial_value_matching import match_values, require_initial
 from linearizability.models.log import EMPTY, Entries
 from linearizability.monitors.log_lengths import LengthBounds, LogLengths
 from linearizability.subclass_overrides import built_in

@@ -13,7 +13,7 @@ from linearizability.fast_check import Contradiction, FastResult
 from linearizability.history import UNKNOWN, HistoryError, Operation, Outcome
 from linearizability.limits import ticking
 from linearizability.model import WHOLE, Model
-from linearizability.models.initial_values import match_values, require_initial
+from linearizability.models.initial_value_matching import match_values, require_initial
 from linearizability.models.operation_parsing import parse_request
 from linearizability.subclass_overrides import built_in
 from linearizability.values import as_value, literal

@@ -25,7 +25,7 @@ from spec.language import Disabled
 from spec.raft import state as values
 from spec.raft.constants import Constants, Features
 from spec.raft.state import LEADER, Action, State
-from spec.raft_tla import definitions as tla
+from spec.raft_tla import state_and_actions as tla
 from spec.raft_tla.state_space_reduction import normal
 
 MAX_SMALL_STEPS = 20

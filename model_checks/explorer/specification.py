@@ -71,7 +71,7 @@ class Symmetric(Protocol):
 
 
 class SymmetricParts(Protocol):
-    """A symmetric ``Grouped`` specification, whose states are permuted one part at a time."""
+    """A symmetric specification whose state is split into parts (``Grouped``), each of which is permuted separately."""
 
     def permutations(self, constants: Any) -> Iterable[Any]: ...
 

@@ -1,7 +1,7 @@
 """Diego Ongaro's ``raft.tla``, translated to Python action by action.
 
 This module has the five functions of a specification (``spec.language``). The variables and actions are in
-``definitions``, and support for fast exploration in ``state_space_reduction``.
+``state_and_actions``, and support for fast exploration in ``state_space_reduction``.
 
 The network is a bag: messages may arrive in any order, twice (``DuplicateMessage``) or never (``DropMessage``). A
 server requests its own vote like any other, and the first term is 1.
@@ -10,7 +10,7 @@ Names follow raft.tla, with variables in snake_case. The history variables ``ele
 ``mlog`` are omitted: no action reads them, and with them no two paths would reach the same state.
 
 ``Constants`` bound the infinite state space by term, log length and distinct messages; no message may be in the bag
-twice. ``monotonic_commit`` is the only deviation from the original; see ``definitions.acknowledge_entries``.
+twice. ``monotonic_commit`` is the only deviation from the original; see ``state_and_actions.acknowledge_entries``.
 
 Source: D. Ongaro, raft.tla (2014), https://github.com/ongardie/raft.tla; section numbers refer to his dissertation.
 """
@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from spec.language import Disabled, EachPair, EachServer, Property, Sometimes
-from spec.raft_tla.definitions import (
+from spec.raft_tla.state_and_actions import (
     FOLLOWER,
     LEADER,
     NETWORK_ACTIONS,

@@ -7,7 +7,7 @@ from itertools import permutations as orders
 from typing import Any, NamedTuple
 
 from spec.language import Disabled, Group
-from spec.raft_tla.definitions import (
+from spec.raft_tla.state_and_actions import (
     ACTION_NAMES,
     CANDIDATE,
     LEADER,

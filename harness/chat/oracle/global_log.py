@@ -141,7 +141,7 @@ class GlobalLog:
     # --- holes -------------------------------------------------------------------------------------------------
 
     def _headers(self) -> list[EntryHeader] | None:
-        """Return a short record of every entry in id order, or None if an entry that no reply shows has no writer."""
+        """Summarize each entry in id order. Return None if an unobserved entry cannot be attributed to any request."""
         logs = self.evidence.logs
         shown = sorted(self.evidence.headers)
         missing = sum(log.length for log in logs.values()) - len(shown)

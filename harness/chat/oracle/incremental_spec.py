@@ -85,7 +85,7 @@ class IncrementalSpec:
         return reply
 
     def _advance(self, proposed_id: int) -> None:
-        """Advance the service's clock, which expires stored responses, to the timestamp in an id."""
+        """Advance the service's clock to the timestamp in a Snowflake id. This may expire stored responses."""
         if proposed_id >> spec.TIME_SHIFT > self._time[1]:
             after = spec.advance_time(spec.State((), (), (), 0, *self._time), proposed_id >> spec.TIME_SHIFT)
             self._time = after.time_ms, after.stamp_ms

@@ -154,10 +154,11 @@ def step(request: Request, state: LogState, output: Any) -> Iterator[LogState]:
 
 
 def _starting_points(request: Request, before: spec.State) -> Iterator[tuple[spec.State, int]]:
-    """Yield each state and proposed id with which a request can be applied.
+    """Yield each (state, proposed id) from which the search may apply a request.
 
-    If responses may expire, this includes the state without the stored response, because only other logs may show that
-    the time has passed. If both uses wrote an entry, their ids must be far enough apart.
+    If stored responses may expire, this includes the state without the request's stored response, since the writes that
+    advanced the time may be in another partition. A retry that wrote a new entry needs an id at least ``RETENTION``
+    after the first attempt's.
     """
     command = request.command
     for proposed_id in request.ids:

@@ -25,7 +25,7 @@ from model_checks.counterexamples.tests.html_parser import Document
 from model_checks.explorer.result import Path
 from spec import raft, raft_tla
 from spec.raft import state
-from spec.raft_tla.definitions import Action
+from spec.raft_tla.state_and_actions import Action
 
 LOCK = ModelInstance("lock", lock, paths.BUGGY)
 

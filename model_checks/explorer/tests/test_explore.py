@@ -35,7 +35,7 @@ from spec.language import (
     Sometimes,
     SometimesStep,
 )
-from spec.raft_tla import definitions as tla
+from spec.raft_tla import state_and_actions as tla
 
 RAFT_TLA = {
     # servers, values, max_term, max_log, max_messages: distinct, generated, with symmetry both, depth

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from model_checks.explorer.result import Result
 from spec import raft_tla
 from spec.language import Disabled, EachServer, Eventually, Group, Property
-from spec.raft_tla import definitions as tla
+from spec.raft_tla import state_and_actions as tla
 
 
 class Edge(NamedTuple):

@@ -13,7 +13,7 @@ from model_checks.explorer.result import Verdict
 from spec import raft_tla
 from spec.language import Disabled, EachServerStep, Group
 from spec.raft_tla import state_space_reduction
-from spec.raft_tla.definitions import Action, AppendEntriesRequest, Constants, Entry, Server, State
+from spec.raft_tla.state_and_actions import Action, AppendEntriesRequest, Constants, Entry, Server, State
 
 TWO = Constants(servers=2, values=1, max_term=2, max_log=1, max_messages=2)
 
