@@ -36,7 +36,7 @@ def add_warnings(model: Model[Any], operations: Sequence[Operation], result: Res
     if result.verdict is Verdict.UNKNOWN:
         return result
     warnings = _warnings(model, [op for op in operations if op.outcome is not FAIL], result.verdict)
-    return replace(result, warnings=tuple(warnings))
+    return replace(result, warnings=tuple(warnings)) if warnings else result
 
 
 def _warnings(model: Model[Any], operations: Sequence[Operation], verdict: Verdict) -> list[str]:
@@ -164,12 +164,13 @@ def _reject_empty_markers(model: Collection[Any], operations: Sequence[Operation
 
 def _likely_causes(model: Model[Any], operations: Sequence[Operation]) -> list[str]:
     """Return warnings about recording conventions that would make a correct system look invalid."""
+    is_log = model.name in ("log", "logs", "joined-logs")
+    ignored = [f for f in WITHOUT_ARGUMENT if f != "read" or model.name in UPDATES]  # a read of a log has a window
     for op in operations:
         f, value = op.input
-        if model.name in ("log", "logs", "joined-logs") and f == "append" and equal(op.output, 0):
+        if is_log and f == "append" and equal(op.output, 0):
             return [f"operation {op.index} was appended at position 0, but this model counts positions from 1"]
-        is_ignored = f in WITHOUT_ARGUMENT and (f != "read" or model.name in UPDATES)  # a read of a log has a window
-        if is_ignored and value is not None and not equal(value, op.output):
+        if value is not None and f in ignored and not equal(value, op.output):
             return [f"{_request(op)}, which the model ignores. If it names one of several objects, use --partition"]
     return []
 

@@ -140,6 +140,8 @@ def as_value(value: Any) -> Hashable:
 
 def as_key(value: Any) -> Hashable:
     """Return a hashable form of a value for use as a partition key or log message: never None, lists as tuples."""
+    if type(value) is str or type(value) is int:  # nearly all keys
+        return value
     if isinstance(value, ByContent):
         value = value.value
     if type(value) in (list, tuple):

@@ -20,7 +20,15 @@ from typing import Any, TypeAlias
 
 from linearizability.fast_check import Monitor
 from linearizability.history import UNKNOWN, HistoryError, Operation
-from linearizability.model import OUTCOME_UNKNOWN, WHOLE, Model, State, outcome_suffix, project_by_partition
+from linearizability.model import (
+    OUTCOME_UNKNOWN,
+    WHOLE,
+    Model,
+    State,
+    TrustedPartitions,
+    outcome_suffix,
+    project_by_partition,
+)
 from linearizability.models.initial_value_matching import match_keys, match_values, require_initial
 from linearizability.models.operation_parsing import (
     is_acknowledgment,
@@ -84,7 +92,7 @@ class KeyValue(_StringStore[str]):
         return (state + value,) if f == "append" else (value,)
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
-        parts: dict[Hashable, list[Operation]] = {}
+        parts = TrustedPartitions()
         for op in operations:
             label, input = _parse_kv(op)
             projected = Operation(op.index, op.process, op.call, op.ret, input, op.output, op.outcome)
@@ -143,7 +151,7 @@ def _parse_kv(op: Operation) -> tuple[Hashable, tuple[str, Any]]:
         return as_key(key), (f, None)
     if f == "cas":
         written = parse_cas(written, op.index)
-    if not all(isinstance(one, str) for one in (written if f == "cas" else (written,))):
+    if not (all(isinstance(one, str) for one in written) if f == "cas" else isinstance(written, str)):
         raise HistoryError(
             f"operation {op.index}: {f} of key {literal(key)} writes {literal(written)}",
             advice="Values are strings; the model map takes any value",
