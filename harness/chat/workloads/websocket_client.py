@@ -12,6 +12,7 @@ from typing import Any, Final
 import msgspec
 import trio
 from wsproto import ConnectionType, WSConnection
+from wsproto.connection import ConnectionState
 from wsproto.events import (
     AcceptConnection,
     CloseConnection,
@@ -56,8 +57,10 @@ class Socket:
         await self.send(TextMessage(msgspec.json.encode(frame).decode("utf-8")))
 
     async def send(self, event: Event) -> None:
-        """Send a raw WebSocket event."""
-        await self._stream.send_all(self._frames.send(event))
+        """Send a raw WebSocket event. Once the node's close frame has arrived, only a close frame is sent; others are
+        dropped, and ``receive_text`` reports the close after the frames that preceded it."""
+        if self._frames.state is not ConnectionState.REMOTE_CLOSING or isinstance(event, CloseConnection):
+            await self._stream.send_all(self._frames.send(event))
 
     async def receive_text(self) -> bytes:
         """Return the next JSON text. Safe to cancel. Raises ``SocketClosed``."""
