@@ -439,7 +439,8 @@ async def open_node(
                 yield node
             except Exception as error:
                 failure = error
-            await member.hand_over(HAND_OVER_ELECTION_TIMEOUTS * config.election_ticks * config.tick_ms / 1000)
+            with bound_contextvars(node=node_id):
+                await member.hand_over(HAND_OVER_ELECTION_TIMEOUTS * config.election_ticks * config.tick_ms / 1000)
             nursery.cancel_scope.cancel()
     except BaseExceptionGroup as group:
         if failure is not None or len(errors := set(leaf_exceptions(group))) > 1:
