@@ -247,8 +247,8 @@ def test_a_with_statement_over_a_lock_acquires_and_releases_it() -> None:
     assert recording.failure() is None
 
     broken = Recording("mutex")
-    door = broken.of(BrokenLock())
-    with door, door:
+    recorded_lock = broken.of(BrokenLock())
+    with recorded_lock, recorded_lock:
         pass
     assert "not linearizable" in (broken.failure() or "")
 

@@ -74,7 +74,7 @@ def test_a_node_that_is_stopped_is_backed_up_from_its_disk(tmp_path, backup):
 
 @pytest.mark.parametrize("has_accounts", [True, False])
 def test_a_new_cluster_trusts_as_little_as_the_old_one(tmp_path, backup, has_accounts):
-    """Whoever moves a cluster by a backup must not open it to everybody."""
+    """A cluster that is moved through a backup must not become accessible without login."""
     at, later = config(tmp_path, 1), config(tmp_path, 2, "later")
     restore(at, backup)
     if has_accounts:

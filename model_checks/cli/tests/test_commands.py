@@ -226,7 +226,7 @@ def test_why_rejects_server_zero(appended: File) -> None:
 
 @pytest.fixture
 def _profile_with_a_bug(monkeypatch: pytest.MonkeyPatch) -> None:
-    mutated = profiles.Profile("lock", "a planted bug", lock, paths.BUGGY, paths.LOSSY, "seconds")
+    mutated = profiles.Profile("lock", "an injected bug", lock, paths.BUGGY, paths.LOSSY, "seconds")
     monkeypatch.setitem(profiles.PROFILES, "lock", mutated)
 
 
