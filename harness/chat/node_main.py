@@ -12,6 +12,7 @@ import sys
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -48,7 +49,7 @@ def on_faulty_disk(control: Path, clock_s: Callable[[], float] = time.monotonic)
         "faulty-disk",
         "the disk is full, slow or hung",
         replaces=(
-            Replacement(node_process, "RealDisk", lambda _: lambda: FaultyDisk(faults)),
+            Replacement(node_process, "Environment", lambda original: partial(original, disk=FaultyDisk(faults))),
             Replacement(ChatStateMachine, "_save", fail_if_full),
         ),
     )

@@ -194,6 +194,15 @@ class SimulatedDisk:
         self._process += 1
         self._locks.clear()
 
+    def hand_over(self) -> SimulatedDisk:
+        """End the process that uses this disk, and return a disk with the same content for its successor. Every further
+        call of this one raises ``PowerLost``, including a call that is in its ``observe`` callback."""
+        disk = SimulatedDisk(
+            self._random.getrandbits(64), capacity_bytes=self.capacity_bytes, copies_on_write=self.copies_on_write
+        )
+        disk._root, self._powered = self._root, False
+        return disk
+
     def fail_nth_write(self, n: int) -> None:
         """Make only the nth write from now (starting at 1) raise EIO."""
         self._writes_to_failure = n
@@ -308,6 +317,7 @@ class SimulatedDisk:
         self.operations += 1
         if self.observe is not None:
             self.observe(self.operations, operation, path)
+            self._check_power()
 
     def _sync_fails(self) -> bool:
         self._syncs_to_failure -= 1

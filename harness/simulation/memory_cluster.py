@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from contextlib import asynccontextmanager
+from functools import partial
 from pathlib import Path
 from random import Random
 from typing import Any, TypeVar
@@ -26,8 +27,10 @@ from harness.simulation.disk import SimulatedDisk
 from harness.simulation.memory_network import FAST_LINKS, MAX_NODES, LinkConditions, MemoryNetwork
 from impl.chat.commands import Command, Reply
 from impl.chat.node.node import ChatNode
-from impl.node.node import RUN_ID_BITS
+from impl.node.disk_io import RunBlocking
+from impl.node.environment import Environment
 from impl.node.service import OutcomeUnknown
+from impl.node.worker_thread import Worker
 from impl.raft.configuration import initial_configuration
 from impl.raft.messages import Base, Member
 from impl.runtime.config import NodeConfig
@@ -59,6 +62,28 @@ class InlineRunner:
         result = function(*arguments)
         await trio.sleep(delay_s / 2)
         return result
+
+
+class InlineWorker(Worker):
+    """A threadless ``Worker`` for simulations: a call runs, via ``run_blocking``, only when its result is awaited."""
+
+    def __init__(self, run_blocking: RunBlocking) -> None:
+        self._run_blocking = run_blocking
+        self._work: Callable[[], object] | None = None
+        self._begun = trio.Event()
+
+    def begin(self, function: Callable[..., object], /, *arguments: Any) -> None:
+        self._work = partial(function, *arguments)
+        self._begun.set()
+
+    async def result(self) -> Any:
+        await self._begun.wait()
+        self._begun = trio.Event()
+        assert self._work is not None
+        return await self._run_blocking(self._work)
+
+    def close(self) -> None:
+        pass
 
 
 class MemoryCluster(MemoryNetwork):
@@ -125,7 +150,7 @@ class MemoryCluster(MemoryNetwork):
     def wipe(self, node_id: int) -> None:
         """Erase the disk of a stopped node."""
         self.disks[node_id] = SimulatedDisk(self.random.getrandbits(32))
-        for file in self.folder.glob(f"node-{node_id}.db*"):
+        for file in self.folder.glob(f"node-{node_id}/*"):
             file.unlink()
 
     def member(self, node_id: int) -> Member:
@@ -139,16 +164,18 @@ class MemoryCluster(MemoryNetwork):
                 self.observe_timestamp(node_id)
             return 1_800_000_000_000 + int(trio.current_time() * 1000) + self.clocks_ahead_ms.get(node_id, 0)
 
-        node = ChatNode(
-            self.config(node_id),
-            self.disks[node_id],
-            Random(self.random.getrandbits(32)),
+        speed = self.disk_speeds[node_id]
+        self._database(node_id).parent.mkdir(parents=True, exist_ok=True)
+        environment = Environment(
+            disk=self.disks[node_id],
+            database_dir=self._database(node_id).parent,
             clock_ms=clock_ms,
-            database=self._database(node_id),
-            run_blocking=self.disk_speeds[node_id],
-            run_id=self.random.getrandbits(RUN_ID_BITS),  # sent with forwarded commands
             monotonic_ms=lambda: int(trio.current_time() * 1000),
+            entropy=Random(self.random.getrandbits(32)),
+            worker=lambda *_: InlineWorker(speed),
+            thread_pool=lambda _: speed,
         )
+        node = ChatNode(self.config(node_id), environment)
         scope = trio.CancelScope()
         ended = trio.Event()
 
@@ -194,7 +221,7 @@ class MemoryCluster(MemoryNetwork):
         return journal[: self.random.randrange(len(journal) + 1)]
 
     def _database(self, node_id: int) -> Path:
-        return self.folder / f"node-{node_id}.db"
+        return self.folder / f"node-{node_id}" / "chat.db"
 
     async def request(self, node_id: int, command: Command, timeout_s: float) -> Reply:
         """Execute a command on a node. Raises ``OutcomeUnknown`` if the node stops meanwhile."""

@@ -13,11 +13,8 @@ import json
 import os
 import signal
 import sqlite3
-import time
-from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from random import Random
 from typing import TYPE_CHECKING
 
 import structlog
@@ -35,6 +32,7 @@ from impl.http.counters import HttpCounters
 from impl.http.https import Https
 from impl.http.limits import REQUEST_TIMEOUT_S
 from impl.http.server import CONNECTIONS_MAX, REFUSALS_MAX, STREAMS_MAX, CannotListen, serve
+from impl.node.environment import Environment
 from impl.raft import ProtocolViolation
 from impl.runtime import event_loop
 from impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
@@ -42,7 +40,6 @@ from impl.runtime.config import ConfigError, NodeConfig, is_loopback, load_confi
 from impl.runtime.file_limit import RESERVED_FILES, open_file_limit
 from impl.runtime.log_config import configure_logging
 from impl.runtime.output import OUT, report_errors
-from impl.storage.disk import RealDisk
 from impl.storage.errors import DiskFull, SnapshotMissing, StorageError, StorageFailed
 from impl.transport.peer_tls import PeerSecurity, peer_security
 from impl.transport.tcp import AddressUnusable, TcpNetwork
@@ -73,22 +70,6 @@ OPERATOR_ERRORS = (
 
 FATAL_ERRORS = (StorageFailed, DiskFull, SnapshotMissing, ProtocolViolation, UnusableEntry, sqlite3.Error)
 """Fatal errors: the disk failed, or the node's state is known to be wrong."""
-
-
-class SteadyClock:
-    """A clock that returns Unix milliseconds and never jumps: the wall clock at startup plus monotonic time.
-
-    Timestamps determine when stored responses expire, so a jump of the wall clock must not affect a running leader.
-    """
-
-    def __init__(
-        self, wall_ns: Callable[[], int] = time.time_ns, monotonic_ns: Callable[[], int] = time.monotonic_ns
-    ) -> None:
-        self._monotonic_ns = monotonic_ns
-        self._offset_ns = wall_ns() - monotonic_ns()
-
-    def __call__(self) -> int:
-        return (self._offset_ns + self._monotonic_ns()) // 1_000_000
 
 
 def raise_open_file_limit(wanted: int = CONNECTIONS_MAX + STREAMS_MAX + REFUSALS_MAX + RESERVED_FILES) -> None:
@@ -122,14 +103,16 @@ def https(config: NodeConfig) -> Https | None:
 
 
 async def watch_certificates(
-    *secured: PeerSecurity | Https | None, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
+    environment: Environment,
+    *secured: PeerSecurity | Https | None,
+    task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Background task: reload certificates when they change, and immediately on SIGHUP."""
     async with trio.open_nursery() as nursery:
         certificates = [one.certificates for one in secured if one is not None]
         for each in certificates:
             nursery.start_soon(each.watch)
-        with trio.open_signal_receiver(signal.SIGHUP) as signals:
+        with environment.signals(signal.SIGHUP) as signals:
             task_status.started()
             async for _ in signals:
                 for each in certificates:
@@ -178,35 +161,57 @@ def make_application(
     )
 
 
-async def run_node(config: NodeConfig, node_class: type[ChatNode] = ChatNode) -> None:
-    """Run a node on the real disk, network and clock until it is canceled or receives a signal."""
-    secure_peers, secure_clients = peer_security(config), https(config)
-    random = Random()  # seeded by the OS, so that nodes draw different election timeouts
-    node = node_class(config, RealDisk(), random, SteadyClock())
-    node.certificate_days = partial(days_until_expiry, secure_peers, secure_clients)
-    network = node.raft.tcp_network(random, secure_peers)
-    counters = HttpCounters()
-    authenticator = Authenticator(node, request_timeout_s=REQUEST_TIMEOUT_S)
-    writes = user_write_limiter(config.user_writes_per_s)
-    app = LazyApplication(partial(make_application, node, authenticator, network, counters, writes))
+class NodeServer:
+    """A chat node with its peer transport and its HTTP server: everything that runs in a node's process."""
+
+    def __init__(self, config: NodeConfig, environment: Environment, node_class: type[ChatNode] = ChatNode) -> None:
+        """Load the certificates and recover the data directory. Raises one of ``OPERATOR_ERRORS``."""
+        self._environment = environment
+        self._peer_security, self._https = peer_security(config), https(config)
+        self.node = node = node_class(config, environment)
+        node.certificate_days = partial(days_until_expiry, self._peer_security, self._https)
+        self.network = node.raft.tcp_network(self._peer_security)
+        self.counters = HttpCounters()
+        authenticator = Authenticator(node, request_timeout_s=REQUEST_TIMEOUT_S)
+        writes = user_write_limiter(config.user_writes_per_s)
+        self._app = LazyApplication(partial(make_application, node, authenticator, self.network, self.counters, writes))
+        self._fast_path = FastPath(node, authenticator=authenticator, writes=writes)
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Serve until canceled or until a signal arrives. Reports to ``task_status`` once both ports are listening;
+        the caller then awaits ``build_application``."""
+        node, shutdown = self.node, trio.Event()
+        serve_http = partial(
+            serve, fast_path=self._fast_path, https=self._https, shutdown=shutdown, counters=self.counters
+        )
+        async with trio.open_nursery() as nursery:
+            await nursery.start(node.run, self.network)
+            await nursery.start(self.network.run)
+            if self._peer_security is not None or self._https is not None:
+                await nursery.start(watch_certificates, self._environment, self._peer_security, self._https)
+            async with trio.open_nursery() as front:
+                await front.start(serve_http, self._app, node.config.http)
+                with self._environment.signals(signal.SIGTERM, signal.SIGINT) as signals:
+                    task_status.started()
+                    await anext(aiter(signals))
+                    await node.hand_over(hand_over_timeout_s(node.config))
+                shutdown.set()
+            nursery.cancel_scope.cancel()
+
+    async def build_application(self) -> None:
+        """Build the routes that the fast path does not serve. Their requests wait until then."""
+        await self._app.build(self._environment.thread_pool(1))
+
+
+async def run_node(config: NodeConfig, environment: Environment, node_class: type[ChatNode] = ChatNode) -> None:
+    """Run a node as the only one of this process, until it is canceled or receives a signal."""
+    server = NodeServer(config, environment, node_class)
+    event_loop.install()
     async with trio.open_nursery() as nursery:
-        event_loop.install()
-        await nursery.start(node.run, network)
-        await nursery.start(network.run)
-        if secure_peers is not None or secure_clients is not None:
-            await nursery.start(watch_certificates, secure_peers, secure_clients)
-        shutdown = trio.Event()
-        fast_path = FastPath(node, authenticator=authenticator, writes=writes)
-        serve_http = partial(serve, fast_path=fast_path, https=secure_clients, shutdown=shutdown, counters=counters)
-        async with trio.open_nursery() as front:
-            await front.start(serve_http, app, config.http)
-            with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
-                _print_ready(config)
-                front.start_soon(_build_application, app)
-                await anext(aiter(signals))
-                await node.hand_over(hand_over_timeout_s(config))
-            shutdown.set()
-        nursery.cancel_scope.cancel()
+        await nursery.start(server.run)
+        _print_ready(config)
+        await server.build_application()
+        gc.freeze()
 
 
 def _print_ready(config: NodeConfig) -> None:
@@ -222,12 +227,7 @@ def _print_ready(config: NodeConfig) -> None:
     gc.set_threshold(*GARBAGE_THRESHOLDS)
 
 
-async def _build_application(app: LazyApplication) -> None:
-    await app.build()
-    gc.freeze()
-
-
-def main(config_path: Path, *, node_class: type[ChatNode] = ChatNode) -> int:
+def main(config_path: Path, *, environment: Environment | None = None, node_class: type[ChatNode] = ChatNode) -> int:
     """Run the node that a configuration file describes and return the exit status."""
     configure_logging()
     try:
@@ -236,7 +236,7 @@ def main(config_path: Path, *, node_class: type[ChatNode] = ChatNode) -> int:
         raise_open_file_limit()
         warn_about_slow_checksums()
         warn_about_plaintext(config)
-        trio.run(run_node, config, node_class)
+        trio.run(run_node, config, environment or Environment(), node_class)
     except BaseException as raised:
         return report_errors(raised, OPERATOR_ERRORS, FATAL_ERRORS)
     return 0

@@ -213,9 +213,9 @@ class LazyApplication:
         self._app: ASGIApp | None = None
         self._is_built = trio.Event()
 
-    async def build(self) -> None:
-        """Build the application by calling ``make`` in a worker thread. Its exceptions propagate."""
-        self._app = await trio.to_thread.run_sync(self._make)
+    async def build(self, in_thread: Callable[[Callable[[], ASGIApp]], Awaitable[ASGIApp]]) -> None:
+        """Build the application by passing ``make`` to ``in_thread``. Its exceptions propagate."""
+        self._app = await in_thread(self._make)
         self._is_built.set()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:

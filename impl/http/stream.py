@@ -17,7 +17,7 @@ from functools import cached_property
 import structlog
 import trio
 
-from impl.runtime.event_loop import Readable
+from impl.runtime.direct_socket import direct_socket
 
 log = structlog.get_logger("telegraft.http")
 
@@ -45,9 +45,9 @@ class ClientStream(trio.abc.AsyncResource):
     def __init__(self, inner: trio.abc.Stream, *, send_timeout_s: float) -> None:
         self._inner = inner
         self._send_timeout_s = send_timeout_s
-        self._file = inner.socket.fileno() if isinstance(inner, trio.SocketStream) and os.name == "posix" else None
-        """The socket's descriptor; -1 when it is closed, since another file may then have the number."""
-        self._readable = None if self._file is None else Readable(self._file)
+        is_posix = os.name == "posix"
+        self._direct = direct_socket(inner.socket) if isinstance(inner, trio.SocketStream) and is_posix else None
+        self._is_closed = False  # then another file may have the socket's descriptor
         self._woken: trio.Event | None = None
         self.has_stalled = False
         """Whether it was aborted because the client stopped reading."""
@@ -55,12 +55,12 @@ class ClientStream(trio.abc.AsyncResource):
     async def receive(self) -> bytes:
         """Wait for data and return it; empty when the connection has ended."""
         try:
-            if self._readable is None or self._file is None:
+            if self._direct is None:
                 return bytes(await self._inner.receive_some(READ_BYTES))
-            while self._file != -1:
-                await self._readable.wait()
+            while not self._is_closed:
+                await self._direct.wait()
                 try:
-                    return os.read(self._file, READ_BYTES)
+                    return b"" if self._is_closed else self._direct.read(READ_BYTES)
                 except BlockingIOError:
                     pass  # spurious wakeup
         except CLOSED_ERRORS:
@@ -70,27 +70,27 @@ class ClientStream(trio.abc.AsyncResource):
     async def pause(self) -> bool:
         """Wait until ``wake`` is called or the client sends data or disconnects; return False on a disconnect. A stream
         without a file descriptor waits only for ``wake``, and a disconnect makes its next ``send`` fail."""
-        if self._readable is None:
+        if self._direct is None:
             self._woken = trio.Event()
             await self._woken.wait()
             return True
-        if self._file != -1 and not await self._readable.wait():
+        if not self._is_closed and not await self._direct.wait():
             return True
         return self.receive_now() != b""
 
     def wake(self) -> None:
         """Wake the task that is waiting in ``pause``."""
-        if self._readable is not None:
-            self._readable.end_wait()
+        if self._direct is not None:
+            self._direct.end_wait()
         elif self._woken is not None:
             self._woken.set()
 
     def receive_now(self) -> bytes | None:
         """Like ``receive``, but return None if no data is ready or the stream has no file descriptor."""
-        if self._file is None or self._file == -1:
-            return None if self._file is None else b""
+        if self._direct is None or self._is_closed:
+            return None if self._direct is None else b""
         try:
-            return os.read(self._file, READ_BYTES)
+            return self._direct.read(READ_BYTES)
         except BlockingIOError:
             return None
         except OSError:
@@ -100,7 +100,7 @@ class ClientStream(trio.abc.AsyncResource):
         """Send ``data``. Raises ``trio.BrokenResourceError`` if the client disconnects or reads too slowly."""
         try:
             try:
-                sent = 0 if self._file is None else os.write(self._file, data)
+                sent = 0 if self._direct is None or self._is_closed else self._direct.write(data)
             except BlockingIOError:
                 sent = 0
             if sent < len(data):
@@ -144,9 +144,9 @@ class ClientStream(trio.abc.AsyncResource):
             await trio.aclose_forcefully(self._inner)
 
     def _forget_file(self) -> None:
-        if self._readable is not None and self._file != -1:
-            self._file = -1
-            self._readable.end_wait()
+        if self._direct is not None and not self._is_closed:
+            self._is_closed = True
+            self._direct.end_wait()
 
     @cached_property
     def scheme(self) -> str:

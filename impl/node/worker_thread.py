@@ -20,7 +20,6 @@ from typing import Any, Protocol, TypeVar, cast
 
 import trio
 
-from impl.node.disk_io import RunBlocking
 from impl.runtime.event_loop import Readable
 
 T = TypeVar("T")
@@ -37,8 +36,17 @@ class Worker(Protocol):
         """Wait until a call has begun and finished, and return its result or raise its exception."""
         ...
 
+    async def __call__(self, function: Callable[..., T], /, *arguments: Any) -> T:
+        """Run a blocking call and return its result."""
+        self.begin(function, *arguments)
+        return cast("T", await self.result())
 
-class WorkerThread:
+    def close(self) -> None:
+        """End the worker once it has finished its work. Nothing may be called afterwards."""
+        ...
+
+
+class WorkerThread(Worker):
     """Runs blocking calls one at a time on a dedicated thread, which starts on first use."""
 
     def __init__(self, name: str, cancel_timeout_s: float = math.inf) -> None:
@@ -50,10 +58,6 @@ class WorkerThread:
         self._error: BaseException | None = None
         self._done, self._signal_done = -1, -1  # the ends of the pipe
         self._is_done: Readable | None = None  # the read end
-
-    async def __call__(self, function: Callable[..., T], /, *arguments: Any) -> T:
-        self.begin(function, *arguments)
-        return cast("T", await self.result())
 
     def begin(self, function: Callable[..., object], /, *arguments: Any) -> None:
         self._start()
@@ -99,25 +103,5 @@ class WorkerThread:
         os.close(self._signal_done)
 
     def close(self) -> None:
-        """End the thread once it has finished its work. Nothing may be called afterwards."""
         if self._is_done is not None:
             self._work.put(None)
-
-
-class InlineWorker:
-    """A threadless ``Worker`` for simulations: a call runs, via ``run_blocking``, only when its result is awaited."""
-
-    def __init__(self, run_blocking: RunBlocking) -> None:
-        self._run_blocking = run_blocking
-        self._work: Callable[[], object] | None = None
-        self._begun = trio.Event()
-
-    def begin(self, function: Callable[..., object], /, *arguments: Any) -> None:
-        self._work = partial(function, *arguments)
-        self._begun.set()
-
-    async def result(self) -> Any:
-        await self._begun.wait()
-        self._begun = trio.Event()
-        assert self._work is not None
-        return await self._run_blocking(self._work)

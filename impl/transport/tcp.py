@@ -24,7 +24,6 @@ from __future__ import annotations
 
 import errno
 import ipaddress
-import os
 import socket
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -39,7 +38,8 @@ import structlog
 import trio
 
 from impl.raft.messages import NodeId
-from impl.runtime.event_loop import Readable, Wakeup
+from impl.runtime.direct_socket import DirectSocket, direct_socket
+from impl.runtime.event_loop import Wakeup
 from impl.runtime.node_ids import MAX_NODE_ID
 from impl.runtime.port_conflicts import holder
 from impl.transport.framing import WIRE_VERSION, BadFrame, FrameReader, Hello, WireMessage, encode
@@ -156,7 +156,7 @@ class _Link:
         self._frames: deque[bytes] = deque()
         self._queued_bytes = 0
         self._wake = Wakeup()
-        self._idle: trio.SocketStream | None = None  # the connected stream, while no send is in progress
+        self._idle: DirectSocket | None = None  # the connected socket, while no send is in progress
         self._up = False
         self._lookup = trio.CapacityLimiter(1)
         self._peer_dialed_in = trio.Event()  # since the last attempt to connect began
@@ -199,7 +199,7 @@ class _Link:
         if self._idle is not None and self._frames:
             data = b"".join(self._frames)
             try:
-                sent = os.write(self._idle.socket.fileno(), data)
+                sent = self._idle.write(data)
             except OSError:
                 sent = 0
             self._frames.clear()
@@ -278,13 +278,15 @@ class _Link:
                 await self._send_queued(stream)
             except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError):
                 nursery.cancel_scope.cancel()
+            finally:
+                self._idle = None  # before the socket is closed
         self._up = False
-        self._idle = None
         self._frames.clear()
         self._queued_bytes = 0
         self._on_loss(self._peer)
 
     async def _send_queued(self, stream: PeerStream) -> None:
+        direct = _direct(stream)
         while True:
             await self._wake.wait()
             if not self._write_nonblocking():
@@ -294,7 +296,7 @@ class _Link:
                 self._idle = None
                 with trio.fail_after(SEND_TIMEOUT_S):
                     await stream.send_all(data)
-                self._idle = stream if isinstance(stream, trio.SocketStream) else None
+                self._idle = direct
 
     async def _read_until_closed(self, stream: PeerStream, scope: trio.CancelScope) -> None:
         """Handle any ``Hello`` that arrives on an outbound stream, and cancel ``scope`` when the stream ends."""
@@ -317,25 +319,29 @@ def _enable_keepalive(stream: PeerStream) -> None:
                 stream.setsockopt(level, option, value)
 
 
+def _direct(stream: PeerStream) -> DirectSocket | None:
+    """Return non-blocking access to the socket of a plaintext stream, or None with TLS."""
+    return direct_socket(stream.socket) if isinstance(stream, trio.SocketStream) else None
+
+
 class _Reader:
     def __init__(self, stream: PeerStream) -> None:
         self._stream = stream
-        self._socket = stream.socket if isinstance(stream, trio.SocketStream) else None
-        self._readable = None if self._socket is None else Readable(self._socket.fileno())
+        self._direct = _direct(stream)
 
     async def next(self) -> bytes:
         """Return the next bytes, or ``b""`` once the stream has ended for any reason.
 
         Avoids ``receive_some``, which takes an extra scheduler turn and tries to read before data has arrived.
         """
-        if self._socket is None or self._readable is None:
+        if self._direct is None:
             with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
                 return bytes(await self._stream.receive_some(RECEIVE_BYTES))
             return b""
         while True:
             try:
-                await self._readable.wait()
-                return os.read(self._socket.fileno(), RECEIVE_BYTES)
+                await self._direct.wait()
+                return self._direct.read(RECEIVE_BYTES)
             except BlockingIOError:
                 pass  # spurious wakeup
             except (OSError, trio.ClosedResourceError):

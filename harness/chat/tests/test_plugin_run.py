@@ -23,7 +23,7 @@ from harness.run.keyed_workload import MIXES, KeyedWorkload
 from harness.run.params import CustomParams
 from harness.run.run_folder import create, load_params
 from harness.run.verdict import Findings, anomaly_of, decide, sanity_rows
-from harness.simulation.seed_search import seeds_from
+from harness.simulation.core.seed_search import seeds_from
 from impl.api.app import create_app
 from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat.tests.custom import KV

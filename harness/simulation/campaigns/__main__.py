@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from itertools import product
 
 from harness.simulation.campaigns import CAMPAIGNS, Campaign
-from harness.simulation.invariants import Violation
+from harness.simulation.core.invariants import Violation
 from linearizability.verdict import EXIT_CODES
 
 

@@ -19,8 +19,8 @@ import random
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
 
-from harness.simulation.invariants import Violation
-from harness.simulation.world import World
+from harness.simulation.core.invariants import Violation
+from harness.simulation.core.world import World
 from impl.raft.core import Core
 from impl.raft.messages import AppendEntries, ReadIndexResponse
 

@@ -15,9 +15,9 @@ from dataclasses import dataclass, field
 
 from harness.simulation.campaigns import CAMPAIGNS, Campaign
 from harness.simulation.campaigns.__main__ import main
-from harness.simulation.invariants import Violation
-from harness.simulation.member import Member
-from harness.simulation.world import World
+from harness.simulation.core.invariants import Violation
+from harness.simulation.core.member import Member
+from harness.simulation.core.world import World
 from impl.raft.core import Core
 from impl.raft.events import Effects, Event
 from impl.raft.messages import Base, InstallSnapshot, Message, NodeId

@@ -30,7 +30,7 @@ from harness.run.params import DEFAULT_FAULTS, RunParams
 from harness.run.run_folder import create, load_params
 from harness.run.summary import show
 from harness.run.verdict import verdict_record
-from harness.simulation.seed_search import seeds_from
+from harness.simulation.core.seed_search import seeds_from
 from harness.systems import NotDone, System, socket_owners
 from harness.systems.adapter_calls import SystemCaller, call_adapter
 from harness.systems.cluster import prepare

@@ -5,8 +5,6 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
-from pathlib import Path
-from random import Random
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -46,15 +44,15 @@ from impl.chat.store.database import is_corruption
 from impl.chat.subscriptions.dispatcher import Dispatcher, SubscriptionStatistics
 from impl.node.admission_control import MAX_GROUP_BYTES
 from impl.node.applier import Applier
-from impl.node.disk_io import RunBlocking, ThreadPool
-from impl.node.node import Network, Node, NodeStatistics, monotonic_ms
+from impl.node.disk_io import RunBlocking
+from impl.node.environment import Environment
+from impl.node.node import Network, Node, NodeStatistics
 from impl.node.request_routing import RequestKind
 from impl.node.service import EARLIER_RELEASE, Consistency, NodeStatus, NotDone, OutcomeUnknown
 from impl.node.state_machine import Application
 from impl.raft.messages import NOBODY
 from impl.runtime.config import NodeConfig
 from impl.runtime.event_loop import current_time
-from impl.storage.disk import Disk
 
 if TYPE_CHECKING:
     from impl.chat.out_of_process.proxy import AnyMachine, ReaderProxy
@@ -79,25 +77,14 @@ class ChatStatistics(NodeStatistics, frozen=True):
 class ChatNode:
     """A cluster member that serves the chat. ``raft`` is the generic node underneath."""
 
-    def __init__(
-        self,
-        config: NodeConfig,
-        disk: Disk,
-        random: Random,
-        clock_ms: Callable[[], int],
-        *,
-        database: Path | str | None = None,
-        run_blocking: RunBlocking | None = None,
-        run_id: int | None = None,
-        monotonic_ms: Callable[[], int] = monotonic_ms,
-    ) -> None:
+    def __init__(self, config: NodeConfig, environment: Environment) -> None:
         """Open and recover the data directory.
 
-        ``clock_ms`` returns Unix milliseconds for stamps. ``database`` overrides the path of ``chat.db``. The other
-        arguments are those of ``Node``. Raises ``StorageError`` if the directory is unformatted, damaged, in use or
-        another node's, and ``StateUnusable`` if the database needs an operator.
+        Raises ``StorageError`` if the directory is unformatted, damaged, in use or another node's, and
+        ``StateUnusable`` if the database needs an operator.
         """
-        opened = open_configured(disk, config, database or config.data_dir / DATABASE)
+        disk, clock_ms = environment.disk, environment.clock_ms
+        opened = open_configured(disk, config, (environment.database_dir or config.data_dir) / DATABASE)
         machine = opened.machine
         machine.auto_checkpoint = False  # see ``run_checkpoints``
         self.config = config
@@ -125,21 +112,13 @@ class ChatNode:
             on_applied=self.subscriptions.applied,
             on_restored=self.subscriptions.resync,
         )
-        self.raft = raft = Node(
-            config,
-            random,
-            opened,
-            application,
-            run_blocking=run_blocking,
-            run_id=run_id,
-            monotonic_ms=monotonic_ms,
-        )
+        self.raft = raft = Node(config, environment, opened, application)
         self._clock_ms = clock_ms
         self._snowflakes = Snowflakes(clock_ms, group=raft.identity.group)
         self._versions: VersionGate = VersionGate(raft.driver, config.node_id, has_program=has_program)
         self._auth: AuthBootstrap = AuthBootstrap(raft, disk, opened.snapshots)
         self._erasure = LogEraser(raft, clock_ms)
-        self._search = SearchWorker(raft.applier, run_blocking or ThreadPool(1))
+        self._search = SearchWorker(raft.applier, environment.thread_pool(1))
         self._batches = RequestKind(
             BATCH_KIND,
             self.write_batch,

@@ -18,8 +18,9 @@ from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import FakeService
 from impl.cli import node_process
 from impl.cli.init import format_node
-from impl.cli.node_process import FATAL_ERRORS, OPERATOR_ERRORS, SteadyClock, raise_open_file_limit
+from impl.cli.node_process import FATAL_ERRORS, OPERATOR_ERRORS, raise_open_file_limit
 from impl.http.counters import HttpCounters
+from impl.node.environment import SteadyClock
 from impl.raft import ProtocolViolation
 from impl.runtime import shutdown
 from impl.runtime.config import ConfigError, NodeConfig

@@ -10,6 +10,7 @@ import structlog
 import trio
 
 from impl.cli.node_process import days_until_expiry, https, warn_about_plaintext, watch_certificates
+from impl.node.environment import Environment
 from impl.runtime.config import NodeConfig
 from impl.transport.peer_tls import peer_security
 from impl.transport.tls.tests.authority import files_of_node
@@ -53,7 +54,7 @@ async def test_a_hangup_has_new_certificates_used_at_once(tmp_path, mock_clock):
     first = clients.certificates.current
     files_of_node(tmp_path, 1)
     async with trio.open_nursery() as nursery:
-        await nursery.start(watch_certificates, None, clients)
+        await nursery.start(watch_certificates, Environment(), None, clients)
         os.kill(os.getpid(), signal.SIGHUP)
         while clients.certificates.current is first:
             await trio.lowlevel.checkpoint()

@@ -22,7 +22,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterat
 from contextlib import asynccontextmanager, contextmanager, suppress
 from functools import partial
 from pathlib import Path
-from random import Random
 from typing import Any, Literal, NamedTuple, Protocol, TypedDict, Unpack, get_args
 
 import msgspec
@@ -33,6 +32,7 @@ from structlog.contextvars import bound_contextvars
 
 from impl.node import node as core
 from impl.node.data_directory import OpenDirectory, open_directory
+from impl.node.environment import Environment
 from impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown
 from impl.node.state_machine import Application
 from impl.raft.configuration import initial_configuration
@@ -421,13 +421,13 @@ async def open_node(
         method = getattr(machine, name, None)
         if not callable(method) or inspect.iscoroutinefunction(method):
             raise ConfigError(f"The state machine must be an object with a synchronous method {name}()")
-    config, random = _configure(node_id, peers, Path(data_dir), options), Random()
+    config = _configure(node_id, peers, Path(data_dir), options)
     with _as_config_error():
         security = peer_security(config)
     with bound_contextvars(node=node_id):  # labels log lines, since one process may run several nodes
         opened = await trio.to_thread.run_sync(_recover, machine, config, bootstrap)
-        member = core.Node(config, random, opened, _APPLICATION)
-    node, network = Node(member, config.keep_responses), member.tcp_network(random, security)
+        member = core.Node(config, Environment(), opened, _APPLICATION)
+    node, network = Node(member, config.keep_responses), member.tcp_network(security)
     failure: BaseException | None = None
     try:
         async with trio.open_nursery() as nursery:

@@ -11,7 +11,7 @@ import pytest
 import trio
 
 from harness.simulation.campaigns.full_nodes import Violation, run
-from harness.simulation.seed_search import first_found, seeds_from
+from harness.simulation.core.seed_search import first_found, seeds_from
 from impl.node.tests.chatting import chatting
 from impl.raft.messages import RequestVote, RequestVoteResponse
 from model_checks.mutants import injected

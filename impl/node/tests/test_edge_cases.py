@@ -115,11 +115,11 @@ async def test_a_database_of_another_log_is_set_aside_and_made_anew(tmp_path, au
         for number in range(10):
             await ask(await one.leader(), CreateUser(f"t{number}", f"user-{number}"))
         await one.stop(1)
-        shutil.copy(tmp_path / "other" / "node-1.db", tmp_path / "one" / "node-1.db")
+        shutil.copy(tmp_path / "other" / "node-1" / "chat.db", tmp_path / "one" / "node-1" / "chat.db")
         await one.start(1)
         await one.leader()
         await one.settled()
-        assert (tmp_path / "one" / "node-1.db.set-aside").exists()
+        assert (tmp_path / "one" / "node-1" / "chat.db.set-aside").exists()
         assert isinstance(await ask(one.nodes[1], CreateUser("t0", "user-0")), UserCreated)
 
 

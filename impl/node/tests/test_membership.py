@@ -219,7 +219,7 @@ async def test_a_node_that_lost_its_disk_counts_again_once_it_was_removed_and_ad
 async def test_a_node_that_was_removed_or_replaced_while_it_was_down_learns_it(tmp_path, autojump_clock):
     async with chatting(tmp_path) as chat:
         cluster, away = chat.cluster, chat.followers[0]
-        database = tmp_path / f"node-{away}.db"
+        database = tmp_path / f"node-{away}" / "chat.db"
         await cluster.stop(away)
         old = cluster.disks[away], database.read_bytes()
         await cluster.change(remove=[away])

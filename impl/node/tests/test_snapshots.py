@@ -192,7 +192,7 @@ async def test_a_node_without_its_database_makes_it_anew_from_snapshot_and_log(t
         sent = await chat.send_many(chat.leader, "a", 100)
         assert chat.leader.statistics().raft.first_index > 50
         await chat.cluster.stop(1)
-        for file in tmp_path.glob("node-1.db*"):
+        for file in tmp_path.glob("node-1/chat.db*"):
             file.unlink()
         await chat.cluster.start(1)
         assert await chat.texts(await chat.cluster.leader()) == sent
@@ -206,7 +206,7 @@ async def test_a_long_log_is_applied_again_in_chunks_and_reads_wait_for_its_end(
             for number in range(count):
                 nursery.start_soon(chat.send, chat.leader, f"{number}", 30.0)
         await chat.cluster.stop(1)
-        (tmp_path / "node-1.db").unlink()
+        (tmp_path / "node-1" / "chat.db").unlink()
         chat.cluster.disk_speeds[1].delay_s = 0.05  # so that the read comes while entries are still being applied
         node = await chat.cluster.start(1)
         assert len(await chat.texts(node, timeout_s=10.0)) == count
@@ -386,7 +386,7 @@ async def test_a_power_cut_between_a_received_snapshot_and_the_log_that_contradi
         with trio.fail_after(5.0):
             await complete.wait()
         await cluster.crash(chat.leader_id)
-        for file in tmp_path.glob(f"node-{chat.leader_id}.db*"):
+        for file in tmp_path.glob(f"node-{chat.leader_id}/chat.db*"):
             file.unlink()
         cluster.disk_speeds[chat.leader_id].delay_s = 0.0
         await cluster.start(chat.leader_id)
@@ -566,7 +566,7 @@ async def test_a_node_stops_when_it_reads_a_damaged_text_and_mends_its_state_at_
         cluster = chat.cluster
         sent = await chat.send_many(chat.leader, "a", 60)
         await cluster.stop(1)
-        with closing(sqlite3.connect(tmp_path / "node-1.db")) as database, database:
+        with closing(sqlite3.connect(tmp_path / "node-1" / "chat.db")) as database, database:
             database.execute("UPDATE messages SET text = CAST(x'ff' AS TEXT) WHERE seq = 5")
         lasting = cluster.nursery
 

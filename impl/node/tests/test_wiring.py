@@ -12,16 +12,16 @@ import pytest
 import trio
 
 from harness.simulation import memory_cluster
-from harness.simulation.memory_cluster import InlineRunner, MemoryCluster, ask
+from harness.simulation.memory_cluster import MemoryCluster, ask
 from impl.chat import snowflake
 from impl.chat.commands import SCHEMA_VERSION, CreateUser, FindUser, Users
 from impl.chat.node.node import ChatNode
 from impl.node import data_directory
 from impl.node import node as node_module
 from impl.node.driver import DriverStatistics
+from impl.node.environment import Environment, monotonic_ms
 from impl.node.group_commit import SYNC_BUCKETS_S
 from impl.node.membership import MembershipStatistics, role_in
-from impl.node.node import monotonic_ms
 from impl.node.peer_verification import PeerVerifierStatistics
 from impl.node.reads import ReadsStatistics
 from impl.node.request_routing import RequestRouterStatistics
@@ -54,9 +54,7 @@ async def test_the_core_has_the_options_of_its_node(check_invariants, core, tmp_
 async def test_nothing_is_counted_before_it_happens(tmp_path, autojump_clock):
     cluster = MemoryCluster(tmp_path, 1, seed=1)
     cluster.format(1)
-    node = ChatNode(
-        cluster.config(1), cluster.disks[1], Random(1), int, database=":memory:", run_blocking=InlineRunner()
-    )
+    node = ChatNode(cluster.config(1), Environment(disk=cluster.disks[1], database_dir=tmp_path))
     closed_after_test(node.raft.applier)
     now = node.statistics()
     assert now.driver == DriverStatistics(proposals=0, reads=0, leader_changes=0, inbox=0)

@@ -12,7 +12,7 @@ from collections import Counter
 import pytest
 
 from harness.simulation.campaigns import CAMPAIGNS, Campaign
-from harness.simulation.seed_search import first_found, seeds_from
+from harness.simulation.core.seed_search import first_found, seeds_from
 from impl.raft.invariants import CheckedCore
 from model_checks.mutants import injected
 from model_checks.mutants.core import BUGS

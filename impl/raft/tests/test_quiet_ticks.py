@@ -8,7 +8,7 @@ import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import initialize, precondition, rule
 
-from harness.simulation.world import World
+from harness.simulation.core.world import World
 from impl.raft import Core, Settings
 from impl.raft.events import DiskSpace, Effects, Persisted, Propose, Read, Receive, Tick
 from impl.raft.messages import NOBODY, RequestVoteResponse

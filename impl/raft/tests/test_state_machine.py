@@ -17,8 +17,8 @@ from hypothesis import HealthCheck, Phase, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule, run_state_machine_as_test
 
-from harness.simulation.invariants import Violation
-from harness.simulation.world import World
+from harness.simulation.core.invariants import Violation
+from harness.simulation.core.world import World
 from impl.raft.configuration import configuration_of as named
 from impl.raft.core import Core
 from model_checks.mutants import injected

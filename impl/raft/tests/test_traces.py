@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.simulation.invariants import Violation
+from harness.simulation.core.invariants import Violation
 from impl.raft.tests.trace_index import PAGE, THEMES, load, page
 from impl.raft.tests.trace_language import FORMS, Trace, TraceError, parse
 from impl.raft.tests.trace_runner import Runner, difference

@@ -18,7 +18,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from harness.simulation.invariants import Violation
+from harness.simulation.core.invariants import Violation
 from impl.raft.core import Core
 from impl.raft.events import ProtocolViolation, Token
 from impl.raft.messages import Entry, HardState, Message, NodeId

@@ -11,9 +11,9 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import dataclass, field
 
-from harness.simulation.actions import TICK_MS
-from harness.simulation.member import Member
-from harness.simulation.world import World
+from harness.simulation.core.actions import TICK_MS
+from harness.simulation.core.member import Member
+from harness.simulation.core.world import World
 from impl.raft.events import Event, Persisted, SendChunk
 from impl.raft.messages import Base, Configuration, InstallSnapshot, Message, NodeId
 from impl.raft.messages import Member as Named

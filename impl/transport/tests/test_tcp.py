@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ctypes
-import os
 import socket
 import struct
 import sys
@@ -56,8 +55,9 @@ async def test_what_is_sent_together_on_a_quiet_link_costs_one_write_and_no_turn
             await two.received.receive()
             await wait_all_tasks_blocked()
             written: list[int] = []
-            write = os.write
-            monkeypatch.setattr(os, "write", lambda to, data: written.append(len(data)) or write(to, data))
+            direct = one.network._links.all()[2]._idle
+            write = direct.write
+            monkeypatch.setattr(direct, "write", lambda data: written.append(len(data)) or write(data))
             messages = [reply(number) for number in range(20)]
             one.network.send_together(messages)
             assert written == [sum(len(encode(message)) for message in messages)]

@@ -17,9 +17,9 @@ import pytest
 
 from harness.simulation.campaigns import CAMPAIGNS
 from harness.simulation.campaigns.lockstep import LOCKSTEP_CAMPAIGNS, LockstepWorld
-from harness.simulation.invariants import Violation
-from harness.simulation.seed_search import first_found, seeds_from
-from harness.simulation.world import World
+from harness.simulation.core.invariants import Violation
+from harness.simulation.core.seed_search import first_found, seeds_from
+from harness.simulation.core.world import World
 from impl.raft.core import Core
 from impl.raft.observation import hidden_state, observed
 from impl.raft.tests.test_state_machine import ClusterMachine

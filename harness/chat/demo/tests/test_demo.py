@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 from harness.chat.node_main import main as start_node
-from harness.simulation.seed_search import first_found, seeds_from
+from harness.simulation.core.seed_search import first_found, seeds_from
 from model_checks.mutants.demo_bug_names import DEMONSTRATED
 
 DEMO = [sys.executable, "-P", "-m", "impl.cli.app", "demo", "--json"]

@@ -19,7 +19,7 @@ from harness.recorder import Recorder, Value
 from harness.run.checker_process import check_history
 from harness.run.params import RunParams
 from harness.run.recorded_calls import Completion
-from harness.simulation.seed_search import seeds_from
+from harness.simulation.core.seed_search import seeds_from
 from model_checks.mutants import Bug, injected
 from model_checks.mutants.chat import KEPT_SEAT, KEPT_TEXT, MUTINY
 

@@ -9,8 +9,8 @@ import trio
 
 from harness.chat.workloads.revoked_subscribers import SessionSubscriber
 from harness.chat.workloads.subscribers import Subscriber, delivery_error, missing_delivery
+from harness.simulation.core.seed_search import seeds_from
 from harness.simulation.memory_cluster import ask
-from harness.simulation.seed_search import seeds_from
 from impl.api.tests.subscription_server import subscription_server
 from impl.chat.commands import (
     CreateUser,

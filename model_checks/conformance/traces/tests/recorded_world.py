@@ -1,4 +1,4 @@
-"""A world of cores (``harness.simulation.world``) of which each writes down its steps, as a node does."""
+"""A world of cores (``harness.simulation.core.world``) of which each writes down its steps, as a node does."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from unittest.mock import patch
 
 from harness.simulation.campaigns import CAMPAIGNS, Campaign
 from harness.simulation.campaigns.lockstep import watched
-from harness.simulation.invariants import Violation
-from harness.simulation.member import Member
-from harness.simulation.seed_search import first_found, seeds_from
-from harness.simulation.world import World
+from harness.simulation.core.invariants import Violation
+from harness.simulation.core.member import Member
+from harness.simulation.core.seed_search import first_found, seeds_from
+from harness.simulation.core.world import World
 from impl.raft.core import Core
 from impl.raft.events import Effects, Event
 from impl.raft.messages import Base, HardState, NodeId

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from harness.simulation.seed_search import first_found, seeds_from
+from harness.simulation.core.seed_search import first_found, seeds_from
 from model_checks.conformance.traces.tests.corruption import (
     Record,
     Recorded,

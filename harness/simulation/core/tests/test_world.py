@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from harness.simulation.actions import LINK_CAPACITY
-from harness.simulation.invariants import Violation
-from harness.simulation.world import World
+from harness.simulation.core.actions import LINK_CAPACITY
+from harness.simulation.core.invariants import Violation
+from harness.simulation.core.world import World
 from impl.raft.core import Core
 from impl.raft.events import Completed, Effects, Event, Read, ReadReady, Receive, Reconfigure, Refused, Tick
 from impl.raft.invariants import view

@@ -19,8 +19,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from itertools import product
 
-from harness.simulation.invariants import InvariantChecker, Violation
-from harness.simulation.member import Member, Partial, Snapshot, content_of, state_of
+from harness.simulation.core.invariants import InvariantChecker, Violation
+from harness.simulation.core.member import Member, Partial, Snapshot, content_of, state_of
 from impl.raft import Core, Settings, invariants
 from impl.raft.configuration import initial_configuration
 from impl.raft.events import (

@@ -52,7 +52,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 
-from harness.simulation.member import INITIAL_STATE, Member, after_entry, state_of, token_of
+from harness.simulation.core.member import INITIAL_STATE, Member, after_entry, state_of, token_of
 from impl.raft.configuration import configuration_of
 from impl.raft.events import ANY_COMMITTED, Effects, Event, Propose, Reconfigure, Token
 from impl.raft.invariants import View

@@ -13,9 +13,9 @@ import random
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from harness.simulation.actions import Actions
-from harness.simulation.invariants import Violation
-from harness.simulation.member import Member
+from harness.simulation.core.actions import Actions
+from harness.simulation.core.invariants import Violation
+from harness.simulation.core.member import Member
 from impl.raft.messages import NodeId
 
 STORM_LIMIT = 20_000

@@ -1,0 +1,72 @@
+"""Defines the environment of a node: its disk, clocks, entropy, worker threads and signals.
+
+A node reaches the outside world only through its ``Environment`` and trio's sockets. The defaults are those of a real
+process. A simulation passes its own, and so runs the same code in virtual time.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractContextManager
+from dataclasses import dataclass, field
+from pathlib import Path
+from random import Random, SystemRandom
+
+import trio
+
+from impl.node.disk_io import RunBlocking, ThreadPool
+from impl.node.worker_thread import Worker, WorkerThread
+from impl.storage.disk import Disk, RealDisk
+
+CLOCK_BOOTTIME = 7
+"""From ``<linux/time.h>``: a Python that was built with old headers lacks ``time.CLOCK_BOOTTIME``."""
+
+
+def monotonic_ms() -> int:
+    """Return the monotonic time in milliseconds that leases use. On Linux it keeps running during suspend."""
+    clock = CLOCK_BOOTTIME if sys.platform == "linux" else time.CLOCK_MONOTONIC
+    return time.clock_gettime_ns(clock) // 1_000_000
+
+
+class SteadyClock:
+    """A clock that returns Unix milliseconds and never jumps: the wall clock at startup plus monotonic time.
+
+    Timestamps determine when stored responses expire, so a jump of the wall clock must not affect a running leader.
+    """
+
+    def __init__(
+        self, wall_ns: Callable[[], int] = time.time_ns, monotonic_ns: Callable[[], int] = time.monotonic_ns
+    ) -> None:
+        self._monotonic_ns = monotonic_ns
+        self._offset_ns = wall_ns() - monotonic_ns()
+
+    def __call__(self) -> int:
+        return (self._offset_ns + self._monotonic_ns()) // 1_000_000
+
+
+@dataclass(frozen=True, kw_only=True)
+class Environment:
+    """The resources of one node process. Create a new one for each start."""
+
+    disk: Disk = field(default_factory=RealDisk)
+    """Holds the log, the snapshots and the other files of the data directory."""
+    database_dir: Path | None = None
+    """The folder of SQLite's files, which do not go through ``disk``. None means the data directory."""
+    clock_ms: Callable[[], int] = field(default_factory=SteadyClock)
+    """Returns Unix milliseconds for timestamps."""
+    monotonic_ms: Callable[[], int] = monotonic_ms
+    """The clock for leases."""
+    entropy: Random = field(default_factory=SystemRandom)
+    """The source of ids and secrets, and of the seeds of faster generators."""
+    worker: Callable[[str, float], Worker] = WorkerThread
+    """Creates a dedicated thread, given its name and how long a canceled call waits for it."""
+    thread_pool: Callable[[int], RunBlocking] = ThreadPool
+    """Creates a pool with the given number of threads."""
+    signals: Callable[..., AbstractContextManager[AsyncIterator[int]]] = trio.open_signal_receiver
+    """Receives the given signals for the duration of a ``with`` block."""
+
+    def new_random(self) -> Random:
+        """Return a fast generator with a new seed, for timeouts and jitter."""
+        return Random(self.entropy.getrandbits(64))

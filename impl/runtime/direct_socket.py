@@ -1,0 +1,65 @@
+"""Reads, writes and accepts on a socket directly, without the scheduler turn that each call of a trio socket takes.
+
+The operating system's sockets are used through their file descriptors. A ``trio.abc.SocketFactory`` whose sockets have
+none registers its own implementation with ``direct_socket.register``.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Awaitable
+from functools import partial, singledispatch
+from typing import Protocol
+
+import trio
+
+from impl.runtime.event_loop import Readable
+
+
+class DirectSocket(Protocol):
+    """Non-blocking access to a trio socket. Do not use it once the socket is closed: its descriptor may be reused."""
+
+    def read(self, max_bytes: int, /) -> bytes:
+        """Return received bytes, or ``b""`` at the end of the stream. Raises ``BlockingIOError`` if there are none."""
+        ...
+
+    def write(self, data: bytes, /) -> int:
+        """Send as much as fits and return the number of bytes. Raises ``BlockingIOError`` if nothing fits."""
+        ...
+
+    def accept_now(self) -> trio.socket.SocketType:
+        """Return a pending connection of a listening socket. Raises ``BlockingIOError`` if there is none."""
+        ...
+
+    def wait(self) -> Awaitable[bool]:
+        """Wait until the socket is readable. The result is False if ``end_wait`` interrupted the wait."""
+        ...
+
+    def end_wait(self) -> None:
+        """Wake the waiting task, if any. Call this before closing the socket."""
+        ...
+
+
+class _Descriptor(Readable):
+    """The ``DirectSocket`` of an operating system socket."""
+
+    __slots__ = ("read", "write")
+
+    def __init__(self, file: int) -> None:
+        super().__init__(file)
+        self.read = partial(os.read, file)  # unlike a method, this adds no Python call
+        self.write = partial(os.write, file)
+
+    def accept_now(self) -> trio.socket.SocketType:
+        listener = socket.socket(fileno=self.file)
+        try:
+            return trio.socket.from_stdlib_socket(listener.accept()[0])
+        finally:
+            listener.detach()  # the trio socket still owns the descriptor
+
+
+@singledispatch
+def direct_socket(sock: trio.socket.SocketType) -> DirectSocket:
+    """Return non-blocking access to a socket, for one reading task at a time."""
+    return _Descriptor(sock.fileno())
