@@ -18,6 +18,7 @@ from typing import Any, Self
 import trio
 
 from harness.chat.oracle import history_records
+from harness.randomness import substream
 from harness.recorder import EndType, Value
 from harness.run.recorded_calls import Completion
 from impl.chat import commands
@@ -58,12 +59,15 @@ class Service:
         *,
         tls: ssl.SSLContext | None = None,
         credentials: Credentials = user_header,
+        seed: int | None = None,
     ) -> None:
-        """``timeout_s`` is the default call timeout; ``tls`` and ``credentials`` apply to all clients."""
+        """``timeout_s`` is the default call timeout; ``tls`` and ``credentials`` apply to all clients. ``seed`` makes
+        their backoff times and transaction ids repeatable."""
         self.tls = tls
         client = partial(
             Client, timeout_s=timeout_s, attempt_timeout_s=attempt_timeout_s, credentials=credentials, tls=tls
         )
+        client = partial(client, rng=None if seed is None else substream(seed, "clients"))
         self.through = {node: client({node: url}) for node, url in urls.items()}  # pinned to one node
         self._of_lane = [client(rotated(urls, lane), follow_leader=lane % 2 == 0) for lane in range(lanes)]
 

@@ -184,6 +184,7 @@ class Subscribers:
             for subscriber in self._subscribers:  # finds chats whose creation had an unknown outcome
                 readers |= {chat.chat_id: subscriber.client for chat in (await subscriber.client.chats()).items}
             logs = {chat_id: await log_of(chat_id, client) for chat_id, client in readers.items()}
+            missing = ""
             for subscriber in self._subscribers:
                 while missing := missing_delivery(subscriber.received, subscriber.user_id, logs):  # noqa: ASYNC110 - no event to wait on
                     await trio.sleep(POLL_PAUSE_S)

@@ -1,0 +1,13 @@
+"""Lists the events that must happen in some seed of a campaign. A campaign that misses one has not tested enough.
+
+A module counts an event in ``Journal.coverage`` under a short phrase, and names it in its ``COVERAGE`` to require it.
+"""
+
+from __future__ import annotations
+
+from harness.simulation.cluster.faults import FAULT_KINDS
+
+
+def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
+    """Return the names of the required events, for the chat or for a user's state machine."""
+    return tuple(f"fault: {kind}" for kind in FAULT_KINDS)

@@ -1,0 +1,88 @@
+"""The simulated parts of a node's ``Environment``: threads whose calls take virtual time, and signals."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from typing import Any, TypeVar
+
+import trio
+
+from harness.simulation.runtime.network import Socket
+from harness.simulation.runtime.scheduler import BlockingCall, Process
+from impl.node.worker_thread import Worker
+from impl.runtime.direct_socket import DirectSocket, direct_socket
+
+T = TypeVar("T")
+
+
+@direct_socket.register
+def _simulated_direct_socket(sock: Socket) -> DirectSocket:
+    return sock
+
+
+class SimulatedThreads:
+    """Runs a process's blocking calls without threads. Each takes ``latency_s()`` and runs in the middle of it."""
+
+    def __init__(self, process: Process, latency_s: Callable[[], float]) -> None:
+        self._process = process
+        self._latency_s = latency_s
+
+    def begin(self, function: Callable[..., T], *arguments: Any) -> BlockingCall[T]:
+        half_s = self._latency_s() / 2
+        return BlockingCall(self._process, partial(function, *arguments), half_s, half_s)
+
+    async def __call__(self, function: Callable[..., T], /, *arguments: Any) -> T:
+        await trio.lowlevel.checkpoint_if_cancelled()
+        return await self.begin(function, *arguments).result()
+
+
+class SimulatedWorker(Worker):
+    """The simulated counterpart of ``WorkerThread``."""
+
+    def __init__(self, threads: SimulatedThreads) -> None:
+        self._threads = threads
+        self._call: BlockingCall[Any] | None = None
+        self._begun = trio.lowlevel.ParkingLot()
+
+    def begin(self, function: Callable[..., object], /, *arguments: Any) -> None:
+        self._call = self._threads.begin(function, *arguments)
+        self._begun.unpark()
+
+    async def result(self) -> Any:
+        if self._call is None:
+            await self._begun.park()
+        assert self._call is not None
+        try:
+            return await self._call.result()
+        finally:
+            self._call = None
+            await trio.lowlevel.checkpoint_if_cancelled()
+
+    def close(self) -> None:
+        pass
+
+
+class SimulatedSignals:
+    """Delivers signals to the ``with`` blocks of one process that listen for them."""
+
+    def __init__(self) -> None:
+        self._receivers: dict[int, trio.MemorySendChannel[int]] = {}
+
+    @contextmanager
+    def receiver(self, *numbers: int) -> Iterator[AsyncIterator[int]]:
+        send, receive = trio.open_memory_channel[int](math.inf)
+        self._receivers |= dict.fromkeys(numbers, send)
+        try:
+            yield receive
+        finally:
+            for number in numbers:
+                del self._receivers[number]
+
+    def send(self, number: int) -> bool:
+        """Deliver a signal. Return False if the process has no handler for it."""
+        if number in self._receivers:
+            self._receivers[number].send_nowait(number)
+        return number in self._receivers

@@ -1,0 +1,261 @@
+"""Runs production nodes on simulated machines, in virtual time.
+
+A ``Machine`` has an address, a disk and a clock, and outlives the processes that run on it. Each process is a whole
+``NodeServer``, as ``telegraft node`` assembles it, with a simulated ``Environment``.
+
+A process can be killed at any instant, even inside a disk operation. Its sockets close and its disk passes to the next
+process in one step; its tasks then unwind without effect. SQLite writes real files, so each process gets a copy of its
+predecessor's, in a folder of its own.
+"""
+
+from __future__ import annotations
+
+import shutil
+import signal
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+import trio
+
+from harness.randomness import substream
+from harness.simulation.cluster.environment import SimulatedSignals, SimulatedThreads, SimulatedWorker
+from harness.simulation.disk import SimulatedDisk
+from harness.simulation.runtime.network import LinkConditions, Network
+from harness.simulation.runtime.scheduler import Process, VirtualClock
+from impl.chat.node.node import ChatNode
+from impl.cli.node_process import NodeServer
+from impl.node.environment import Environment
+from impl.raft.configuration import initial_configuration
+from impl.raft.messages import Base
+from impl.runtime.config import NodeConfig
+from impl.storage.identity import FIRST_INCARNATION, Identity
+from impl.storage.initialization import format_directory
+
+CLUSTER_NAME = "simulated"
+DATA_DIR = Path("/data")
+HTTP_PORT, PEER_PORT = 8101, 9101
+
+START_MS = 1_800_000_000_000
+"""The Unix time at which every simulation starts."""
+
+SEGMENT_BYTES = 16 * 1024
+"""The size of the first log segment; small, because simulated disks copy their files at a power loss."""
+
+
+def node_host(node_id: int) -> str:
+    return f"127.0.1.{node_id}"
+
+
+def client_host(number: int) -> str:
+    return f"127.0.2.{number + 1}"
+
+
+class NodeProcess(Process):
+    """One run of a node, from its start until it exits or is killed."""
+
+    def __init__(self, machine: Machine) -> None:
+        super().__init__(machine.cluster.clock, machine.host)
+        self.machine = machine
+        self.node_id = machine.node_id
+        self.server: NodeServer | None = None
+        """None until the data directory is recovered."""
+        self.signals = SimulatedSignals()
+        self.ended = trio.Event()
+
+    @property
+    def node(self) -> ChatNode:
+        assert self.server is not None
+        return self.server.node
+
+
+class Machine:
+    """A host with a data directory, on which at most one node process runs at a time."""
+
+    def __init__(self, cluster: SimulatedCluster, node_id: int) -> None:
+        self.cluster = cluster
+        self.node_id = node_id
+        self.host = node_host(node_id)
+        self.url = f"http://{self.host}:{HTTP_PORT}"
+        self.process: NodeProcess | None = None
+        """The running process, which may be paused."""
+        self.extra_disk_latency_s = 0.0
+        self.clock_offset_ms = 0
+        """The error of the wall clock. A process reads it once, at startup."""
+        self._random = substream(cluster.seed, "machine", node_id)
+        self._timing = substream(cluster.seed, "disk latency", node_id, cluster.timing_seed)
+        self._folders = 0
+        self.format(joins=node_id not in cluster.initial_members)
+
+    def format(self, *, joins: bool) -> None:
+        """Give the stopped machine a new disk with an empty data directory, as ``telegraft init [--join]`` does."""
+        self.joins = joins
+        self.incarnation = FIRST_INCARNATION + 1 + self._random.getrandbits(62) if joins else FIRST_INCARNATION
+        self.disk = SimulatedDisk(self._random.getrandbits(32))
+        self.database_dir = self._new_folder()
+        format_directory(
+            self.disk,
+            DATA_DIR,
+            Identity(CLUSTER_NAME, self.node_id, incarnation=self.incarnation),
+            Base() if joins else Base(configuration=initial_configuration(self.cluster.initial_members)),
+            segment_bytes=SEGMENT_BYTES,
+            directory_id=f"{self._random.getrandbits(128):032x}",
+            has_accounts=not joins,
+        )
+
+    def _new_folder(self) -> Path:
+        self._folders += 1
+        folder = self.cluster.folder / f"node-{self.node_id}-{self._folders}"
+        folder.mkdir(parents=True)
+        return folder
+
+    def config(self) -> NodeConfig:
+        members = () if self.joins else self.cluster.initial_members
+        return NodeConfig(
+            cluster=CLUSTER_NAME,
+            node_id=self.node_id,
+            data_dir=DATA_DIR,
+            http=f"{self.host}:{HTTP_PORT}",
+            peer=f"{self.host}:{PEER_PORT}",
+            peers={member: f"{node_host(member)}:{PEER_PORT}" for member in members},
+            peer_urls={member: self.cluster.machines[member].url for member in members},
+            **self.cluster.options,
+        )
+
+    def _environment(self, process: NodeProcess) -> Environment:
+        clock, start_ms = self.cluster.clock, START_MS + self.clock_offset_ms
+        threads = SimulatedThreads(process, self._disk_latency_s)
+        return Environment(
+            disk=self.disk,
+            database_dir=self.database_dir,
+            clock_ms=lambda: start_ms + int(clock.now * 1000),
+            monotonic_ms=lambda: int(clock.now * 1000),
+            entropy=substream(self._random.getrandbits(64)),
+            worker=lambda *_: SimulatedWorker(threads),
+            thread_pool=lambda _: threads,
+            signals=process.signals.receiver,
+        )
+
+    def _disk_latency_s(self) -> float:
+        return self._timing.uniform(0.1, 1.0) * (self.cluster.disk_latency_s + self.extra_disk_latency_s)
+
+    def start(self) -> None:
+        """Power the machine on and start a node process, unless one is running."""
+        if self.process is None:
+            self.process = NodeProcess(self)
+            self.cluster.network.power_on(self.host)
+            self.cluster.nursery.start_soon(self._run, self.process, name=f"node {self.node_id}")
+
+    async def _run(self, process: NodeProcess) -> None:
+        failure: Exception | None = None
+        try:
+            with process.entered(), process.cancel_scope:
+                await trio.lowlevel.checkpoint()
+                process.server = server = NodeServer(self.config(), self._environment(process))
+                for observe in self.cluster.on_start:
+                    observe(process)
+                async with trio.open_nursery() as nursery:
+                    await nursery.start(server.run)
+                    await server.build_application()
+        except Exception as error:
+            failure = error
+        if not process.has_ended and not self.cluster.is_stopping:
+            self.kill()
+            self.cluster.on_exit(process, failure)
+
+    def terminate(self) -> None:
+        """Send SIGTERM, on which a node shuts down gracefully. A process that has no handler for it dies."""
+        if self.process is not None and not self.process.signals.send(signal.SIGTERM):
+            self.kill()
+
+    def kill(self) -> None:
+        """End the process at once. Everything that it has written stays."""
+        if (process := self.process) is None:
+            return
+        self.process = None
+        self.cluster.network.close_all(process)
+        self.disk = self.disk.hand_over()
+        files, self.database_dir = sorted(self.database_dir.iterdir()), self._new_folder()
+        for file in files:
+            shutil.copyfile(file, self.database_dir / file.name)
+        process.end()
+        process.ended.set()
+
+    def power_off(self) -> None:
+        """Cut the power. The disk keeps what was synced and a random part of the rest."""
+        self.cluster.network.power_off(self.host)
+        self.kill()
+        self.disk = self.disk.crash(self._random)
+
+
+def _raise_failure(process: NodeProcess, failure: Exception | None) -> None:
+    if failure is not None:
+        raise failure
+
+
+class SimulatedCluster:
+    """The machines and the network of a cluster with ``voters`` initial members. Use it inside ``running``."""
+
+    nursery: trio.Nursery
+
+    def __init__(
+        self,
+        clock: VirtualClock,
+        folder: Path,
+        voters: int,
+        *,
+        seed: int = 0,
+        timing_seed: int = 0,
+        options: dict[str, Any] | None = None,
+        conditions: LinkConditions = LinkConditions(),  # noqa: B008 - immutable
+        disk_latency_s: float = 0.001,
+    ) -> None:
+        """``folder`` receives SQLite's files, and ``options`` go into the configuration of every node."""
+        self.clock = clock
+        self.folder = folder
+        self.seed, self.timing_seed = seed, timing_seed
+        self.options = options or {}
+        self.disk_latency_s = disk_latency_s
+        self.network = Network(clock, substream(seed, "network", timing_seed).getrandbits(64), conditions)
+        self.on_start: list[Callable[[NodeProcess], None]] = []
+        """Observers of each process that has recovered its data directory and is about to run."""
+        self.on_exit: Callable[[NodeProcess, Exception | None], None] = _raise_failure
+        """Called when a process ends without being killed, with the error that stopped it, if any."""
+        self.is_stopping = False
+        self.initial_members = tuple(range(1, voters + 1))
+        self.machines = {node_id: Machine(self, node_id) for node_id in self.initial_members}
+
+    def add_machine(self) -> Machine:
+        """Add a stopped machine that is formatted to join the cluster."""
+        node_id = len(self.machines) + 1
+        self.machines[node_id] = Machine(self, node_id)
+        return self.machines[node_id]
+
+    @property
+    def nodes(self) -> dict[int, ChatNode]:
+        """The nodes that are running, including paused ones."""
+        processes = (machine.process for machine in self.machines.values())
+        return {one.node_id: one.node for one in processes if one is not None and one.server is not None}
+
+    def leader_id(self) -> int:
+        """Return the id of the running node that leads in the highest term, or 0."""
+        cores = {node_id: node.raft.driver.core for node_id, node in self.nodes.items()}
+        return max((node for node in cores if cores[node].role == "leader"), key=lambda n: cores[n].term, default=0)
+
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        """Start the initial members, and run the block as a process of the first client host."""
+        self.network.install()
+        async with trio.open_nursery() as self.nursery:
+            try:
+                for machine in self.machines.values():
+                    machine.start()
+                with Process(self.clock, client_host(0)).entered():
+                    yield
+            finally:
+                self.is_stopping = True
+                for machine in self.machines.values():
+                    if machine.process is not None:
+                        machine.process.end()
+                self.nursery.cancel_scope.cancel()

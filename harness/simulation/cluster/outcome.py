@@ -1,0 +1,81 @@
+"""Defines the result of a simulated run, and the journal in which the run collects it."""
+
+from __future__ import annotations
+
+from collections import Counter
+from hashlib import blake2b
+from typing import Literal
+
+import msgspec
+import trio
+
+from harness.simulation.runtime.scheduler import VirtualClock
+
+
+class Event(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A step of a run that may help to explain a failure."""
+
+    time_s: float
+    kind: Literal["fault", "heal", "node", "leader", "operator", "client"]
+    text: str
+    """A phrase that reads on its own, such as "node 2 loses power"."""
+    nodes: tuple[int, ...] = ()
+    """The nodes that it concerns."""
+    client: str = ""
+    """The name of the client that called the first of ``nodes``, if any."""
+    end_s: float = 0.0
+    """When the client got its response."""
+
+
+class Failure(msgspec.Struct, frozen=True):
+    """The first violation of a run."""
+
+    property: str
+    """A short fixed name, such as ``linearizability``. Failures are grouped and shrunk by it."""
+    detail: str
+    """The contradiction, in a sentence or two."""
+    time_s: float
+    evidence: tuple[Event, ...] = ()
+    """The client operations that contradict each other."""
+    traceback: str = ""
+
+
+class Outcome(msgspec.Struct, frozen=True):
+    """The result of one plan. Only ``cpu_s`` differs between two runs of it."""
+
+    seed: int
+    failure: Failure | None
+    digest: str
+    """Covers every TCP segment with its time, the history and the final state."""
+    faults: dict[str, int]
+    """The number of faults that took effect, by kind."""
+    coverage: dict[str, int]
+    operations: int
+    simulated_s: float
+    cpu_s: float
+    events: tuple[Event, ...]
+
+
+class Journal:
+    """Collects the events, counters, digest and first failure of a run."""
+
+    def __init__(self, clock: VirtualClock) -> None:
+        self.events: list[Event] = []
+        self.faults: Counter[str] = Counter()
+        self.coverage: Counter[str] = Counter()
+        self.digest = blake2b(digest_size=16)
+        self.failure: Failure | None = None
+        self.cancel_scope = trio.CancelScope()
+        """The scope of the run, which the first failure cancels."""
+        self._clock = clock
+
+    def note(self, kind: Literal["fault", "heal", "node", "leader", "operator"], text: str, *nodes: int) -> None:
+        """Record an event at the current time."""
+        if self.failure is None:
+            self.events.append(Event(self._clock.now, kind, text, nodes))
+
+    def fail(self, name: str, detail: str, evidence: tuple[Event, ...] = (), traceback: str = "") -> None:
+        """Record a violation of the property ``name`` and end the run. Does not raise, so observers may call it."""
+        if self.failure is None:
+            self.failure = Failure(name, detail, self._clock.now, evidence, traceback)
+            self.cancel_scope.cancel()

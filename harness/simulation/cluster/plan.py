@@ -1,0 +1,66 @@
+"""Defines the plan of a simulated run: plain data that, with the code, determines every byte of the run.
+
+A seed is only a way to draw a plan (``draw``). Plans are what gets replayed, shrunk and kept as regression tests, so a
+field's default must be its simplest value and must never change.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Literal
+
+import msgspec
+
+
+class Fault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """One fault or operator action. It has its own generator, so removing it leaves the others' choices unchanged."""
+
+    kind: str
+    at_s: float
+    """Seconds after the workload has started."""
+    duration_s: float = 0.0
+    node: int = 0
+    """The target's id; 0 means the leader at that moment."""
+    trigger: str = ""
+    """The name of a moment to wait for, from ``at_s`` on. The target is then the node on which it occurs."""
+    seed: int = 0
+
+
+class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True, kw_only=True):
+    """The cluster, clients and faults of one run."""
+
+    seed: int
+    """Seeds the clients' choices and the nodes' entropy."""
+    timing_seed: int = 0
+    """Varies latencies and the order of tasks, and nothing else. The shrinker tries several."""
+    duration_s: float
+    mode: Literal["faults", "majority", "calm"] = "faults"
+    """faults: everything heals at the end. majority: first only a majority heals, and must serve. calm: there are only
+    planned operations, and no request may fail."""
+
+    voters: int = 3
+    learners: int = 0
+    options: dict[str, Any] = {}
+    """Keys of ``NodeConfig``, for all nodes."""
+    limits: dict[str, float] = {}
+    """Internal limits that differ from their defaults."""
+    auth: Literal["header", "sessions", "required"] = "header"
+    """header: clients name their user in a header. sessions: they log in. required: the nodes accept only tokens."""
+    tls: bool = False
+
+    latency_s: tuple[float, float] = (0.0002, 0.001)
+    window_bytes: int = 256 * 1024
+    split_rate: float = 0.0
+    disk_latency_s: float = 0.001
+
+    clients: int = 2
+    subscribers: int = 0
+    rate_per_client: float = 5.0
+    attempt_timeout_s: float = 1.0
+    operation_timeout_s: float = 2.5
+
+    faults: tuple[Fault, ...] = ()
+
+    bug: str = ""
+    """The name of an injected bug, as for ``--bug``."""
+    state_machine: str = ""
+    """The path of a user's state machine, as for ``--state-machine``."""

@@ -1,0 +1,115 @@
+"""Runs one plan and checks it.
+
+A run sets up the cluster and its users, runs the clients under the plan's faults, heals everything, and checks that the
+cluster recovers. Checks observe it throughout, and the first violation ends it.
+"""
+
+from __future__ import annotations
+
+import struct
+import tempfile
+import time
+import traceback
+from contextlib import nullcontext
+from pathlib import Path
+
+import structlog
+import trio
+
+from harness.simulation.cluster.clients import ChatClients
+from harness.simulation.cluster.faults import inject_faults
+from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from harness.simulation.cluster.outcome import Journal, Outcome
+from harness.simulation.cluster.plan import Plan
+from harness.simulation.runtime.network import LinkConditions, Socket
+from harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
+from impl.runtime.output import leaf_exceptions
+from model_checks.mutants import injected
+from model_checks.mutants.node import BUGS
+
+MEMORY_FILE_SYSTEM = Path("/dev/shm")
+"""Where SQLite's files go if it exists, because syncing them there costs nothing."""
+
+
+def run_plan(plan: Plan, out: Path | None = None) -> Outcome:
+    """Run a plan in this process. If ``out`` is given, write the history and the nodes' logs into that folder."""
+    started_s = time.process_time()
+    parent = MEMORY_FILE_SYSTEM if MEMORY_FILE_SYSTEM.is_dir() else None
+    with (
+        tempfile.TemporaryDirectory(prefix="telegraft-", dir=parent) as folder,
+        injected(BUGS[plan.bug]) if plan.bug else nullcontext(),
+    ):
+        simulation = Simulation(plan, Path(folder))
+        simulation.run(out or Path(folder))
+    journal = simulation.journal
+    return Outcome(
+        seed=plan.seed,
+        failure=journal.failure,
+        digest=journal.digest.hexdigest(),
+        faults=dict(sorted(journal.faults.items())),
+        coverage=dict(sorted(journal.coverage.items())),
+        operations=simulation.clients.recorder.operations_completed,
+        simulated_s=simulation.clock.now,
+        cpu_s=time.process_time() - started_s,
+        events=tuple(journal.events),
+    )
+
+
+class Simulation:
+    """The cluster, clients, faults and checks of one plan."""
+
+    def __init__(self, plan: Plan, folder: Path) -> None:
+        self.plan = plan
+        self.clock = VirtualClock()
+        self.journal = Journal(self.clock)
+        self.cluster = cluster = SimulatedCluster(
+            self.clock,
+            folder,
+            plan.voters,
+            seed=plan.seed,
+            timing_seed=plan.timing_seed,
+            options=plan.options,
+            conditions=LinkConditions(plan.latency_s, plan.window_bytes, plan.split_rate),
+            disk_latency_s=plan.disk_latency_s,
+        )
+        cluster.network.on_send.append(self._digest_segment)
+        cluster.on_exit = self._on_exit
+        self.clients = ChatClients(plan, cluster, self.journal)
+
+    def run(self, out: Path) -> None:
+        """Run the simulation, leaving its results in ``journal``."""
+        structlog.configure(processors=[_drop])
+        try:
+            run_deterministically(self._main, self.clock, self.plan.seed + (self.plan.timing_seed << 32))
+        except Exception as error:
+            self._fail_with(error, "exception", "a client or the simulation raised")
+        self.journal.digest.update(self.clients.history.getvalue())
+        if self.journal.failure is None:
+            self.clients.check_history(out / "history.jsonl")
+
+    async def _main(self) -> None:
+        with self.journal.cancel_scope:
+            async with self.cluster.running():
+                await self.clients.set_up()
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(self.clients.run)
+                    nursery.start_soon(inject_faults, self.plan.faults, self.cluster, self.journal)
+                    await trio.sleep(self.plan.duration_s)
+                    self.clients.stop()
+                await self.clients.check_recovery()
+
+    def _digest_segment(self, sock: Socket, data: bytes) -> None:
+        self.journal.digest.update(struct.pack("d", self.clock.now) + data)
+
+    def _on_exit(self, process: NodeProcess, error: Exception | None) -> None:
+        if error is not None:
+            self._fail_with(error, "unexpected-exit", f"node {process.node_id} stopped with")
+
+    def _fail_with(self, error: Exception, name: str, prefix: str) -> None:
+        cause = next(iter(leaf_exceptions(error)))
+        trace = "".join(traceback.format_exception(cause))
+        self.journal.fail(name, f"{prefix} {type(cause).__name__}: {cause}", traceback=trace)
+
+
+def _drop(*_: object) -> str:
+    raise structlog.DropEvent

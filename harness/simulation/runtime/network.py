@@ -1,0 +1,408 @@
+"""Simulates TCP between hosts, as a socket factory for trio.
+
+A connection delivers bytes in order, each segment after a random latency, and may split a segment in two. A sender
+blocks while a window of bytes is unread. Closing sends a FIN, or a reset if input is unread; data for a closed socket
+is answered with a reset; a port without a listener refuses connections.
+
+A *cut* from one host to another holds the bytes in that direction until it heals, as retransmission would. Connecting
+and keepalive depend only on the direction from the dialing host, so a one-way cut can last, as behind a firewall or a
+proxy. A host that is powered off sends nothing, not even a FIN.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import socket
+from collections import Counter, deque
+from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import dataclass
+from itertools import count
+from random import Random
+from typing import Any, Self, TypeAlias
+
+import outcome
+import trio
+from trio.lowlevel import Abort, Task, checkpoint, current_task, reschedule, wait_task_rescheduled
+
+from harness.simulation.runtime.scheduler import CURRENT_PROCESS, Process, VirtualClock
+
+Route: TypeAlias = tuple[str, str]
+"""The IP addresses of a sender and a receiver."""
+
+Segment: TypeAlias = bytes | int
+"""Data, ``FIN``, or the error number of a reset."""
+
+FIN = b""
+
+SYN_RETRY_S = 1.0
+"""Linux retransmits an unanswered SYN after a second."""
+
+PROBE_INTERVAL_S = 1.0
+MAX_MISSED_PROBES = 3
+"""A socket with keepalive fails after this many unanswered probes."""
+
+EPHEMERAL_PORTS = range(32768, 61000)
+
+
+@dataclass(frozen=True, slots=True)
+class LinkConditions:
+    """The properties of all connections."""
+
+    latency_s: tuple[float, float] = (0.0002, 0.001)
+    window_bytes: int = 256 * 1024
+    split_rate: float = 0.0
+    """The share of writes that arrive as two segments."""
+
+
+def _error(number: int) -> OSError:
+    return OSError(number, os.strerror(number))
+
+
+class Network(trio.abc.SocketFactory):
+    """The hosts and connections of one simulation. A new socket belongs to the process that creates it."""
+
+    def __init__(self, clock: VirtualClock, seed: int, conditions: LinkConditions) -> None:
+        self.clock = clock
+        self.conditions = conditions
+        self.extra_latency_s: dict[str, float] = {}
+        """Added to the latency of everything that a host sends or receives."""
+        self.on_send: list[Callable[[Socket, bytes], None]] = []
+        """Observers of the data that sockets send."""
+        self._seed = seed
+        self._randoms: dict[Route, Random] = {}  # one per route, so that traffic on one does not shift the others
+        self._cuts: Counter[Route] = Counter()
+        self._powered_off: set[str] = set()
+        self._listeners: dict[tuple[str, int], Socket] = {}
+        self._open: dict[Socket, None] = {}
+        self._holding: dict[Socket, None] = {}  # the sockets with segments that wait for a cut to heal
+        self._numbers = count(1)
+
+    def install(self) -> None:
+        """Make all sockets of the current trio run simulated ones."""
+        trio.socket.set_custom_socket_factory(self)
+
+    def socket(self, family: int = socket.AF_INET, type: int = socket.SOCK_STREAM, proto: int = 0) -> Socket:
+        return Socket(self, CURRENT_PROCESS.get())
+
+    def cut(self, routes: Iterable[Route]) -> None:
+        """Hold all traffic on these routes. Cuts nest: each needs its own ``heal``."""
+        self._cuts += Counter(routes)
+
+    def heal(self, routes: Iterable[Route]) -> None:
+        self._cuts -= Counter(routes)
+        self._retransmit()
+
+    def is_cut(self, route: Route) -> bool:
+        return route in self._cuts or route[1] in self._powered_off
+
+    def connections_of(self, host: str) -> list[Socket]:
+        """Return a host's connected sockets, oldest first."""
+        return [sock for sock in self._open if sock.process.host == host and sock.peer is not None]
+
+    def close_all(self, process: Process) -> None:
+        """Close the sockets of a process, as the kernel does when it exits."""
+        for sock in [sock for sock in self._open if sock.process is process]:
+            sock.close()
+
+    def power_off(self, host: str) -> None:
+        """Drop a host's sockets without telling their peers, and hold traffic for it until ``power_on``."""
+        self._powered_off.add(host)
+        for sock in [sock for sock in (*self._open, *self._holding) if sock.process.host == host]:
+            sock.forget()
+            sock.close()
+
+    def power_on(self, host: str) -> None:
+        self._powered_off.discard(host)
+        self._retransmit()
+
+    def _retransmit(self) -> None:
+        for sock in [sock for sock in self._holding if not self.is_cut(sock.route)]:
+            del self._holding[sock]
+            self.clock.call_later(self._latency_s(sock.route), sock.deliver_held)
+
+    def _random(self, route: Route) -> Random:
+        if route not in self._randoms:
+            self._randoms[route] = Random(f"{self._seed} {route}")
+        return self._randoms[route]
+
+    def _latency_s(self, route: Route) -> float:
+        latency_s = self._random(route).uniform(*self.conditions.latency_s)
+        if extra := self.extra_latency_s:
+            latency_s += extra.get(route[0], 0.0) + extra.get(route[1], 0.0)
+        return latency_s
+
+
+class Socket(trio.socket.SocketType):
+    """A simulated TCP socket. Besides trio's methods it has non-blocking ones: ``read``, ``write``, ``accept_now``."""
+
+    family = socket.AF_INET
+    type = socket.SOCK_STREAM
+    proto = 0
+    did_shutdown_SHUT_WR = False
+
+    def __init__(self, network: Network, process: Process) -> None:
+        self.process = process
+        self.peer: Socket | None = None
+        self.route: Route = (process.host, process.host)
+        self._network = network
+        self._number = next(network._numbers)
+        self._address = (process.host, EPHEMERAL_PORTS[self._number % len(EPHEMERAL_PORTS)])
+        self._dialed_route = self.route
+        self._backlog: deque[Socket] | None = None  # of a listening socket
+        self._received = bytearray()
+        self._held: list[Segment] = []
+        self._unread_bytes = 0  # sent, and not yet read by the peer
+        self._last_arrival_s = 0.0
+        self._errno = 0
+        self._has_fin = self._is_forgotten = self._resets_on_close = False
+        self._is_closed = process.has_ended
+        self._reader: Task | None = None
+        self._writer: Task | None = None
+        if not self._is_closed:
+            network._open[self] = None
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+    def fileno(self) -> int:
+        """Return -1 once closed, and otherwise a number that no real descriptor has."""
+        return -1 if self._is_closed else 2**30 + self._number
+
+    def getsockname(self) -> tuple[str, int]:
+        return self._address
+
+    def getpeername(self) -> tuple[str, int]:
+        if self.peer is None:
+            raise _error(errno.ENOTCONN)
+        return self.peer._address
+
+    def getsockopt(self, *option: Any) -> Any:
+        return self._backlog is not None  # trio asks only for SO_ACCEPTCONN
+
+    def setsockopt(self, level: int, optname: int, *value: Any, **length: Any) -> None:
+        if (level, optname) == (socket.SOL_SOCKET, socket.SO_KEEPALIVE):
+            self._network.clock.call_later(PROBE_INTERVAL_S, self._probe, 0)
+        elif (level, optname) == (socket.SOL_SOCKET, socket.SO_LINGER):
+            self._resets_on_close = True
+
+    # --- connecting --------------------------------------------------------------------------------------------------
+
+    async def bind(self, address: Any) -> None:
+        await checkpoint()
+        self._address = (self.process.host, address[1] or self._address[1])
+
+    def listen(self, backlog: int = 0, /) -> None:
+        self._check_open()
+        if self._network._listeners.setdefault(self._address, self) is not self:
+            raise _error(errno.EADDRINUSE)
+        self._backlog = deque()
+
+    def accept_now(self) -> Socket:
+        self._check_open()
+        if not self._backlog:
+            raise BlockingIOError
+        return self._backlog.popleft()
+
+    async def accept(self) -> tuple[Socket, tuple[str, int]]:
+        await self._wait_for_input()
+        accepted = self.accept_now()
+        return accepted, accepted.getpeername()
+
+    async def connect(self, address: Any) -> None:
+        network = self._network
+        self.route = self._dialed_route = route = (self.process.host, address[0])
+        await trio.sleep(network._latency_s(route))
+        while network.is_cut(route):  # noqa: ASYNC110 - retransmission is periodic
+            await trio.sleep(SYN_RETRY_S)
+        self._check_open()
+        listener = network._listeners.get(address[:2])
+        if listener is None or listener._backlog is None:
+            raise _error(errno.ECONNREFUSED)
+        self.peer = peer = Socket(network, listener.process)
+        peer.peer, peer._address, peer.route, peer._dialed_route = self, listener._address, route[::-1], route
+        listener._backlog.append(peer)
+        listener._wake_reader()
+        await trio.sleep(network._latency_s(peer.route))
+
+    # --- reading and writing -----------------------------------------------------------------------------------------
+
+    def is_readable(self) -> bool:
+        return bool(self._received or self._has_fin or self._errno or self._backlog or self._is_closed)
+
+    def read(self, max_bytes: int, /) -> bytes:
+        if self._received and self.peer is not None:
+            data = bytes(self._received[:max_bytes])
+            del self._received[:max_bytes]
+            self.peer._unread_bytes -= len(data)
+            if self.peer._writer is not None:
+                self.peer._wake_writer()
+            return data
+        self._check_open()
+        if self._has_fin:
+            return b""
+        raise _error(self._errno) if self._errno else BlockingIOError()
+
+    def write(self, data: bytes, /) -> int:
+        if self._is_closed or self._errno:
+            raise _error(errno.EBADF if self._is_closed else errno.EPIPE)
+        network = self._network
+        data = bytes(data[: network.conditions.window_bytes - self._unread_bytes])
+        if not data:
+            raise BlockingIOError
+        self._unread_bytes += len(data)
+        for observe in network.on_send:
+            observe(self, data)
+        rate, rest = network.conditions.split_rate, data
+        if rate and len(data) > 1 and (random := network._random(self.route)).random() < rate:
+            length = random.randrange(1, len(data))
+            self._send(data[:length])
+            rest = data[length:]
+        self._send(rest)
+        return len(data)
+
+    def wait(self) -> Awaitable[bool]:
+        """Wait until the socket is readable. The result is False if ``end_wait`` interrupted the wait."""
+        if self._reader is not None:
+            raise trio.BusyResourceError("another task is reading from this socket")
+        self._reader = current_task()
+        if self.is_readable():
+            self._network.clock.call_later(0.0, self._wake_if_readable)
+        return wait_task_rescheduled(self._abort_read)  # noqa: ASYNC105 - the caller awaits it
+
+    def end_wait(self) -> None:
+        self._wake_reader(is_readable=False)
+
+    async def _wait_for_input(self) -> None:
+        await self.wait()
+        if self._is_closed:
+            raise trio.ClosedResourceError("the socket was closed")
+
+    async def recv(self, max_bytes: int, flags: int = 0, /) -> bytes:
+        await self._wait_for_input()
+        if flags & socket.MSG_PEEK and self._received:
+            return bytes(self._received[:max_bytes])
+        return self.read(max_bytes)
+
+    async def send(self, data: Any, flags: int = 0, /) -> int:
+        await self.wait_writable()
+        return self.write(data)
+
+    async def wait_writable(self) -> None:
+        await checkpoint()
+        while self._unread_bytes >= self._network.conditions.window_bytes and not (self._errno or self._is_closed):
+            self._writer = current_task()
+            await wait_task_rescheduled(self._abort_write)
+
+    def _wake_if_readable(self) -> None:
+        if self.is_readable():
+            self._wake_reader()
+
+    def _wake_reader(self, *, is_readable: bool = True) -> None:
+        if (task := self._reader) is not None:
+            self._reader = None
+            reschedule(task, outcome.Value(is_readable))
+
+    def _wake_writer(self) -> None:
+        if (task := self._writer) is not None:
+            self._writer = None
+            reschedule(task)
+
+    def _abort_read(self, _: object) -> Abort:
+        self._reader = None
+        return Abort.SUCCEEDED
+
+    def _abort_write(self, _: object) -> Abort:
+        self._writer = None
+        return Abort.SUCCEEDED
+
+    def _check_open(self) -> None:
+        if self._is_closed:
+            raise _error(errno.EBADF)
+
+    # --- segments in transit -----------------------------------------------------------------------------------------
+
+    def _send(self, segment: Segment) -> None:
+        clock = self._network.clock
+        self._last_arrival_s = max(self._last_arrival_s, clock.now + self._network._latency_s(self.route))
+        clock.call_at(self._last_arrival_s, self._arrive, segment)
+
+    def _arrive(self, segment: Segment) -> None:
+        """Hand one of this socket's segments to the peer, or hold it while the route is cut."""
+        network, peer = self._network, self.peer
+        assert peer is not None
+        if (is_cut := network.is_cut(self.route)) or self._held:
+            if not self._is_forgotten:
+                self._held.append(segment)
+                if is_cut:
+                    network._holding[self] = None
+        elif isinstance(segment, int):
+            peer._fail(segment)
+        elif peer._is_closed or peer._is_forgotten:
+            if segment:
+                network.clock.call_later(network._latency_s(peer.route), self._fail, errno.ECONNRESET)
+        else:
+            peer._received += segment
+            peer._has_fin = not segment
+            peer._wake_reader()
+
+    def deliver_held(self) -> None:
+        held, self._held = self._held, []
+        for segment in held:
+            self._arrive(segment)
+
+    def _probe(self, missed: int) -> None:
+        """Send a keepalive probe, and fail the connection if the peer is gone."""
+        if self._is_closed or self._errno or self.peer is None:
+            return
+        network = self._network
+        missed = missed + 1 if network.is_cut(self._dialed_route) or self.route[1] in network._powered_off else 0
+        if missed >= MAX_MISSED_PROBES:
+            self._fail(errno.ETIMEDOUT)
+        elif not missed and self.peer._is_forgotten:
+            self._fail(errno.ECONNRESET)
+        else:
+            network.clock.call_later(PROBE_INTERVAL_S, self._probe, missed)
+
+    # --- ending ------------------------------------------------------------------------------------------------------
+
+    def forget(self) -> None:
+        """Drop the connection's state without telling the peer. Segments that a cut holds are lost."""
+        self._is_forgotten = True
+        self._held.clear()
+
+    def _fail(self, number: int) -> None:
+        self._errno = self._errno or number
+        self.forget()
+        self._wake_reader()
+        self._wake_writer()
+
+    def reset(self) -> None:
+        """Reset the connection at both ends, as a firewall does. Data in transit is lost."""
+        for end in (self, self.peer or self):
+            end._fail(errno.ECONNRESET)
+
+    def shutdown(self, how: int, /) -> None:
+        self._check_open()
+        self.did_shutdown_SHUT_WR = True
+        if not self._is_forgotten:
+            self._send(FIN)
+
+    def close(self) -> None:
+        if self._is_closed:
+            return
+        self._is_closed = True
+        del self._network._open[self]
+        if self._backlog is not None:
+            del self._network._listeners[self._address]
+            for pending in self._backlog:
+                pending._resets_on_close = True
+                pending.close()
+        elif self.peer is not None and not self._is_forgotten:
+            self._send(errno.ECONNRESET if self._received or self._resets_on_close else FIN)
+        self._received.clear()
+        self.end_wait()
+        self._wake_writer()

@@ -1,0 +1,189 @@
+"""Runs trio deterministically in virtual time, with tasks grouped into processes that can be paused and killed.
+
+The clock owns a queue of events, such as the arrival of a TCP segment or the end of a disk write. When no task can run,
+it executes events in order of time until one wakes a task or trio's next deadline is reached, so waiting costs nothing.
+Computation takes no virtual time.
+
+This is the only module of the simulation that uses trio's private names: the run queue and the order of its tasks.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar, copy_context
+from heapq import heappop, heappush
+from itertools import count
+from typing import Any, Generic, TypeVar
+
+import outcome
+import trio
+from trio._core import _run as trio_internals
+
+T = TypeVar("T")
+
+CURRENT_PROCESS: ContextVar[Process] = ContextVar("process")
+"""The process of the running task or blocking call. Child tasks inherit it."""
+
+
+class VirtualClock(trio.abc.Clock):
+    """A clock that jumps from event to event. Events of the same time run in the order in which they were added."""
+
+    def __init__(self) -> None:
+        self.now = 0.0
+        self._events: list[tuple[float, int, Callable[..., object], tuple[Any, ...]]] = []
+        self._numbers = count()
+
+    def start_clock(self) -> None:
+        pass
+
+    def current_time(self) -> float:
+        return self.now
+
+    def call_at(self, time_s: float, function: Callable[..., object], *arguments: Any) -> None:
+        """Schedule a call. It runs outside of any task and must not raise."""
+        heappush(self._events, (time_s, next(self._numbers), function, arguments))
+
+    def call_later(self, delay_s: float, function: Callable[..., object], *arguments: Any) -> None:
+        heappush(self._events, (self.now + delay_s, next(self._numbers), function, arguments))
+
+    def deadline_to_sleep_time(self, deadline: float) -> float:
+        """Advance until a task can run. Trio calls this only when none can."""
+        runner, events = _runner(), self._events
+        if runner.waiting_for_idle:  # ``trio.testing.wait_all_tasks_blocked``
+            return math.inf
+        while events and events[0][0] <= deadline:
+            time_s, _, function, arguments = heappop(events)
+            if time_s > self.now:
+                self.now = time_s
+            function(*arguments)
+            if runner.runq:
+                return 0.0
+        if deadline == math.inf:
+            return math.inf
+        self.now = max(self.now, deadline)
+        return 0.0
+
+
+def _runner() -> Any:
+    return trio_internals.GLOBAL_RUN_CONTEXT.runner
+
+
+class _PausingQueue(deque[trio.lowlevel.Task]):
+    """A run queue that holds back the tasks of paused processes. It is slower, so it is used only during a pause."""
+
+    paused = 0
+
+    def append(self, task: trio.lowlevel.Task) -> None:
+        process = task.context.get(CURRENT_PROCESS)
+        if process is not None and process.is_paused:
+            process.when_running(lambda: _runner().runq.append(task))
+        else:
+            super().append(task)
+
+
+class Process:
+    """A group of tasks and blocking calls on one host, from its start until it ends."""
+
+    def __init__(self, clock: VirtualClock, host: str) -> None:
+        self.clock = clock
+        self.host = host
+        """The IP address of its machine."""
+        self.is_paused = False
+        self.has_ended = False
+        """Whether it was killed. Its tasks may still be unwinding, but nothing that they do has an effect."""
+        self.cancel_scope = trio.CancelScope()
+        self._held: list[Callable[[], object]] = []
+
+    @contextmanager
+    def entered(self) -> Iterator[None]:
+        """Make the current task, and the tasks that it starts, part of this process during the block."""
+        token = CURRENT_PROCESS.set(self)
+        try:
+            yield
+        finally:
+            CURRENT_PROCESS.reset(token)
+
+    def when_running(self, function: Callable[[], object]) -> None:
+        """Call ``function`` now or, if the process is paused, when it resumes."""
+        if self.is_paused:
+            self._held.append(function)
+        else:
+            function()
+
+    def pause(self) -> None:
+        """Stop running the tasks and blocking calls, like SIGSTOP. Time passes and data still arrives."""
+        if self.is_paused or self.has_ended:
+            return
+        self.is_paused, runner = True, _runner()
+        if not isinstance(runner.runq, _PausingQueue):
+            runner.runq = _PausingQueue(runner.runq)
+        runner.runq.paused += 1
+
+    def resume(self) -> None:
+        if not self.is_paused:
+            return
+        self.is_paused, runner = False, _runner()
+        runner.runq.paused -= 1
+        if not runner.runq.paused:
+            runner.runq = deque(runner.runq)
+        held, self._held = self._held, []
+        for function in held:
+            self.when_running(function)
+
+    def end(self) -> None:
+        """Mark the process as ended and cancel ``cancel_scope``, in which its main task should run."""
+        self.has_ended = True
+        self.cancel_scope.cancel()
+        self.resume()
+
+
+class BlockingCall(Generic[T]):
+    """Stands in for a call on a thread: it runs in one step after ``before_s``, and reports ``after_s`` later."""
+
+    def __init__(self, process: Process, function: Callable[[], T], before_s: float, after_s: float) -> None:
+        self._process = process
+        self._function = function
+        self._after_s = after_s
+        self._context = copy_context()
+        self._result: outcome.Outcome[T] | None = None
+        self._waiter: trio.lowlevel.Task | None = None
+        process.clock.call_later(before_s, process.when_running, self._run)
+
+    def _run(self) -> None:
+        result: outcome.Outcome[T] = outcome.Error(ProcessEnded())
+        if not self._process.has_ended:
+            self._context.run(CURRENT_PROCESS.set, self._process)
+            result = outcome.capture(self._context.run, self._function)
+        self._process.clock.call_later(self._after_s, self._finish, result)
+
+    def _finish(self, result: outcome.Outcome[T]) -> None:
+        self._result = result
+        if self._waiter is not None:
+            trio.lowlevel.reschedule(self._waiter)
+
+    async def result(self) -> T:
+        """Wait for the call and return its result. As with a thread, cancellation does not interrupt the wait."""
+        if self._result is None:
+            self._waiter = trio.lowlevel.current_task()
+            await trio.lowlevel.wait_task_rescheduled(lambda _: trio.lowlevel.Abort.FAILED)
+        assert self._result is not None
+        return self._result.unwrap()
+
+
+class ProcessEnded(Exception):
+    """A blocking call did not run because its process was killed first."""
+
+
+def run_deterministically(main: Callable[[], Awaitable[T]], clock: VirtualClock, seed: int) -> T:
+    """Run ``main`` in virtual time. ``seed`` determines the order of the tasks that are runnable at the same time."""
+    was_deterministic = trio_internals._ALLOW_DETERMINISTIC_SCHEDULING
+    trio_internals._ALLOW_DETERMINISTIC_SCHEDULING = True  # type: ignore[misc]
+    trio_internals._r.seed(seed)
+    try:
+        return trio.run(main, clock=clock)
+    finally:
+        trio_internals._ALLOW_DETERMINISTIC_SCHEDULING = was_deterministic  # type: ignore[misc]
+        trio_internals._r.seed()

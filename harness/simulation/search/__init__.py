@@ -1,0 +1,1 @@
+"""Searches many seeds for failures, and shrinks, replays and reports them."""
