@@ -60,12 +60,13 @@ class Service:
         tls: ssl.SSLContext | None = None,
         credentials: Credentials = user_header,
         seed: int | None = None,
+        new_client: Callable[..., Client] = Client,
     ) -> None:
         """``timeout_s`` is the default call timeout; ``tls`` and ``credentials`` apply to all clients. ``seed`` makes
-        their backoff times and transaction ids repeatable."""
+        their backoff times and transaction ids repeatable. ``new_client`` takes the arguments of ``Client``."""
         self.tls = tls
         client = partial(
-            Client, timeout_s=timeout_s, attempt_timeout_s=attempt_timeout_s, credentials=credentials, tls=tls
+            new_client, timeout_s=timeout_s, attempt_timeout_s=attempt_timeout_s, credentials=credentials, tls=tls
         )
         client = partial(client, rng=None if seed is None else substream(seed, "clients"))
         self.through = {node: client({node: url}) for node, url in urls.items()}  # pinned to one node
