@@ -5,9 +5,14 @@ A module counts an event in ``Journal.coverage`` under a short phrase, and names
 
 from __future__ import annotations
 
+from harness.simulation.checks import node_logs, raft
 from harness.simulation.cluster.faults import FAULT_KINDS
 
 
 def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
     """Return the names of the required events, for the chat or for a user's state machine."""
-    return tuple(f"fault: {kind}" for kind in FAULT_KINDS)
+    return (
+        *(f"fault: {kind}" for kind in FAULT_KINDS),
+        *raft.COVERAGE,
+        *node_logs.COVERAGE,
+    )

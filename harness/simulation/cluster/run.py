@@ -13,9 +13,10 @@ import traceback
 from contextlib import nullcontext
 from pathlib import Path
 
-import structlog
 import trio
 
+from harness.simulation.checks.node_logs import NodeLogs
+from harness.simulation.checks.raft import RaftInvariants
 from harness.simulation.cluster.clients import ChatClients
 from harness.simulation.cluster.faults import inject_faults
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
@@ -29,6 +30,9 @@ from model_checks.mutants.node import BUGS
 
 MEMORY_FILE_SYSTEM = Path("/dev/shm")
 """Where SQLite's files go if it exists, because syncing them there costs nothing."""
+
+MAX_OVERTIME_S = 300.0
+"""Simulated time after the plan's end at which a run is given up. Every phase has a shorter limit of its own."""
 
 
 def run_plan(plan: Plan, out: Path | None = None) -> Outcome:
@@ -74,15 +78,20 @@ class Simulation:
         )
         cluster.network.on_send.append(self._digest_segment)
         cluster.on_exit = self._on_exit
+        self._raft = RaftInvariants(cluster, self.journal)
+        self._logs = NodeLogs(self.journal)
         self.clients = ChatClients(plan, cluster, self.journal)
 
     def run(self, out: Path) -> None:
         """Run the simulation, leaving its results in ``journal``."""
-        structlog.configure(processors=[_drop])
+        self.clock.call_at(self.plan.duration_s + MAX_OVERTIME_S, self.journal.fail, "liveness", "the run does not end")
         try:
-            run_deterministically(self._main, self.clock, self.plan.seed + (self.plan.timing_seed << 32))
+            with self._logs.capturing():
+                run_deterministically(self._main, self.clock, self.plan.seed + (self.plan.timing_seed << 32))
         except Exception as error:
             self._fail_with(error, "exception", "a client or the simulation raised")
+        (out / "nodes.log").write_text("".join(self._logs.lines), encoding="utf-8", errors="backslashreplace")
+        (out / "history.jsonl").write_bytes(self.clients.history.getvalue())
         self.journal.digest.update(self.clients.history.getvalue())
         if self.journal.failure is None:
             self.clients.check_history(out / "history.jsonl")
@@ -97,6 +106,7 @@ class Simulation:
                     await trio.sleep(self.plan.duration_s)
                     self.clients.stop()
                 await self.clients.check_recovery()
+                await self._raft.check_final_states()
 
     def _digest_segment(self, sock: Socket, data: bytes) -> None:
         self.journal.digest.update(struct.pack("d", self.clock.now) + data)
@@ -109,7 +119,3 @@ class Simulation:
         cause = next(iter(leaf_exceptions(error)))
         trace = "".join(traceback.format_exception(cause))
         self.journal.fail(name, f"{prefix} {type(cause).__name__}: {cause}", traceback=trace)
-
-
-def _drop(*_: object) -> str:
-    raise structlog.DropEvent
