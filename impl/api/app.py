@@ -6,7 +6,6 @@ application, and tests can call it without a server.
 
 from __future__ import annotations
 
-import os
 import re
 from collections.abc import Awaitable, Callable, Collection
 
@@ -32,14 +31,11 @@ from impl.http import problems
 from impl.http.etags import IF_NONE_MATCH, etag_matches, etag_of
 from impl.http.limits import GENERATED_ID_BYTES, REQUEST_TIMEOUT_S
 from impl.http.problems import Problem
+from impl.node.environment import Environment
 from impl.node.service import ClusterService, NotDone, OutcomeUnknown
 from impl.ui.web import static_files
 
 Endpoint = Callable[[Request], Awaitable[Response]]
-
-
-def make_random_id() -> str:
-    return os.urandom(GENERATED_ID_BYTES).hex()
 
 
 def create_app(
@@ -48,22 +44,25 @@ def create_app(
     cluster: ClusterService | None = None,
     metrics: Callable[[], bytes] | None = None,
     request_timeout_s: float = REQUEST_TIMEOUT_S,
-    make_id: Callable[[], str] = make_random_id,
+    make_id: Callable[[], str] | None = None,
     allowed_origins: Collection[str] = (),
     authenticator: Authenticator | None = None,
     writes: RateLimiter | None = None,
     proxies: Collection[str] = (),
+    environment: Environment | None = None,
 ) -> Starlette:
     """Create the ASGI application.
 
     Without ``cluster`` or ``metrics`` (Prometheus text), their paths return 404. ``request_timeout_s`` is the timeout
-    per command. ``make_id`` generates missing request and transaction ids; simulations pass a deterministic one.
+    per command. ``make_id`` generates missing request and transaction ids; the default is random.
     ``allowed_origins`` lists additional browser origins that may write. The token cache ``authenticator`` and the
     per-user rate limiter ``writes`` (default: unlimited) are shared with the fast path. ``proxies`` lists the addresses
-    whose ``X-Forwarded-For`` header is trusted.
+    whose ``X-Forwarded-For`` header is trusted. ``environment`` provides entropy and the thread for password hashes.
     """
+    environment = environment or Environment()
+    make_id = make_id or (lambda: environment.entropy.randbytes(GENERATED_ID_BYTES).hex())
     subscriptions = getattr(service, "subscriptions", None)
-    context = Context(request_timeout_s, writes or user_write_limiter(0), cluster, metrics, subscriptions)
+    context = Context(request_timeout_s, writes or user_write_limiter(0), cluster, metrics, subscriptions, environment)
     authenticator = authenticator or Authenticator(service, request_timeout_s=request_timeout_s)
     by_path: dict[str, dict[str, Endpoint]] = {}
     for group in openapi.ENDPOINT_GROUPS:

@@ -14,11 +14,11 @@ quotation marks. Two consecutive backslashes make the count unreliable, so such 
 
 from __future__ import annotations
 
-import os
 import re
 from collections.abc import Awaitable, Callable
 from functools import lru_cache
 from itertools import count
+from random import Random, SystemRandom
 from typing import Annotated, TypeAlias
 
 import msgspec
@@ -79,13 +79,13 @@ class _PlainMessage(msgspec.Struct, forbid_unknown_fields=True, gc=False):
 _decode_message = msgspec.json.Decoder(_PlainMessage).decode
 
 _ID_MASK = (1 << 8 * GENERATED_ID_BYTES) - 1
-_id_counter = count(int.from_bytes(os.urandom(GENERATED_ID_BYTES), "big"))
 
 
-def make_request_id() -> str:
-    """Return a new request id from a randomly seeded counter, which avoids a system call per request. Do not use it for
-    transaction ids, which must be unguessable."""
-    return (next(_id_counter) & _ID_MASK).to_bytes(GENERATED_ID_BYTES).hex()
+def request_ids(entropy: Random) -> Callable[[], str]:
+    """Return a function that takes request ids from a randomly seeded counter, which avoids a system call per request.
+    Do not use it for transaction ids, which must be unguessable."""
+    counter = count(entropy.getrandbits(8 * GENERATED_ID_BYTES))
+    return lambda: (next(counter) & _ID_MASK).to_bytes(GENERATED_ID_BYTES).hex()
 
 
 class ParsedHeaders:
@@ -120,7 +120,7 @@ class FastPath:
         service: ChatService,
         *,
         request_timeout_s: float = REQUEST_TIMEOUT_S,
-        make_id: Callable[[], str] = make_request_id,
+        make_id: Callable[[], str] | None = None,
         authenticator: Authenticator | None = None,
         writes: RateLimiter | None = None,
     ) -> None:
@@ -130,8 +130,8 @@ class FastPath:
         self._context = Context(request_timeout_s, self._writes)
         self._endpoints = ChatEndpoints(service, self._context)
         self._timeout_s = request_timeout_s
-        self._common = CommonHeaders(service, make_id)
-        self._make_id = make_id
+        self._make_id = make_id or request_ids(SystemRandom())
+        self._common = CommonHeaders(service, self._make_id)
         self._service = service
         self._refuses_users = users_refused_by(service)
         operations = {operation.endpoint: operation for operation in operations_of(ChatEndpoints)}

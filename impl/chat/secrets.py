@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import hashlib
-import secrets
+from base64 import urlsafe_b64encode
+from random import Random
 
 
-def new_secret() -> str:
+def new_secret(entropy: Random) -> str:
     """Return 256 random bits as 43 URL-safe characters."""
-    return secrets.token_urlsafe(32)
+    return urlsafe_b64encode(entropy.randbytes(32)).rstrip(b"=").decode("ascii")
 
 
 def digest_of(secret: str) -> str:

@@ -21,7 +21,7 @@ import structlog
 import trio
 
 from impl.api.auth.sessions import Authenticator
-from impl.api.fast_path import FastPath
+from impl.api.fast_path import FastPath, request_ids
 from impl.api.rate_limiter import RateLimiter, user_write_limiter
 from impl.chat.node.node import ChatNode
 from impl.chat.store.database import StateUnusable
@@ -145,6 +145,7 @@ def make_application(
     network: TcpNetwork,
     counters: HttpCounters,
     writes: RateLimiter | None = None,
+    environment: Environment | None = None,
 ) -> Starlette:
     """Create a node's HTTP application, including metrics."""
     from impl.api.app import create_app  # deferred: these two are a fifth of a node's imports
@@ -158,6 +159,7 @@ def make_application(
         metrics=metrics_of(node.statistics, network.statistics, node.status, counters.statistics),
         allowed_origins=node.config.allowed_origins,
         proxies=node.config.proxies,
+        environment=environment,
     )
 
 
@@ -174,8 +176,11 @@ class NodeServer:
         self.counters = HttpCounters()
         authenticator = Authenticator(node, request_timeout_s=REQUEST_TIMEOUT_S)
         writes = user_write_limiter(config.user_writes_per_s)
-        self._app = LazyApplication(partial(make_application, node, authenticator, self.network, self.counters, writes))
-        self._fast_path = FastPath(node, authenticator=authenticator, writes=writes)
+        self._app = LazyApplication(
+            partial(make_application, node, authenticator, self.network, self.counters, writes, environment)
+        )
+        make_id = request_ids(environment.entropy)
+        self._fast_path = FastPath(node, make_id=make_id, authenticator=authenticator, writes=writes)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Serve until canceled or until a signal arrives. Reports to ``task_status`` once both ports are listening;

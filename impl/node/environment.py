@@ -17,6 +17,7 @@ from random import Random, SystemRandom
 import trio
 
 from impl.node.disk_io import RunBlocking, ThreadPool
+from impl.node.low_priority_thread import run_at_low_priority
 from impl.node.worker_thread import Worker, WorkerThread
 from impl.storage.disk import Disk, RealDisk
 
@@ -64,6 +65,10 @@ class Environment:
     """Creates a dedicated thread, given its name and how long a canceled call waits for it."""
     thread_pool: Callable[[int], RunBlocking] = ThreadPool
     """Creates a pool with the given number of threads."""
+    low_priority_thread: RunBlocking = run_at_low_priority
+    """Runs long computations, such as password hashes."""
+    password_cost: tuple[int, int] | None = None
+    """The passes and the KiB of memory of a password hash. None means the recommended cost."""
     signals: Callable[..., AbstractContextManager[AsyncIterator[int]]] = trio.open_signal_receiver
     """Receives the given signals for the duration of a ``with`` block."""
 

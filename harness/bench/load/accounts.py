@@ -13,6 +13,7 @@ import threading
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from itertools import count, cycle
+from random import SystemRandom
 from time import perf_counter
 from typing import NamedTuple, TypeVar
 
@@ -84,7 +85,7 @@ class Setup:
     async def register(self) -> tuple[int, Account]:
         """Register a user without logging in, and return the user id and the account."""
         self._counter += 1
-        account = Account(f"load-{self._run}{self._counter}", new_secret())
+        account = Account(f"load-{self._run}{self._counter}", new_secret(SystemRandom()))
         try:
             return (await self._registrar.create_user(account.username, password=account.password)).user_id, account
         except CLIENT_ERRORS as error:

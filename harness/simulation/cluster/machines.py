@@ -43,6 +43,10 @@ START_MS = 1_800_000_000_000
 SEGMENT_BYTES = 16 * 1024
 """The size of the first log segment; small, because simulated disks copy their files at a power loss."""
 
+CHEAPEST_PASSWORD_COST = (1, 8)
+PASSWORD_HASH_S = (0.002, 0.05)
+"""The range of the virtual time that a password hash takes."""
+
 
 def node_host(node_id: int) -> str:
     return f"127.0.1.{node_id}"
@@ -134,6 +138,8 @@ class Machine:
             entropy=substream(self._random.getrandbits(64)),
             worker=lambda *_: SimulatedWorker(threads),
             thread_pool=lambda _: threads,
+            low_priority_thread=SimulatedThreads(process, lambda: self._timing.uniform(*PASSWORD_HASH_S)),
+            password_cost=CHEAPEST_PASSWORD_COST,
             signals=process.signals.receiver,
         )
 

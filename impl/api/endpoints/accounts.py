@@ -59,7 +59,7 @@ class AccountEndpoints(EndpointGroup):
         account = found if isinstance(found, commands.Account) else commands.Account(0, "")
         if not await self._context.passwords.is_right(body.password, account.password):
             raise Problem(problems.WRONG_CREDENTIALS, "The username or password is wrong.")
-        secret = new_secret()
+        secret = new_secret(self._context.environment.entropy)
         command = commands.LogIn(account.user_id, account.password, digest_of(secret), body.label)
         opened = await self._execute(command, commands.SessionOpened)
         self._context.account_logins.reset(body.username)
@@ -71,7 +71,7 @@ class AccountEndpoints(EndpointGroup):
         only_chat = 0 if body.chat_id is None else schemas.parse_id(body.chat_id)
         if only_chat is None:
             raise problems.unknown_chat(str(body.chat_id))
-        secret = new_secret()
+        secret = new_secret(self._context.environment.entropy)
         command = commands.MakeToken(
             actor,
             digest_of(secret),

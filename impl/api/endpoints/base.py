@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import TypeVar
 
 from impl.api import error_mapping, schemas
@@ -14,6 +15,7 @@ from impl.chat.commands import Command, Page, Reply
 from impl.chat.service import ChatService
 from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.http.limits import LOGIN_LIMIT_PER_ACCOUNT, LOGIN_LIMIT_PER_ADDRESS
+from impl.node.environment import Environment
 from impl.node.service import ClusterService, Consistency
 
 Expected = TypeVar("Expected")
@@ -29,9 +31,13 @@ class Context:
     cluster: ClusterService | None = None
     metrics: Callable[[], bytes] | None = None
     subscriptions: Dispatcher | None = None
-    passwords: Passwords = field(default_factory=Passwords)
+    environment: Environment = field(default_factory=Environment)
     account_logins: RateLimiter = field(default_factory=lambda: RateLimiter(*LOGIN_LIMIT_PER_ACCOUNT))
     address_logins: RateLimiter = field(default_factory=lambda: RateLimiter(*LOGIN_LIMIT_PER_ADDRESS))
+
+    @cached_property
+    def passwords(self) -> Passwords:
+        return Passwords(self.environment)
 
 
 class EndpointGroup:

@@ -9,7 +9,9 @@ import trio
 import trio.testing
 
 from impl.api.auth import passwords
-from impl.api.auth.passwords import MAX_WAITING, NICENESS, Passwords
+from impl.api.auth.passwords import MAX_WAITING, Passwords
+from impl.node.environment import Environment
+from impl.node.low_priority_thread import NICENESS
 from impl.node.service import NotDone
 
 
@@ -25,7 +27,7 @@ async def test_a_crowd_is_refused_and_one_is_served_at_a_time(monkeypatch, ask):
 
     monkeypatch.setattr(passwords, "_hash", work)
     monkeypatch.setattr(passwords, "_verify", work)
-    room = Passwords()
+    room = Passwords(Environment())
     async with trio.open_nursery() as nursery:
         try:
             for _ in range(MAX_WAITING + 1):
@@ -44,5 +46,7 @@ async def test_hashes_are_made_with_a_lower_priority(monkeypatch):
 
     monkeypatch.setattr(passwords, "_hash", priority)
     usual = priority()
-    assert await Passwords().hashed("x") == (min(usual + NICENESS, 19) if sys.platform == "linux" else usual)
+    assert await Passwords(Environment()).hashed("x") == (
+        min(usual + NICENESS, 19) if sys.platform == "linux" else usual
+    )
     assert await trio.to_thread.run_sync(priority) == usual  # threads that do other work keep theirs

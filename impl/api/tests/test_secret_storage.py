@@ -9,6 +9,7 @@ from impl.api.app import create_app
 from impl.api.auth import passwords
 from impl.api.tests.asgi import call
 from impl.api.tests.in_memory_service import InMemoryService
+from impl.node.environment import Environment
 
 PASSWORD = "Ünter den \N{SNOWMAN} 9 " + "x" * 240 + "Y"
 
@@ -22,9 +23,9 @@ def cheap_hashes(monkeypatch):
     passwords._hasher.cache_clear()
 
 
-def test_passwords_are_hashed_slowly_and_each_with_its_own_salt():
+async def test_passwords_are_hashed_slowly_and_each_with_its_own_salt():
     """With the least that OWASP's recommendations for argon2id allow."""
-    one, two = passwords._hash("correct horse"), passwords._hash("correct horse")
+    one, two = [await passwords.Passwords(Environment()).hashed("correct horse") for _ in range(2)]
     assert one.startswith("$argon2id$v=19$m=19456,t=2,p=1$")
     assert one != two
 

@@ -27,12 +27,12 @@ import trio
 from impl.chat.commands import AskForSessions, Write
 from impl.chat.commands.batch_entry import BatchEntry
 from impl.chat.secrets import digest_of, new_secret
+from impl.node.environment import Environment
 from impl.node.node import Node
 from impl.node.reads import ANY_INDEX
 from impl.node.service import EARLIER_RELEASE, NotDone, OutcomeUnknown
 from impl.runtime.config import is_reachable
 from impl.storage.checksummed_file import replace_file
-from impl.storage.disk import Disk
 from impl.storage.errors import disk_operation
 from impl.storage.identity import note_accounts
 from impl.storage.snapshots import SnapshotStore
@@ -68,11 +68,11 @@ class AuthBootstrap:
     """Makes login mandatory in a new cluster that other hosts can reach, and refuses users if such a cluster does not
     require login."""
 
-    def __init__(self, node: Node[AnyMachine], disk: Disk, snapshots: SnapshotStore) -> None:
+    def __init__(self, node: Node[AnyMachine], environment: Environment, snapshots: SnapshotStore) -> None:
         self._node = node
         self._machine = node.machine
         self._file = node.config.data_dir / CLAIM_FILE
-        self._disk = disk
+        self._disk, self._entropy = environment.disk, environment.entropy
         self._snapshots = snapshots
         self.is_reachable: Final = is_reachable(node.config)
         self._may_be_new = self.is_reachable
@@ -159,7 +159,7 @@ class AuthBootstrap:
         reused, because an earlier proposal with it may still commit. Raises ``StorageError``."""
         secret = self._read_secret()
         if not secret:
-            secret = new_secret()
+            secret = new_secret(self._entropy)
             replace_file(self._disk, self._file, self._file.with_suffix(TEMP_SUFFIX), secret.encode() + b"\n")
         return secret
 

@@ -116,7 +116,7 @@ class ChatNode:
         self._clock_ms = clock_ms
         self._snowflakes = Snowflakes(clock_ms, group=raft.identity.group)
         self._versions: VersionGate = VersionGate(raft.driver, config.node_id, has_program=has_program)
-        self._auth: AuthBootstrap = AuthBootstrap(raft, disk, opened.snapshots)
+        self._auth: AuthBootstrap = AuthBootstrap(raft, environment, opened.snapshots)
         self._erasure = LogEraser(raft, clock_ms)
         self._search = SearchWorker(raft.applier, environment.thread_pool(1))
         self._batches = RequestKind(
