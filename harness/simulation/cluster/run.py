@@ -35,12 +35,17 @@ MAX_OVERTIME_S = 300.0
 """Simulated time after the plan's end at which a run is given up. Every phase has a shorter limit of its own."""
 
 
-def run_plan(plan: Plan, out: Path | None = None) -> Outcome:
+def scratch_folder(parent: Path | None = None) -> tempfile.TemporaryDirectory[str]:
+    """Create a temporary folder in ``parent``; by default in memory, if possible."""
+    default = MEMORY_FILE_SYSTEM if MEMORY_FILE_SYSTEM.is_dir() else None
+    return tempfile.TemporaryDirectory(prefix="telegraft-", dir=parent or default)
+
+
+def run_plan(plan: Plan, out: Path | None = None, *, scratch: Path | None = None) -> Outcome:
     """Run a plan in this process. If ``out`` is given, write the history and the nodes' logs into that folder."""
     started_s = time.process_time()
-    parent = MEMORY_FILE_SYSTEM if MEMORY_FILE_SYSTEM.is_dir() else None
     with (
-        tempfile.TemporaryDirectory(prefix="telegraft-", dir=parent) as folder,
+        scratch_folder(scratch) as folder,
         injected(BUGS[plan.bug]) if plan.bug else nullcontext(),
     ):
         simulation = Simulation(plan, Path(folder))
