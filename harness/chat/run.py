@@ -1,16 +1,14 @@
 """Runs the chat workload against Telegraft: clients send, read, subscribe and move read markers, optionally in
 sessions.
 
-The oracle checks the history. Four side checks cover the rest: ended sessions are unusable, deleted data is never
-shown, read markers never move back, and subscribers receive each message once and in order. A *secured* run uses TLS
-everywhere and requires a token for every request.
+The oracle checks the history, and ``harness.chat.workloads.users`` the rest. A *secured* run uses TLS everywhere and
+requires a token for every request.
 """
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
-from functools import partial
 from typing import Any
 
 import httpx2
@@ -21,29 +19,22 @@ from harness.chat.demo.guest_accounts import TooManyAccounts, add_accounts
 from harness.chat.demo.guest_chat import HOST_CREATION, open_chat
 from harness.chat.demo.web_access import FaultFeed, RedirectServer
 from harness.chat.system import prepare
-from harness.chat.workloads.chat import KINDS, SET_UP_TIMEOUT_S, ChatWorkload
-from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, CLIENT_ERRORS, Service
-from harness.chat.workloads.deletions import DeletionLog, Deletions
-from harness.chat.workloads.read_markers import MarkerCaller, MarkerLog
-from harness.chat.workloads.revoked_subscribers import subscribers_of
-from harness.chat.workloads.sessions import Accounts, SessionCaller, SessionLog, require_login
-from harness.chat.workloads.subscribers import Subscribers
+from harness.chat.workloads.chat import KINDS, ChatWorkload
+from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, Service
+from harness.chat.workloads.users import ChatUsers
 from harness.faults.family import FaultPlan
 from harness.faults.schedule import Schedule
-from harness.randomness import substream
 from harness.recorder import Recorder, Tally
 from harness.run.checker_process import HistoryCheck
 from harness.run.display import Display
 from harness.run.node_status import NodeView, StatusObserver
 from harness.run.params import RunParams
-from harness.run.recorded_calls import Caller, SetUpFailed
 from harness.run.run_folder import RunFolder
 from harness.run.runner import Run
 from harness.run.verdict import Findings, SanityRow
 from impl.cli.connection_hints import cluster_view_instructions, connection_instructions
 from impl.client.connections import open_http, status_of
-from impl.client.credentials import user_header
-from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from impl.client.errors import NotDone, OutcomeUnknown
 from impl.node.service import NodeStatus
 from impl.runtime.config import NodeConfig
 
@@ -121,11 +112,7 @@ class ChatRun(Run[Cluster]):
         self, params: RunParams, schedule: Schedule, folder: RunFolder, recorder: Recorder, display: Display
     ) -> None:
         super().__init__(params, schedule, folder, recorder, display)
-        self.accounts = Accounts() if params.secured else None
-        self.sessions = SessionLog()
-        self.deletions = DeletionLog()
-        self.markers = MarkerLog()
-        self.subscribers = Subscribers(())
+        self.users = ChatUsers(params, recorder, self.machine.move_on_after, self.enter)
         self.fault_feed = FaultFeed()
 
     async def prepare_cluster(self) -> Cluster:
@@ -153,33 +140,19 @@ class ChatRun(Run[Cluster]):
         return {"tick_ms": round(TICK_MS * self.time_scale)}
 
     async def run_clients(self, cluster: Cluster, params: RunParams) -> None:
-        credentials = user_header if self.accounts is None else self.accounts.headers
-        urls, timeout_s = cluster.client_urls(), ATTEMPT_TIMEOUT_S * self.time_scale
-        async with Service(urls, params.clients, timeout_s, tls=cluster.tls, credentials=credentials) as service:
-            workload = ChatWorkload(params, self.recorder, partial(self._caller, service), self.machine.move_on_after)
-            self.enter("setting up users and chats")
-            await workload.set_up()
-            if self.accounts is not None:
-                await self._require_login(workload, service, self.accounts)
-            async with self._open_to_guests(workload, cluster), self._subscribing(workload, service, [*urls.values()]):
-                await self.work(workload, cluster)
-                self.enter("healed; waiting for progress")
-                self.liveness = await workload.wait_for_progress()
-                self.enter("reading every chat to its end")
-                unread = await workload.read_everything()
-                self.liveness = self.liveness or unread or await self._check_markers(service, cluster)
+        users, urls, timeout_s = self.users, cluster.client_urls(), ATTEMPT_TIMEOUT_S * self.time_scale
+        async with Service(urls, params.clients, timeout_s, tls=cluster.tls, credentials=users.credentials) as service:
+            await users.set_up(service, params)
+            async with self._open_to_guests(users.workload, cluster), trio.open_nursery() as nursery:
+                users.subscribe(nursery, SUBSCRIBERS)
+                await self.work(users.workload, cluster)
+                self.liveness = await users.check_recovery(cluster.members)
             if self.params.sessions:
-                self.enter("closing accounts")
-                await self._close_accounts(service, cluster, int(workload.people[0].user_id))
+                assert self.observer is not None
+                views = self.observer.views
+                followers = [node for node_id, node in cluster.nodes.items() if views[node_id].role == "follower"]
+                await users.close_accounts(CLOSED_ACCOUNTS, followers if len(cluster.nodes) > 2 else [])
             await self.after_workload()
-
-    async def _require_login(self, workload: ChatWorkload, service: Service, accounts: Accounts) -> None:
-        self.enter("enabling authentication")
-        caller = workload.people[0].caller
-        with self.machine.move_on_after(SET_UP_TIMEOUT_S) as scope:
-            self.deletions.idle_users += await require_login(caller, service.client(0), service.through, accounts)
-        if scope.cancelled_caught:
-            raise SetUpFailed(f"the nodes did not enable authentication within {SET_UP_TIMEOUT_S:g} s")
 
     @asynccontextmanager
     async def serving_web_ui(self, cluster: Cluster) -> AsyncIterator[str]:
@@ -219,13 +192,13 @@ class ChatRun(Run[Cluster]):
         """Hook for extra checks after all faults have healed and all chats have been read."""
 
     async def check(self) -> HistoryCheck:
-        self.subscribers.write(self.folder.path / "listeners.jsonl")
+        self.users.subscribers.write(self.folder.path / "listeners.jsonl")
         if self.params.sessions:
-            self.sessions.write(self.folder.path / "sessions.jsonl")
+            self.users.sessions.write(self.folder.path / "sessions.jsonl")
         if self.cluster is not None and self.params.model_name == "chat":
             try:
                 data_dirs = [node.data_dir for node in self.cluster.nodes.values()]
-                guests = add_accounts(self.folder.history, data_dirs, self.deletions.closed_names)
+                guests = add_accounts(self.folder.history, data_dirs, self.users.deletions.closed_names)
             except TooManyAccounts as error:
                 return HistoryCheck("unknown", str(error))
             self.recorder.tallies.setdefault("create_user", Tally()).pending += guests
@@ -233,66 +206,17 @@ class ChatRun(Run[Cluster]):
 
     def findings(self, history_check: HistoryCheck) -> Findings:
         found = super().findings(history_check)
-        found.workload_violations = {
-            "authentication-bypass": self.sessions.violation(),
-            "read-after-deletion": self.deletions.violation,
-            "read-marker-regression": self.markers.violation,
-            "wrong-delivery": self.subscribers.violation,
-        }
+        users = self.users
+        found.workload_violations = users.violations()
         if not self.params.kinds:
-            found.kinds, found.workload_rows = KINDS, chat_sanity_rows(self.markers.moves, self.subscribers.received_by)
+            found.kinds = KINDS
+            found.workload_rows = chat_sanity_rows(users.markers.moves, users.subscribers.received_by)
         if self.params.sessions:
             found.workload_rows += [
-                SanityRow("attempts to use a revoked session", 1, self.sessions.probes),
-                SanityRow("sessions revoked during a subscription", 1, self.subscribers.sessions_ended),
-                SanityRow("probes for deleted data", 1, self.deletions.probes),
+                SanityRow("attempts to use a revoked session", 1, users.sessions.probes),
+                SanityRow("sessions revoked during a subscription", 1, users.subscribers.sessions_ended),
+                SanityRow("probes for deleted data", 1, users.deletions.probes),
             ]
         if self.params.secured:
-            found.workload_rows.append(SanityRow("requests without a token", 1, self.sessions.without_token))
+            found.workload_rows.append(SanityRow("requests without a token", 1, users.sessions.without_token))
         return found
-
-    @asynccontextmanager
-    async def _subscribing(self, workload: ChatWorkload, service: Service, urls: list[str]) -> AsyncIterator[None]:
-        """Run subscribers during the block, then compare what they received with the chat logs."""
-        clients, params = workload.people[:SUBSCRIBERS], self.params
-        created = subscribers_of(clients, service, urls, params.seed, in_sessions=params.sessions)
-        self.subscribers = subscribers = Subscribers(created, self.machine.move_on_after)
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(subscribers.run)
-            yield
-            if not self.liveness:
-                self.enter("checking delivered messages")
-                members = {int(chat): service.client_of(one.lane, one.user_id) for chat, one in workload.owners.items()}
-                self.liveness = await subscribers.compare(members)
-            nursery.cancel_scope.cancel()
-
-    def _caller(self, service: Service, lane: int) -> Caller:
-        """Return the object that makes one client's calls, moves its read markers and, if enabled, logs it in."""
-        seed, plain = self.params.seed, service.caller_of(lane)
-        caller: Caller = plain
-        if self.params.sessions:
-            rng = substream(seed, "sessions", lane)
-            caller = SessionCaller(plain, self.sessions, rng, self.deletions, self.accounts)
-        return MarkerCaller(caller, plain, self.markers, substream(seed, "markers", lane))
-
-    async def _close_accounts(self, service: Service, cluster: Cluster, witness: int) -> None:
-        """Close some accounts, each while a follower is paused (if that leaves a quorum), and verify as user
-        ``witness`` that they are gone."""
-        rng = substream(self.params.seed, "closing accounts")
-        token = "" if self.accounts is None else self.accounts.tokens[witness]
-        deletions = Deletions(service.caller_of(0), self.deletions, rng, token)
-        assert self.observer is not None
-        views = self.observer.views
-        followers = [node for node_id, node in cluster.nodes.items() if views[node_id].role == "follower"]
-        for number in range(CLOSED_ACCOUNTS):
-            paused = rng.choice(followers) if len(cluster.nodes) > 2 and followers else None
-            with suppress(*CLIENT_ERRORS):
-                await deletions.close_account(f"closed-{number}", service.client(0), paused)
-
-    async def _check_markers(self, service: Service, cluster: Cluster) -> str:
-        """Check all read markers on every member. Return an error message, or an empty string."""
-        try:
-            await self.markers.check_all_nodes({node: service.through[node] for node in sorted(cluster.members)})
-        except (NotDone, RequestInvalid, RequestRejected) as error:
-            return f"could not fetch the read markers: {error}"
-        return ""

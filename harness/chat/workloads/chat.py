@@ -130,6 +130,9 @@ class ChatWorkload:
             ClientState(lane, substream(params.seed, "workload", lane), RecordedCaller(caller_of(lane), recorder, lane))
             for lane in range(params.clients)
         ]
+        self.nodes = list(range(1, params.nodes + 1))
+        """The ids of the nodes that operations may name."""
+        self.timeout_s = params.operation_timeout_s
         self.chats: list[str] = []
         self.owners: dict[str, ClientState] = {}  # each chat's creator, who stays a member
         self._extra_chats = 0
@@ -285,7 +288,7 @@ class ChatWorkload:
     async def _resend(self, person: ClientState) -> None:
         if person.recent:
             request, _ = person.rng.choice(person.recent)
-            await self._call(person, "send", node=person.rng.randint(1, self._params.nodes), **request)
+            await self._call(person, "send", node=person.rng.choice(self.nodes), **request)
 
     async def _reuse_txn_id(self, person: ClientState) -> None:
         if acknowledged := [request for request, was_ok in person.recent if was_ok]:
@@ -390,7 +393,7 @@ class ChatWorkload:
 
     async def _call(self, person: ClientState, f: str, node: int | None = None, **fields: Any) -> Completion:
         request = person.request(f, **fields)
-        completion = await person.caller.call(f, request, node=node, timeout_s=self._params.operation_timeout_s)
+        completion = await person.caller.call(f, request, node=node, timeout_s=self.timeout_s)
         if completion.reply.get("reason") == "not-a-member":  # removed by another client
             person.member_of.discard(fields["chat"])
         return completion
@@ -401,7 +404,7 @@ class ChatWorkload:
         """Retry a write and a read on each node until both succeed. Return an error message, or an empty string."""
         probes = {"write": self._probe_write, "read": self._probe_read}
         with self._move_on_after(PROGRESS_TIMEOUT_S):
-            for node, what in product(range(1, self._params.nodes + 1), probes):
+            for node, what in product(self.nodes, probes):
                 while not await probes[what](self.people[0], node):  # noqa: ASYNC110 - no event to wait on
                     await trio.sleep(RETRY_PAUSE_S)
             return ""

@@ -11,10 +11,11 @@ from __future__ import annotations
 
 import random
 import ssl
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any, Self
 
+import httpx2
 import trio
 
 from harness.chat.oracle import history_records
@@ -61,56 +62,70 @@ class Service:
         credentials: Credentials = user_header,
         seed: int | None = None,
         new_client: Callable[..., Client] = Client,
+        transports: Sequence[httpx2.AsyncBaseTransport | None] = (None,),
     ) -> None:
         """``timeout_s`` is the default call timeout; ``tls`` and ``credentials`` apply to all clients. ``seed`` makes
-        their backoff times and transaction ids repeatable. ``new_client`` takes the arguments of ``Client``."""
+        their backoff times and transaction ids repeatable. ``new_client`` takes the arguments of ``Client``. Lanes
+        take turns at the ``transports``, which stand for their hosts."""
         self.tls = tls
-        client = partial(
-            new_client, timeout_s=timeout_s, attempt_timeout_s=attempt_timeout_s, credentials=credentials, tls=tls
-        )
-        client = partial(client, rng=None if seed is None else substream(seed, "clients"))
-        self.through = {node: client({node: url}) for node, url in urls.items()}  # pinned to one node
-        self._of_lane = [client(rotated(urls, lane), follow_leader=lane % 2 == 0) for lane in range(lanes)]
+        rng = None if seed is None else substream(seed, "clients")
+        self._new_client = partial(new_client, credentials=credentials, tls=tls, rng=rng)
+        self._transports, self._lanes = transports, lanes
+        self._callers: list[ServiceCaller] = []
+        self.connect(urls, attempt_timeout_s, timeout_s)
+
+    def connect(self, urls: dict[int, str], attempt_timeout_s: float, timeout_s: float) -> None:
+        """Give every lane new API clients for these nodes. Clients that were handed out keep their settings."""
+        self.urls, transports = urls, self._transports
+        new = partial(self._new_client, timeout_s=timeout_s, attempt_timeout_s=attempt_timeout_s)
+        pinned = [{node: new({node: url}, transport=host) for node, url in urls.items()} for host in transports]
+        self.through = pinned[0]  # pinned to one node
+        for lane in range(self._lanes):
+            host = lane % len(transports)
+            client = new(rotated(urls, lane), follow_leader=lane % 2 == 0, transport=transports[host])
+            if lane == len(self._callers):
+                self._callers.append(ServiceCaller(client, pinned[host]))
+            self._callers[lane].client, self._callers[lane].through = client, pinned[host]
 
     async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *exception: object) -> None:
         with trio.CancelScope(shield=True):
-            for client in (*self._of_lane, *self.through.values()):
+            for client in (*(caller.client for caller in self._callers), *self.through.values()):
                 await client.aclose()
 
     def client(self, lane: int) -> Client:
         """Return the API client of the workload client numbered ``lane``. It does not act as any user."""
-        return self._of_lane[lane]
+        return self._callers[lane].client
 
     def client_of(self, lane: int, user_id: str) -> Client:
         """Return the API client of the workload client numbered ``lane``, acting as the given user."""
-        return self._of_lane[lane].as_user(int(user_id))
+        return self._callers[lane].client.as_user(int(user_id))
 
     def caller_of(self, lane: int) -> ServiceCaller:
-        return ServiceCaller(self._of_lane[lane], self.through)
+        return self._callers[lane]
 
 
 class ServiceCaller:
     """Executes the operations of one workload client against the cluster."""
 
     def __init__(self, client: Client, through: dict[int, Client]) -> None:
-        self._client = client
-        self._through = through
+        self.client = client
+        self.through = through
 
     def random_node(self, rng: random.Random, token: str = "") -> tuple[int, Client]:
         """Return a random node's id, and a client that calls only that node and authenticates with ``token``."""
-        node = rng.choice(sorted(self._through))
-        return node, self._through[node].in_session(token)
+        node = rng.choice(sorted(self.through))
+        return node, self.through[node].in_session(token)
 
     def pinned_to(self, node: int) -> tuple[int, Client]:
         """Return ``node`` and a client that sends all its requests to that node."""
-        return node, self._through[node]
+        return node, self.through[node]
 
     async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float, token: str = "") -> Completion:
         """Run the operation ``f`` and return its outcome. If ``token`` is given, authenticate with it."""
-        client = self._client if node is None else self._through[node]
+        client = self.client if node is None else self.through[node]
         if token:
             client = client.in_session(token)
         return await _completion(request, partial(client.call, command_of(f, request), timeout_s=timeout_s))
@@ -122,7 +137,7 @@ class ServiceCaller:
         async def registered() -> Answer:
             try:
                 with trio.fail_after(timeout_s):
-                    user = await self._client.create_user(username, password=password, txn_id=txn_id)
+                    user = await self.client.create_user(username, password=password, txn_id=txn_id)
             except RequestRejected as refused:
                 return Answer(refused.reply, refused.attempts, refused.node)
             except trio.TooSlowError:

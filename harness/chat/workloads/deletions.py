@@ -14,12 +14,11 @@ import random
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
-from typing import TypeAlias
+from typing import Protocol, TypeAlias
 
 import trio
 
 from harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, ServiceCaller
-from harness.cluster.node import SupervisedNode
 from impl.chat.commands import CatchUp, Missed
 from impl.chat.secrets import digest_of
 from impl.client.client import Client
@@ -31,6 +30,17 @@ PROBE_S = 0.5
 """Probe timeout, so that a node that is down does not stall the client."""
 
 Probe: TypeAlias = Callable[[Client], Awaitable[bool]]
+
+
+class Pausable(Protocol):
+    """A node's process, real or simulated."""
+
+    @property
+    def node_id(self) -> int: ...
+
+    def pause(self) -> None: ...
+
+    def resume(self) -> None: ...
 
 
 @dataclass
@@ -78,7 +88,7 @@ class Deletions:
 
         await self._probe(f"chat {chat}", is_read, is_listed, is_delivered, by=f" by node {node}")
 
-    async def close_account(self, username: str, anywhere: Client, paused: SupervisedNode | None = None) -> None:
+    async def close_account(self, username: str, anywhere: Client, paused: Pausable | None = None) -> None:
         """Register a user through the client ``anywhere``, close the account, and check that nodes no longer show it.
         The node ``paused`` is suspended during the closing. Raises one of ``CLIENT_ERRORS``."""
         self._log.closed_names |= {username, digest_of(username)}
@@ -106,7 +116,7 @@ class Deletions:
         node, client = self._caller.random_node(self._rng)
         return node, client.as_user(user_id)
 
-    async def _probe(self, what: str, *probes: Probe, by: str = "", first: SupervisedNode | None = None) -> None:
+    async def _probe(self, what: str, *probes: Probe, by: str = "", first: Pausable | None = None) -> None:
         """Record a violation if a node still returns the deleted item ``what``. The queries ``probes`` take turns, each
         running once on the node ``first``, if given, and then on random nodes."""
         deleted_s = trio.current_time()

@@ -1,21 +1,42 @@
-"""Runs the chat's clients and subscribers against a simulated cluster, and reports what their checks find."""
+"""Runs the chat's users against a simulated cluster, and reports what their checks find."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from datetime import UTC, datetime
 from io import BytesIO
 from pathlib import Path
 
-from harness.chat.workloads.chat import ChatWorkload
+import httpx2
+import trio
+
 from harness.chat.workloads.client_calls import Service
-from harness.chat.workloads.revoked_subscribers import subscribers_of
-from harness.chat.workloads.subscribers import Subscribers
+from harness.chat.workloads.users import ChatUsers
 from harness.recorder import Recorder
 from harness.run.checker_process import check_history
 from harness.run.params import RunParams
-from harness.simulation.cluster.machines import START_MS, SimulatedCluster
+from harness.simulation.cluster.machines import START_MS, NodeProcess, SimulatedCluster, client_host
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Plan
+from harness.simulation.runtime.scheduler import Process
+from impl.client.connections import Transport
+
+HEALTHY_TIMEOUTS_S = (5.0, 10.0)
+"""The attempt and operation timeouts before and after the faults, because a plan's may be too short to succeed."""
+
+LEADER_POLL_S = 0.05
+
+
+class HostTransport(Transport):
+    """An HTTP transport whose connections come from the host of ``process``."""
+
+    def __init__(self, process: Process) -> None:
+        super().__init__()
+        self._process = process
+
+    async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
+        with self._process.entered():
+            return await super().handle_async_request(request)
 
 
 class ChatClients:
@@ -31,43 +52,79 @@ class ChatClients:
             clock_ns=lambda: int(clock.now * 1e9),
             wall_clock=lambda: datetime.fromtimestamp(START_MS / 1000 + clock.now, UTC),
         )
-        self._urls = {node_id: machine.url for node_id, machine in cluster.machines.items()}
-        self._service = Service(self._urls, plan.clients, plan.attempt_timeout_s, seed=plan.seed)
         params = RunParams(
             seed=plan.seed,
             nodes=plan.voters,
             clients=plan.clients,
             chats=2,
             rate_per_client=plan.rate_per_client,
-            operation_timeout_s=plan.operation_timeout_s,
+            operation_timeout_s=HEALTHY_TIMEOUTS_S[1],
+            sessions=plan.auth != "header",
+            secured=plan.auth == "required",
         )
-        self._workload = ChatWorkload(params, self.recorder, self._service.caller_of)
-        self._subscribers = Subscribers(())
+        self.users = ChatUsers(params, self.recorder)
+        self._timeouts_s = HEALTHY_TIMEOUTS_S
+        self.service = Service(
+            {node_id: cluster.machines[node_id].url for node_id in cluster.initial_members},
+            plan.clients,
+            *HEALTHY_TIMEOUTS_S,
+            credentials=self.users.credentials,
+            seed=plan.seed,
+            transports=[HostTransport(Process(clock, client_host(lane))) for lane in range(plan.clients)],
+        )
+
+    def _connect(self, nodes: Iterable[int], timeouts_s: tuple[float, float]) -> None:
+        """Make the clients call these nodes, with these timeouts for an attempt and for an operation."""
+        self._timeouts_s = timeouts_s
+        self.service.connect({node_id: self._cluster.machines[node_id].url for node_id in sorted(nodes)}, *timeouts_s)
+        self.users.workload.nodes, self.users.workload.timeout_s = [*self.service.urls], timeouts_s[1]
+
+    def _add_node(self, process: NodeProcess) -> None:
+        if process.node_id not in self.service.urls:
+            self._connect([*self.service.urls, process.node_id], self._timeouts_s)
+
+    def _members(self) -> list[int]:
+        """Return the members in the configuration of the node that has committed the most."""
+        cores = [node.raft.driver.core for node in self._cluster.nodes.values()]
+        if not cores:
+            return [*self.service.urls]
+        return [member.node_id for member in max(cores, key=lambda core: core.commit_index).configuration.members]
 
     async def set_up(self) -> None:
         """Create the users and chats, and start the subscribers."""
-        await self._workload.set_up()
-        people, urls = self._workload.people[: self._plan.subscribers], [*self._urls.values()]
-        self._subscribers = Subscribers(subscribers_of(people, self._service, urls, self._plan.seed, in_sessions=False))
-        self._cluster.nursery.start_soon(self._subscribers.run)
+        with trio.move_on_after(HEALTHY_TIMEOUTS_S[1]):  # requests before the first election would only cost CPU time
+            while not self._cluster.leader_id():  # noqa: ASYNC110 - no event to wait on
+                await trio.sleep(LEADER_POLL_S)
+        await self.users.set_up(self.service)
+        self._connect({*self.service.urls, *self._cluster.nodes}, HEALTHY_TIMEOUTS_S)
+        self._cluster.on_start.append(self._add_node)
+        self.users.subscribe(self._cluster.nursery, self._plan.subscribers)
 
     async def run(self) -> None:
         """Make requests until ``stop`` is called."""
-        await self._workload.run()
+        self._connect(self.service.urls, (self._plan.attempt_timeout_s, self._plan.operation_timeout_s))
+        await self.users.workload.run()
 
     def stop(self) -> None:
-        self._workload.stop()
+        self.users.workload.stop()
 
     async def check_recovery(self) -> None:
-        """After all faults have healed, check that every node serves and that the subscribers catch up."""
-        workload = self._workload
-        missing = await workload.wait_for_progress() or await workload.read_everything()
-        members = {int(chat): self._service.client_of(one.lane, one.user_id) for chat, one in workload.owners.items()}
-        missing = missing or await self._subscribers.compare(members)
-        if self._subscribers.violation:
-            self._journal.fail("wrong-delivery", self._subscribers.violation)
+        """After all faults have healed, check that every member serves, and report what the side checks found."""
+        self._report_violations()
+        self._connect(self._members(), HEALTHY_TIMEOUTS_S)
+        missing = await self.users.check_recovery(self.service.urls)
+        if self._plan.auth != "header" and not missing:
+            machines, nodes = self._cluster.machines, self.service.urls
+            followers = [machines[node].process for node in nodes if node != self._cluster.leader_id()]
+            await self.users.close_accounts(1, [one for one in followers if one] if len(nodes) > 2 else [])
+        self._report_violations()
         if missing:
             self._journal.fail("liveness", missing)
+
+    def _report_violations(self) -> None:
+        for name, violation in self.users.violations().items():
+            if violation:
+                self._journal.fail(name, violation)
 
     def check_history(self, file: Path) -> None:
         """Write the history to ``file`` and check it for linearizability."""

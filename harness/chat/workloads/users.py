@@ -1,0 +1,137 @@
+"""Assembles the client side of a chat run, real or simulated: the workload, sessions, read markers and subscribers.
+
+The oracle checks the history. Four side checks cover the rest: ended sessions are unusable, deleted data is never
+shown, read markers never move back, and subscribers receive each message once and in order.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+
+import trio
+
+from harness.chat.workloads.chat import SET_UP_TIMEOUT_S, ChatWorkload
+from harness.chat.workloads.client_calls import CLIENT_ERRORS, Service
+from harness.chat.workloads.deletions import DeletionLog, Deletions, Pausable
+from harness.chat.workloads.read_markers import MarkerCaller, MarkerLog
+from harness.chat.workloads.revoked_subscribers import subscribers_of
+from harness.chat.workloads.sessions import Accounts, SessionCaller, SessionLog, require_login
+from harness.chat.workloads.subscribers import Subscribers
+from harness.randomness import substream
+from harness.recorder import Recorder
+from harness.run.params import RunParams
+from harness.run.recorded_calls import Caller, SetUpFailed
+from impl.client.credentials import user_header
+from impl.client.errors import NotDone, RequestInvalid, RequestRejected
+from impl.runtime.supervisor import TimeLimit
+
+
+class ChatUsers:
+    """The users of one run and the state of their side checks.
+
+    Call ``set_up``, ``subscribe``, ``workload.run`` and ``workload.stop``, ``check_recovery``, ``close_accounts``, and
+    then ``violations``. ``announce`` receives the name of each phase.
+    """
+
+    service: Service
+    workload: ChatWorkload
+
+    def __init__(
+        self,
+        params: RunParams,
+        recorder: Recorder,
+        move_on_after: TimeLimit = trio.move_on_after,
+        announce: Callable[[str], None] = lambda _: None,
+    ) -> None:
+        self._params = params
+        self._recorder = recorder
+        self._move_on_after = move_on_after
+        self._announce = announce
+        self._subscribing = trio.CancelScope()
+        self.accounts = Accounts() if params.secured else None
+        self.credentials = user_header if self.accounts is None else self.accounts.headers
+        """Pass this to the ``Service``."""
+        self.sessions = SessionLog()
+        self.deletions = DeletionLog()
+        self.markers = MarkerLog()
+        self.subscribers = Subscribers(())
+
+    async def set_up(self, service: Service, params: RunParams | None = None) -> None:
+        """Create the users and chats and, in a secured run, make the nodes require a login. ``params`` replaces the
+        run's parameters for the workload. Raises ``SetUpFailed``."""
+        self.service = service
+        self.workload = ChatWorkload(params or self._params, self._recorder, self._caller, self._move_on_after)
+        self._announce("setting up users and chats")
+        await self.workload.set_up()
+        if self.accounts is not None:
+            self._announce("enabling authentication")
+            caller, client = self.workload.people[0].caller, service.client(0)
+            with self._move_on_after(SET_UP_TIMEOUT_S) as scope:
+                self.deletions.idle_users += await require_login(caller, client, service.through, self.accounts)
+            if scope.cancelled_caught:
+                raise SetUpFailed(f"the nodes did not enable authentication within {SET_UP_TIMEOUT_S:g} s")
+
+    def _caller(self, lane: int) -> Caller:
+        """Return the object that makes one client's calls, moves its read markers and, if enabled, logs it in."""
+        seed, plain = self._params.seed, self.service.caller_of(lane)
+        caller: Caller = plain
+        if self._params.sessions:
+            rng = substream(seed, "sessions", lane)
+            caller = SessionCaller(plain, self.sessions, rng, self.deletions, self.accounts)
+        return MarkerCaller(caller, plain, self.markers, substream(seed, "markers", lane))
+
+    def subscribe(self, nursery: trio.Nursery, count: int) -> None:
+        """Start subscribers for the first ``count`` users. They run until the end of ``check_recovery``."""
+        people, urls, params = self.workload.people[:count], [*self.service.urls.values()], self._params
+        created = subscribers_of(people, self.service, urls, params.seed, in_sessions=params.sessions)
+        self.subscribers = Subscribers(created, self._move_on_after)
+
+        async def run() -> None:
+            with self._subscribing:
+                await self.subscribers.run()
+
+        nursery.start_soon(run)
+
+    async def check_recovery(self, members: Iterable[int]) -> str:
+        """After all faults have healed, check that the cluster serves, that these nodes have all read markers, and that
+        the subscribers catch up. Return an error message, or an empty string."""
+        self._announce("healed; waiting for progress")
+        missing = await self.workload.wait_for_progress()
+        self._announce("reading every chat to its end")
+        unread = await self.workload.read_everything()
+        missing = missing or unread or await self._check_markers(members)
+        if not missing:
+            self._announce("checking delivered messages")
+            owners = self.workload.owners.items()
+            readers = {int(chat): self.service.client_of(one.lane, one.user_id) for chat, one in owners}
+            missing = await self.subscribers.compare(readers)
+        self._subscribing.cancel()
+        return missing
+
+    async def _check_markers(self, members: Iterable[int]) -> str:
+        try:
+            await self.markers.check_all_nodes({node: self.service.through[node] for node in sorted(members)})
+        except (NotDone, RequestInvalid, RequestRejected) as error:
+            return f"could not fetch the read markers: {error}"
+        return ""
+
+    async def close_accounts(self, count: int, followers: Sequence[Pausable]) -> None:
+        """Close ``count`` new accounts, each while one of ``followers`` is paused, and verify that they are gone."""
+        self._announce("closing accounts")
+        rng = substream(self._params.seed, "closing accounts")
+        token = "" if self.accounts is None else self.accounts.tokens[int(self.workload.people[0].user_id)]
+        deletions = Deletions(self.service.caller_of(0), self.deletions, rng, token)
+        for number in range(count):
+            paused = rng.choice(followers) if followers else None
+            with suppress(*CLIENT_ERRORS):
+                await deletions.close_account(f"closed-{number}", self.service.client(0), paused)
+
+    def violations(self) -> dict[str, str]:
+        """Return the first violation that each side check has found, or an empty string, by property."""
+        return {
+            "authentication-bypass": self.sessions.violation(),
+            "read-after-deletion": self.deletions.violation,
+            "read-marker-regression": self.markers.violation,
+            "wrong-delivery": self.subscribers.violation,
+        }
