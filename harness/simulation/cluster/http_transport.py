@@ -1,0 +1,181 @@
+"""Provides the HTTP transport of simulated clients.
+
+The transport of httpx2 takes a fifth of a run's CPU time, and reads the real clock to expire idle connections. Most
+runs therefore use a small HTTP/1.1 client that raises the same exceptions; the others use httpx2's without expiry.
+"""
+
+from __future__ import annotations
+
+import math
+import ssl
+from collections.abc import AsyncIterator, Iterator
+from contextlib import contextmanager, suppress
+from functools import cache
+
+import httpx2
+import trio
+from starlette.routing import compile_path
+
+from harness.simulation.cluster.outcome import Journal
+from harness.simulation.cluster.plan import Plan
+from impl.api.openapi import OPERATIONS, template
+from impl.api.routing import Operation
+from impl.client.connections import LIMITS
+from impl.http.parser import Body, ChunkedBody, Malformed
+
+HTTPX_SEED_PERIOD = 6
+"""One seed in this many uses the transport of httpx2."""
+
+_NO_TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # httpx2 would load the system's certificates without a context
+_compile_path = cache(compile_path)
+
+
+def new_transport(plan: Plan, journal: Journal, tls: ssl.SSLContext | None = None) -> httpx2.AsyncBaseTransport:
+    """Return a transport with its own connections, for ``Client(transport=...)`` or ``open_http``."""
+    if plan.seed % HTTPX_SEED_PERIOD != HTTPX_SEED_PERIOD - 1:
+        return _CountingTransport(SmallTransport(tls), journal)
+    limits = httpx2.Limits(
+        max_connections=LIMITS.max_connections,
+        max_keepalive_connections=LIMITS.max_keepalive_connections,
+        keepalive_expiry=None,
+    )
+    return _CountingTransport(httpx2.AsyncHTTPTransport(verify=tls or _NO_TLS, limits=limits, trust_env=False), journal)
+
+
+def find_operation(method: str, path: str) -> tuple[Operation | None, dict[str, str]]:
+    """Return the API operation of a request, if any, and the parameters in its path."""
+    for operation in OPERATIONS:
+        if operation.method == method and (found := _compile_path(operation.path)[0].match(path)):
+            return operation, found.groupdict()
+    return None, {}
+
+
+class _CountingTransport(httpx2.AsyncBaseTransport):
+    """Counts the responses by route."""
+
+    def __init__(self, inner: httpx2.AsyncBaseTransport, journal: Journal) -> None:
+        self._inner, self._journal = inner, journal
+
+    async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
+        response = await self._inner.handle_async_request(request)
+        if operation := find_operation(request.method, request.url.path)[0]:
+            self._journal.coverage[f"route: {operation.method} {template(operation.path)}"] += 1
+        return response
+
+    async def aclose(self) -> None:
+        await self._inner.aclose()
+
+
+@contextmanager
+def _translated(timeout_s: float | None, late: type[Exception], broken: type[Exception]) -> Iterator[None]:
+    """Limit the block's duration, and raise httpx2's exceptions for a timeout or a network error."""
+    try:
+        with trio.fail_after(math.inf if timeout_s is None else timeout_s):
+            yield
+    except trio.TooSlowError as error:
+        raise late("") from error
+    except (OSError, trio.BrokenResourceError, trio.ClosedResourceError) as error:
+        raise broken(str(error)) from error
+
+
+class _Connection(httpx2.AsyncByteStream):
+    """A connection to a node. Iterating yields the body of the current response."""
+
+    def __init__(self, pool: list[_Connection]) -> None:
+        self.socket = trio.socket.socket()
+        self.idle_since_s = 0.0
+        self._pool = pool
+        self._body: Body | None = None  # None: it ends with the connection
+        self._is_reusable = False
+
+    async def connect(self, url: httpx2.URL, tls: ssl.SSLContext | None) -> None:
+        await self.socket.connect((url.host, url.port))
+        self._stream: trio.abc.Stream = trio.SocketStream(self.socket)
+        if url.scheme == "https":
+            self._stream = trio.SSLStream(self._stream, tls or _NO_TLS, server_hostname=url.host, https_compatible=True)
+            await self._stream.do_handshake()
+
+    async def exchange(self, request: httpx2.Request, timeouts: dict[str, float | None]) -> httpx2.Response:
+        """Send a request, and return the response as soon as its headers have arrived."""
+        self._read_timeout_s = timeouts.get("read")
+        lines = [b"%b %b HTTP/1.1" % (request.method.encode(), request.url.raw_path)]
+        lines += [*map(b": ".join, request.headers.raw), b"", request.content]
+        # A server may respond and close before it has read the whole request.
+        with suppress(httpx2.WriteError), _translated(timeouts.get("write"), httpx2.WriteTimeout, httpx2.WriteError):
+            await self._stream.send_all(b"\r\n".join(lines))
+        data = b""
+        while b"\r\n\r\n" not in data:
+            data += await self._receive(may_end=False)
+        head, _, self._unparsed = data.partition(b"\r\n\r\n")
+        first, *lines = head.split(b"\r\n")
+        if not first.startswith(b"HTTP/1.1 "):
+            raise httpx2.RemoteProtocolError(f"illegal status line: {first[:80]!r}")
+        headers = [(name.lower(), value.strip()) for name, _, value in (line.partition(b":") for line in lines)]
+        status, named = int(first[9:12]), dict(headers)
+        length = b"0" if request.method == "HEAD" or status in (204, 304) else named.get(b"content-length")
+        self._body = Body(int(length)) if length else ChunkedBody() if b"transfer-encoding" in named else None
+        self._keeps_alive = named.get(b"connection") != b"close"
+        return httpx2.Response(status, headers=headers, stream=self)
+
+    async def _receive(self, *, may_end: bool) -> bytes:
+        with _translated(self._read_timeout_s, httpx2.ReadTimeout, httpx2.ReadError):
+            data = bytes(await self._stream.receive_some())
+        if not data and not may_end:
+            raise httpx2.RemoteProtocolError("the server disconnected before its response was complete")
+        return data
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        body, data = self._body, self._unparsed
+        while body is None:
+            yield data
+            if not (data := await self._receive(may_end=True)):
+                return
+        while True:
+            try:
+                excess = body.add(data)
+            except Malformed as error:
+                raise httpx2.RemoteProtocolError("illegal chunk") from error
+            yield body.take()
+            if body.is_complete:
+                self._is_reusable = self._keeps_alive and not excess
+                return
+            data = await self._receive(may_end=False)
+
+    async def aclose(self) -> None:
+        """End the current response, and keep the connection if that was read completely."""
+        if self._is_reusable:
+            self._is_reusable, self.idle_since_s = False, trio.current_time()
+            self._pool.append(self)
+        else:
+            self.socket.close()
+
+
+class SmallTransport(httpx2.AsyncBaseTransport):
+    """An HTTP/1.1 client on trio's sockets and clock. It takes only IP addresses, and requests of known length."""
+
+    def __init__(self, tls: ssl.SSLContext | None = None) -> None:
+        self._tls = tls
+        self._idle: dict[tuple[str, bytes], list[_Connection]] = {}
+
+    async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
+        timeouts = request.extensions.get("timeout", {})
+        pool = self._idle.setdefault((request.url.scheme, request.url.netloc), [])
+        oldest_s = trio.current_time() - (LIMITS.keepalive_expiry or math.inf)
+        for stale in [one for one in pool if one.idle_since_s < oldest_s or one.socket.is_readable()]:
+            pool.remove(stale)
+            stale.socket.close()
+        is_new = not pool
+        connection = _Connection(pool) if is_new else pool.pop()
+        try:
+            if is_new:
+                with _translated(timeouts.get("connect"), httpx2.ConnectTimeout, httpx2.ConnectError):
+                    await connection.connect(request.url, self._tls)
+            return await connection.exchange(request, timeouts)
+        except BaseException:
+            connection.socket.close()
+            raise
+
+    async def aclose(self) -> None:
+        for pool in self._idle.values():
+            while pool:
+                pool.pop().socket.close()
