@@ -14,7 +14,6 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from impl.cli.startup import fast_imports
 from impl.runtime.shutdown import end_with_parent
@@ -24,7 +23,7 @@ with fast_imports():
     from impl.chat.state_machine import ChatStateMachine
     from impl.chat.store.logical_state import Progress
     from impl.cli import node_process
-    from impl.storage.wal import Wal
+    from impl.runtime.limits import DEFAULT_LIMITS, Limits
     from model_checks.mutants import Bug, Replacement, injected
     from model_checks.mutants.demo_bug_names import DEMONSTRATED
     from model_checks.mutants.node import BUGS
@@ -55,18 +54,6 @@ def on_faulty_disk(control: Path, clock_s: Callable[[], float] = time.monotonic)
     )
 
 
-def with_segments(segment_bytes: int) -> Bug:
-    """Return a patch that sets the log's segment size."""
-
-    def with_size(open_log: Any) -> Any:
-        def patched(wal_class: type[Wal], *arguments: Any, **options: Any) -> Any:
-            return open_log.__func__(wal_class, *arguments, **options | {"segment_bytes": segment_bytes})
-
-        return classmethod(patched)
-
-    return Bug("segments", "the log is kept in small segments", replaces=(Replacement(Wal, "open", with_size),))
-
-
 def main(arguments: list[str]) -> int:
     """Run a node and return its exit status. Usage errors raise ``SystemExit(2)``."""
     parser = argparse.ArgumentParser(prog="python -m harness.chat.node_main", description=__doc__)
@@ -81,11 +68,10 @@ def main(arguments: list[str]) -> int:
         end_with_parent(options.parent_id)
     with ExitStack() as patches:
         patches.enter_context(injected(on_faulty_disk(options.disk)))
-        if options.segment_bytes:
-            patches.enter_context(injected(with_segments(options.segment_bytes)))
         if options.bug:
             patches.enter_context(injected(BUGS[options.bug]))
-        return node_process.main(options.config)
+        limits = Limits(segment_bytes=options.segment_bytes) if options.segment_bytes else DEFAULT_LIMITS
+        return node_process.main(options.config, environment=node_process.Environment(limits=limits))
 
 
 if __name__ == "__main__":

@@ -34,6 +34,7 @@ from impl.node.worker_thread import Worker
 from impl.raft.configuration import initial_configuration
 from impl.raft.messages import Base, Member
 from impl.runtime.config import NodeConfig
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.identity import Identity
 from impl.storage.initialization import format_directory
 
@@ -95,9 +96,11 @@ class MemoryCluster(MemoryNetwork):
         count: int,
         seed: int,
         conditions: LinkConditions = FAST_LINKS,
+        limits: Limits = DEFAULT_LIMITS,
         **settings: Any,
     ) -> None:
         super().__init__(seed, conditions)
+        self.limits = limits
         self.settings = settings
         self.folder = folder
         self.count = count
@@ -174,6 +177,7 @@ class MemoryCluster(MemoryNetwork):
             entropy=Random(self.random.getrandbits(32)),
             worker=lambda *_: InlineWorker(speed),
             thread_pool=lambda _: speed,
+            limits=self.limits,
         )
         node = ChatNode(self.config(node_id), environment)
         scope = trio.CancelScope()

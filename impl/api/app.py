@@ -29,10 +29,11 @@ from impl.api.routing import Operation, operations_of
 from impl.chat.service import ChatService
 from impl.http import problems
 from impl.http.etags import IF_NONE_MATCH, etag_matches, etag_of
-from impl.http.limits import GENERATED_ID_BYTES, REQUEST_TIMEOUT_S
+from impl.http.limits import GENERATED_ID_BYTES
 from impl.http.problems import Problem
 from impl.node.environment import Environment
 from impl.node.service import ClusterService, NotDone, OutcomeUnknown
+from impl.runtime.limits import DEFAULT_LIMITS
 from impl.ui.web import static_files
 
 Endpoint = Callable[[Request], Awaitable[Response]]
@@ -43,7 +44,7 @@ def create_app(
     *,
     cluster: ClusterService | None = None,
     metrics: Callable[[], bytes] | None = None,
-    request_timeout_s: float = REQUEST_TIMEOUT_S,
+    request_timeout_s: float = DEFAULT_LIMITS.request_timeout_s,
     make_id: Callable[[], str] | None = None,
     allowed_origins: Collection[str] = (),
     authenticator: Authenticator | None = None,

@@ -42,13 +42,13 @@ from impl.http.limits import (
     GENERATED_ID_BYTES,
     PAGE_DEFAULT_ITEMS,
     PAGE_MAX_ITEMS,
-    REQUEST_TIMEOUT_S,
     TEXT_MAX_CHARACTERS,
 )
 from impl.http.parser import Fields, Head
 from impl.http.problems import Problem
 from impl.http.responses import CompleteResponse, encoded, header_lines
 from impl.node.service import NotDone, OutcomeUnknown
+from impl.runtime.limits import DEFAULT_LIMITS
 
 RequestParser: TypeAlias = Callable[[ChatService, int, bytes, bytes], commands.Send | Awaitable[bytes] | None]
 """Parses a request, given the caller's service and id, the target and the body. Returns the command for a single
@@ -119,7 +119,7 @@ class FastPath:
         self,
         service: ChatService,
         *,
-        request_timeout_s: float = REQUEST_TIMEOUT_S,
+        request_timeout_s: float = DEFAULT_LIMITS.request_timeout_s,
         make_id: Callable[[], str] | None = None,
         authenticator: Authenticator | None = None,
         writes: RateLimiter | None = None,

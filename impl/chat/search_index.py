@@ -6,7 +6,7 @@ the messages that the user could read at that moment, as last edited and without
 
 Texts and queries are tokenized by the specification's rules (``words_in``). FTS5 only splits at spaces, and query words
 are quoted so that none acts as syntax. A rare combination of words could scan the whole index, so it is searched in
-*windows*, newest first; after ``PAGE_TIME_LIMIT_S`` the result carries a cursor to continue from.
+*windows*, newest first; after ``search_page_time_s`` the result carries a cursor to continue from.
 
 Most deletions are messages and are indexed like any other. After a chat or all of a user's texts are deleted, the index
 is reconciled with the state (``_purge_erased``). The file may be deleted while no node uses it, and is rebuilt if it is
@@ -27,21 +27,13 @@ from typing import Final, NamedTuple
 from impl.chat.commands import Found, FoundMessages, Message
 from impl.chat.store.cache import IS_EMPTY
 from impl.chat.store.database import AUXILIARY_SUFFIXES, IN_MEMORY, make_private
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 SUFFIX: Final = "-search"
 """The index is ``chat.db-search``, next to ``chat.db``."""
 
 VERSION: Final = 2
 """``user_version`` of the file. A file with any other is rebuilt: raise it when the rules for words change."""
-
-INDEX_BATCH: Final = 1000
-"""The number of messages indexed per call: about 50 ms, and at most 16 MB of text."""
-
-WINDOW_MESSAGES: Final = 20_000
-"""The number of messages in a search window, which takes a few milliseconds to search for any combination of words."""
-
-PAGE_TIME_LIMIT_S: Final = 0.2
-"""The time limit for one page of results, which may then be incomplete."""
 
 MAX_WORDS: Final = 32
 """Limit on words per query."""
@@ -87,9 +79,10 @@ def _without_accents(text: str) -> str:
 class SearchIndex:
     """One node's search index. Calls from any thread are serialized."""
 
-    def __init__(self, database: Path | None) -> None:
+    def __init__(self, database: Path | None, limits: Limits = DEFAULT_LIMITS) -> None:
         """Place the index next to the file ``database``, or in memory if that is None. It is opened on first use."""
         self._path = None if database is None else database.with_name(database.name + SUFFIX)
+        self._limits = limits
         self._connection: sqlite3.Connection | None = None
         self._lock = threading.RLock()  # shutdown may close the index during a search
 
@@ -161,21 +154,21 @@ class SearchIndex:
     # --- indexing ----------------------------------------------------------------------------------------------
 
     def _catch_up(self, connection: sqlite3.Connection, state: sqlite3.Connection) -> bool:
-        """Index the next ``INDEX_BATCH`` messages. Returns whether none are left."""
+        """Index the next ``search_index_batch`` messages. Returns whether none are left."""
         last_id, forgotten = connection.execute("SELECT last_id, forgotten FROM taken").fetchone()
         if forgotten != _last_erasure(state):
             self._purge_erased(connection, state)
         rows = state.execute(
             "SELECT message_id, chat_id, kind, text FROM messages WHERE message_id > ? ORDER BY message_id LIMIT ?",
-            (last_id, INDEX_BATCH),
+            (last_id, self._limits.search_index_batch),
         ).fetchall()
         if rows:
             with connection:
                 for row in rows:
                     _index_message(connection, state, *row)
-                _extend_window(connection, rows[0][0], len(rows))
+                _extend_window(connection, rows[0][0], len(rows), self._limits.search_window_messages)
                 connection.execute("UPDATE taken SET last_id = ?", (rows[-1][0],))
-        return len(rows) < INDEX_BATCH
+        return len(rows) < self._limits.search_index_batch
 
     def _purge_erased(self, connection: sqlite3.Connection, state: sqlite3.Connection) -> None:
         """Remove erased texts from the index."""
@@ -206,7 +199,7 @@ class SearchIndex:
     # --- searching ---------------------------------------------------------------------------------------------
 
     def _find(self, connection: sqlite3.Connection, state: sqlite3.Connection, query: SearchQuery) -> FoundMessages:
-        deadline = time.monotonic() + PAGE_TIME_LIMIT_S
+        deadline = time.monotonic() + self._limits.search_page_time_s
         (users,) = state.execute("SELECT users FROM progress").fetchone()
         memberships = state.execute("SELECT chat_id FROM members WHERE user_id = ?", (query.actor,))
         readable = frozenset(chat_id for (chat_id,) in memberships)
@@ -252,9 +245,9 @@ def _index_text(connection: sqlite3.Connection, message_id: int, text: str) -> N
     connection.execute("INSERT INTO texts (rowid, words) VALUES (?, ?)", (message_id, " ".join(words_in(text))))
 
 
-def _extend_window(connection: sqlite3.Connection, first_id: int, messages: int) -> None:
+def _extend_window(connection: sqlite3.Connection, first_id: int, messages: int, window_messages: int) -> None:
     newest = connection.execute("SELECT first_id, messages FROM windows ORDER BY first_id DESC LIMIT 1").fetchone()
-    if newest is None or newest[1] >= WINDOW_MESSAGES:
+    if newest is None or newest[1] >= window_messages:
         newest = first_id, 0
     connection.execute("INSERT OR REPLACE INTO windows VALUES (?, ?)", (newest[0], newest[1] + messages))
 

@@ -7,14 +7,15 @@ from pathlib import Path
 from impl.raft.configuration import initial_configuration
 from impl.raft.messages import Base
 from impl.runtime.config import ConfigError, NodeConfig, load_config
+from impl.runtime.limits import DEFAULT_LIMITS
 from impl.runtime.output import print_confirmation, report_errors
 from impl.storage.disk import RealDisk
 from impl.storage.errors import DiskFull, StorageError, StorageFailed
 from impl.storage.identity import Identity, new_incarnation
-from impl.storage.initialization import DEFAULT_SEGMENT_BYTES, format_directory
+from impl.storage.initialization import format_directory
 
 
-def format_node(config: NodeConfig, *, join: bool, segment_bytes: int = DEFAULT_SEGMENT_BYTES) -> str:
+def format_node(config: NodeConfig, *, join: bool, segment_bytes: int = DEFAULT_LIMITS.segment_bytes) -> str:
     """Format a data directory for an initial member or, with ``join``, for a node to be added later.
 
     ``segment_bytes`` is the size of the first log segment. Returns a message for the operator. Raises ``StorageError``.

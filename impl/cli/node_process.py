@@ -30,14 +30,14 @@ from impl.chat.store.snapshots import SnapshotUnusable
 from impl.http.asgi import LazyApplication
 from impl.http.counters import HttpCounters
 from impl.http.https import Https
-from impl.http.limits import REQUEST_TIMEOUT_S
-from impl.http.server import CONNECTIONS_MAX, REFUSALS_MAX, STREAMS_MAX, CannotListen, serve
+from impl.http.server import CannotListen, serve
 from impl.node.environment import Environment
 from impl.raft import ProtocolViolation
 from impl.runtime import event_loop
 from impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
 from impl.runtime.config import ConfigError, NodeConfig, is_loopback, load_config
 from impl.runtime.file_limit import RESERVED_FILES, open_file_limit
+from impl.runtime.limits import DEFAULT_LIMITS
 from impl.runtime.log_config import configure_logging
 from impl.runtime.output import OUT, report_errors
 from impl.storage.errors import DiskFull, SnapshotMissing, StorageError, StorageFailed
@@ -72,7 +72,11 @@ FATAL_ERRORS = (StorageFailed, DiskFull, SnapshotMissing, ProtocolViolation, Unu
 """Fatal errors: the disk failed, or the node's state is known to be wrong."""
 
 
-def raise_open_file_limit(wanted: int = CONNECTIONS_MAX + STREAMS_MAX + REFUSALS_MAX + RESERVED_FILES) -> None:
+MAX_SOCKETS = DEFAULT_LIMITS.connections_max + DEFAULT_LIMITS.streams_max + DEFAULT_LIMITS.refusals_max
+"""The most client connections that are open at once."""
+
+
+def raise_open_file_limit(wanted: int = MAX_SOCKETS + RESERVED_FILES) -> None:
     """Raise the open-file limit to ``wanted``, and log a warning if that fails."""
     limit = open_file_limit(wanted)
     if limit < wanted:
@@ -156,6 +160,7 @@ def make_application(
         authenticator=authenticator,
         writes=writes,
         cluster=node,
+        request_timeout_s=node.raft.limits.request_timeout_s,
         metrics=metrics_of(node.statistics, network.statistics, node.status, counters.statistics),
         allowed_origins=node.config.allowed_origins,
         proxies=node.config.proxies,
@@ -174,20 +179,28 @@ class NodeServer:
         node.certificate_days = partial(days_until_expiry, self._peer_security, self._https)
         self.network = node.raft.tcp_network(self._peer_security)
         self.counters = HttpCounters()
-        authenticator = Authenticator(node, request_timeout_s=REQUEST_TIMEOUT_S)
+        timeout_s = environment.limits.request_timeout_s
+        self.authenticator = authenticator = Authenticator(node, request_timeout_s=timeout_s, limits=environment.limits)
         writes = user_write_limiter(config.user_writes_per_s)
         self._app = LazyApplication(
             partial(make_application, node, authenticator, self.network, self.counters, writes, environment)
         )
         make_id = request_ids(environment.entropy)
-        self._fast_path = FastPath(node, make_id=make_id, authenticator=authenticator, writes=writes)
+        self._fast_path = FastPath(
+            node, request_timeout_s=timeout_s, make_id=make_id, authenticator=authenticator, writes=writes
+        )
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Serve until canceled or until a signal arrives. Reports to ``task_status`` once both ports are listening;
         the caller then awaits ``build_application``."""
         node, shutdown = self.node, trio.Event()
         serve_http = partial(
-            serve, fast_path=self._fast_path, https=self._https, shutdown=shutdown, counters=self.counters
+            serve,
+            limits=node.raft.limits,
+            fast_path=self._fast_path,
+            https=self._https,
+            shutdown=shutdown,
+            counters=self.counters,
         )
         async with trio.open_nursery() as nursery:
             await nursery.start(node.run, self.network)

@@ -83,10 +83,6 @@ SEARCH_MAX_CHARACTERS = 200
 REQUEST_ID_MAX_CHARACTERS = 128
 """The length of a client's ``X-Request-Id``, which every log line of the request has. A longer one is replaced."""
 
-REQUEST_TIMEOUT_S = 4.0
-"""The timeout for one command. It spans several elections, so a request survives a leader change, and is below the 5 s
-timeout of common HTTP clients, so they see the response."""
-
 RETRY_AFTER_S = 1
 """The value of ``Retry-After`` with a 503: the usual upper bound of an election, in whole seconds."""
 

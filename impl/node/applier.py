@@ -11,7 +11,7 @@ set or the disk may be hanging, because any statement can read uncached pages.
 *Batching.* Writes wait for their entries only on the leader, so followers batch entries briefly unless a query arrives.
 
 *Commits.* A response is sent as soon as its entry is applied, since a quorum has it. The transaction stays open for
-``COMMIT_ENTRIES`` or ``COMMIT_PERIOD_S``; after a crash, its entries are replayed from the log.
+``commit_entries`` or ``commit_period_s``; after a crash, its entries are replayed from the log.
 
 *Full disk.* The transaction fails and is retried until there is space. Meanwhile, queries for an applied index are
 answered and the others are rejected.
@@ -40,25 +40,7 @@ from impl.node.state_machine import Application, StateMachine
 from impl.raft.events import Token
 from impl.raft.messages import Base, Entry
 from impl.runtime.event_loop import Wakeup
-
-MAX_APPLY_ENTRIES = 64
-"""Entries per batch: a few milliseconds of work, less than a tick. Other tasks run between batches."""
-
-MAX_APPLY_BYTES = 32 * 1024
-"""Payload per batch. A batch always has at least one entry."""
-
-MAX_INLINE_ENTRIES = 4
-"""Entries that ``take`` applies inline to save a task wake-up. Kept small because it blocks the core."""
-
-MAX_BATCH_DELAY_S = 0.05
-"""Batching delay for entries that no local request waits for; shorter than the heartbeat interval. Batching cuts the
-cost per entry to a third and leaves a follower free to respond to its leader."""
-
-COMMIT_ENTRIES = 2048
-"""Writes per transaction: enough to amortize the commit."""
-
-COMMIT_PERIOD_S = 0.25
-"""Maximum time that a transaction stays open."""
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 WRITER = "state machine"
 """The state machine's name in ``DiskMonitor``."""
@@ -99,6 +81,7 @@ class Applier(Generic[M]):
     _on_applied: Callable[[Sequence[Entry], Sequence[Any]], None]
     _on_restored: Callable[[Base], None]
     _application: Application
+    _limits: Limits = DEFAULT_LIMITS
 
     def __post_init__(self, tokens: Tokens) -> None:
         self.storage_errors = self._application.storage_errors
@@ -128,7 +111,7 @@ class Applier(Generic[M]):
     def take(self, entries: Sequence[Entry], *, may_delay: bool = False) -> None:
         """Apply committed entries now or queue them. With ``may_delay`` they may wait to form a larger batch."""
         self._last_index = entries[-1].index
-        is_inline = not may_delay and len(entries) <= MAX_INLINE_ENTRIES and self._is_idle
+        is_inline = not may_delay and len(entries) <= self._limits.max_inline_entries and self._is_idle
         if is_inline and not self._entries and not self._queries and self._can_run_inline(()):
             try:
                 replies = self.machine.apply(entries, commit=False)
@@ -138,7 +121,7 @@ class Applier(Generic[M]):
                 self._after_apply(entries, replies)
                 return
         self._entries.extend(entries)
-        if not may_delay or self._queries or len(self._entries) >= MAX_APPLY_ENTRIES:
+        if not may_delay or self._queries or len(self._entries) >= self._limits.max_apply_entries:
             self._wake.notify()
         else:
             self._has_delayed.set()
@@ -197,10 +180,10 @@ class Applier(Generic[M]):
                 await self._take_turn()
 
     async def _commit_periodically(self) -> None:
-        """Background task: request a commit ``COMMIT_PERIOD_S`` after entries are applied."""
+        """Background task: request a commit ``commit_period_s`` after entries are applied."""
         while True:
             await self._applied.wait()
-            await trio.sleep(COMMIT_PERIOD_S)
+            await trio.sleep(self._limits.commit_period_s)
             self._applied = trio.Event()
             self._commit_is_due = True
             self._wake.notify()
@@ -211,10 +194,10 @@ class Applier(Generic[M]):
         self._committed = trio.Event()
 
     async def _flush_delayed(self) -> None:
-        """Background task: wake the applier ``MAX_BATCH_DELAY_S`` after entries were held back to form a batch."""
+        """Background task: wake the applier ``max_batch_delay_s`` after entries were held back to form a batch."""
         while True:
             await self._has_delayed.wait()
-            await trio.sleep(MAX_BATCH_DELAY_S)
+            await trio.sleep(self._limits.max_batch_delay_s)
             self._has_delayed = trio.Event()
             self._wake.notify()
 
@@ -224,8 +207,9 @@ class Applier(Generic[M]):
             self._wake.notify()
             await self._replace(base)
             return
-        sizes_bytes = [len(entry.payload) for entry in islice(self._entries, MAX_APPLY_ENTRIES)]
-        entries = [self._entries.popleft() for _ in range(count_within_bytes(sizes_bytes, MAX_APPLY_BYTES))]
+        sizes_bytes = [len(entry.payload) for entry in islice(self._entries, self._limits.max_apply_entries)]
+        count = count_within_bytes(sizes_bytes, self._limits.max_apply_bytes)
+        entries = [self._entries.popleft() for _ in range(count)]
         if self._entries:
             self._wake.notify()
         await self._apply(entries)
@@ -253,7 +237,7 @@ class Applier(Generic[M]):
 
     def _after_apply(self, entries: Sequence[Entry], replies: Sequence[Any]) -> None:
         self._applied.set()
-        if self.machine.uncommitted >= COMMIT_ENTRIES:
+        if self.machine.uncommitted >= self._limits.commit_entries:
             self._commit_is_due = True
             self._wake.notify()
         self._on_applied(entries, replies)

@@ -22,6 +22,7 @@ import structlog
 from impl.node.state_machine import StateMachine
 from impl.raft.messages import NOBODY, Base, Entry, HardState
 from impl.runtime.config import NodeConfig
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.disk import Disk
 from impl.storage.errors import EntriesLost, NotFormatted, SnapshotNeeded, WrongIdentity
 from impl.storage.identity import IDENTITY_FILE, Identity, ensure_directory_id, read_identity
@@ -59,6 +60,7 @@ def open_directory(
     config: NodeConfig,
     open_machine: Callable[[Identity, Base, list[Entry], Callable[[], Iterable[bytes] | None]], M],
     stored_index: Callable[[Identity], int] = lambda identity: 0,
+    limits: Limits = DEFAULT_LIMITS,
 ) -> OpenDirectory[M]:
     """Open and recover the configured data directory. Raises ``StorageError``, and any error of the callbacks.
 
@@ -67,7 +69,7 @@ def open_directory(
     state that the application keeps on disk.
     """
     identity = check_owner(disk, config)
-    wal, recovered = Wal.open(disk, config.data_dir, identity)
+    wal, recovered = Wal.open(disk, config.data_dir, identity, segment_bytes=limits.segment_bytes)
     try:
         if recovered.torn_bytes:
             log.warning("torn tail removed from the log: a crash interrupted a write", bytes=recovered.torn_bytes)

@@ -19,6 +19,7 @@ import trio
 from impl.node.disk_io import RunBlocking, ThreadPool
 from impl.node.low_priority_thread import run_at_low_priority
 from impl.node.worker_thread import Worker, WorkerThread
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.disk import Disk, RealDisk
 
 CLOCK_BOOTTIME = 7
@@ -71,6 +72,7 @@ class Environment:
     """The passes and the KiB of memory of a password hash. None means the recommended cost."""
     signals: Callable[..., AbstractContextManager[AsyncIterator[int]]] = trio.open_signal_receiver
     """Receives the given signals for the duration of a ``with`` block."""
+    limits: Limits = DEFAULT_LIMITS
 
     def new_random(self) -> Random:
         """Return a fast generator with a new seed, for timeouts and jitter."""

@@ -15,9 +15,7 @@ import trio
 
 from impl.raft.events import Token
 from impl.runtime.event_loop import Waiter, current_time
-
-MIN_WATCHED = 1024
-"""Minimum heap size before finished requests are pruned. The threshold grows to twice the live entries plus this."""
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 T = TypeVar("T")
 
@@ -76,9 +74,10 @@ class Future(Waiter[T | Exception]):
 class Deadlines:
     """Times out open futures at their deadlines."""
 
-    def __init__(self) -> None:
+    def __init__(self, limits: Limits) -> None:
+        self._limits = limits
         self._watched: list[tuple[float, Token, Future[Any]]] = []  # a heap; includes completed futures
-        self._prune_at = MIN_WATCHED
+        self._prune_at = self._limits.min_watched_deadlines
         self._sleep = trio.CancelScope()  # until the first deadline
         self._first = math.inf
 
@@ -91,7 +90,7 @@ class Deadlines:
         if len(self._watched) >= self._prune_at:
             self._watched = [watched for watched in self._watched if watched[2].value is None]
             heapq.heapify(self._watched)
-            self._prune_at = 2 * len(self._watched) + MIN_WATCHED
+            self._prune_at = 2 * len(self._watched) + self._limits.min_watched_deadlines
         heapq.heappush(self._watched, (deadline, future.token, future))
         if deadline < self._first:
             self._first = self._sleep.deadline = deadline
@@ -110,8 +109,8 @@ class Deadlines:
 class Tokens:
     """The source of this process's unique request ids (tokens), and the ``Deadlines`` that all futures share."""
 
-    def __init__(self) -> None:
-        self.deadlines = Deadlines()
+    def __init__(self, limits: Limits = DEFAULT_LIMITS) -> None:
+        self.deadlines = Deadlines(limits)
         self.last: Token = 0
 
 

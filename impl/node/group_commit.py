@@ -22,12 +22,13 @@ import msgspec
 import structlog
 import trio
 
-from impl.node.admission_control import MAX_GROUP_BYTES, count_within_bytes
+from impl.node.admission_control import count_within_bytes
 from impl.node.disk_io import RETRY_S, DiskMonitor
 from impl.node.worker_thread import Worker
 from impl.raft.events import Event, Persist, Persisted
 from impl.raft.messages import Base, Entry, HardState
 from impl.runtime.event_loop import current_time
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.errors import DiskFull
 from impl.storage.wal import Wal, WalStatistics
 
@@ -57,6 +58,7 @@ class LogWriter:
     _disk_monitor: DiskMonitor
     _post: Callable[[Event], None]
     _clock_s: Callable[[], float] = time.monotonic
+    _limits: Limits = DEFAULT_LIMITS
 
     def __post_init__(self) -> None:
         self._waiting: list[Persist] = []
@@ -123,7 +125,8 @@ class LogWriter:
         """Return the oldest queued batches that can be merged into a single log record (frame)."""
         if len(self._waiting) == 1:
             return self._waiting[:]
-        count = count_within_bytes((_payload_bytes(batch.entries) for batch in self._waiting), MAX_GROUP_BYTES)
+        sizes_bytes = (_payload_bytes(batch.entries) for batch in self._waiting)
+        count = count_within_bytes(sizes_bytes, self._limits.max_group_bytes)
         count = next((n for n in range(1, count) if self._waiting[n].base is not None), count)
         return self._waiting[:count]
 

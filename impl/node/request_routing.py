@@ -29,11 +29,8 @@ from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft.events import Token
 from impl.raft.messages import NOBODY, NodeId
 from impl.runtime.event_loop import current_time
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.transport.framing import BadFrame, Forward, ForwardReply, WireMessage
-
-MAX_OPEN_REQUESTS = 8192
-"""Limit on concurrent requests per node, counting each message of a batch; enough for 64 clients with 100 each. A
-request holds a few hundred bytes and at most one task. Excess requests are rejected."""
 
 LEADER_WAIT_S = 1.5
 """The longest time that a request waits for a known leader: about two election timeouts with the default ticks."""
@@ -101,6 +98,7 @@ class RequestRouter:
     _send: Callable[[WireMessage], bool]
     kinds: InitVar[Iterable[RequestKind[Any, Any]]]
     _group: int = 0
+    _limits: Limits = DEFAULT_LIMITS
 
     def __post_init__(self, tokens: Tokens, kinds: Iterable[RequestKind[Any, Any]]) -> None:
         self._kinds = {kind.number: kind for kind in kinds}
@@ -110,7 +108,7 @@ class RequestRouter:
         self._counters = RequestRouterStatistics()
         self.open = 0
         """The requests in progress. ``Writes.execute`` counts its own here."""
-        self.max_open = MAX_OPEN_REQUESTS
+        self.max_open = self._limits.max_open_requests
 
     def register(self, kind: RequestKind[Any, Any]) -> None:
         """Accept forwarded requests of an application-defined kind. Kind numbers 0 to 3 are reserved."""

@@ -23,17 +23,9 @@ from impl.node.disk_io import RunBlocking
 from impl.node.driver import Driver
 from impl.raft.events import ChunkStored, SendChunk, StoreChunk, Unreachable
 from impl.raft.messages import Base, InstallSnapshot, Message, NodeId
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.errors import DiskFull, SnapshotMissing
 from impl.storage.snapshots import SnapshotStore
-
-MAX_QUEUED_CHUNKS = 8
-"""Limit on queued chunks. The leader sends one at a time and resends only after an election timeout."""
-
-ACTIVE_S = 5.0
-"""A transfer counts as active for this long after its last chunk request. Lost chunks are retried sooner."""
-
-STALLED_S = 30.0
-"""A transfer counts as stalled after this long without progress. A chunk takes less on the slowest usable link."""
 
 log = structlog.get_logger()
 
@@ -54,10 +46,9 @@ class _Transfer(msgspec.Struct):
     progressed_s: float  # when that offset was first requested
     requested_s: float  # time of the latest request
 
-    @property
-    def ends_s(self) -> float:
-        """The time at which the transfer is no longer considered active, unless another chunk is requested."""
-        return min(self.requested_s + ACTIVE_S, self.progressed_s + STALLED_S)
+    def ends_s(self, limits: Limits) -> float:
+        """Return the time at which the transfer is no longer considered active, unless another chunk is requested."""
+        return min(self.requested_s + limits.transfer_active_s, self.progressed_s + limits.transfer_stalled_s)
 
 
 @dataclass(eq=False, repr=False)
@@ -69,6 +60,7 @@ class SnapshotTransfers:
     _run_blocking: RunBlocking
     _send: Callable[[Message], object]
     _missing: Callable[[Base, SnapshotMissing], None]  # called when a snapshot cannot be read
+    _limits: Limits = DEFAULT_LIMITS
 
     def __post_init__(self) -> None:
         self._wanted: dict[NodeId, SendChunk] = {}
@@ -83,7 +75,7 @@ class SnapshotTransfers:
 
     def sends_until_s(self) -> float:
         """Return the trio time at which no outgoing transfer is active, assuming no more chunks are requested."""
-        return max((transfer.ends_s for transfer in self._transfers.values()), default=float("-inf"))
+        return max((transfer.ends_s(self._limits) for transfer in self._transfers.values()), default=float("-inf"))
 
     def reverify_all(self) -> None:
         """Make outgoing transfers verify the snapshot's checksums again. Called when the newest snapshot changes."""
@@ -94,7 +86,7 @@ class SnapshotTransfers:
         self._wanted[wanted.target] = wanted
         now, reached = trio.current_time(), (wanted.base.index, wanted.offset)
         transfer = self._transfers.get(wanted.target)
-        if transfer is None or now >= transfer.requested_s + ACTIVE_S:
+        if transfer is None or now >= transfer.requested_s + self._limits.transfer_active_s:
             transfer = self._transfers[wanted.target] = _Transfer(reached, now, now)  # the one before is over
         transfer.requested_s = now
         if reached > transfer.reached:
@@ -145,7 +137,7 @@ class SnapshotTransfers:
 
     def store_chunk(self, chunk: StoreChunk) -> None:
         """Queue a received chunk, or drop it if the queue is full."""
-        if len(self._received) < MAX_QUEUED_CHUNKS:
+        if len(self._received) < self._limits.max_queued_chunks:
             self._received.append(chunk)
             self._store_wake.set()
 

@@ -34,11 +34,9 @@ from impl.node.state_machine import SnapshotAbandoned, SnapshotSource
 from impl.raft.events import Compact
 from impl.raft.messages import Base, Entry
 from impl.runtime.config import NodeConfig
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.errors import DiskFull, SnapshotMissing
 from impl.storage.snapshots import Snapshot, SnapshotStore
-
-PAUSE_S = 10.0
-"""Time before the next attempt after a snapshot could not be taken."""
 
 MAX_WRITE_AMPLIFICATION = 4
 """Maximum snapshot bytes written per byte of entries. The option ``snapshot_bytes`` still bounds the log."""
@@ -70,6 +68,7 @@ class Snapshotter:
     _transfers: SnapshotTransfers
     newest: Snapshot | None
     """The newest snapshot that is complete on this node."""
+    _limits: Limits = DEFAULT_LIMITS
 
     def __post_init__(self) -> None:
         self._entries_since = self._applier.applied_index - self._newest_index
@@ -110,7 +109,7 @@ class Snapshotter:
             if self._is_due():
                 await self.take()
                 if self._counters.taken == taken:
-                    await trio.sleep(PAUSE_S)
+                    await trio.sleep(self._limits.snapshot_pause_s)
             if self._is_due():
                 self._due.set()
 

@@ -7,6 +7,7 @@ from typing import Literal, TypeAlias
 import msgspec
 
 from impl.raft.messages import NOBODY, NodeId
+from impl.runtime.limits import DEFAULT_LIMITS
 
 Role: TypeAlias = Literal["follower", "pre-candidate", "candidate", "leader"]
 
@@ -38,25 +39,15 @@ class Settings(msgspec.Struct, frozen=True):
     The bound on clocks: within the time in which this leader's clock (``Tick.now_ms``) advances by ``lease_ms``, no
     other member may get through ``election_ticks`` of its ticks. With ticks of t ms that a driver delivers at most
     two early, and clocks that drift apart by a share d, (election_ticks - 3) * t * (1 - d) is safe."""
-    max_entries_per_append: int = 256
-    """Bounds one message: a follower that is far behind gets many messages, each acknowledged separately."""
-    max_append_bytes: int = 512 * 1024
-    """Bounds the payload of one message; a single larger entry is still sent, alone."""
-    max_in_flight_appends: int = 64
-    """Appends sent and not yet answered, per follower: enough to fill a loopback or LAN link with batches, few enough
-    that a slow follower holds little memory."""
-    max_in_flight_bytes: int = 8 * 1024 * 1024
-    """The same in payload bytes. A single larger append is still sent, alone."""
-    max_uncommitted_entries: int = 4096
-    """Back-pressure: proposals are refused, certainly not done, while this many wait for commitment or for the leader's
-    own disk (a quorum may commit without that disk)."""
-    max_uncommitted_bytes: int = 32 * 1024 * 1024
-    """The same in payload bytes. A single larger proposal is still accepted when nothing else waits."""
-    max_pending_reads: int = 4096
-    """Back-pressure: reads are refused while this many wait for a confirmation of leadership."""
-    snapshot_chunk_bytes: int = 1024 * 1024
-    """The size of one chunk of a snapshot. The next chunk is sent after the answer to the last, so this bounds memory,
-    and appends and heartbeats to other members are not delayed."""
+    # ``Limits`` describes the rest.
+    max_entries_per_append: int = DEFAULT_LIMITS.max_entries_per_append
+    max_append_bytes: int = DEFAULT_LIMITS.max_append_bytes
+    max_in_flight_appends: int = DEFAULT_LIMITS.max_in_flight_appends
+    max_in_flight_bytes: int = DEFAULT_LIMITS.max_in_flight_bytes
+    max_uncommitted_entries: int = DEFAULT_LIMITS.max_uncommitted_entries
+    max_uncommitted_bytes: int = DEFAULT_LIMITS.max_uncommitted_bytes
+    max_pending_reads: int = DEFAULT_LIMITS.max_pending_reads
+    snapshot_chunk_bytes: int = DEFAULT_LIMITS.snapshot_chunk_bytes
 
     def __post_init__(self) -> None:
         if self.voters and self.node_id not in self.voters:

@@ -15,6 +15,7 @@ import re
 from pathlib import Path
 
 from impl.raft.messages import Base
+from impl.runtime.limits import DEFAULT_LIMITS
 from impl.storage.codec import (
     encode_frame,
     encode_record,
@@ -51,8 +52,6 @@ from impl.storage.segments import DRAFT_NAME, create_draft, remove_draft, sync_d
 
 #: Small enough that creating a segment stalls the log for only milliseconds and space is freed in small steps; large
 #: enough that its two extra syncs are negligible.
-DEFAULT_SEGMENT_BYTES = 16 * 1024 * 1024
-
 FIRST_SEQUENCE = 1
 
 STATE_FILE = "chat.db"
@@ -73,7 +72,7 @@ def format_directory(
     identity: Identity,
     base: Base | None,
     *,
-    segment_bytes: int = DEFAULT_SEGMENT_BYTES,
+    segment_bytes: int = DEFAULT_LIMITS.segment_bytes,
     directory_id: str = "",
     has_accounts: bool = False,
 ) -> None:

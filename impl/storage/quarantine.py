@@ -15,6 +15,7 @@ from pathlib import Path
 import msgspec
 
 from impl.raft.messages import Base
+from impl.runtime.limits import DEFAULT_LIMITS
 from impl.storage.codec import (
     MAX_SEGMENT_BODY_BYTES,
     SEGMENT_PREAMBLE_BYTES,
@@ -27,7 +28,6 @@ from impl.storage.disk import Disk
 from impl.storage.errors import LogDamaged, QuarantineInterrupted, disk_operation
 from impl.storage.identity import IDENTITY_FILE, Identity, lock_directory, new_incarnation, read_identity
 from impl.storage.initialization import (
-    DEFAULT_SEGMENT_BYTES,
     RUNTIME_FILES,
     check_formatted,
     format_directory,
@@ -48,7 +48,7 @@ class SetAside(msgspec.Struct, frozen=True):
     after: Identity  # the same node, another incarnation
 
 
-def set_aside(disk: Disk, directory: Path, *, segment_bytes: int = DEFAULT_SEGMENT_BYTES) -> SetAside:
+def set_aside(disk: Disk, directory: Path, *, segment_bytes: int = DEFAULT_LIMITS.segment_bytes) -> SetAside:
     """Move a damaged node's files into a subfolder, and format the data directory so that the node can join again.
 
     Raises ``NotFormatted``, ``OrphanedNodeFiles``, ``LogDamaged`` (neither the identity file nor a segment names the

@@ -40,6 +40,7 @@ import trio
 from impl.raft.messages import NodeId
 from impl.runtime.direct_socket import DirectSocket, direct_socket
 from impl.runtime.event_loop import Wakeup
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.runtime.node_ids import MAX_NODE_ID
 from impl.runtime.port_conflicts import holder
 from impl.transport.framing import WIRE_VERSION, BadFrame, FrameReader, Hello, WireMessage, encode
@@ -82,10 +83,6 @@ RECONNECT_MAX_S = 0.5
 
 REFUSAL_TIMEOUT_S = 1.0
 """Time for a refused node to read the reason, and to close its stream."""
-
-MAX_QUEUED_BYTES = 8 * 1024 * 1024
-"""The send queue limit per peer: more than a full window of appends. Beyond this, dropping a message is better than
-delaying it."""
 
 RECEIVE_BYTES = 64 * 1024
 
@@ -150,6 +147,7 @@ class _Link:
     _on_loss: Callable[[NodeId], None]
     _on_hello: Callable[[WireMessage | Hello], Awaitable[None]]
     _security: PeerSecurity | None
+    _limits: Limits
 
     def __post_init__(self) -> None:
         self.cancel_scope = trio.CancelScope()
@@ -175,7 +173,7 @@ class _Link:
             self._dropped += 1
             return False
         frame = encode(message)
-        if self._queued_bytes + len(frame) > MAX_QUEUED_BYTES:
+        if self._queued_bytes and self._queued_bytes + len(frame) > self._limits.peer_queue_bytes:
             self._dropped += 1
             self._on_loss(self._peer)
             return False
@@ -368,6 +366,7 @@ class TcpNetwork:
         admit: Callable[[Hello], Awaitable[None]] | None = None,
         introduce: Callable[[NodeId], Hello] | None = None,
         security: PeerSecurity | None = None,
+        limits: Limits = DEFAULT_LIMITS,
     ) -> None:
         """Create the network. ``peers`` is the initial peer set. ``known`` has addresses of possible strangers and
         overrides those in a ``Hello``. ``admit`` raises ``NotAdmitted`` to reject a node (default: accept all).
@@ -381,6 +380,7 @@ class TcpNetwork:
         self._admit = admit
         self._introduce = introduce or identity.hello
         self._security = security
+        self._limits = limits
         self._links: Links[_Link] = Links(self._new_link, lambda link: link.cancel_scope.cancel(), self._linger)
         self._inbound: dict[NodeId, _Inbound] = {}  # each peer's latest stream, which may have ended
         self._received_bytes: dict[NodeId, int] = {}
@@ -393,7 +393,7 @@ class TcpNetwork:
         self._links.set_peers(peers)
 
     def _new_link(self, peer: NodeId, address: Address) -> _Link:
-        link = _Link(self._introduce, peer, *address, self._on_loss, self._on_reply_hello, self._security)
+        link = _Link(self._introduce, peer, *address, self._on_loss, self._on_reply_hello, self._security, self._limits)
         if self._nursery is not None:
             self._nursery.start_soon(link.run, self._random)
         return link

@@ -30,6 +30,7 @@ from impl.node.environment import Environment
 from impl.raft.configuration import initial_configuration
 from impl.raft.messages import Base
 from impl.runtime.config import NodeConfig
+from impl.runtime.limits import Limits
 from impl.storage.identity import FIRST_INCARNATION, Identity
 from impl.storage.initialization import format_directory
 
@@ -40,8 +41,8 @@ HTTP_PORT, PEER_PORT = 8101, 9101
 START_MS = 1_800_000_000_000
 """The Unix time at which every simulation starts."""
 
-SEGMENT_BYTES = 16 * 1024
-"""The size of the first log segment; small, because simulated disks copy their files at a power loss."""
+SIMULATED_LIMITS = Limits(segment_bytes=64 * 1024)
+"""The limits of production, except for small log segments: simulated disks copy their files at a power loss."""
 
 CHEAPEST_PASSWORD_COST = (1, 8)
 PASSWORD_HASH_S = (0.002, 0.05)
@@ -103,7 +104,7 @@ class Machine:
             DATA_DIR,
             Identity(CLUSTER_NAME, self.node_id, incarnation=self.incarnation),
             Base() if joins else Base(configuration=initial_configuration(self.cluster.initial_members)),
-            segment_bytes=SEGMENT_BYTES,
+            segment_bytes=self.cluster.limits.segment_bytes,
             directory_id=f"{self._random.getrandbits(128):032x}",
             has_accounts=not joins,
         )
@@ -141,6 +142,7 @@ class Machine:
             low_priority_thread=SimulatedThreads(process, lambda: self._timing.uniform(*PASSWORD_HASH_S)),
             password_cost=CHEAPEST_PASSWORD_COST,
             signals=process.signals.receiver,
+            limits=self.cluster.limits,
         )
 
     def _disk_latency_s(self) -> float:
@@ -216,12 +218,14 @@ class SimulatedCluster:
         options: dict[str, Any] | None = None,
         conditions: LinkConditions = LinkConditions(),  # noqa: B008 - immutable
         disk_latency_s: float = 0.001,
+        limits: Limits = SIMULATED_LIMITS,
     ) -> None:
         """``folder`` receives SQLite's files, and ``options`` go into the configuration of every node."""
         self.clock = clock
         self.folder = folder
         self.seed, self.timing_seed = seed, timing_seed
         self.options = options or {}
+        self.limits = limits
         self.disk_latency_s = disk_latency_s
         self.network = Network(clock, substream(seed, "network", timing_seed).getrandbits(64), conditions)
         self.on_start: list[Callable[[NodeProcess], None]] = []

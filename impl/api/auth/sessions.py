@@ -2,7 +2,7 @@
 
 A token (``impl.http.header_formats``) holds a session id and a secret, whose digest is in the replicated state. A node
 looks up a new token with a linearizable read, so that a lagging node accepts a token that was just issued. A session's
-user never changes, so the node caches it for ``TOKEN_CACHE_TTL_S``, then repeats the lookup and records the use.
+user never changes, so the node caches it for ``token_cache_ttl_s``, then repeats the lookup and records the use.
 
 Every command names its session (``SessionService``), and the state machine rejects it if the session has ended. Stale
 reads could miss the end of a session, so they are upgraded to linearizable reads.
@@ -13,7 +13,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from hmac import compare_digest
-from typing import Final, NamedTuple, cast
+from typing import NamedTuple, cast
 
 import trio
 
@@ -41,11 +41,7 @@ from impl.chat.service import ChatService, Outcome, execute_many, search
 from impl.http.header_formats import read_token
 from impl.http.problems import Problem, unauthenticated
 from impl.node.service import Consistency, NodeStatus
-
-TOKEN_CACHE_TTL_S: Final = 15 * 60.0
-
-TOKEN_CACHE_SIZE: Final = 10_000
-"""The size of the token cache. Each entry takes about a kilobyte."""
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 _BEARER = re.compile(rb"[Bb][Ee][Aa][Rr][Ee][Rr] +([\x21-\x7e]{1,200})")
 
@@ -60,7 +56,8 @@ class Caller(NamedTuple):
 class Authenticator:
     """Authenticates bearer tokens on one node, and caches the results."""
 
-    def __init__(self, service: ChatService, *, request_timeout_s: float) -> None:
+    def __init__(self, service: ChatService, *, request_timeout_s: float, limits: Limits = DEFAULT_LIMITS) -> None:
+        self._limits = limits
         self._service = service
         self._request_timeout_s = request_timeout_s
         self._cache: dict[bytes, tuple[Caller, float]] = {}  # header value -> caller, expiry on trio's clock
@@ -75,8 +72,8 @@ class Authenticator:
         if caller is None:
             caller = await self._authenticate(found[1].decode("ascii"))
             self._cache.pop(value, None)
-            self._cache[value] = caller, trio.current_time() + TOKEN_CACHE_TTL_S
-            if len(self._cache) > TOKEN_CACHE_SIZE:
+            self._cache[value] = caller, trio.current_time() + self._limits.token_cache_ttl_s
+            if len(self._cache) > self._limits.token_cache_size:
                 del self._cache[next(iter(self._cache))]
         return caller
 

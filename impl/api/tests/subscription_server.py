@@ -10,16 +10,17 @@ from impl.api.app import create_app
 from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat import commands
 from impl.chat.subscriptions.dispatcher import Dispatcher
-from impl.http.server import ServerLimits, serve_on
+from impl.http.server import serve_on
 from impl.http.tests.memory_net import MemoryListener, request_bytes
+from impl.runtime.limits import DEFAULT_LIMITS
 
 
 class SubscribableService(InMemoryService):
     """A chat service with a feed, a chat and two members."""
 
-    def __init__(self):
+    def __init__(self, limits=DEFAULT_LIMITS):
         super().__init__()
-        self.subscriptions = Dispatcher(self.machine, self._catch_up)
+        self.subscriptions = Dispatcher(self.machine, self._catch_up, limits)
 
     async def _catch_up(self, query, session_id, _as_of_now):
         return self.machine.query(commands.QueryInSession(session_id, query) if session_id else query)
@@ -84,9 +85,9 @@ class Events:
 
 
 @asynccontextmanager
-async def subscription_server(limits=ServerLimits()):  # noqa: B008
+async def subscription_server(limits=DEFAULT_LIMITS):
     """(the service, a function that connects to it), in memory."""
-    service, net, shutdown = SubscribableService(), MemoryListener(), trio.Event()
+    service, net, shutdown = SubscribableService(limits), MemoryListener(), trio.Event()
     await service.begin()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(service.subscriptions.run)

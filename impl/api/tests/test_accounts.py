@@ -6,12 +6,13 @@ from impl.api import rate_limiter
 from impl.api.app import create_app
 from impl.api.auth import passwords
 from impl.api.auth.password_strength import guessable_pieces
-from impl.api.auth.sessions import TOKEN_CACHE_TTL_S, Authenticator
+from impl.api.auth.sessions import Authenticator
 from impl.api.fast_path import FastPath
 from impl.api.tests.asgi import call, head_of
 from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat.rules import erasure
 from impl.http import limits
+from impl.runtime.limits import DEFAULT_LIMITS
 
 ANN = b'{"username":"ann","password":"correct horse"}'
 PHRASES = "correct horse", "battery staple"
@@ -408,7 +409,7 @@ async def test_a_session_in_which_is_only_read_stays_alive(app, service, ann, au
     wrong_secret = token[:-2] + ("A" if token[-2] != "A" else "B") + token[-1]
     assert (await ask(app, wrong_secret, "GET", "/v1/sessions")).status == 401
     assert await idle_s() >= 2 * 3600  # a rejected token is not a use
-    autojump_clock.jump(TOKEN_CACHE_TTL_S + 1)
+    autojump_clock.jump(DEFAULT_LIMITS.token_cache_ttl_s + 1)
     assert await idle_s() == 0
 
 

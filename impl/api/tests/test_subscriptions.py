@@ -15,9 +15,10 @@ from impl.chat import commands
 from impl.chat.subscriptions import subscriber
 from impl.http.https import Https
 from impl.http.limits import BATCH_MAX_BYTES
-from impl.http.server import ServerLimits, parse_bind, serve
+from impl.http.server import parse_bind, serve
 from impl.http.tests.memory_net import PlainClient, request_bytes
 from impl.http.tests.test_https import encrypted
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.transport.tls.tests.authority import files
 
 
@@ -71,7 +72,7 @@ async def test_an_idle_stream_is_kept_alive_and_ends_with_the_node(autojump_cloc
 
             @nursery.start_soon
             async def later():
-                await trio.sleep(3.5 * subscriber.KEEP_ALIVE_S)
+                await trio.sleep(3.5 * DEFAULT_LIMITS.stream_keep_alive_s)
                 await service.say("hello")
 
             assert await events.texts(1) == ["hello"]
@@ -83,7 +84,7 @@ async def test_an_idle_stream_is_kept_alive_and_ends_with_the_node(autojump_cloc
 
 
 async def test_a_client_that_stops_reading_holds_up_nobody(autojump_clock):
-    async with subscription_server(ServerLimits(send_timeout_s=7.0)) as (service, connect):
+    async with subscription_server(Limits(send_timeout_s=7.0)) as (service, connect):
         slow, fast_path = Events(connect()), Events(connect())
         for events in (slow, fast_path):
             await events.listen("/v1/events", service.bob)
@@ -93,10 +94,8 @@ async def test_a_client_that_stops_reading_holds_up_nobody(autojump_clock):
         assert await fast_path.texts(30) == texts
 
 
-async def test_a_subscriber_far_behind_is_notified_of_a_gap(monkeypatch, autojump_clock):
-    monkeypatch.setattr(subscriber, "READ_EVENTS", 2)
-    monkeypatch.setattr(subscriber, "SKIP_EVENTS", 4)
-    async with subscription_server() as (service, connect):
+async def test_a_subscriber_far_behind_is_notified_of_a_gap(autojump_clock):
+    async with subscription_server(Limits(read_events=2, skip_events=4)) as (service, connect):
         ids = await service.say(*"abcdefgh")
         events = Events(connect())
         await events.listen(f"/v1/events?since={ids[0]}", service.bob)
@@ -157,7 +156,7 @@ async def test_a_long_poll_waits_for_the_next_message(autojump_clock):
 
 
 async def test_streams_have_slots_of_their_own(autojump_clock):
-    limits = ServerLimits(connections_max=1, address_connections_max=1, streams_max=1, address_streams_max=1)
+    limits = Limits(connections_max=1, address_connections_max=1, streams_max=1, address_streams_max=1)
     async with subscription_server(limits) as (service, connect):
         events = Events(connect())
         assert await events.listen("/v1/events", service.bob) == 200
@@ -227,7 +226,7 @@ async def test_a_web_socket_takes_messages_and_gives_as_many_as_it_has_credits_f
         while sum(len(news["items"]) for news in told) < 3:
             told.append(await heard(socket))
         assert [item["text"] for news in told for item in news["items"]] == ["a", "b", "c"]
-        with trio.move_on_after(subscriber.KEEP_ALIVE_S - 1) as scope:
+        with trio.move_on_after(DEFAULT_LIMITS.stream_keep_alive_s - 1) as scope:
             await socket.next()
         assert scope.cancelled_caught
         assert isinstance(await socket.next(), Ping)

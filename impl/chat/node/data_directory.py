@@ -24,6 +24,7 @@ from impl.chat.store.database import Origin
 from impl.node.data_directory import OpenDirectory, last_index, open_directory
 from impl.raft.messages import Base, Entry
 from impl.runtime.config import ConfigError, NodeConfig
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.disk import Disk
 from impl.storage.errors import is_out_of_space
 from impl.storage.identity import Identity, read_identity_file
@@ -51,7 +52,9 @@ def origin_of(identity: Identity) -> Origin:
     return Origin(identity.cluster, identity.group, identity.incarnation)
 
 
-def open_chat_directory(disk: Disk, config: NodeConfig, database: Path | str) -> OpenDirectory[ChatStateMachine]:
+def open_chat_directory(
+    disk: Disk, config: NodeConfig, database: Path | str, limits: Limits = DEFAULT_LIMITS
+) -> OpenDirectory[ChatStateMachine]:
     """Open the data directory with an in-process state machine.
 
     Raises ``StorageError``, ``StateUnusable``, or ``ConfigError`` if the configured plug-in does not start."""
@@ -64,6 +67,7 @@ def open_chat_directory(disk: Disk, config: NodeConfig, database: Path | str) ->
 
         extent = LogExtent(base.index, last_index(base, entries), term_at)
         machine, reason = open_or_rebuild(ChatStateMachine, database, origin_of(identity), extent, read_snapshot)
+        machine.set_limits(limits)
         if reason is not None:
             log.warning("rebuilt the state from the snapshot and the log", reason=reason)
         if config.state_machine is not None:
@@ -71,15 +75,19 @@ def open_chat_directory(disk: Disk, config: NodeConfig, database: Path | str) ->
         return machine
 
     file = read_identity_file(disk, config.data_dir)
-    opened = open_directory(disk, config, open_machine, lambda identity: applied_in(database, origin_of(identity)))
+    opened = open_directory(
+        disk, config, open_machine, lambda identity: applied_in(database, origin_of(identity)), limits
+    )
     opened.snapshots.has_accounts = file is not None and file.has_accounts
     return opened
 
 
-def open_configured(disk: Disk, config: NodeConfig, database: Path | str) -> OpenDirectory[AnyMachine]:
+def open_configured(
+    disk: Disk, config: NodeConfig, database: Path | str, limits: Limits = DEFAULT_LIMITS
+) -> OpenDirectory[AnyMachine]:
     """Open the data directory, with an in-process or a separate-process state machine per ``config.chat_process``."""
     if config.chat_process == "none":
-        return cast("OpenDirectory[AnyMachine]", open_chat_directory(disk, config, database))
+        return cast("OpenDirectory[AnyMachine]", open_chat_directory(disk, config, database, limits))
     from impl.chat.out_of_process.proxy import Process, StateMachineProxy  # deferred: rarely used
 
     path = Path(database)
@@ -87,7 +95,7 @@ def open_configured(disk: Disk, config: NodeConfig, database: Path | str) -> Ope
     with ExitStack() as on_failure:
         on_failure.callback(machine.close)
         machine.acquire()
-        opened = open_chat_directory(disk, config, database)
+        opened = open_chat_directory(disk, config, database, limits)
         on_failure.callback(opened.close)
         opened.machine.close()
         machine.open(opened.machine.origin)

@@ -42,7 +42,6 @@ from impl.chat.snowflake import SnowflakeOutOfRange, Snowflakes
 from impl.chat.state_machine import StateMachineStatistics
 from impl.chat.store.database import is_corruption
 from impl.chat.subscriptions.dispatcher import Dispatcher, SubscriptionStatistics
-from impl.node.admission_control import MAX_GROUP_BYTES
 from impl.node.applier import Applier
 from impl.node.disk_io import RunBlocking
 from impl.node.environment import Environment
@@ -53,6 +52,7 @@ from impl.node.state_machine import Application
 from impl.raft.messages import NOBODY
 from impl.runtime.config import NodeConfig
 from impl.runtime.event_loop import current_time
+from impl.runtime.limits import Limits
 
 if TYPE_CHECKING:
     from impl.chat.out_of_process.proxy import AnyMachine, ReaderProxy
@@ -61,8 +61,8 @@ BATCH_KIND = 4
 PRESENCE_KIND = 100
 """Kinds of messages between nodes. The numbers are part of the wire format."""
 
-CATCH_UP_TIMEOUT_S = 4.0
-"""Timeout for a subscriber's read of missed messages; the same as for a client request."""
+MAX_ENTRY_BYTES = 2 * 1024 * 1024
+"""Payload limit of a batch entry, well below the log's frame limit."""
 
 log = structlog.get_logger()
 
@@ -83,12 +83,12 @@ class ChatNode:
         Raises ``StorageError`` if the directory is unformatted, damaged, in use or another node's, and
         ``StateUnusable`` if the database needs an operator.
         """
-        disk, clock_ms = environment.disk, environment.clock_ms
-        opened = open_configured(disk, config, (environment.database_dir or config.data_dir) / DATABASE)
+        disk, clock_ms, limits = environment.disk, environment.clock_ms, environment.limits
+        opened = open_configured(disk, config, (environment.database_dir or config.data_dir) / DATABASE, limits)
         machine = opened.machine
         machine.auto_checkpoint = False  # see ``run_checkpoints``
         self.config = config
-        self.subscriptions = Dispatcher(machine, self._query_for_subscriber)
+        self.subscriptions = Dispatcher(machine, self._query_for_subscriber, limits)
         self.certificate_days: Callable[[], int | None] = lambda: None
         """Returns the days until this node's first certificate expires; None without TLS."""
         has_program = config.state_machine is not None
@@ -100,7 +100,7 @@ class ChatNode:
             decode_response=decode_reply,
             hides_outcome=masks_stored_response,
             may_block=machine.plugin is not None,
-            is_short=is_short,
+            is_short=partial(is_short, limits=limits),
             storage_errors=(sqlite3.Error,),
             is_disk_full=partial(is_disk_full, database=machine.path),
             has_subscribers=self.subscriptions.has_subscribers,
@@ -118,7 +118,7 @@ class ChatNode:
         self._versions: VersionGate = VersionGate(raft.driver, config.node_id, has_program=has_program)
         self._auth: AuthBootstrap = AuthBootstrap(raft, environment, opened.snapshots)
         self._erasure = LogEraser(raft, clock_ms)
-        self._search = SearchWorker(raft.applier, environment.thread_pool(1))
+        self._search = SearchWorker(raft.applier, environment.thread_pool(1), limits)
         self._batches = RequestKind(
             BATCH_KIND,
             self.write_batch,
@@ -235,7 +235,7 @@ class ChatNode:
         if not isinstance(command, BatchEntry):
             return encode_command(stamped(command, proposed_id))
         payload = encode_batch(BatchEntry(command.commands, proposed_id))
-        if len(payload) > MAX_GROUP_BYTES:
+        if len(payload) > MAX_ENTRY_BYTES:
             raise NotDone("too-large", f"{len(payload)} bytes exceed the limit for one log entry; send a smaller batch")
         return payload
 
@@ -254,7 +254,7 @@ class ChatNode:
     ) -> Reply:
         return await self.execute(
             QueryInSession(session_id, query) if session_id else query,
-            timeout_s=CATCH_UP_TIMEOUT_S,
+            timeout_s=self.raft.limits.request_timeout_s,
             consistency="linearizable" if is_linearizable else "stale",
         )
 
@@ -266,11 +266,11 @@ class SearchWorker:
     while it is indexing new messages, the next one continues from there.
     """
 
-    def __init__(self, applier: Applier[AnyMachine], run_blocking: RunBlocking) -> None:
+    def __init__(self, applier: Applier[AnyMachine], run_blocking: RunBlocking, limits: Limits) -> None:
         """Create the worker. ``run_blocking`` must not share a thread with the state machine."""
         self._applier = applier
         self._run_blocking = run_blocking
-        self._index = SearchIndex(applier.machine.path)
+        self._index = SearchIndex(applier.machine.path, limits)
         self._lock = trio.Lock()
 
     async def search(self, query: SearchQuery, deadline: float) -> FoundMessages:

@@ -40,6 +40,7 @@ from impl.chat.rules.context import Handlers, Membership, State, is_on_chat, is_
 from impl.chat.rules.idempotency import body_of, body_of_send, scope_of
 from impl.chat.snowflake import ID_MAX, TIME_SHIFT
 from impl.chat.store.logical_state import LOG_TIME_STEP_MS, Progress, storable
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 REGISTRATIONS: Final = (commands.CreateUser, commands.Register)
 """Commands that create a user."""
@@ -57,12 +58,6 @@ OPEN_TO_ALL: Final = (commands.Join, commands.Leave)
 
 REVEAL_LENGTH: Final = (Rejected, commands.Unchanged)
 """Replies that could reveal the length of a chat to a caller who is not a member."""
-
-MAX_ITEMS_IN_PLACE: Final = 100
-"""The most items in a query result that is computed on the event loop."""
-
-MAX_SCANNED_IN_PLACE: Final = 1000
-"""The most messages that such a query may scan to count unread ones."""
 
 
 def advance_time(progress: Progress, proposed_id: int) -> None:
@@ -168,18 +163,18 @@ def query(state: State, query: commands.Query) -> Reply:
     return rejection or redact(state, request, _run_unstored(state, request))
 
 
-def is_short(query: commands.Query) -> bool:
+def is_short(query: commands.Query, limits: Limits = DEFAULT_LIMITS) -> bool:
     """Return whether a query is cheap enough to run on the event loop."""
     _, request = in_session(query)
     match request:
         case commands.ReadMessages(limit=limit) | commands.ReadAround(limit=limit):
-            return limit <= MAX_ITEMS_IN_PLACE
+            return limit <= limits.max_items_in_place
         case commands.ListMembers(page=page) | commands.ListChats(page=page):
-            return page is not None and page.limit <= MAX_ITEMS_IN_PLACE
+            return page is not None and page.limit <= limits.max_items_in_place
         case commands.ListOwnChats(page=page):
-            return page.limit * user_views.UNREAD_WINDOW <= MAX_SCANNED_IN_PLACE
+            return page.limit * user_views.UNREAD_WINDOW <= limits.max_scanned_in_place
         case commands.LookUpUsers(user_ids=user_ids):
-            return len(user_ids) <= MAX_ITEMS_IN_PLACE
+            return len(user_ids) <= limits.max_items_in_place
         case _:
             return True
 

@@ -2,7 +2,7 @@
 
 One SQL statement costs more than all the Python code for a message, so entries share statements. A single lookup
 fetches the stored responses of a whole batch. New messages and responses are inserted together, even across batches:
-when ``MAX_BUFFERED`` have accumulated, and before a query, a commit, or any statement that reads those tables.
+when the buffer is full, and before a query, a commit, or any statement that reads those tables.
 
 Memberships, chat lengths, message pages, active sessions and the administrators are cached across batches. The state
 machine discards the cache on a rollback and when it installs a snapshot.
@@ -23,18 +23,10 @@ import msgspec
 from impl.chat.commands import Message, Session
 from impl.chat.store.change_log import ChangeLog, MessageRow
 from impl.chat.store.mentions import INSERT_MENTION, WITH_MENTIONS, names_in
-
-MAX_CACHED: Final = 100_000
-"""The limit on cached memberships and chat lengths: about 20 MB. A full cache is cleared."""
-
-MAX_CACHED_PAGES: Final = 8_000_000
-"""The limit on characters in cached pages, plus ``MESSAGE_CHARACTERS`` per message and page: 8 to 32 MB."""
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 MESSAGE_CHARACTERS: Final = 500
 """The memory overhead of a cached message, in characters."""
-
-MAX_CACHED_SESSIONS: Final = 20_000
-"""The limit on cached sessions: about 10 MB."""
 
 SCOPES_PER_SELECT: Final = 32
 """The most scopes that one statement looks up. SQLite prepares a statement for each count."""
@@ -48,12 +40,6 @@ SELECT_RESPONSES: Final = tuple(
 ROWS_PER_INSERT: Final = 25
 """The most rows that one statement inserts, which saves a third of the time per row. SQLite prepares a statement for
 each count."""
-
-MAX_BUFFERED: Final = 100
-"""The limit on buffered responses, with their messages. Writing them takes a millisecond."""
-
-MAX_BUFFERED_BYTES: Final = 32 * 1024
-"""The limit on the payload of the buffered entries, which matters for long messages."""
 
 
 class Insert:
@@ -114,7 +100,10 @@ UNKNOWN: Final = StoredResponse(b"", b"", 0)
 class TableCache:
     """The row cache and write buffer of one connection."""
 
-    def __init__(self, connection: sqlite3.Connection, changes: ChangeLog | None = None) -> None:
+    def __init__(
+        self, connection: sqlite3.Connection, changes: ChangeLog | None = None, limits: Limits = DEFAULT_LIMITS
+    ) -> None:
+        self.limits = limits
         self._connection = connection
         self._changes = changes or ChangeLog()
         self._members: set[tuple[int, int]] = set()  # (chat, user)
@@ -138,7 +127,7 @@ class TableCache:
         return self._lengths[chat_id] if (chat_id, user_id) in self._members else 0
 
     def remember_member(self, chat_id: int, user_id: int, length: int) -> None:
-        if len(self._members) + len(self._lengths) >= MAX_CACHED:
+        if len(self._members) + len(self._lengths) >= self.limits.max_cached_members:
             self._members.clear()
             self._lengths.clear()
         self._members.add((chat_id, user_id))
@@ -153,13 +142,13 @@ class TableCache:
         """Cache a page of messages. It stays valid until a text is deleted, because nothing else changes messages."""
         size = MESSAGE_CHARACTERS + sum([MESSAGE_CHARACTERS + len(message.text) for message in messages])
         self._pages_characters += size
-        if self._pages_characters > MAX_CACHED_PAGES:
+        if self._pages_characters > self.limits.max_cached_page_characters:
             self.pages.clear()
             self._pages_characters = size
         self.pages[page_key] = messages
 
     def remember_session(self, session: Session) -> None:
-        if len(self.sessions) >= MAX_CACHED_SESSIONS:
+        if len(self.sessions) >= self.limits.max_cached_sessions:
             self.sessions.clear()
         self.sessions[session.session_id] = session
 
@@ -287,6 +276,7 @@ class TableCache:
         """Discard the loaded responses, and write the buffer if it is full. ``size_bytes`` is the batch's payload size.
         Raises ``sqlite3.Error``."""
         self._buffered_bytes += size_bytes
-        if len(self._new_responses) >= MAX_BUFFERED or self._buffered_bytes >= MAX_BUFFERED_BYTES:
+        is_full = len(self._new_responses) >= self.limits.max_buffered_responses
+        if is_full or self._buffered_bytes >= self.limits.max_buffered_bytes:
             self.flush()
         self._responses = {}

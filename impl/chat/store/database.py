@@ -39,6 +39,7 @@ from typing import Final, NamedTuple
 from sqlite_utils import Database
 
 from impl.chat.store import mentions
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.disk import FILE_MODE, AlreadyLocked, Disk, DiskLock
 
 IN_MEMORY: Final = ":memory:"
@@ -518,12 +519,6 @@ def to_state_error(path: str | Path, error: sqlite3.Error) -> StateUnusable:
 
 # --- checkpoints ------------------------------------------------------------------------------------------------
 
-CHECKPOINT_BYTES: Final = 4 * 1024 * 1024
-"""The -wal size that triggers a checkpoint: SQLite's default of 1000 pages."""
-
-MAX_WAL_BYTES: Final = 128 * 1024 * 1024
-"""The -wal size at which the state machine blocks until a checkpoint has copied everything."""
-
 
 class Checkpoints:
     """Runs checkpoints, which copy committed pages from the -wal file into the database, while commits continue.
@@ -553,8 +548,8 @@ class Checkpoints:
     def committed(self) -> None:
         self._committed = self._begun
 
-    def is_due(self, wal_bytes: int) -> bool:
-        return wal_bytes >= CHECKPOINT_BYTES and self._committed > self._begun_before
+    def is_due(self, wal_bytes: int, limits: Limits = DEFAULT_LIMITS) -> bool:
+        return wal_bytes >= limits.checkpoint_bytes and self._committed > self._begun_before
 
     def run(self) -> None:
         """Run a checkpoint if there is something to copy. Thread-safe. Raises ``sqlite3.Error``."""

@@ -11,8 +11,8 @@ logins becoming required, a snapshot restore) makes the subscriber fall behind, 
 again. This includes readers that cannot receive now, such as a WebSocket without credits
 (``Subscriber.needs_auth_check``).
 
-*Limits.* Each message is shared by all queues and encoded once. Only ``RECENT_BYTES`` are kept; a subscriber that needs
-an older message falls behind. Subscribers are woken ``WAKE_BATCH`` at a time, yielding in between.
+*Limits.* Each message is shared by all queues and encoded once. Only ``recent_bytes`` are kept; a subscriber that needs
+an older message falls behind. Subscribers are woken ``wake_batch`` at a time, yielding in between.
 """
 
 from __future__ import annotations
@@ -29,13 +29,11 @@ import trio
 from impl.chat.commands import Event, Missed
 from impl.chat.store.change_log import Change
 from impl.chat.subscriptions.presence import Presence
-from impl.chat.subscriptions.subscriber import KEEP_ALIVE_S, RunQuery, SharedMessage, Subscriber
+from impl.chat.subscriptions.subscriber import RunQuery, SharedMessage, Subscriber
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 if TYPE_CHECKING:
     from impl.chat.out_of_process.proxy import AnyMachine
-
-RECENT_BYTES: Final = 16 * 1024 * 1024
-"""Memory budget for recent messages: a few seconds on a busy node."""
 
 EVENT_BYTES: Final = 1024
 """The memory that a message takes besides its text."""
@@ -43,20 +41,8 @@ EVENT_BYTES: Final = 1024
 TEXT_COPIES: Final = 3
 """Copies of a text in memory: itself, and the encodings that clients get."""
 
-DISPATCH_BATCH: Final = 32
-"""Changes dispatched per step. Each takes up to 1 ms for 1,000 subscribers to one chat."""
-
-WAKE_BATCH: Final = 64
-"""Subscribers woken per step. Writing to one takes about 20 us."""
-
 IDLE_CHECK_S: Final = 1.0
 """Interval between checks for idle subscribers."""
-
-LEADERLESS_S: Final = 3.0
-"""Time without a leader after which subscriptions are ended: several elections."""
-
-SESSION_RECHECK_S: Final = 3600.0
-"""Interval at which an idle subscriber's session is checked for expiry."""
 
 
 class SubscriptionStatistics(msgspec.Struct, frozen=True):
@@ -70,7 +56,8 @@ class SubscriptionStatistics(msgspec.Struct, frozen=True):
 class Dispatcher:
     """Tracks a node's subscribers and delivers each newly applied message to those who follow its chat."""
 
-    def __init__(self, machine: AnyMachine, query: RunQuery) -> None:
+    def __init__(self, machine: AnyMachine, query: RunQuery, limits: Limits = DEFAULT_LIMITS) -> None:
+        self.limits = limits
         self.query = query
         self.close_reason = ""
         self.presence = Presence(self)
@@ -139,7 +126,7 @@ class Dispatcher:
         self._has_work.set()
 
     async def keep_alive(self, has_leader: Callable[[], bool]) -> None:
-        """Background task: wake idle subscribers for keep-alives. End all subscriptions after ``LEADERLESS_S`` without
+        """Background task: wake idle subscribers for keep-alives. End all subscriptions after ``leaderless_s`` without
         a leader, because the node may be partitioned."""
         leader_seen_at = trio.current_time()
         while True:
@@ -150,11 +137,11 @@ class Dispatcher:
             await trio.sleep(IDLE_CHECK_S)
             now = trio.current_time()
             leader_seen_at = now if has_leader() else leader_seen_at
-            if now - leader_seen_at >= LEADERLESS_S:
+            if now - leader_seen_at >= self.limits.leaderless_s:
                 self.end_all("no-leader")
-            idle = [subscriber for subscriber in self._subscribers if now - subscriber.last_write_at >= KEEP_ALIVE_S]
+            idle = [subscriber for subscriber in self._subscribers if subscriber.needs_keep_alive]
             for subscriber in idle:
-                if now - subscriber.authorized_at >= SESSION_RECHECK_S:
+                if now - subscriber.authorized_at >= self.limits.session_recheck_s:
                     self._reauthorize(subscriber)
             self.wake(idle)
 
@@ -188,13 +175,13 @@ class Dispatcher:
             to_wake, self._to_wake = {**self._to_wake, **dict.fromkeys(self.dispatch())}, {}
             for number, subscriber in enumerate(to_wake, 1):
                 subscriber.wake()
-                if not number % WAKE_BATCH:
+                if not number % self.limits.wake_batch:
                     await trio.lowlevel.checkpoint()
 
     def dispatch(self) -> Iterable[Subscriber]:
-        """Deliver up to ``DISPATCH_BATCH`` pending changes to subscribers' queues. Return the subscribers to wake."""
+        """Deliver up to ``dispatch_batch`` pending changes to subscribers' queues. Return the subscribers to wake."""
         to_wake: dict[Subscriber, None] = {}
-        for _ in range(min(len(self._pending), DISPATCH_BATCH)):
+        for _ in range(min(len(self._pending), self.limits.dispatch_batch)):
             change = self._pending.popleft()
             if change.index > self._dispatched_index:  # else applied again, after a transaction was rolled back
                 self._dispatched_index = change.index
@@ -248,7 +235,7 @@ class Dispatcher:
         size_bytes = EVENT_BYTES + TEXT_COPIES * len(event.message.text)
         self._recent.append((event, size_bytes))
         self._recent_bytes += size_bytes
-        while self._recent_bytes > RECENT_BYTES:
+        while self._recent_bytes > self.limits.recent_bytes:
             oldest, size_bytes = self._recent.popleft()
             oldest.evict()
             self._recent_bytes -= size_bytes

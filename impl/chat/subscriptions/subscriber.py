@@ -4,24 +4,13 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import Final, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
 import msgspec
 import trio
 
 from impl.chat.commands import CatchUp, ListMembers, Message, Missed, Rejected, Reply
-
-QUEUE_EVENTS: Final = 1024
-"""Queue capacity of a live subscriber: more than clients send in one request. Each item is only a reference."""
-
-READ_EVENTS: Final = 100
-"""The most messages that one ``Subscriber.read`` returns."""
-
-KEEP_ALIVE_S: Final = 10.0
-"""Keep-alive interval. Proxies close idle connections after 60 s, and clients need to detect a dead node quickly."""
-
-SKIP_EVENTS: Final = 1000
-"""Messages that a subscriber with ``skips`` catches up on before it gets a gap: about what a person would scroll."""
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 RunQuery = Callable[[CatchUp | ListMembers, int, bool], Awaitable[Reply]]
 """Runs a query, given a session id (0 for none) and whether the read must be linearizable."""
@@ -80,6 +69,7 @@ class Subscriptions(Protocol):
     """The methods of ``dispatcher.Dispatcher`` that the ``Subscriber`` and ``Presence`` classes call."""
 
     query: RunQuery
+    limits: Limits
 
     @property
     def last_id(self) -> int: ...
@@ -119,28 +109,29 @@ class Subscriber:
         self.presence_updates: dict[int, ChatPresence] = {}
         """Pending presence updates by chat. The reader removes them."""
         self._dispatcher = dispatcher
+        self._limits = dispatcher.limits
         self._has_begun = False
         self._skips = skips
         self._behind = 0  # messages read from the state since it was last live
         self._queue: deque[SharedMessage] = deque()
 
-    async def read(self, limit: int = READ_EVENTS) -> Sequence[SharedMessage] | Gap:
+    async def read(self, limit: int = DEFAULT_LIMITS.read_events) -> Sequence[SharedMessage] | Gap:
         """Return up to ``limit`` unread messages, possibly none, or a ``Gap`` that says which messages were skipped.
         Raises ``Ended`` or ``NotDone``."""
         if self.end_reason:
             raise Ended(self.end_reason)
         if self.is_live:
-            events = [self._queue.popleft() for _ in range(min(len(self._queue), limit, READ_EVENTS))]
+            events = [self._queue.popleft() for _ in range(min(len(self._queue), limit, self._limits.read_events))]
             if not events:
                 return events
             if events[0].message is not None:  # the oldest are evicted first
                 self.position = events[-1].message_id
                 return events
             self._dispatcher.fall_behind(self)
-        return await self._catch_up(min(limit, READ_EVENTS))
+        return await self._catch_up(min(limit, self._limits.read_events))
 
     async def _catch_up(self, limit: int) -> Sequence[SharedMessage] | Gap:
-        if self._skips and self._behind >= SKIP_EVENTS:
+        if self._skips and self._behind >= self._limits.skip_events:
             gap = Gap(self.position, self._dispatcher.last_id)
             self.position, self._behind = gap.position, 0
             return gap
@@ -175,8 +166,8 @@ class Subscriber:
 
     @property
     def needs_keep_alive(self) -> bool:
-        """Whether nothing has been written to the client for ``KEEP_ALIVE_S``, so that a keep-alive is due."""
-        return trio.current_time() - self.last_write_at >= KEEP_ALIVE_S
+        """Whether nothing has been written to the client for ``stream_keep_alive_s``, so that a keep-alive is due."""
+        return trio.current_time() - self.last_write_at >= self._limits.stream_keep_alive_s
 
     async def wait(self) -> None:
         """Wait until there may be something to read."""
@@ -193,7 +184,7 @@ class Subscriber:
             self._queue.extend(events)
         else:  # some were read from the state
             self._queue.extend(event for event in events if event.message_id > self.position)
-        return len(self._queue) <= QUEUE_EVENTS
+        return len(self._queue) <= self._limits.queue_events
 
     def drop(self, chat_id: int | None = None) -> None:
         """Discard unread messages and presence updates, for one chat or for all."""

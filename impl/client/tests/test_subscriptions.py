@@ -6,12 +6,12 @@ import trio
 
 from impl.api.event_stream import _message
 from impl.chat import commands
-from impl.chat.subscriptions import subscriber
 from impl.client.client import Client, SyncClient
 from impl.client.errors import NotDone, RequestRejected
 from impl.client.tests.addresses import refusing_address
 from impl.client.tests.nodes import serving
 from impl.client.tests.scripted import ScriptedTransport
+from impl.runtime.limits import Limits
 
 
 async def texts(events, count):
@@ -94,16 +94,14 @@ async def test_a_node_that_is_killed_while_it_writes_takes_no_message_with_it():
                 assert await texts(events, 2) == [message.text for message in SAID], cut
 
 
-@pytest.fixture
-def gaps(monkeypatch):
-    """A subscriber is told of a gap when few messages are waiting for it."""
-    monkeypatch.setattr(subscriber, "READ_EVENTS", 2)
-    monkeypatch.setattr(subscriber, "SKIP_EVENTS", 4)
+GAPS = Limits(read_events=2, skip_events=4)
+"""A subscriber is told of a gap when few messages are waiting for it."""
 
 
-async def test_what_is_in_a_gap_is_read_and_nothing_twice(gaps):
+async def test_what_is_in_a_gap_is_read_and_nothing_twice():
     async with serving() as nodes:
         service = nodes.service
+        service.subscriptions.limits = GAPS
         said = [f"{number}" for number in range(20)]
         await service.say(*said)
         async with Client(nodes.urls, user_id=service.ann) as client, client.events(since=0) as events:
@@ -111,9 +109,10 @@ async def test_what_is_in_a_gap_is_read_and_nothing_twice(gaps):
             assert events.position == service.machine.last_id
 
 
-async def test_a_gap_that_could_not_be_read_is_read_at_the_next_call(gaps):
+async def test_a_gap_that_could_not_be_read_is_read_at_the_next_call():
     async with serving() as nodes:
         service = nodes.service
+        service.subscriptions.limits = GAPS
         said = [f"{number}" for number in range(20)]
         await service.say(*said)
         async with Client(nodes.urls, user_id=service.ann) as client, client.events(since=0) as events:

@@ -16,6 +16,7 @@ from impl.http.responses import CompleteResponse
 from impl.http.server import serve_on
 from impl.http.stream import LINGER_TIMEOUT_S, READ_BYTES
 from impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
+from impl.runtime.limits import Limits
 
 START = {"type": "http.response.start", "status": 200, "headers": []}
 
@@ -211,9 +212,8 @@ async def test_a_client_that_sends_more_behind_its_last_request_sees_the_respons
             await client.stream.send_all(b"x")
 
 
-async def test_a_client_is_asked_to_reconnect_after_many_requests(autojump_clock, monkeypatch):
-    monkeypatch.setattr("impl.http.connection.KEEP_ALIVE_MAX_REQUESTS", 3)
-    async with serving(echo) as connect:
+async def test_a_client_is_asked_to_reconnect_after_many_requests(autojump_clock):
+    async with serving(echo, limits=Limits(keep_alive_max_requests=3)) as connect:
         client = connect()
         answers = [await client.ask(request_bytes("GET", "/")) for _ in range(3)]
         assert [answer.headers.get("connection") for answer in answers] == [None, None, "close"]

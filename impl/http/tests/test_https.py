@@ -14,12 +14,13 @@ from impl.api.tests.fake_service import FakeService
 from impl.http.counters import HttpCounters
 from impl.http.https import Https
 from impl.http.responses import CompleteResponse
-from impl.http.server import ServerLimits, parse_bind, serve, serve_on
+from impl.http.server import parse_bind, serve, serve_on
 from impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
+from impl.runtime.limits import Limits
 from impl.transport.tls.streams import SecureStream
 from impl.transport.tls.tests.authority import authority, files
 
-LIMITS = ServerLimits(send_timeout_s=7.0, graceful_timeout_s=3.0, keep_alive_timeout_s=20.0)
+LIMITS = Limits(send_timeout_s=7.0, graceful_timeout_s=3.0, keep_alive_timeout_s=20.0)
 STATUS = request_bytes("GET", "/v1/status")
 
 

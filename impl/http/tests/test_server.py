@@ -19,11 +19,12 @@ from impl.api.tests.fake_service import FakeCluster, FakeService
 from impl.http import limits
 from impl.http.connection_limiter import IDLE_MIN_S, POLL_S
 from impl.http.counters import HttpCounters
-from impl.http.server import HEAD_MAX_BYTES, REFUSALS_MAX, ServerLimits, serve_on, within_open_files
+from impl.http.server import serve_on, within_open_files
 from impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
 from impl.runtime.file_limit import RESERVED_FILES
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
-LIMITS = ServerLimits(send_timeout_s=7.0, graceful_timeout_s=3.0, keep_alive_timeout_s=20.0)
+LIMITS = Limits(send_timeout_s=7.0, graceful_timeout_s=3.0, keep_alive_timeout_s=20.0)
 
 PROBLEM = "urn:telegraft:problem:"
 STATUS = request_bytes("GET", "/v1/status")
@@ -170,14 +171,14 @@ async def test_what_is_not_http_is_answered_with_a_problem(sent, status, type_, 
 
 async def test_the_head_of_a_request_has_the_limit_that_is_stated(autojump_clock):
     """Also when it comes in one piece."""
-    room = HEAD_MAX_BYTES - len(request_bytes("GET", "/v1/status", X=""))
+    room = DEFAULT_LIMITS.head_max_bytes - len(request_bytes("GET", "/v1/status", X=""))
     async with serving() as server:
         assert (await server.connect().ask(request_bytes("GET", "/v1/status", X="x" * room))).status == 200
         for size in (room + 1, 60_000):
             client = server.connect()
             answer = await client.ask(request_bytes("GET", "/v1/status", X="x" * size))
             assert (answer.status, answer.json["type"]) == (431, PROBLEM + "headers-too-large")
-            assert f"{HEAD_MAX_BYTES:,} bytes" in answer.json["detail"]
+            assert f"{DEFAULT_LIMITS.head_max_bytes:,} bytes" in answer.json["detail"]
             assert await client.is_closed()
 
 
@@ -305,7 +306,7 @@ async def busy(server, count, nursery):
     ],
 )
 async def test_a_connection_without_a_slot_gets_an_error(bounds, words, autojump_clock):
-    async with serving(FakeService(takes_s=5.0), ServerLimits(**bounds)) as server, trio.open_nursery() as nursery:
+    async with serving(FakeService(takes_s=5.0), Limits(**bounds)) as server, trio.open_nursery() as nursery:
         clients = await busy(server, 2, nursery)
         refused = server.connect()
         answer = await refused.ask(SEND)
@@ -354,7 +355,7 @@ async def test_a_connection_that_has_just_become_idle_is_left_a_moment(autojump_
 
 async def test_connections_without_a_slot_do_not_pile_up(autojump_clock):
     """Hundreds of clients that neither read nor leave: each is gone after two seconds, or at once."""
-    one = ServerLimits(connections_max=1)
+    one = Limits(connections_max=1)
     async with serving(FakeService(takes_s=5.0), one) as server, trio.open_nursery() as nursery:
         (client,) = await busy(server, 1, nursery)
         refused = [server.listener.connect_lockstep()[1] for _ in range(200)]
@@ -389,9 +390,11 @@ async def test_a_process_without_descriptors_goes_on_and_closes_idle_connections
     ("open_files", "connections", "for_address"), [(65_536, 1024, 512), (1024, 832, 416), (256, 64, 32), (64, 1, 1)]
 )
 def test_connections_stay_within_what_the_process_may_have_open(open_files, connections, for_address):
-    fitting = within_open_files(ServerLimits(backlog=7), open_files)
+    fitting = within_open_files(Limits(backlog=7), open_files)
     assert (fitting.connections_max, fitting.address_connections_max, fitting.backlog) == (connections, for_address, 7)
-    assert connections + REFUSALS_MAX + RESERVED_FILES <= max(open_files, 1 + REFUSALS_MAX + RESERVED_FILES)
+    assert connections + DEFAULT_LIMITS.refusals_max + RESERVED_FILES <= max(
+        open_files, 1 + DEFAULT_LIMITS.refusals_max + RESERVED_FILES
+    )
 
 
 # --- what is counted ---------------------------------------------------------------------------------------------
@@ -458,7 +461,7 @@ async def test_shutdown_without_connections_is_immediate(autojump_clock):
 
 async def test_shutdown_ends_in_time_with_a_reader_that_stalls(autojump_clock):
     async with trio.open_nursery() as nursery:
-        async with serving(server_limits=ServerLimits(send_timeout_s=1e6, graceful_timeout_s=3.0)) as server:
+        async with serving(server_limits=Limits(send_timeout_s=1e6, graceful_timeout_s=3.0)) as server:
             stalled = [await server.stall(nursery) for _ in range(3)]
             server.shutdown.set()
         assert server.stopped_at == pytest.approx(3.0)

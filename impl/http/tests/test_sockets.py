@@ -15,11 +15,12 @@ from impl.api.app import create_app
 from impl.api.tests.fake_service import FakeService
 from impl.http import server
 from impl.http.responses import CompleteResponse
-from impl.http.server import AddressInUse, CannotListen, ServerLimits, parse_bind
+from impl.http.server import AddressInUse, CannotListen, parse_bind
 from impl.http.stream import ClientStream
 from impl.http.tests.memory_net import PlainClient, request_bytes
 from impl.node.futures import Futures, Tokens
 from impl.runtime import event_loop
+from impl.runtime.limits import Limits
 
 
 async def serve(*arguments, **named):
@@ -83,7 +84,7 @@ async def flood(scope, receive, send):
 async def test_a_client_that_stops_reading_does_not_keep_the_server_from_stopping():
     """Kernel buffers and all. The grace is nothing, so that the test takes no time."""
     shutdown = trio.Event()
-    limits = ServerLimits(graceful_timeout_s=0.0, send_timeout_s=3600.0)
+    limits = Limits(graceful_timeout_s=0.0, send_timeout_s=3600.0)
     async with trio.open_nursery() as nursery:
         address = await nursery.start(partial(serve, flood, "127.0.0.1:0", shutdown=shutdown, limits=limits))
         client = await connect(address)

@@ -11,17 +11,18 @@ import trio
 from harness.simulation.memory_cluster import InlineRunner
 from impl.chat.commands import Posted, Send
 from impl.chat.service import execute_each, execute_many, overload
-from impl.node import admission_control, driver, request_routing
+from impl.node import admission_control
 from impl.node.futures import Tokens
 from impl.node.service import NotDone
 from impl.node.tests.chatting import application, chatting
 from impl.node.writes import Writes
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 
 def test_what_is_handed_to_the_core_together_is_bounded():
     waiting = admission_control.WriteQueue()
     for token in range(5):
-        waiting.add(token, b"x" * (admission_control.MAX_GROUP_BYTES // 2), 0.0)
+        waiting.add(token, b"x" * (DEFAULT_LIMITS.max_group_bytes // 2), 0.0)
     waiting.withdraw(1)
     waiting.withdraw(7)
     assert [token for token, _ in waiting.take(5)] == [0, 2]
@@ -81,15 +82,14 @@ async def alone(node, sends, timeout_s):
 @pytest.mark.parametrize("asked", ["leader", "all"])
 @pytest.mark.parametrize(
     ("send", "limit", "room"),
-    [(alone, "MAX_UNAPPLIED_ENTRIES", 10), (execute_many, "MAX_UNAPPLIED_BYTES", 400)],
+    [(alone, "max_unapplied_entries", 10), (execute_many, "max_unapplied_bytes", 400)],
     ids=["each", "together"],
 )
 async def test_a_leader_refuses_what_it_cannot_do_in_time_and_leaves_nothing_unknown(
-    asked, send, limit, room, tmp_path, autojump_clock, monkeypatch
+    asked, send, limit, room, tmp_path, autojump_clock
 ):
     """It takes 0.4 s for 10 messages, so no more than 60 of 200 are done before others have waited for too long."""
-    monkeypatch.setattr(driver, limit, room)
-    async with chatting(tmp_path) as chat:
+    async with chatting(tmp_path, limits=Limits(**{limit: room})) as chat:
         chat.leader.raft.applier._can_run_inline = lambda queries: False
         chat.leader.raft.applier._run_blocking = InlineRunner(0.4)
         nodes = [chat.leader] if asked == "leader" else list(chat.cluster.nodes.values())
@@ -102,14 +102,13 @@ async def test_a_leader_refuses_what_it_cannot_do_in_time_and_leaves_nothing_unk
         assert sorted(await chat.texts(chat.leader)) == sorted(done)
 
 
-async def test_a_leader_into_whose_log_nothing_gets_refuses_at_once(tmp_path, autojump_clock, monkeypatch):
-    monkeypatch.setattr(driver, "MAX_UNAPPLIED_ENTRIES", 10)
-    async with chatting(tmp_path) as chat:
+async def test_a_leader_into_whose_log_nothing_gets_refuses_at_once(tmp_path, autojump_clock):
+    async with chatting(tmp_path, limits=Limits(max_unapplied_entries=10)) as chat:
         chat.leader.raft.applier._can_run_inline = lambda queries: False
         chat.leader.raft.applier._run_blocking = InlineRunner(10.0)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(sent_at_once, chat, [chat.leader], 2, 10, alone)
-            await trio.sleep(admission_control.LONG_WAIT_S + 0.3)
+            await trio.sleep(DEFAULT_LIMITS.long_wait_s + 0.3)
             began = trio.current_time()
             with pytest.raises(NotDone, match="too many writes are queued"):
                 await chat.send(chat.leader, "too much")
@@ -119,25 +118,22 @@ async def test_a_leader_into_whose_log_nothing_gets_refuses_at_once(tmp_path, au
             assert trio.current_time() == began
 
 
-async def test_a_burst_that_can_be_done_in_time_is_not_refused(tmp_path, autojump_clock, monkeypatch):
-    monkeypatch.setattr(driver, "MAX_UNAPPLIED_ENTRIES", 10)
-    async with chatting(tmp_path) as chat:
+async def test_a_burst_that_can_be_done_in_time_is_not_refused(tmp_path, autojump_clock):
+    async with chatting(tmp_path, limits=Limits(max_unapplied_entries=10)) as chat:
         chat.cluster.disk_speeds[chat.leader_id].delay_s = 0.02
         outcomes, *_ = await sent_at_once(chat, list(chat.cluster.nodes.values()), 20, 10, alone)
         assert outcomes == {"Posted": 200}
 
 
-async def test_a_node_with_many_requests_in_progress_takes_as_many_more_as_fit(tmp_path, autojump_clock, monkeypatch):
-    monkeypatch.setattr(request_routing, "MAX_OPEN_REQUESTS", 20)
-    async with chatting(tmp_path, 1) as chat:
+async def test_a_node_with_many_requests_in_progress_takes_as_many_more_as_fit(tmp_path, autojump_clock):
+    async with chatting(tmp_path, 1, limits=Limits(max_open_requests=20)) as chat:
         assert overload(chat.leader, 20) is None
         assert overload(chat.leader, 21).reason == "overloaded"
         assert (await chat.send(chat.leader, "one more")).seq == 2
 
 
-async def test_writes_before_the_log_of_a_lost_leader_are_done_by_the_next(tmp_path, autojump_clock, monkeypatch):
-    monkeypatch.setattr(driver, "MAX_UNAPPLIED_ENTRIES", 10)
-    async with chatting(tmp_path) as chat:
+async def test_writes_before_the_log_of_a_lost_leader_are_done_by_the_next(tmp_path, autojump_clock):
+    async with chatting(tmp_path, limits=Limits(max_unapplied_entries=10)) as chat:
         chat.cluster.isolate(chat.leader_id)
         async with trio.open_nursery() as nursery:
 

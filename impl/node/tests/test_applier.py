@@ -32,15 +32,10 @@ from impl.chat.commands import (
 )
 from impl.chat.node.data_directory import is_disk_full
 from impl.chat.out_of_process.tests.in_thread import InThread, opened, served
-from impl.chat.rules.dispatch import MAX_ITEMS_IN_PLACE, is_short
+from impl.chat.rules.dispatch import is_short
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.logical_state import Progress
 from impl.node.applier import (
-    COMMIT_ENTRIES,
-    COMMIT_PERIOD_S,
-    MAX_APPLY_ENTRIES,
-    MAX_BATCH_DELAY_S,
-    MAX_INLINE_ENTRIES,
     Applier,
 )
 from impl.node.disk_io import HANGS_AFTER_S, DiskMonitor
@@ -49,6 +44,7 @@ from impl.node.service import NotDone
 from impl.node.tests.chatting import application
 from impl.raft.events import DiskSpace, Event
 from impl.raft.messages import NO_OP, NORMAL, Base, Entry
+from impl.runtime.limits import DEFAULT_LIMITS
 from impl.tests.cleanup import closed_after_test
 
 
@@ -157,7 +153,7 @@ async def test_entries_whose_commit_found_no_space_are_in_the_state_all_the_time
     async with trio.open_nursery() as nursery:
         nursery.start_soon(task.applier.run)
         task.applier.take([ANN])
-        await trio.sleep(COMMIT_PERIOD_S * 2)
+        await trio.sleep(DEFAULT_LIMITS.commit_period_s * 2)
         assert task.posted == [DiskSpace(True)]
         (ann,) = task.replies
         assert await task.applier.query(FindUser("ann"), 1) == Users((User(ann.user_id, "ann"),), 1)
@@ -208,7 +204,7 @@ async def test_what_may_wait_for_the_disk_runs_in_a_worker(autojump_clock):
         await task.applier.query(FindUser("ann"), 1)
         await task.applier.query(FindUser("ann"), 1)
         assert worker.names == []
-        await trio.sleep(COMMIT_PERIOD_S * 2)
+        await trio.sleep(DEFAULT_LIMITS.commit_period_s * 2)
         assert worker.names == ["commit"]
         await task.applier.query(ListChats(1), 1)  # all of them, however many
         task.room.log_writes_since_s = trio.current_time()
@@ -226,8 +222,10 @@ async def test_many_entries_are_applied_in_chunks_without_a_worker(autojump_cloc
     task = Task(worker := Worker())
     async with trio.open_nursery() as nursery:
         nursery.start_soon(task.applier.run)
-        task.applier.take([ANN, *(Entry(index, 1, NO_OP, NORMAL) for index in range(2, 3 * MAX_APPLY_ENTRIES + 1))])
-        await task.applier.query(FindUser("ann"), 3 * MAX_APPLY_ENTRIES)
+        task.applier.take(
+            [ANN, *(Entry(index, 1, NO_OP, NORMAL) for index in range(2, 3 * DEFAULT_LIMITS.max_apply_entries + 1))]
+        )
+        await task.applier.query(FindUser("ann"), 3 * DEFAULT_LIMITS.max_apply_entries)
         assert task.machine.statistics().batches == 3
         assert worker.names == []
         nursery.cancel_scope.cancel()
@@ -238,19 +236,19 @@ async def test_a_few_entries_are_applied_at_once_and_more_when_the_task_has_its_
     async with trio.open_nursery() as nursery:
         nursery.start_soon(task.applier.run)
         await trio.testing.wait_all_tasks_blocked()
-        task.applier.take(no_ops(1, MAX_INLINE_ENTRIES))
-        assert len(task.replies) == task.applier.applied_index == MAX_INLINE_ENTRIES
-        task.applier.take(no_ops(MAX_INLINE_ENTRIES + 1, 2 * MAX_INLINE_ENTRIES + 1))
-        assert task.applier.statistics().backlog == MAX_INLINE_ENTRIES + 1
+        task.applier.take(no_ops(1, DEFAULT_LIMITS.max_inline_entries))
+        assert len(task.replies) == task.applier.applied_index == DEFAULT_LIMITS.max_inline_entries
+        task.applier.take(no_ops(DEFAULT_LIMITS.max_inline_entries + 1, 2 * DEFAULT_LIMITS.max_inline_entries + 1))
+        assert task.applier.statistics().backlog == DEFAULT_LIMITS.max_inline_entries + 1
         await trio.testing.wait_all_tasks_blocked()
-        assert len(task.replies) == task.applier.applied_index == 2 * MAX_INLINE_ENTRIES + 1
+        assert len(task.replies) == task.applier.applied_index == 2 * DEFAULT_LIMITS.max_inline_entries + 1
         nursery.cancel_scope.cancel()
 
 
 async def test_entries_that_nobody_waits_for_are_applied_together(autojump_clock):
     """After a moment, when there are many, when a query asks for them, or before others that somebody waits for."""
     task = Task()
-    log = [ANN, *(Entry(index, 1, NO_OP, NORMAL) for index in range(2, MAX_APPLY_ENTRIES + 10))]
+    log = [ANN, *(Entry(index, 1, NO_OP, NORMAL) for index in range(2, DEFAULT_LIMITS.max_apply_entries + 10))]
 
     async def applied_after(seconds):
         await trio.sleep(seconds)
@@ -262,19 +260,24 @@ async def test_entries_that_nobody_waits_for_are_applied_together(autojump_clock
         await trio.testing.wait_all_tasks_blocked()
         task.applier.take(log[:1], may_delay=True)
         task.applier.take(log[1:2], may_delay=True)
-        assert [await applied_after(0.9 * MAX_BATCH_DELAY_S), await applied_after(0.2 * MAX_BATCH_DELAY_S)] == [0, 2]
+        assert [
+            await applied_after(0.9 * DEFAULT_LIMITS.max_batch_delay_s),
+            await applied_after(0.2 * DEFAULT_LIMITS.max_batch_delay_s),
+        ] == [0, 2]
         task.applier.take(log[2:3], may_delay=True)
         assert await task.applier.query(FindUser("ann"), 3)
         assert task.machine.applied_index == 3
         task.applier.take(log[3:4], may_delay=True)
         task.applier.take(log[4:5])
         assert await applied_after(0) == 5
-        task.applier.take(log[5 : 5 + MAX_APPLY_ENTRIES], may_delay=True)
-        assert await applied_after(0) == 5 + MAX_APPLY_ENTRIES
+        task.applier.take(log[5 : 5 + DEFAULT_LIMITS.max_apply_entries], may_delay=True)
+        assert await applied_after(0) == 5 + DEFAULT_LIMITS.max_apply_entries
         assert task.machine.statistics().batches == 4
-        task.applier.take([Entry(6 + MAX_APPLY_ENTRIES, 1, NO_OP, NORMAL)], may_delay=True)
+        task.applier.take([Entry(6 + DEFAULT_LIMITS.max_apply_entries, 1, NO_OP, NORMAL)], may_delay=True)
         assert await task.applier.query(FindUser("ann"), 0)
-        assert task.machine.applied_index == 6 + MAX_APPLY_ENTRIES, "a stale read ends the wait for a batch"
+        assert task.machine.applied_index == 6 + DEFAULT_LIMITS.max_apply_entries, (
+            "a stale read ends the wait for a batch"
+        )
         nursery.cancel_scope.cancel()
 
 
@@ -319,8 +322,10 @@ async def test_queries_are_answered_as_soon_as_their_entry_is_applied(places, au
         for index in range(1, 8):
             task.applier.take(no_ops(index, index))
             await trio.testing.wait_all_tasks_blocked()
-            await trio.sleep(COMMIT_PERIOD_S / 100)
-        assert answered == [(index, pytest.approx(1.0 + (index - 1) * COMMIT_PERIOD_S / 100)) for index in range(1, 8)]
+            await trio.sleep(DEFAULT_LIMITS.commit_period_s / 100)
+        assert answered == [
+            (index, pytest.approx(1.0 + (index - 1) * DEFAULT_LIMITS.commit_period_s / 100)) for index in range(1, 8)
+        ]
         nursery.cancel_scope.cancel()
 
 
@@ -390,10 +395,10 @@ async def test_many_entries_are_committed_without_waiting_for_the_time_to_come(p
     task = Task(places=places)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(task.applier.run)
-        task.applier.take(no_ops(1, COMMIT_ENTRIES))
+        task.applier.take(no_ops(1, DEFAULT_LIMITS.commit_entries))
         await trio.testing.wait_all_tasks_blocked()
-        await trio.sleep(COMMIT_PERIOD_S / 2)
-        assert (task.machine.applied_index, task.machine.uncommitted) == (COMMIT_ENTRIES, 0)
+        await trio.sleep(DEFAULT_LIMITS.commit_period_s / 2)
+        assert (task.machine.applied_index, task.machine.uncommitted) == (DEFAULT_LIMITS.commit_entries, 0)
         nursery.cancel_scope.cancel()
 
 
@@ -423,7 +428,7 @@ async def test_a_snapshot_for_which_there_is_no_space_is_restored_once_there_is(
         nursery.cancel_scope.cancel()
 
 
-MANY = MAX_ITEMS_IN_PLACE + 1
+MANY = DEFAULT_LIMITS.max_items_in_place + 1
 
 
 @pytest.mark.parametrize(

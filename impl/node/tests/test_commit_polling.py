@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 import trio
 
-from impl.node.applier import MAX_BATCH_DELAY_S
 from impl.node.tests.chatting import chatting
+from impl.runtime.limits import DEFAULT_LIMITS
 
 HEARTBEAT = {"heartbeat_ticks": 50, "election_ticks": 150}
 """Two a second."""
@@ -22,7 +22,7 @@ async def test_a_subscriber_at_a_follower_does_not_wait_for_a_heartbeat(tmp_path
             await chat.send(chat.leader, f"{number}")
             acknowledged = trio.current_time()
             await listener.wait()
-            assert trio.current_time() - acknowledged < MAX_BATCH_DELAY_S, "it waits for no batch either"
+            assert trio.current_time() - acknowledged < DEFAULT_LIMITS.max_batch_delay_s, "it waits for no batch either"
             assert [event.message.text for event in await listener.read()] == [f"{number}"]
         listener.close()
 

@@ -6,11 +6,11 @@ import pytest
 import trio
 import trio.testing
 
-from impl.node import driver as driver_module
 from impl.node.driver import Driver, EffectHandlers
 from impl.raft import Core, Settings
 from impl.raft.events import Effects, Persist, Persisted, Read, Tick, Unreachable
 from impl.raft.messages import AppendEntries, Entry
+from impl.runtime.limits import Limits
 
 
 def handlers(**some):
@@ -113,8 +113,8 @@ async def test_the_links_are_looked_after_at_the_start_and_not_in_every_turn(dri
         nursery.cancel_scope.cancel()
 
 
-async def test_streams_are_held_up_while_more_waits_than_the_core_can_take(driver, autojump_clock, monkeypatch):
-    monkeypatch.setattr(driver_module, "MAX_INBOX", 2)
+async def test_streams_are_held_up_while_more_waits_than_the_core_can_take(autojump_clock):
+    driver = Driver(Recorded(), Random(1), 100, lambda: 7, limits=Limits(max_inbox=2))
     driver.take(Unreachable(2))
     await driver.room()
     driver.take(Unreachable(3))

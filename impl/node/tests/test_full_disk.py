@@ -7,9 +7,9 @@ import pytest
 import trio
 
 from impl.chat.out_of_process.tests.in_thread import served
-from impl.chat.store import cache
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import chatting
+from impl.runtime.limits import Limits
 
 
 def rejected_as_disk_full():
@@ -43,11 +43,11 @@ async def test_a_log_without_space(tmp_path, autojump_clock):
 
 
 @pytest.mark.usefixtures("everywhere")
-async def test_a_database_without_space_beside_a_log_that_has_some(tmp_path, autojump_clock, monkeypatch):
+async def test_a_database_without_space_beside_a_log_that_has_some(tmp_path, autojump_clock):
     """What is applied can be read, what is not is refused."""
-    monkeypatch.setattr(cache, "MAX_BUFFERED", 1)  # each entry meets the limit by itself
     async with chatting(tmp_path, 1) as chat:
         node = chat.leader
+        served(node.raft.machine).set_limits(Limits(max_buffered_responses=1))  # each entry meets the limit by itself
         database = served(node.raft.machine).database.conn
         database.execute("PRAGMA max_page_count = 1")  # as many as it has now: SQLite itself says that it is full
         acknowledged = []

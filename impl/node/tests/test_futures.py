@@ -8,8 +8,8 @@ import pytest
 import trio
 import trio.testing
 
-from impl.node import futures
 from impl.node.futures import DeadlineExceeded, Futures, LeaderChanged, Tokens
+from impl.runtime.limits import Limits
 
 
 async def ended(waiting):
@@ -21,10 +21,9 @@ async def ended(waiting):
     return trio.current_time(), outcome
 
 
-async def test_each_request_ends_with_its_first_outcome_or_at_its_deadline(autojump_clock, monkeypatch):
+async def test_each_request_ends_with_its_first_outcome_or_at_its_deadline(autojump_clock):
     """However many have ended before, and in whatever order their deadlines come."""
-    monkeypatch.setattr(futures, "MIN_WATCHED", 4)
-    tokens = Tokens()
+    tokens = Tokens(Limits(min_watched_deadlines=4))
     waiting = Futures(tokens)
     found = {}
 
@@ -59,9 +58,9 @@ async def test_each_request_ends_with_its_first_outcome_or_at_its_deadline(autoj
 
 
 @pytest.mark.parametrize("seed", range(5))
-async def test_deadlines_are_kept_and_forgotten_whatever_ends_before(seed, autojump_clock, monkeypatch):
-    monkeypatch.setattr(futures, "MIN_WATCHED", 4)
-    random, tokens = Random(seed), Tokens()
+async def test_deadlines_are_kept_and_forgotten_whatever_ends_before(seed, autojump_clock):
+    limits = Limits(min_watched_deadlines=4)
+    random, tokens = Random(seed), Tokens(limits)
     waiting = Futures(tokens)
     late = []
 
@@ -81,7 +80,7 @@ async def test_deadlines_are_kept_and_forgotten_whatever_ends_before(seed, autoj
                 requests.start_soon(request, now + random.uniform(0.1, 9), now + random.choice((0.1, 0.1, 0.1, 99)))
                 await trio.sleep(random.uniform(0, 0.02))
                 still_open = sum(future.is_open for future in waiting.values())
-                assert len(tokens.deadlines._watched) <= 2 * still_open + 3 * futures.MIN_WATCHED + 20
+                assert len(tokens.deadlines._watched) <= 2 * still_open + 3 * limits.min_watched_deadlines + 20
         assert late == []
         assert len(waiting) == 0
         nursery.cancel_scope.cancel()

@@ -15,12 +15,12 @@ import trio.testing
 
 from harness.simulation.disk import SimulatedDisk
 from harness.simulation.memory_cluster import InlineWorker
-from impl.node import group_commit as persistence_module
 from impl.node.disk_io import RETRY_S, DiskMonitor
 from impl.node.group_commit import SYNC_BUCKETS_S, LogWriter, merged
 from impl.node.worker_thread import WorkerThread
 from impl.raft.events import DiskSpace, Event, Persist, Persisted
 from impl.raft.messages import Base, Configuration, Entry, HardState
+from impl.runtime.limits import Limits
 from impl.storage.identity import Identity
 from impl.storage.wal import Wal
 
@@ -152,13 +152,13 @@ def test_a_merged_frame_leaves_the_log_that_its_batches_would_have_left():
         assert (hard_state, after(before, written), base) == (promised, log, None)
 
 
-async def test_a_frame_holds_what_fits_and_at_least_one_batch(autojump_clock, monkeypatch):
+async def test_a_frame_holds_what_fits_and_at_least_one_batch(autojump_clock):
     """And each write is counted with its size and duration."""
-    monkeypatch.setattr(persistence_module, "MAX_GROUP_BYTES", 30)
+    limits = Limits(max_group_bytes=30)
     wal, _ = Wal.open(SimulatedDisk(), DIRECTORY, IDENTITY, segment_bytes=SEGMENT_BYTES, format_new=True)
     clock_s = iter((0.0, 0.003, 10.0, 10.003, 20.0, 30.0)).__next__
     posted = []
-    persistence = LogWriter(wal, InlineWorker(at_once), DiskMonitor(posted.append), posted.append, clock_s)
+    persistence = LogWriter(wal, InlineWorker(at_once), DiskMonitor(posted.append), posted.append, clock_s, limits)
     for number, size_bytes in enumerate((10, 10, 10, 40, 10), 1):
         persistence.take(Persist(number, None, entries(number, 1, size_bytes)))
     assert persistence.statistics().waiting_batches == 5

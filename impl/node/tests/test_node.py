@@ -10,10 +10,11 @@ import trio.testing
 from harness.simulation.memory_cluster import MemoryCluster, ask
 from impl.chat.commands import CreateUser, ListChats, Posted, Rejected, Send, UserCreated
 from impl.chat.store.logical_state import RETENTION_MS
-from impl.node import driver, request_routing
+from impl.node import request_routing
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import chatting
 from impl.raft.messages import RequestVoteResponse
+from impl.runtime.limits import Limits
 from impl.storage.errors import StorageFailed
 
 
@@ -286,9 +287,8 @@ async def test_a_follower_that_is_cut_off_answers_only_reads_that_may_be_stale(t
 
 
 @pytest.mark.parametrize("count", [1, 3], ids=["asked by clients", "asked by two followers"])
-async def test_requests_beyond_the_bound_are_refused_at_once(count, tmp_path, autojump_clock, monkeypatch):
-    monkeypatch.setattr(request_routing, "MAX_OPEN_REQUESTS", 20)
-    async with chatting(tmp_path, count) as chat:
+async def test_requests_beyond_the_bound_are_refused_at_once(count, tmp_path, autojump_clock):
+    async with chatting(tmp_path, count, limits=Limits(max_open_requests=20)) as chat:
         chat.cluster.disk_speeds[chat.leader_id].delay_s = 1.0
         asked = [chat.cluster.nodes[node_id] for node_id in chat.followers or [chat.leader_id]]
         refused = []
@@ -313,9 +313,8 @@ async def test_requests_beyond_the_bound_are_refused_at_once(count, tmp_path, au
         assert chat.leader.statistics().requests.open == 0
 
 
-async def test_a_peer_that_sends_more_than_a_node_can_take_is_held_up(tmp_path, autojump_clock, monkeypatch):
-    monkeypatch.setattr(driver, "MAX_INBOX", 50)
-    async with chatting(tmp_path) as chat:
+async def test_a_peer_that_sends_more_than_a_node_can_take_is_held_up(tmp_path, autojump_clock):
+    async with chatting(tmp_path, limits=Limits(max_inbox=50)) as chat:
         follower = chat.cluster.nodes[chat.followers[0]]
         stale = RequestVoteResponse(0, chat.leader_id, chat.followers[0], 0, 0, False)
         for _ in range(200):

@@ -11,10 +11,11 @@ import trio
 import trio.testing
 
 from harness.simulation.memory_cluster import InlineRunner
-from impl.node.snapshot_transfer import ACTIVE_S, STALLED_S, SnapshotTransfers, SnapshotTransferStatistics
+from impl.node.snapshot_transfer import SnapshotTransfers, SnapshotTransferStatistics
 from impl.raft import Settings
 from impl.raft.events import ChunkStored, SendChunk, StoreChunk, Unreachable
 from impl.raft.messages import Base, InstallSnapshot
+from impl.runtime.limits import DEFAULT_LIMITS
 from impl.storage.errors import DiskFull, SnapshotMissing
 from impl.storage.snapshots import ReceiveProgress
 
@@ -100,7 +101,7 @@ async def test_a_snapshot_is_read_through_whenever_a_transfer_of_it_begins(parts
 async def test_a_snapshot_that_is_gone_is_reported_and_the_next_one_asked_for_is_sent(parts, autojump_clock):
     parts.transfers.send_chunk(chunk(0, base=GONE))
     parts.transfers.send_chunk(chunk(0, target=3))
-    assert parts.transfers.sends_until_s() == ACTIVE_S
+    assert parts.transfers.sends_until_s() == DEFAULT_LIMITS.transfer_active_s
     await trio.testing.wait_all_tasks_blocked()
     assert parts.posted == [Unreachable(2)]
     ((base, why),) = parts.missing
@@ -116,16 +117,16 @@ async def test_how_long_a_snapshot_counts_as_being_sent(parts, autojump_clock):
     parts.transfers.send_chunk(chunk(0))
     await trio.sleep(4.0)
     parts.transfers.send_chunk(chunk(6))
-    assert sends_until_s() == 4.0 + ACTIVE_S
+    assert sends_until_s() == 4.0 + DEFAULT_LIMITS.transfer_active_s
     while trio.current_time() < 32.0:
         await trio.sleep(4.0)
         parts.transfers.send_chunk(chunk(6))  # it is lost again and again
-    assert sends_until_s() == 4.0 + STALLED_S
+    assert sends_until_s() == 4.0 + DEFAULT_LIMITS.transfer_stalled_s
     parts.transfers.send_chunk(chunk(0, target=3))
-    assert sends_until_s() == 32.0 + ACTIVE_S
-    await trio.sleep(ACTIVE_S)
+    assert sends_until_s() == 32.0 + DEFAULT_LIMITS.transfer_active_s
+    await trio.sleep(DEFAULT_LIMITS.transfer_active_s)
     parts.transfers.send_chunk(chunk(6))
-    assert sends_until_s() == 37.0 + ACTIVE_S, "another transfer"
+    assert sends_until_s() == 37.0 + DEFAULT_LIMITS.transfer_active_s, "another transfer"
 
 
 async def test_what_arrives_is_stored_in_its_order_and_the_core_informed_how_far_it_is(parts, autojump_clock):

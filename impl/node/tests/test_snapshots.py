@@ -19,13 +19,12 @@ from msgspec.structs import replace
 
 from harness.simulation.memory_cluster import InlineRunner, MemoryCluster
 from impl.chat.store.snapshots import decode_header, read_blocks
-from impl.node import snapshot_transfer
-from impl.node.applier import MAX_APPLY_ENTRIES
 from impl.node.node import BLOCKING_THREADS
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import OFTEN, chatting, open_chat
 from impl.raft.events import StoreChunk
 from impl.raft.messages import Base
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.errors import DiskFull
 from impl.storage.initialization import SNAPSHOTS_FOLDER
 from impl.storage.snapshots import SnapshotStore, SnapshotWriter
@@ -201,7 +200,7 @@ async def test_a_node_without_its_database_makes_it_anew_from_snapshot_and_log(t
 @pytest.mark.usefixtures("everywhere")
 async def test_a_long_log_is_applied_again_in_chunks_and_reads_wait_for_its_end(tmp_path, autojump_clock):
     async with chatting(tmp_path, 1) as chat:
-        count = 2 * MAX_APPLY_ENTRIES + 100
+        count = 2 * DEFAULT_LIMITS.max_apply_entries + 100
         async with trio.open_nursery() as nursery:
             for number in range(count):
                 nursery.start_soon(chat.send, chat.leader, f"{number}", 30.0)
@@ -232,11 +231,8 @@ async def test_a_node_that_was_away_goes_on_from_a_snapshot_and_keeps_it_through
         assert await chat.texts(node) == sent
 
 
-async def test_a_member_without_space_for_a_snapshot_does_not_keep_the_log_of_the_leader(
-    tmp_path, autojump_clock, monkeypatch
-):
-    monkeypatch.setattr(snapshot_transfer, "STALLED_S", 3.0)
-    async with chatting(tmp_path, tick_ms=50, **OFTEN) as chat:
+async def test_a_member_without_space_for_a_snapshot_does_not_keep_the_log_of_the_leader(tmp_path, autojump_clock):
+    async with chatting(tmp_path, tick_ms=50, limits=Limits(transfer_stalled_s=3.0), **OFTEN) as chat:
         cluster, leader, away = chat.cluster, chat.leader, chat.followers[0]
         await cluster.stop(away)
         await chat.send_many(leader, "a", 100)
@@ -268,7 +264,7 @@ async def test_no_snapshot_is_taken_while_one_is_sent(tmp_path, autojump_clock):
             assert leader.statistics().snapshots.taken == taken
             await chat.send_many(leader, f"{trio.current_time()} ", 10)
             await trio.sleep(0.1)
-        await trio.sleep(2 * snapshot_transfer.ACTIVE_S)
+        await trio.sleep(2 * DEFAULT_LIMITS.transfer_active_s)
         assert leader.statistics().snapshots.taken > taken
         assert leader.statistics().snapshots.lost == 0
         assert len(files(cluster, node)) == 1
@@ -281,7 +277,7 @@ async def test_chunks_that_arrive_faster_than_a_disk_stores_them_are_dropped(tmp
         for _ in range(100):
             chat.leader.raft._transfers.store_chunk(StoreChunk(Base(1000, 1), 0, b"a", 9))
         await trio.sleep(20.0)
-        assert chat.leader.statistics().transfers.received_chunks == snapshot_transfer.MAX_QUEUED_CHUNKS
+        assert chat.leader.statistics().transfers.received_chunks == DEFAULT_LIMITS.max_queued_chunks
 
 
 @pytest.mark.long

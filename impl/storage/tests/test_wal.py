@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from harness.simulation.disk import PowerLost, SimulatedDisk
 from impl.raft.messages import Base, Entry, HardState
+from impl.runtime.limits import DEFAULT_LIMITS
 from impl.storage import wal as wal_module
 from impl.storage.codec import MAX_BODY_BYTES, RecordTooLarge, decode_segment_header, encode_record
 from impl.storage.disk import Disk, RealDisk
@@ -32,7 +33,7 @@ from impl.storage.tests.crash_checks import (
     states_of,
     write,
 )
-from impl.storage.wal import DEFAULT_SEGMENT_BYTES, Wal
+from impl.storage.wal import Wal
 
 
 def test_a_new_directory_is_empty_and_stays_so(place: tuple[Disk, Path]) -> None:
@@ -41,7 +42,7 @@ def test_a_new_directory_is_empty_and_stays_so(place: tuple[Disk, Path]) -> None
         assert (state_of(recovered), recovered.torn_bytes) == (EMPTY, 0)
         found = wal.statistics()
         assert (found.frames, found.segments, found.syncs, found.last_index) == (1, 1, 0, 0)
-        assert found.allocated_bytes == DEFAULT_SEGMENT_BYTES
+        assert found.allocated_bytes == DEFAULT_LIMITS.segment_bytes
         wal.close()
 
 

@@ -10,8 +10,9 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from impl.raft.messages import AppendEntries, Entry
+from impl.runtime.limits import DEFAULT_LIMITS
 from impl.transport.peer_tls import PeerSecurity
-from impl.transport.tcp import HELLO_TIMEOUT_S, MAX_QUEUED_BYTES, SEND_TIMEOUT_S
+from impl.transport.tcp import HELLO_TIMEOUT_S, SEND_TIMEOUT_S
 from impl.transport.tests.endpoints import PATIENCE_S, End, dial, ended, free_port, reply
 from impl.transport.tls.tests.authority import CLUSTER, files_of_node
 
@@ -129,7 +130,7 @@ async def test_a_peer_that_never_ends_its_handshake_is_dropped(tmp_path, autojum
 
 async def test_a_peer_that_stops_reading_is_given_up(tmp_path, mock_clock):
     """It has shaken hands, and takes nothing more once the kernel's buffers are full."""
-    large = AppendEntries(0, 1, 2, 1, 0, 0, (Entry(1, 1, bytes(MAX_QUEUED_BYTES // 8)),), 0, 1)
+    large = AppendEntries(0, 1, 2, 1, 0, 0, (Entry(1, 1, bytes(DEFAULT_LIMITS.peer_queue_bytes // 8)),), 0, 1)
     (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
     listener.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
     one = End(1, free_port(), {2: listener.socket.getsockname()[1]}, security=security(tmp_path, 1))

@@ -14,9 +14,10 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from impl.raft.messages import AppendEntries, Entry
+from impl.runtime.limits import DEFAULT_LIMITS
 from impl.transport import tcp
 from impl.transport.framing import BadFrame, WireMessage, encode
-from impl.transport.tcp import KEEPALIVE_OPTIONS, MAX_QUEUED_BYTES
+from impl.transport.tcp import KEEPALIVE_OPTIONS
 from impl.transport.tests.endpoints import HELLO, PATIENCE_S, End, dial, ended, free_port, pair, reply, running
 
 
@@ -32,7 +33,7 @@ async def test_messages_arrive_in_order() -> None:
 
 async def test_messages_that_are_sent_together_leave_in_one_piece_and_keep_their_place() -> None:
     """Also where the kernel takes only a part of them, and the rest waits for the link's task."""
-    large = AppendEntries(0, 1, 2, 1, 0, 0, (Entry(1, 1, bytes(MAX_QUEUED_BYTES // 8)),), 0, 1)
+    large = AppendEntries(0, 1, 2, 1, 0, 0, (Entry(1, 1, bytes(DEFAULT_LIMITS.peer_queue_bytes // 8)),), 0, 1)
     async with pair() as (one, two):
         await one.send_when_up(reply(0))
         with trio.fail_after(PATIENCE_S):
@@ -121,7 +122,7 @@ async def test_a_peer_that_dials_is_dialed_back_at_once(monkeypatch: pytest.Monk
 async def test_a_queue_that_overflows_drops_and_reports_it() -> None:
     async with pair() as (one, _):
         await one.send_when_up(reply(0))
-        large = AppendEntries(0, 1, 2, 1, 0, 0, (Entry(1, 1, bytes(MAX_QUEUED_BYTES // 2)),), 0, 1)
+        large = AppendEntries(0, 1, 2, 1, 0, 0, (Entry(1, 1, bytes(DEFAULT_LIMITS.peer_queue_bytes // 2)),), 0, 1)
         outcomes = [one.network.send(large) for _ in range(3)]  # no checkpoint in between: nothing leaves the queue
         assert outcomes == [True, False, False]
         assert one.lost == [2, 2]

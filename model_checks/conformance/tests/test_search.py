@@ -13,6 +13,7 @@ from impl.chat import search_index as search
 from impl.chat.search_index import SearchIndex, SearchQuery, words_in
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.snapshots import prepare_state
+from impl.runtime.limits import Limits
 from model_checks.conformance.chat_lockstep import Lockstep
 from spec import chat as spec
 from spec.chat import account_types
@@ -156,10 +157,10 @@ def test_words_are_those_of_the_specification(text):
     assert words_in(text) == searching.words_in(text)
 
 
-def test_batches_and_windows_of_any_size_find_the_same(program, monkeypatch):
-    monkeypatch.setattr(search, "INDEX_BATCH", 3)
-    monkeypatch.setattr(search, "WINDOW_MESSAGES", 5)
-    monkeypatch.setattr(search, "PAGE_TIME_LIMIT_S", 0.0)  # each page ends as soon as it can
+def test_batches_and_windows_of_any_size_find_the_same(program):
+    """Each page ends as soon as it can."""
+    limits = Limits(search_index_batch=3, search_window_messages=5, search_page_time_s=0.0)
+    program.index = SearchIndex(program.lockstep.machine.path, limits)
     for number in range(40):
         program.step("text", False, False, number % 8, number % 3)
     for word in WORDS:
@@ -187,9 +188,9 @@ def test_an_unusable_index_file_is_rebuilt(program, damage):
     assert program.found == 2
 
 
-def test_a_search_ends_in_time_though_it_has_found_nothing(program, monkeypatch):
+def test_a_search_ends_in_time_though_it_has_found_nothing(program):
     """However many messages have the words, in chats that the searcher may not read."""
-    monkeypatch.setattr(search, "PAGE_TIME_LIMIT_S", 0.0)
+    program.index = SearchIndex(program.lockstep.machine.path, Limits(search_page_time_s=0.0))
     for number in range(9):
         program.step("text", True, True, 0, number % 8)
     state = program.lockstep.machine.open_reader()

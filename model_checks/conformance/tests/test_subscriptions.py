@@ -11,10 +11,10 @@ from impl.chat.commands import QueryInSession
 from impl.chat.rules import accounts as account_rules
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.subscriptions import dispatcher as feed_module
-from impl.chat.subscriptions import subscriber as listener_module
 from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.chat.subscriptions.subscriber import Ended, Gap, Subscriber
 from impl.http.header_formats import ID_MAX
+from impl.runtime.limits import Limits
 from impl.tests.cleanup import closed_after_test
 from model_checks.conformance.chat_lockstep import Lockstep, to_spec
 from spec import chat
@@ -41,13 +41,16 @@ QUICK = settings(
 )
 HUNT = settings(QUICK, max_examples=300, phases=[Phase.generate], report_multiple_bugs=False, print_blob=False)
 
+SMALL_LIMITS = Limits(queue_events=3, read_events=2, skip_events=6, recent_bytes=5 * feed_module.EVENT_BYTES)
+"""Subscribers fall behind, and messages are forgotten, all the time."""
+
 
 class World:
     """A state machine with a feed, and subscribers that are compared with the specification whenever they read."""
 
     def __init__(self):
         self.lockstep = Lockstep(closed_after_test(ChatStateMachine.open(":memory:")))
-        self.subscriptions = Dispatcher(self.lockstep.machine, self.ask)
+        self.subscriptions = Dispatcher(self.lockstep.machine, self.ask, SMALL_LIMITS)
         self.users = [self.write(chat.CreateUser("t", f"user{number}")).user_id for number in range(USERS)]
         self.chats = [
             self.write(chat.CreateChat(self.users[0], f"c{number}", "tea")).chat_id for number in range(CHATS)
@@ -153,15 +156,6 @@ async def run(program):
         )
 
 
-@pytest.fixture
-def small_bounds(monkeypatch):
-    """Subscribers fall behind, and messages are forgotten, all the time."""
-    monkeypatch.setattr(listener_module, "QUEUE_EVENTS", 3)
-    monkeypatch.setattr(listener_module, "READ_EVENTS", 2)
-    monkeypatch.setattr(listener_module, "SKIP_EVENTS", 6)
-    monkeypatch.setattr(feed_module, "RECENT_BYTES", 5 * feed_module.EVENT_BYTES)
-
-
 def check(examples):
     @examples
     @given(st.lists(steps, max_size=40))
@@ -171,7 +165,7 @@ def check(examples):
     listening()
 
 
-def test_subscribers_read_what_the_specification_says(small_bounds):
+def test_subscribers_read_what_the_specification_says():
     check(QUICK)
 
 
@@ -223,7 +217,7 @@ def _lives_on_after_the_session(patch):
         _lives_on_after_the_session,
     ],
 )
-def test_an_injected_bug_is_found(inject, small_bounds, monkeypatch):
+def test_an_injected_bug_is_found(inject, monkeypatch):
     inject(monkeypatch)
     with pytest.raises(AssertionError):
         check(HUNT)

@@ -36,6 +36,7 @@ from impl.client.credentials import session_of
 from impl.http.header_formats import token_of
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import OFTEN, chatting
+from impl.runtime.limits import Limits
 from model_checks.mutants import Bug, Replacement, injected
 from model_checks.mutants.node import SUBSCRIPTION_BUGS as BUGS
 
@@ -170,7 +171,8 @@ async def talk(chat, guest, random, move):
 
 async def wrong_streams(folder, seed, disturb=disturb, move=in_public):
     """Return the delivery errors of two users."""
-    async with chatting(folder, seed=seed, **OFTEN) as chat:
+    limits = Limits(queue_events=3, read_events=5)  # subscribers fall behind all the time
+    async with chatting(folder, seed=seed, limits=limits, **OFTEN) as chat:
         cluster, random = chat.cluster, Random(seed)
         guest = (await ask(chat.leader, CreateUser("t", "bob"))).user_id
         received = {chat.user: [], guest: []}
@@ -199,20 +201,11 @@ async def wrong_streams(folder, seed, disturb=disturb, move=in_public):
         ]
 
 
-@pytest.fixture
-def small_limits(monkeypatch):
-    """Subscribers fall behind all the time."""
-    monkeypatch.setattr(listener_module, "QUEUE_EVENTS", 3)
-    monkeypatch.setattr(listener_module, "READ_EVENTS", 5)
-
-
-async def test_nobody_misses_a_message_whatever_happens_to_the_nodes(tmp_path, small_limits, autojump_clock):
+async def test_nobody_misses_a_message_whatever_happens_to_the_nodes(tmp_path, autojump_clock):
     assert await wrong_streams(tmp_path, 1) == []
 
 
-async def test_a_node_that_dies_before_notifying_its_subscribers_takes_no_message_with_it(
-    tmp_path, small_limits, autojump_clock
-):
+async def test_a_node_that_dies_before_notifying_its_subscribers_takes_no_message_with_it(tmp_path, autojump_clock):
     assert await wrong_streams(tmp_path, 1, kill_before_delivery, in_private) == []
 
 
@@ -245,7 +238,7 @@ ANSWERS_FROM_THE_PAST = Bug(
     ],
     ids=["lost-at-reconnect", "doubled-after-snapshot", "shown-after-removal", "answers-from-the-past"],
 )
-async def test_an_injected_bug_is_found_and_named(bug, what, tmp_path, small_limits, autojump_clock):
+async def test_an_injected_bug_is_found_and_named(bug, what, tmp_path, autojump_clock):
     found = []
     with injected(bug):
         for seed in range(1, MAX_SEEDS + 1):

@@ -1,16 +1,19 @@
 """Search at complete nodes in virtual time: what was acknowledged before is found at each of them."""
 
 import sqlite3
+from functools import partial
 
 import pytest
 
 from impl.chat import search_index
 from impl.chat.commands import MaySearch, Rejected
-from impl.chat.search_index import SearchQuery, words_in
+from impl.chat.out_of_process import server
+from impl.chat.search_index import SearchIndex, SearchQuery, words_in
 from impl.chat.state_machine import ChatStateMachine
 from impl.http.header_formats import ID_MAX
 from impl.node.service import NotDone
 from impl.node.tests.chatting import chatting
+from impl.runtime.limits import Limits
 
 
 async def found(node, user, text):
@@ -21,8 +24,9 @@ async def found(node, user, text):
 
 @pytest.mark.usefixtures("everywhere")
 async def test_each_node_finds_what_was_acknowledged_before(tmp_path, autojump_clock, monkeypatch):
-    monkeypatch.setattr(search_index, "INDEX_BATCH", 5)
-    async with chatting(tmp_path) as chat:
+    limits = Limits(search_index_batch=5)
+    monkeypatch.setattr(server, "SearchIndex", partial(SearchIndex, limits=limits))  # that process has the defaults
+    async with chatting(tmp_path, limits=limits) as chat:
         await chat.send_many(chat.leader, "more tea ", 20)
         for number, node in enumerate(chat.cluster.nodes.values()):
             await chat.send(chat.leader, f"cup {number}")

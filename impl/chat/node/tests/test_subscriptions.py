@@ -3,9 +3,9 @@
 import pytest
 import trio
 
-from impl.chat.subscriptions.dispatcher import LEADERLESS_S
 from impl.chat.subscriptions.subscriber import Ended
 from impl.node.tests.chatting import chatting
+from impl.runtime.limits import DEFAULT_LIMITS
 
 
 async def test_a_node_that_loses_its_leader_ends_its_subscriptions(tmp_path, autojump_clock):
@@ -17,7 +17,7 @@ async def test_a_node_that_loses_its_leader_ends_its_subscriptions(tmp_path, aut
         await staying.read()
         await leaving.read()
         chat.cluster.isolate(isolated)
-        await trio.sleep(2 * LEADERLESS_S)
+        await trio.sleep(2 * DEFAULT_LIMITS.leaderless_s)
         assert await staying.read() == []
         with pytest.raises(Ended, match="no-leader"):
             await leaving.read()

@@ -6,18 +6,18 @@ from contextlib import closing
 
 import pytest
 
-from impl.chat import state_machine
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store import database
 from impl.chat.store.database import Checkpoints
 from impl.chat.tests.logs import LENGTH, digest_after, the_log
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 
 @pytest.fixture
-def machine(tmp_path, monkeypatch):
+def machine(tmp_path):
     """Any commit is worth a checkpoint, and it makes none itself."""
-    monkeypatch.setattr(database, "CHECKPOINT_BYTES", 1)
     machine = ChatStateMachine.open(tmp_path / "chat.db")
+    machine.set_limits(Limits(checkpoint_bytes=1))
     machine.auto_checkpoint = False
     yield machine
     machine.close()
@@ -65,10 +65,10 @@ def test_a_checkpoint_begins_only_after_a_commit_that_began_after_the_last_one(t
     state.run()
     assert copied == []
     state.commit_begins()
-    assert not state.is_due(database.CHECKPOINT_BYTES)
+    assert not state.is_due(DEFAULT_LIMITS.checkpoint_bytes)
     state.committed()
-    assert state.is_due(database.CHECKPOINT_BYTES)
-    assert not state.is_due(database.CHECKPOINT_BYTES - 1)
+    assert state.is_due(DEFAULT_LIMITS.checkpoint_bytes)
+    assert not state.is_due(DEFAULT_LIMITS.checkpoint_bytes - 1)
     state.run()
     assert len(copied) == 2
     state.committed()
@@ -81,8 +81,8 @@ def test_a_checkpoint_begins_only_after_a_commit_that_began_after_the_last_one(t
     assert len(copied) == 2
 
 
-def test_the_wal_does_not_grow_for_ever_if_nobody_makes_checkpoints(machine, tmp_path, monkeypatch):
-    monkeypatch.setattr(state_machine, "MAX_WAL_BYTES", 200_000)
+def test_the_wal_does_not_grow_for_ever_if_nobody_makes_checkpoints(machine, tmp_path):
+    machine.set_limits(Limits(checkpoint_bytes=1, max_wal_bytes=200_000))
     longest = 0
     for entry in the_log():
         machine.apply([entry])

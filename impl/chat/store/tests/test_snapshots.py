@@ -13,7 +13,6 @@ import pytest
 from impl.chat import state_machine
 from impl.chat.commands import CreateChat, CreateUser, Send
 from impl.chat.state_machine import ChatStateMachine, OutOfOrder, writes_of
-from impl.chat.store import database
 from impl.chat.store.database import Origin, StateUnusable
 from impl.chat.store.snapshots import SnapshotUnusable, place_database, prepare_state
 from impl.chat.tests.crash_points import crash_points
@@ -31,6 +30,7 @@ from impl.chat.tests.logs import (
 )
 from impl.node.state_machine import SnapshotAbandoned
 from impl.raft.messages import Base, Configuration, Entry, Member
+from impl.runtime.limits import Limits
 from impl.storage.disk import RealDisk, RealFile
 from impl.storage.identity import Identity
 from impl.storage.snapshots import SnapshotStore
@@ -101,11 +101,11 @@ def test_the_file_of_a_snapshot_is_that_of_release_0_1_0(tmp_path: Path):
     assert hashlib.sha256(content).hexdigest() == "4eaf3d210a5a405f2fbba9193273234d384b65f620d55517d3f01c59860fb45b"
 
 
-def test_checkpoints_wait_for_the_snapshot(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+def test_checkpoints_wait_for_the_snapshot(tmp_path: Path):
     """While it is read nothing touches the database file; afterwards the next commit is copied there."""
-    monkeypatch.setattr(database, "CHECKPOINT_BYTES", 1)
     path = tmp_path / "chat.db"
     machine = applied(path, the_log()[:40])
+    machine.set_limits(Limits(checkpoint_bytes=1))
     snapshot = machine.open_snapshot()
     before = path.read_bytes()
     for entry in the_log()[40:]:
@@ -117,12 +117,12 @@ def test_checkpoints_wait_for_the_snapshot(tmp_path: Path, monkeypatch: pytest.M
     machine.close()
 
 
-def test_under_constant_load_a_snapshot_comes_to_its_end(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+def test_under_constant_load_a_snapshot_comes_to_its_end(tmp_path: Path):
     """Here more is written with each block that is read than a snapshot may cost at first: the next one may cost twice
     as much. Once one is whole, the first bound is in force again."""
-    monkeypatch.setattr(state_machine, "SNAPSHOT_WAL_BYTES", 0)
     path, written = tmp_path / "chat.db", 0
     machine = applied(path, the_log())
+    machine.set_limits(Limits(snapshot_wal_bytes=0))
 
     def write(_block: bytes) -> None:
         nonlocal written

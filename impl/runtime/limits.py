@@ -1,0 +1,187 @@
+"""Defines the internal limits of a node: the sizes of its queues, caches and batches, and the timeouts of rare paths.
+
+A short run never reaches the defaults, so simulations shrink them. No limit changes the replicated state or the reply
+to a command: those that do belong to the rules (``impl.chat.rules``), and those on input to ``impl.http.limits``.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Limits:
+    """The internal limits of one node. The defaults are those of production, and operators cannot change them."""
+
+    # --- the Raft core (copied into its ``Settings``) -----------------------------------------------------------------
+
+    max_entries_per_append: int = 256
+    """Bounds one message: a follower that is far behind gets many messages, each acknowledged separately."""
+    max_append_bytes: int = 512 * 1024
+    """Bounds the payload of one message; a single larger entry is still sent, alone."""
+    max_in_flight_appends: int = 64
+    """Appends sent and not yet answered, per follower: enough to fill a loopback or LAN link with batches, few enough
+    that a slow follower holds little memory."""
+    max_in_flight_bytes: int = 8 * 1024 * 1024
+    """The same in payload bytes. A single larger append is still sent, alone."""
+    max_uncommitted_entries: int = 4096
+    """Back-pressure: proposals are refused, certainly not done, while this many wait for commitment or for the leader's
+    own disk (a quorum may commit without that disk)."""
+    max_uncommitted_bytes: int = 32 * 1024 * 1024
+    """The same in payload bytes. A single larger proposal is still accepted when nothing else waits."""
+    max_pending_reads: int = 4096
+    """Back-pressure: reads are refused while this many wait for a confirmation of leadership."""
+    snapshot_chunk_bytes: int = 1024 * 1024
+    """The size of one chunk of a snapshot. The next chunk is sent after the answer to the last, so this bounds memory,
+    and appends and heartbeats to other members are not delayed."""
+
+    # --- requests and admission control -------------------------------------------------------------------------------
+
+    request_timeout_s: float = 4.0
+    """The timeout for one command. It spans several elections, so a request survives a leader change, and is below the
+    5 s timeout of common HTTP clients, so they see the response."""
+    max_open_requests: int = 8192
+    """Limit on concurrent requests per node, counting each message of a batch; enough for 64 clients with 100 each. A
+    request holds a few hundred bytes and at most one task. Excess requests are rejected."""
+    min_watched_deadlines: int = 1024
+    """Minimum size of the heap of deadlines before finished requests are pruned. The threshold grows to twice the live
+    entries plus this."""
+    max_unapplied_entries: int = 1024
+    """Limit on unapplied entries in the leader's log: about 0.2 s of work, enough to keep disk, network and CPU
+    busy."""
+    max_unapplied_bytes: int = 512 * 1024
+    """Limit on the payload of unapplied entries, which may each hold many messages."""
+    long_wait_s: float = 1.0
+    """New writes are rejected once the oldest queued write has waited this long. Enough for 64 clients that send 100
+    messages each at the same moment."""
+    max_wait_s: float = 1.5
+    """A queued write is rejected after this long. Below the client library's timeout of 2 s per attempt."""
+    max_group_bytes: int = 2 * 1024 * 1024
+    """Payload limit per proposal and per group commit: enough to share an fsync, well below the log's frame limit."""
+    max_inbox: int = 4096
+    """Queued peer messages before backpressure applies; more than all replication windows of a small cluster."""
+    peer_queue_bytes: int = 8 * 1024 * 1024
+    """The send queue limit per peer: more than a full window of appends. Beyond this, dropping a message is better than
+    delaying it. A single larger message is still queued, alone."""
+
+    # --- applying entries ---------------------------------------------------------------------------------------------
+
+    max_apply_entries: int = 64
+    """Entries per batch: a few milliseconds of work, less than a tick. Other tasks run between batches."""
+    max_apply_bytes: int = 32 * 1024
+    """Payload per batch. A batch always has at least one entry."""
+    max_inline_entries: int = 4
+    """Entries that ``Applier.take`` applies inline to save a task wake-up. Kept small because it blocks the core."""
+    max_batch_delay_s: float = 0.05
+    """Batching delay for entries that no local request waits for; shorter than the heartbeat interval. Batching cuts
+    the cost per entry to a third and leaves a follower free to respond to its leader."""
+    commit_entries: int = 2048
+    """Writes per transaction: enough to amortize the commit."""
+    commit_period_s: float = 0.25
+    """Maximum time that a transaction stays open."""
+    max_items_in_place: int = 100
+    """The most items in a query result that is computed on the event loop."""
+    max_scanned_in_place: int = 1000
+    """The most messages that such a query may scan to count unread ones."""
+
+    # --- the log and snapshots ----------------------------------------------------------------------------------------
+
+    segment_bytes: int = 16 * 1024 * 1024
+    """The size of a new log segment."""
+    snapshot_pause_s: float = 10.0
+    """Time before the next attempt after a snapshot could not be taken."""
+    max_queued_chunks: int = 8
+    """Limit on received chunks that wait for the disk. The leader sends one at a time and resends only after an
+    election timeout."""
+    transfer_active_s: float = 5.0
+    """A transfer counts as active for this long after its last chunk request. Lost chunks are retried sooner."""
+    transfer_stalled_s: float = 30.0
+    """A transfer counts as stalled after this long without progress. A chunk takes less on the slowest usable link."""
+
+    # --- the chat's database ------------------------------------------------------------------------------------------
+
+    max_cached_members: int = 100_000
+    """The limit on cached memberships and chat lengths: about 20 MB. A full cache is cleared."""
+    max_cached_page_characters: int = 8_000_000
+    """The limit on characters in cached pages, plus ``MESSAGE_CHARACTERS`` per message and page: 8 to 32 MB."""
+    max_cached_sessions: int = 20_000
+    """The limit on cached sessions: about 10 MB."""
+    max_buffered_responses: int = 100
+    """The limit on buffered responses, with their messages. Writing them takes a millisecond."""
+    max_buffered_bytes: int = 32 * 1024
+    """The limit on the payload of the buffered entries, which matters for long messages."""
+    checkpoint_bytes: int = 4 * 1024 * 1024
+    """The -wal size that triggers a checkpoint: SQLite's default of 1000 pages."""
+    max_wal_bytes: int = 128 * 1024 * 1024
+    """The -wal size at which the state machine blocks until a checkpoint has copied everything."""
+    snapshot_wal_bytes: int = 256 * 1024 * 1024
+    """The size limit of the -wal file while a snapshot is open, unless the database is larger: roughly what is written
+    while the database is read. The limit doubles after each abandoned snapshot until one completes, because the log
+    cannot be compacted otherwise. It never exceeds the free disk space, which the database may need to absorb the -wal
+    file."""
+    search_index_batch: int = 1000
+    """The number of messages indexed for search per call: about 50 ms, and at most 16 MB of text."""
+    search_window_messages: int = 20_000
+    """The number of messages in a search window, which takes a few milliseconds to search for any combination of
+    words."""
+    search_page_time_s: float = 0.2
+    """The time limit for one page of search results, which may then be incomplete."""
+
+    # --- subscriptions ------------------------------------------------------------------------------------------------
+
+    recent_bytes: int = 16 * 1024 * 1024
+    """Memory budget for recent messages: a few seconds on a busy node."""
+    dispatch_batch: int = 32
+    """Changes dispatched per step. Each takes up to 1 ms for 1,000 subscribers to one chat."""
+    wake_batch: int = 64
+    """Subscribers woken per step. Writing to one takes about 20 us."""
+    leaderless_s: float = 3.0
+    """Time without a leader after which subscriptions are ended: several elections."""
+    session_recheck_s: float = 3600.0
+    """Interval at which an idle subscriber's session is checked for expiry."""
+    queue_events: int = 1024
+    """Queue capacity of a live subscriber: more than clients send in one request. Each item is only a reference."""
+    read_events: int = 100
+    """The most messages that one ``Subscriber.read`` returns."""
+    skip_events: int = 1000
+    """Messages that a subscriber with ``skips`` catches up on before it gets a gap: about what a person would
+    scroll."""
+    stream_keep_alive_s: float = 10.0
+    """A subscriber's keep-alive interval. Proxies close idle connections after 60 s, and clients need to detect a dead
+    node quickly."""
+
+    # --- HTTP ---------------------------------------------------------------------------------------------------------
+
+    token_cache_ttl_s: float = 15 * 60.0
+    """The time after which a cached token is looked up again."""
+    token_cache_size: int = 10_000
+    """The size of the token cache. Each entry takes about a kilobyte."""
+    keep_alive_max_requests: int = 100_000
+    """Requests per connection before the client must reconnect, which lets a load balancer rebalance."""
+    connections_max: int = 1024
+    """The maximum number of open connections. Each takes a file descriptor; with the node's own, these are somewhat
+    more than the soft limit of 1,024 of most systems."""
+    address_connections_max: int = 512
+    """The maximum number of open connections per client address: half of the total, since the clients behind a proxy,
+    or a load test on this machine, share an address."""
+    streams_max: int = 10_240
+    """Concurrent stream subscribers, in addition to other connections. An idle one takes about 20 KB."""
+    address_streams_max: int = 5_120
+    """The maximum number of streams per client address: half of the total, as for connections."""
+    refusals_max: int = 64
+    """New connections that may be waiting for a slot or receiving a 503. Further ones are closed without a response."""
+    head_max_bytes: int = 16 * 1024
+    """The maximum size of the request line and headers, as in common servers."""
+    backlog: int = 1024
+    """Connections that the kernel queues while the node is busy: after a failure all clients of a cluster reconnect at
+    once."""
+    keep_alive_timeout_s: float = 30.0
+    """The timeout for an idle connection or an incomplete request head. It exceeds clients' idle timeouts, so the
+    client closes first and never sends on a closed connection."""
+    send_timeout_s: float = 10.0
+    """How long a client may take to read ``SEND_PIECE_BYTES`` of a response."""
+    graceful_timeout_s: float = 5.0
+    """The grace period for running requests at shutdown: longer than the request timeout."""
+
+
+DEFAULT_LIMITS = Limits()
