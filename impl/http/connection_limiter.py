@@ -55,6 +55,11 @@ class ConnectionLimiter:
         """The number of idle connections closed to admit new ones."""
 
     @property
+    def slots(self) -> int:
+        """The number of connections and streams that count against the limits."""
+        return len(self._taken) + len(self._streams)
+
+    @property
     def max_per_address(self) -> int:
         """The largest number of connections, not counting streams, that any one client address has open."""
         return max(self._addresses.values(), default=0)

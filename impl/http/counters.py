@@ -25,6 +25,7 @@ class HttpCounters(msgspec.Struct):
     address_connections: int = 0  # now, of the client address with the most connections
     connections_max: int = 0  # the limit on open connections
     address_connections_max: int = 0  # the limit per client address
+    slots: int = 0  # now, of connections and streams
 
     def statistics(self) -> HttpCounters:
         """Return a snapshot of the counters."""

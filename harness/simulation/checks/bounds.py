@@ -1,0 +1,155 @@
+"""Checks that a node's queues and caches stay within their limits, and that an idle node holds nothing for requests.
+
+The tables read private attributes: the true size of a collection counts, not the size that its owner reports.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from functools import partial
+from itertools import count
+from typing import Any
+
+import trio
+
+from harness.simulation.cluster.machines import HTTP_PORT, NodeProcess, SimulatedCluster
+from harness.simulation.cluster.outcome import Journal
+from harness.simulation.runtime.network import Socket
+from impl.chat.state_machine import ChatStateMachine
+from impl.raft import Core
+from impl.raft.events import Effects, Event
+from impl.raft.messages import AppendEntries, Entry
+
+STEPS_PER_SAMPLE = 16
+
+IDLE_TIMEOUT_S = 15.0
+"""The time in which an idle cluster must release everything: longer than any request that was abandoned can last."""
+
+POLL_S = 0.1
+
+COVERAGE = (
+    "limit reached: unapplied entries",
+    "limit reached: uncommitted entries",
+    "limit reached: entries in one append",
+    "limit reached: appends in flight",
+    "limit reached: entries in one applied batch",
+    "limit reached: cached memberships",
+    "request refused as overloaded",
+    "write queued for room in the log",
+    "log segment rolled over",
+    "database checkpoint",
+)
+
+
+def sizes_and_bounds(process: NodeProcess) -> Iterable[tuple[str, int, int]]:
+    """Return the name, size and bound of each queue and cache of a node."""
+    assert process.server is not None
+    server, raft, dispatcher = process.server, process.node.raft, process.node.subscriptions
+    assert isinstance(raft.machine, ChatStateMachine)
+    limits, cache, http, core = raft.limits, raft.machine.cache, server.counters, raft.driver.core.statistics()
+    yield "open requests", raft.requests.open, limits.max_open_requests
+    yield "pending reads", core.pending_reads, limits.max_pending_reads
+    yield "queued snapshot chunks", len(raft._transfers._received), limits.max_queued_chunks
+    yield "cached memberships", len(cache._members) + len(cache._lengths), limits.max_cached_members + 1
+    yield "cached sessions", len(cache.sessions), limits.max_cached_sessions
+    yield "buffered responses", len(cache._new_responses), limits.max_buffered_responses - 1
+    yield "bytes of recent messages", sum(size for _, size in dispatcher._recent), limits.recent_bytes
+    yield "cached tokens", len(server.authenticator._cache), limits.token_cache_size
+    yield "connections of one address", http.address_connections, limits.address_connections_max
+    yield "connection slots", http.slots, min(http.open_connections, limits.connections_max + limits.streams_max)
+    if len(cache.pages) > 1:  # a single page, append or message may exceed its limit
+        yield "characters of cached pages", cache._pages_characters, limits.max_cached_page_characters
+    for peer in core.peers.values():
+        yield "appends in flight", peer.in_flight_appends, limits.max_in_flight_appends
+        if peer.in_flight_appends > 1:
+            yield "bytes in flight", peer.in_flight_bytes, limits.max_in_flight_bytes
+    for subscriber in dispatcher._subscribers:
+        yield "messages queued for a subscriber", len(subscriber._queue), limits.queue_events
+
+
+def held_for_requests(process: NodeProcess) -> dict[str, int]:
+    """Return how much a node holds of each thing that only a request in progress needs."""
+    assert process.server is not None
+    raft, now, http = process.node.raft, process.node.statistics(), process.server.counters
+    sockets = process.machine.cluster.network.connections_of(process.host)
+    connected = sum(sock.getsockname()[1] == HTTP_PORT and not sock.is_readable() for sock in sockets)
+    return {
+        "open requests": now.requests.open,
+        "forwarded requests": len(raft.requests._futures) + len(raft.requests._asked),
+        "waiting writes": now.writes.waiting + now.writes.in_log + len(raft.writes._sizes),
+        "queued writes": len(raft.driver.write_queue),
+        "waiting reads": now.reads.waiting + now.raft.pending_reads,
+        "waiting queries and jobs": now.applier.waiting_queries + len(raft.applier._futures),
+        "waiting membership changes": now.membership.waiting,
+        "unwritten log batches": now.persistence.waiting_batches,
+        "open snapshots": now.machine.open_snapshots + len(raft.snapshotter._readers),
+        "undispatched changes": len(process.node.subscriptions._pending),
+        "closed connections": max(http.open_connections - connected, 0),
+        "requests without a connection": max(http.open_requests - connected, 0),
+        "subscribers without a request": max(now.subscriptions.subscribers - http.open_requests, 0),
+    }
+
+
+class Bounds:
+    """Samples the sizes in every node after each applied batch, and every few steps of its core."""
+
+    def __init__(self, cluster: SimulatedCluster, journal: Journal) -> None:
+        self._cluster, self._journal = cluster, journal
+        self._steps = count()
+        cluster.on_start.append(self._observe)
+        cluster.network.on_send.append(self._count_refusal)
+
+    def _observe(self, process: NodeProcess) -> None:
+        process.node.raft.driver.on_step.append(partial(self._on_step, process))
+        process.node.raft.on_applied.append(partial(self._on_applied, process))
+
+    def _count_refusal(self, _: Socket, data: bytes) -> None:
+        if b'"reason":"overloaded"' in data:
+            self._journal.coverage["request refused as overloaded"] += 1
+
+    def _on_step(self, process: NodeProcess, core: Core, _: Event, effects: Effects) -> None:
+        raft, last_index = process.node.raft, core.log.last_index
+        if effects.accepted:  # a new leader may inherit more, but must not add to them
+            unapplied, uncommitted = last_index - raft.applier.applied_index, last_index - core.commit_index
+            self._check(process, "unapplied entries", unapplied, raft.limits.max_unapplied_entries)
+            self._check(process, "uncommitted entries", uncommitted, raft.limits.max_uncommitted_entries)
+            self._journal.coverage["write queued for room in the log"] += bool(raft.driver.write_queue)
+        for message in effects.send:
+            if type(message) is AppendEntries and message.entries:
+                self._check(process, "entries in one append", len(message.entries), raft.limits.max_entries_per_append)
+        if not next(self._steps) % STEPS_PER_SAMPLE:
+            self._sample(process)
+
+    def _on_applied(self, process: NodeProcess, entries: Sequence[Entry], _: Sequence[Any]) -> None:
+        raft, coverage = process.node.raft, self._journal.coverage
+        most = max(raft.limits.max_apply_entries, raft.limits.max_inline_entries)
+        self._check(process, "entries in one applied batch", len(entries), most)
+        self._sample(process)
+        assert isinstance(raft.machine, ChatStateMachine)
+        log = raft.persistence.statistics().log
+        coverage["log segment rolled over"] |= log.segments + log.removed_segments > 1
+        coverage["database checkpoint"] |= raft.machine._checkpoints._begun_before > 0
+
+    def _sample(self, process: NodeProcess) -> None:
+        for name, size, bound in sizes_and_bounds(process):
+            if size and size >= bound:
+                self._check(process, name, size, bound)
+
+    def _check(self, process: NodeProcess, name: str, size: int, bound: int) -> None:
+        if size == bound:
+            self._journal.coverage[f"limit reached: {name}"] = 1
+        elif size > bound and not process.has_ended:
+            self._journal.fail("queue-bound", f"node {process.node_id} has {size} {name}, but the limit is {bound}")
+
+    async def check_leaks(self) -> None:
+        """Once the clients have stopped and all faults have healed, check that each member releases what it held."""
+        deadline = trio.current_time() + IDLE_TIMEOUT_S
+        leader = self._cluster.nodes.get(self._cluster.leader_id())
+        for member in leader.raft.driver.core.configuration.members if leader else ():
+            process = self._cluster.machines[member.node_id].process
+            while process and (held := [f"{name}: {n}" for name, n in held_for_requests(process).items() if n]):
+                if trio.current_time() >= deadline:
+                    detail = f"{IDLE_TIMEOUT_S:g} s after the last request, node {member.node_id} still holds"
+                    self._journal.fail("leak", f"{detail} {', '.join(held)}")
+                    return
+                await trio.sleep(POLL_S)

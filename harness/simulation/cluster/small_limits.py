@@ -1,0 +1,105 @@
+"""Lists small values for a node's internal limits, so that a run of a few seconds takes the paths that they guard.
+
+With any combination of these values, a healthy cluster still serves a client that retries.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from random import Random
+from typing import Any
+
+from harness.simulation.cluster.machines import SIMULATED_LIMITS
+from impl.runtime.limits import Limits
+
+HARMLESS: dict[str, tuple[float, ...]] = {
+    "max_entries_per_append": (1, 3),
+    "max_append_bytes": (1, 300),
+    "max_in_flight_appends": (1, 3),
+    "max_in_flight_bytes": (1, 500),
+    "snapshot_chunk_bytes": (1500, 6000),
+    "min_watched_deadlines": (1, 4),
+    "max_unapplied_entries": (1, 3),
+    "max_unapplied_bytes": (1, 300),
+    "max_group_bytes": (1, 200),
+    "max_inbox": (1, 4),
+    "max_apply_entries": (1, 3),
+    "max_apply_bytes": (1, 200),
+    "max_inline_entries": (0, 1),
+    "max_batch_delay_s": (0.001, 0.5),  # the longer time makes larger batches
+    "commit_entries": (1, 5),
+    "commit_period_s": (0.02, 3.0),  # the longer time leaves more to roll back
+    "max_items_in_place": (0, 3),
+    "max_scanned_in_place": (0,),
+    "segment_bytes": (8192, 16384),
+    "snapshot_pause_s": (0.05, 0.3),
+    "max_queued_chunks": (1,),
+    "transfer_active_s": (0.1, 0.5),
+    "transfer_stalled_s": (0.2, 1.0),
+    "max_cached_members": (2, 6),
+    "max_cached_page_characters": (1, 5000),
+    "max_cached_sessions": (1, 2),
+    "max_buffered_responses": (1, 3),
+    "max_buffered_bytes": (1, 300),
+    "checkpoint_bytes": (1, 128 * 1024),
+    "max_wal_bytes": (1, 256 * 1024),
+    "search_index_batch": (3, 10),
+    "search_window_messages": (1, 5),
+    "search_page_time_s": (0.0,),
+    "recent_bytes": (1, 1500, 6000),
+    "dispatch_batch": (1, 2),
+    "wake_batch": (1,),
+    "session_recheck_s": (0.5,),
+    "queue_events": (0, 1, 3),
+    "read_events": (2, 5),
+    "skip_events": (4, 10),
+    "stream_keep_alive_s": (0.5,),
+    "token_cache_ttl_s": (0.05, 1.0),
+    "token_cache_size": (1, 2),
+    "keep_alive_max_requests": (1, 5),
+}
+"""The limits that change only how a request is served."""
+
+REFUSING: dict[str, tuple[float, ...]] = {
+    "max_uncommitted_entries": (2, 6),
+    "max_uncommitted_bytes": (1, 500),
+    "max_pending_reads": (1, 2),
+    "request_timeout_s": (0.6, 1.5),
+    "max_open_requests": (4, 12),
+    "long_wait_s": (0.005, 0.2),
+    "max_wait_s": (0.03, 0.3),
+    "peer_queue_bytes": (200, 2000),
+    "snapshot_wal_bytes": (0,),
+    "leaderless_s": (0.5,),
+    "connections_max": (4, 8),
+    "address_connections_max": (2, 4),
+    "streams_max": (12,),
+    "address_streams_max": (8,),
+    "refusals_max": (0, 1),
+    "head_max_bytes": (8192,),
+    "backlog": (16,),
+    "keep_alive_timeout_s": (0.3, 2.0),
+    "send_timeout_s": (1.5,),
+    "graceful_timeout_s": (0.0, 0.1),
+}
+"""The limits at which a correct node refuses a request, lets it time out, or closes a connection."""
+
+SMALL_VALUES = HARMLESS | REFUSING
+
+
+def draw_limits(random: Random, *, is_calm: bool) -> dict[str, float]:
+    """Return small values for none, a quarter or half of the limits. Those of a calm plan make no request fail."""
+    share, table = random.choice((0.0, 0.25, 0.5)), HARMLESS if is_calm else SMALL_VALUES
+    return {name: random.choice(values) for name, values in table.items() if random.random() < share}
+
+
+def limits_of(changed: Mapping[str, float]) -> Limits:
+    """Return the limits of a plan's nodes, given ``Plan.limits``. Raises ``ValueError`` for an unknown name."""
+    if unknown := sorted(changed.keys() - SMALL_VALUES.keys()):
+        raise ValueError(
+            f"the plan sets unknown limits: {', '.join(unknown)}. Use fields of {Limits.__module__}.Limits"
+        )
+    # A plan that was read from JSON has only floats.
+    values: dict[str, Any] = {name: type(getattr(SIMULATED_LIMITS, name))(value) for name, value in changed.items()}
+    return replace(SIMULATED_LIMITS, **values)
