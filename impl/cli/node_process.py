@@ -160,7 +160,7 @@ def make_application(
         authenticator=authenticator,
         writes=writes,
         cluster=node,
-        request_timeout_s=environment.limits.request_timeout_s,
+        request_timeout_s=(environment.limits if environment else DEFAULT_LIMITS).request_timeout_s,
         metrics=metrics_of(node.statistics, network.statistics, node.status, counters.statistics),
         allowed_origins=node.config.allowed_origins,
         proxies=node.config.proxies,

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import trio
 
+from harness.simulation.checks.bounds import Bounds
 from harness.simulation.checks.node_logs import NodeLogs
 from harness.simulation.checks.raft import RaftInvariants
 from harness.simulation.cluster.clients import ChatClients
@@ -22,6 +23,7 @@ from harness.simulation.cluster.faults import inject_faults
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal, Outcome
 from harness.simulation.cluster.plan import Plan
+from harness.simulation.cluster.small_limits import limits_of
 from harness.simulation.runtime.network import LinkConditions, Socket
 from harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
 from impl.runtime.output import leaf_exceptions
@@ -80,10 +82,12 @@ class Simulation:
             options=plan.options,
             conditions=LinkConditions(plan.latency_s, plan.window_bytes, plan.split_rate),
             disk_latency_s=plan.disk_latency_s,
+            limits=limits_of(plan.limits),
         )
         cluster.network.on_send.append(self._digest_segment)
         cluster.on_exit = self._on_exit
         self._raft = RaftInvariants(cluster, self.journal)
+        self._bounds = Bounds(cluster, self.journal)
         self._logs = NodeLogs(self.journal)
         self.clients = ChatClients(plan, cluster, self.journal)
 
@@ -112,6 +116,7 @@ class Simulation:
                     self.clients.stop()
                 await self.clients.check_recovery()
                 await self._raft.check_final_states()
+                await self._bounds.check_leaks()
 
     def _digest_segment(self, sock: Socket, data: bytes) -> None:
         self.journal.digest.update(struct.pack("d", self.clock.now) + data)
