@@ -93,7 +93,6 @@ class Simulation:
 
     def run(self, out: Path) -> None:
         """Run the simulation, leaving its results in ``journal``."""
-        self.clock.call_at(self.plan.duration_s + MAX_OVERTIME_S, self.journal.fail, "liveness", "the run does not end")
         try:
             with self._logs.capturing():
                 run_deterministically(self._main, self.clock, self.plan.seed + (self.plan.timing_seed << 32))
@@ -106,7 +105,7 @@ class Simulation:
             self.clients.check_history(out / "history.jsonl")
 
     async def _main(self) -> None:
-        with self.journal.cancel_scope:
+        with self.journal.cancel_scope, trio.fail_after(self.plan.duration_s + MAX_OVERTIME_S):
             async with self.cluster.running():
                 await self.clients.set_up()
                 async with trio.open_nursery() as nursery:
