@@ -20,11 +20,12 @@ export PYTHONDONTWRITEBYTECODE :=
 export PYTHONPYCACHEPREFIX := $(CURDIR)/$(VENV)/compiled
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo soak verify nightly mutation lint check style types clean
+.PHONY: help setup demo simulate soak verify nightly mutation lint check style types clean
 .PHONY: test test-default test-long test-smoke test-newest-python test-slow test-browser
 
 help:
 	@echo "make demo          30 s of chat on three real nodes under random faults, then the verdict"
+	@echo "make simulate      60 simulated clusters under faults, in virtual time; a verdict within a minute"
 	@echo "make soak          ten minutes with TLS, logins, subscribers and all faults (SOAK_S=60: one minute)"
 	@echo "make verify        check that the code conforms to the specification; reports go to $(REPORTS)"
 	@echo "make test          linters, types, import rules and the default test tier (WORKERS=1: on one core)"
@@ -54,6 +55,9 @@ setup: $(READY)
 
 demo: $(RUNTIME)
 	$(BIN)/telegraft demo
+
+simulate: $(RUNTIME)
+	$(BIN)/telegraft harness simulate
 
 soak: $(READY)
 	$(BIN)/telegraft harness run --name soak --secured --duration $(SOAK_S)

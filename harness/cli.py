@@ -10,6 +10,7 @@ import os
 import random
 import sys
 import time
+from collections.abc import Mapping
 from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
@@ -87,9 +88,15 @@ Trace = Annotated[
     bool, typer.Option("--trace", help="Record the nodes' steps in traces/, for `telegraft model trace`.")
 ]
 NoReport = Annotated[bool, typer.Option("--no-report", help="Do not write report.html.")]
+StateMachine = Annotated[
+    Path | None,
+    typer.Option("--state-machine", exists=True, dir_okay=False, help="A program for the nodes to replicate."),
+]
 RunDir = Annotated[Path, typer.Argument(help="The folder of a run, for example runs/latest.")]
 
-harness_app = typer.Typer(cls=PlainGroup, help="Run fault-injection tests on real clusters.", no_args_is_help=True)
+harness_app = typer.Typer(
+    cls=PlainGroup, help="Run fault-injection tests on real or simulated clusters.", no_args_is_help=True
+)
 
 
 def register(app: typer.Typer) -> None:
@@ -138,7 +145,7 @@ def _restart_for_guests(nodes: Path) -> None:
 
 def verify(
     full: Annotated[
-        bool, typer.Option("--full", help="Check every model profile, and clusters of 4 and 5 nodes too.")
+        bool, typer.Option("--full", help="Check every model profile, clusters of 4 and 5 nodes, and more seeds.")
     ] = False,
     seed: Annotated[int, typer.Option(min=0, help="The seed of the fault run and of the random campaigns.")] = 1,
     jobs: Annotated[int, typer.Option(min=1, help="Checks to run in parallel.", show_default="all cores")] = (
@@ -202,10 +209,7 @@ def run_command(
             "verdict is unknown.",
         ),
     ] = ALL_FAULTS,
-    state_machine: Annotated[
-        Path | None,
-        typer.Option("--state-machine", exists=True, dir_okay=False, help="A program for the nodes to replicate."),
-    ] = None,
+    state_machine: StateMachine = None,
     model: Annotated[
         str, typer.Option("--model", help="With --state-machine or --system: the model to generate and check.")
     ] = "",
@@ -293,6 +297,54 @@ def run_command(
         except SystemUnusable as error:
             raise typer.BadParameter(str(error), param_hint=error.option) from None
     raise typer.Exit(execute_run(params, out, json=json, report=not no_report, junit=junit, markdown=markdown))
+
+
+@harness_app.command("simulate")
+def simulate_command(
+    seeds: Annotated[
+        str | None,
+        typer.Option("--seeds", metavar="A..B", help="One seed or an inclusive range. Default: 1..60, up to 45 s."),
+    ] = None,
+    minutes: Annotated[float | None, typer.Option("--minutes", help="Run fresh seeds for this long instead.")] = None,
+    jobs: Annotated[
+        int | None, typer.Option("--jobs", min=1, max=512, help="Seeds to run in parallel.", show_default="all cores")
+    ] = None,
+    bug: Bug = "",
+    state_machine: StateMachine = None,
+    scheduler: Annotated[
+        str | None, typer.Option("--scheduler", metavar="ADDRESS", help="Run the seeds on this Dask cluster.")
+    ] = None,
+    keep_going: Annotated[bool, typer.Option("--keep-going", help="Do not stop at the first failure.")] = False,
+    no_shrink: Annotated[bool, typer.Option("--no-shrink", help="Do not minimize the first failure.")] = False,
+    no_report: NoReport = False,
+    out: Out = RUNS,
+    json: JsonOption = False,
+    junit: Junit = None,
+    markdown: Markdown = None,
+) -> None:
+    """Simulate clusters under faults, deterministically. Exit code: 0 valid, 1 invalid, 2 usage error, 3 unknown."""
+    from harness.simulation.search.processes import FORK_SERVER
+
+    if scheduler is None:
+        FORK_SERVER.start()  # it warms up during the imports below
+    from harness.simulation.search.campaign import Campaign
+    from harness.simulation.search.cli import choose_seeds, simulate
+    from model_checks.mutants.node import BUGS
+
+    validate_bug(bug, {name: each.effect for name, each in BUGS.items()})
+    program = str(state_machine.resolve()) if state_machine else ""
+    status = simulate(
+        Campaign(*choose_seeds(seeds, minutes), bug, program, keep_going),
+        jobs=jobs,
+        scheduler=scheduler,
+        out=out,
+        json=json,
+        junit=junit,
+        markdown=markdown,
+        report=not no_report,
+        shrink=not no_shrink,
+    )
+    raise typer.Exit(status)
 
 
 @harness_app.command("new-system")
@@ -432,12 +484,12 @@ def choose_seed(seed: int | None) -> int:
     return random.SystemRandom().randrange(SEEDS) if seed is None else seed
 
 
-def validate_bug(bug: str) -> str:
-    """Return ``bug`` if it is empty or names a bug that can be injected; otherwise raise ``BadParameter``."""
-    if bug and bug not in DEMONSTRATED:
-        near = difflib.get_close_matches(bug, DEMONSTRATED, n=1)
+def validate_bug(bug: str, known: Mapping[str, str] = DEMONSTRATED) -> str:
+    """Return ``bug`` if it is empty or among the ``known`` names and effects; otherwise raise ``BadParameter``."""
+    if bug and bug not in known:
+        near = difflib.get_close_matches(bug, known, n=1)
         hint = f"did you mean {near[0]}? " if near else ""
-        listed = "; ".join(f"{name} ({what})" for name, what in DEMONSTRATED.items())
+        listed = "; ".join(f"{name} ({what})" for name, what in known.items())
         raise typer.BadParameter(f"unknown bug {bug!r}; {hint}expected one of {listed}", param_hint="--bug")
     return bug
 

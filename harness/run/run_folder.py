@@ -74,11 +74,8 @@ class NotARunFolder(ValueError):
 
 def create(out: Path, params: RunParams, schedule: Schedule, now: datetime | None = None) -> RunFolder:
     """Create a run folder under ``out``, with the parameters, the schedule and the replay command."""
-    home = out / params.name
-    home.mkdir(parents=True, exist_ok=True)
-    stamp = (now or datetime.now(UTC)).strftime("%Y%m%dT%H%M%SZ")
-    path = make_unique(home, f"{stamp}-{params.seed}")
-    folder = RunFolder(out, path)
+    folder = new_folder(out, params.name, params.seed, now)
+    path = folder.path
     (path / "nodes").mkdir()
     replay = replay_command(folder, params, schedule)
     (path / "replay.txt").write_text(
@@ -95,9 +92,21 @@ def create(out: Path, params: RunParams, schedule: Schedule, now: datetime | Non
     }
     folder.write_json(folder.params, {"kind": params.kind, **params.model_dump(mode="json"), **environment})
     folder.schedule.write_bytes(schedule.encode())
-    update_symlink(home / "latest", path.name)
-    update_symlink(out / "latest", f"{params.name}/{path.name}")
+    mark_latest(folder)
     return folder
+
+
+def new_folder(out: Path, name: str, seed: int, now: datetime | None = None) -> RunFolder:
+    """Create an empty run folder in ``out / name``, named after the time and the seed."""
+    (out / name).mkdir(parents=True, exist_ok=True)
+    stamp = (now or datetime.now(UTC)).strftime("%Y%m%dT%H%M%SZ")
+    return RunFolder(out, make_unique(out / name, f"{stamp}-{seed}"))
+
+
+def mark_latest(folder: RunFolder) -> None:
+    """Point both ``latest`` symlinks at the folder."""
+    update_symlink(folder.path.with_name("latest"), folder.path.name)
+    update_symlink(folder.root / "latest", str(folder.path.relative_to(folder.root)))
 
 
 def replay_command(folder: RunFolder, params: RunParams, schedule: Schedule) -> str:

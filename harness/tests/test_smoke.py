@@ -151,6 +151,15 @@ def test_an_injected_bug_is_found_and_replayed(shell):
     assert shell.json("harness replay runs/latest", exit_code=1)["seed"] == 1
 
 
+@pytest.mark.smoke("harness simulate")
+def test_simulation(shell):
+    """Two seeds pass, but cannot reach every required event."""
+    record = shell.json("harness simulate --seeds 1..2 --junit junit.xml", exit_code=3)
+    assert (record["seeds"], record["failures"], record["without_result"]) == (2, [], [])
+    assert "never occurred" in ElementTree.parse(shell.folder / "junit.xml").find(".//error").text
+    assert json.loads((shell.folder / "runs/latest/verdict.json").read_text()) == record
+
+
 @pytest.mark.smoke("harness run", "harness new-system")
 def test_other_systems(shell):
     assert "chat: installed" in shell.run("harness run --list-systems")

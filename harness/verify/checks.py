@@ -57,6 +57,12 @@ def invariants(nodes: int, seed: int) -> Check:
     return Check(f"invariants {nodes} nodes", command, _summarize_campaign)
 
 
+def simulation(first: int, last: int, folder: Path) -> Check:
+    """Return a check that simulates whole clusters with their clients, one for each seed of a range."""
+    command = f"telegraft harness simulate --seeds {first}..{last} --out {shlex.quote(str(folder))}"
+    return Check(f"simulation {first}..{last}", command, _summarize_simulation)
+
+
 def stages(*, full: bool, seed: int, folder: Path) -> list[list[Check]]:
     """Return all checks as sequential stages of parallel checks. The timing-sensitive fault injection runs alone."""
     run, traces = traced_run("chat", seed, folder)
@@ -64,7 +70,9 @@ def stages(*, full: bool, seed: int, folder: Path) -> list[list[Check]]:
     return [
         [run],
         [
-            contracts(),  # the longest check starts first
+            contracts(),  # the longest checks start first
+            simulation(1, 60, folder),  # not from ``seed``: another range this short might miss a required event
+            *([simulation(61, 300, folder)] if full else []),
             traces,
             *(lockstep(nodes, seed) for nodes in sizes),
             *(invariants(nodes, seed) for nodes in sizes),
@@ -76,6 +84,10 @@ def stages(*, full: bool, seed: int, folder: Path) -> list[list[Check]]:
 
 def _summarize_campaign(record: Record) -> Summary:
     return Summary(record["reason"], command=record.get("failed_command", ""))
+
+
+def _summarize_simulation(record: Record) -> Summary:
+    return Summary(record["reason"], command=record["failures"][0]["replay"] if record["failures"] else "")
 
 
 def _summarize_contracts(record: Record) -> Summary:

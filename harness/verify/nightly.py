@@ -51,6 +51,7 @@ def fresh_seed_jobs(seed: int, folder: Path) -> list[Job]:
     runs = {"demo": "--duration 30", "sessions": "--duration 20 --sessions", "secured": "--duration 30 --secured"}
     single = [checks.fault_run(f"{name}-{seed}", options, seed, folder) for name, options in runs.items()]
     single.append(Check(f"API fuzzing {seed}", f"python -m harness.tools.api_fuzzing {seed} --max-time 60"))
+    single.append(checks.simulation(2 * seed, 2 * seed + 199, folder))  # the next round's seed is 100 higher
     for nodes in (3, 4, 5):
         campaigns = checks.invariants(nodes, seed), checks.lockstep(nodes, seed)
         single += [replace(check, name=f"{check.name} {seed}") for check in campaigns]

@@ -45,6 +45,10 @@ class NoResult(msgspec.Struct, frozen=True):
     reason: str
 
 
+class RunnerError(Exception):
+    """No further plans can be run. The message says why, and what to do."""
+
+
 class Sandbox(msgspec.Struct, frozen=True):
     """The function that a child calls, and its limits."""
 
