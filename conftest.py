@@ -29,6 +29,7 @@ from hypothesis import settings
 from hypothesis.internal.conjecture import providers
 from hypothesis.internal.entropy import deterministic_PRNG
 
+from harness.simulation.runtime.scheduler import VirtualClock
 from impl.tests.cleanup import AFTER_TEST
 
 settings.register_profile("telegraft", derandomize=True, database=None, deadline=None)
@@ -54,6 +55,12 @@ def _seeded_scheduler(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     scheduler._r.seed(0)
     yield
     scheduler._r.seed()
+
+
+@pytest.fixture
+def virtual_clock() -> VirtualClock:
+    """Run a trio test on the simulation's clock, which a simulated cluster needs."""
+    return VirtualClock()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -15,12 +15,12 @@ import trio
 import typer
 from pydantic_core import PydanticUndefined
 
-from harness.simulation.memory_cluster import MemoryCluster
 from impl.api.metrics import metrics_of
 from impl.cli.app import build
 from impl.cli.options import TOKEN_VARIABLE, URL_VARIABLE
 from impl.client.connections import CA_VARIABLE, CERTIFICATE_VARIABLE
 from impl.http.counters import HttpCounters
+from impl.node.tests.scripted_cluster import ScriptedCluster
 from impl.runtime.config import PREFIX, NodeConfig
 from impl.transport.tcp import NetworkStatistics
 
@@ -120,8 +120,8 @@ def test_keys_of_the_configuration_exist_and_have_the_documented_defaults() -> N
             assert int(default) == value, key
 
 
-async def test_metrics_exist(tmp_path: Path, autojump_clock: trio.testing.MockClock) -> None:
-    async with MemoryCluster(tmp_path, 1, seed=1).running() as cluster:
+async def test_metrics_exist(tmp_path: Path, virtual_clock: trio.abc.Clock) -> None:
+    async with ScriptedCluster(tmp_path, 1, seed=1).running() as cluster:
         node = await cluster.leader()
         network = NetworkStatistics({}, {}, 0)
         shown = metrics_of(node.statistics, lambda: network, node.status, HttpCounters().statistics)().decode()

@@ -23,11 +23,9 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-import trio
 from typer.testing import CliRunner
 
 from harness.run.run_folder import load_params
-from harness.simulation.memory_cluster import MemoryCluster, ask
 from impl.api.app import create_app
 from impl.api.tests.asgi import call
 from impl.chat.commands import (
@@ -43,6 +41,7 @@ from impl.chat.commands import (
 from impl.chat.node.node import ChatNode
 from impl.cli.app import build
 from impl.cli.restore import restore
+from impl.node.tests.scripted_cluster import ScriptedCluster, ask
 from impl.runtime.config import load_config
 from impl.storage.disk import RealDisk
 
@@ -56,21 +55,19 @@ def released(request: pytest.FixtureRequest) -> Path:
     return request.param
 
 
-class StoredCluster(MemoryCluster):
+class StoredCluster(ScriptedCluster):
     """The nodes of ``folder``, with their own configurations and directories; only links and time are simulated."""
 
     def __init__(self, folder: Path):
-        super().__init__(folder, len(list(folder.iterdir())), seed=1)
-        self.disks = dict.fromkeys(self.disks, RealDisk())
+        super().__init__(folder.with_name("unused"), len(list(folder.iterdir())))
+        self.homes = folder
+        for node_id, machine in self.machines.items():
+            machine.disk, machine.database_dir = RealDisk(), self.config(node_id).data_dir
 
     def config(self, node_id: int):
-        return load_config(self.folder / f"node-{node_id}" / "node.toml")
-
-    def format(self, node_id: int):
-        pass  # as it is
-
-    def _database(self, node_id: int) -> Path:
-        return self.config(node_id).data_dir / "chat.db"
+        simulated = super().config(node_id)
+        addresses = {"http": simulated.http, "peer": simulated.peer, "peers": simulated.peers, "dial": simulated.peers}
+        return load_config(self.homes / f"node-{node_id}" / "node.toml").model_copy(update=addresses)
 
 
 def includes(found, wanted) -> bool:
@@ -126,7 +123,7 @@ async def differences(node: ChatNode, expected) -> list[str]:
     return found
 
 
-async def test_the_directories_of_a_cluster(released: Path, tmp_path: Path, autojump_clock: trio.testing.MockClock):
+async def test_the_directories_of_a_cluster(released: Path, tmp_path: Path, virtual_clock):
     expected = json.loads((released / "expected.json").read_text())
     unpack(released / "group.tar.xz", tmp_path)
     async with StoredCluster(tmp_path / "group").running() as group:
@@ -143,7 +140,7 @@ async def test_the_directories_of_a_cluster(released: Path, tmp_path: Path, auto
 
 
 @pytest.mark.long
-async def test_the_log_replays_to_the_stored_state(released: Path, tmp_path: Path, autojump_clock):
+async def test_the_log_replays_to_the_stored_state(released: Path, tmp_path: Path, virtual_clock):
     """Node 2 rebuilds its database. Every row must equal those that the release wrote for the other nodes."""
     unpack(released / "group.tar.xz", tmp_path)
     home = tmp_path / "group" / "node-2"
@@ -154,7 +151,7 @@ async def test_the_log_replays_to_the_stored_state(released: Path, tmp_path: Pat
         assert len(set(group.digests().values())) == 1
 
 
-async def test_a_backup(released: Path, tmp_path: Path, autojump_clock: trio.testing.MockClock):
+async def test_a_backup(released: Path, tmp_path: Path, virtual_clock):
     home = tmp_path / "group" / "node-1"
     home.mkdir(parents=True)
     config = 'cluster = "again"\nnode_id = 1\ndata_dir = "data"\nhttp = "127.0.0.1:1"\npeer = "127.0.0.1:2"\n'

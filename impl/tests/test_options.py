@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 import trio
 
-from harness.simulation.memory_cluster import MemoryCluster
 from impl.chat.out_of_process import proxy
 from impl.chat.out_of_process.tests.in_thread import InThread
 from impl.chat.tests.custom import KV
 from impl.node.tests.chatting import chatting
+from impl.node.tests.scripted_cluster import ScriptedCluster
 from impl.raft import CheckedCore
 from impl.runtime.config import NodeConfig
 
@@ -51,7 +51,7 @@ SHORTEST_ELECTION_TIMEOUT_S = 0.3
 
 
 @pytest.mark.long
-async def test_every_option_changes_node_by_node_without_downtime(tmp_path, autojump_clock, monkeypatch):
+async def test_every_option_changes_node_by_node_without_downtime(tmp_path, virtual_clock, monkeypatch):
     """There and back: every call is answered, none waits for an election timeout, and what was written is read."""
     monkeypatch.setattr(proxy, "Process", InThread)
     assert set(OPTIONS) == set(NodeConfig.model_fields) - NO_OPTIONS
@@ -80,7 +80,7 @@ async def test_every_option_changes_node_by_node_without_downtime(tmp_path, auto
                     await trio.sleep(0.1)  # what it was asked is answered
                     await cluster.nodes[node_id].hand_over(2.0)
                     await cluster.stop(node_id)
-                    cluster.settings = options
+                    cluster.options |= options
                     await cluster.start(node_id)
                     await trio.sleep(0.5)  # it hears the leader, and has caught up
                     serving.add(node_id)
@@ -89,7 +89,7 @@ async def test_every_option_changes_node_by_node_without_downtime(tmp_path, auto
         assert slowest_s < SHORTEST_ELECTION_TIMEOUT_S
 
 
-async def test_snapshots_are_taken_by_size_and_keep_as_much_of_the_log_as_is_wanted(tmp_path, autojump_clock):
+async def test_snapshots_are_taken_by_size_and_keep_as_much_of_the_log_as_is_wanted(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1, snapshot_bytes=1000, snapshot_entries=1_000_000, keep_entries=7) as chat:
         await chat.send_many(chat.leader, "a", 50)
         await chat.cluster.settled()
@@ -98,8 +98,8 @@ async def test_snapshots_are_taken_by_size_and_keep_as_much_of_the_log_as_is_wan
         assert statistics.raft.first_index == statistics.raft.snapshot_index - 7 + 1
 
 
-async def test_a_node_checks_its_invariants_and_does_not_stand_for_election_when_configured(tmp_path, autojump_clock):
-    async with MemoryCluster(tmp_path, 1, seed=1, priority=0).running() as cluster:
+async def test_a_node_checks_its_invariants_and_does_not_stand_for_election_when_configured(tmp_path, virtual_clock):
+    async with ScriptedCluster(tmp_path, 1, seed=1, priority=0).running() as cluster:
         assert isinstance(cluster.nodes[1].raft.driver.core, CheckedCore)
         with pytest.raises(trio.TooSlowError):
             await cluster.leader()

@@ -13,7 +13,7 @@ from impl.node.tests.chatting import chatting
 from impl.transport.tcp import LinkStatistics, NetworkStatistics
 
 
-async def test_a_leader_counts(tmp_path, autojump_clock):
+async def test_a_leader_counts(tmp_path, virtual_clock):
     network = NetworkStatistics({2: LinkStatistics(True, 1, 7, 700, 3, 0)}, {2: 900}, 0)
     http = HttpCounters(5, 6, 2, 1, 0, 3, {200: 40, 503: 4}, 7, 4, 1024, 512)
     async with chatting(tmp_path, snapshot_entries=20) as chat:
@@ -60,7 +60,7 @@ async def test_a_leader_counts(tmp_path, autojump_clock):
     assert samples["telegraft_http_requests_total", "503"] == 4
 
 
-async def test_every_part_of_a_node_counts_its_requests(tmp_path, autojump_clock):
+async def test_every_part_of_a_node_counts_its_requests(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         leader = chat.leader
         before = leader.statistics()
@@ -79,7 +79,7 @@ async def test_every_part_of_a_node_counts_its_requests(tmp_path, autojump_clock
     assert after.membership == MembershipStatistics(waiting=0, completed=1, refused=1, overtaken=0)
 
 
-async def test_a_leader_that_is_cut_off_counts_what_it_cannot_answer(tmp_path, autojump_clock):
+async def test_a_leader_that_is_cut_off_counts_what_it_cannot_answer(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         leader = chat.leader
         applied = leader.statistics().writes.applied

@@ -1,4 +1,4 @@
-"""Sets up a chat on an in-memory cluster, for tests of complete nodes."""
+"""Sets up a chat on a simulated cluster, for tests of complete nodes."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from harness.simulation.memory_cluster import MemoryCluster, ask
 from impl.chat.commands import (
     CreateChat,
     CreateUser,
@@ -20,6 +19,7 @@ from impl.chat.commands import (
 )
 from impl.chat.node.node import ChatNode
 from impl.node.state_machine import Application
+from impl.node.tests.scripted_cluster import ScriptedCluster, ask
 
 OFTEN: dict[str, Any] = {"snapshot_entries": 40, "keep_entries": 5}
 """Settings under which a node takes snapshots all the time, and keeps next to nothing of its log."""
@@ -29,7 +29,7 @@ OFTEN: dict[str, Any] = {"snapshot_entries": 40, "keep_entries": 5}
 class Chat:
     """One user and its chat. Every message has its text as transaction id."""
 
-    cluster: MemoryCluster
+    cluster: ScriptedCluster
     leader: ChatNode
     """The one that led when the chat was made."""
     user: int
@@ -77,7 +77,7 @@ async def open_chat(cluster):
 @asynccontextmanager
 async def chatting(folder, count=3, seed=1, **settings):
     """A cluster that runs until the block ends, at rest, with a chat."""
-    async with MemoryCluster(folder, count, seed, **settings).running() as cluster:
+    async with ScriptedCluster(folder, count, seed, **settings).running() as cluster:
         chat = await open_chat(cluster)
         await cluster.settled()
         yield chat

@@ -8,13 +8,13 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from harness.simulation.memory_cluster import InlineRunner
 from impl.chat.commands import Posted, Send
 from impl.chat.service import execute_each, execute_many, overload
 from impl.node import admission_control
 from impl.node.futures import Tokens
 from impl.node.service import NotDone
 from impl.node.tests.chatting import application, chatting
+from impl.node.tests.inline_workers import InlineRunner
 from impl.node.writes import Writes
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
@@ -86,7 +86,7 @@ async def alone(node, sends, timeout_s):
     ids=["each", "together"],
 )
 async def test_a_leader_refuses_what_it_cannot_do_in_time_and_leaves_nothing_unknown(
-    asked, send, limit, room, tmp_path, autojump_clock
+    asked, send, limit, room, tmp_path, virtual_clock
 ):
     """It takes 0.4 s for 10 messages, so no more than 60 of 200 are done before others have waited for too long."""
     async with chatting(tmp_path, limits=Limits(**{limit: room})) as chat:
@@ -102,7 +102,7 @@ async def test_a_leader_refuses_what_it_cannot_do_in_time_and_leaves_nothing_unk
         assert sorted(await chat.texts(chat.leader)) == sorted(done)
 
 
-async def test_a_leader_into_whose_log_nothing_gets_refuses_at_once(tmp_path, autojump_clock):
+async def test_a_leader_into_whose_log_nothing_gets_refuses_at_once(tmp_path, virtual_clock):
     async with chatting(tmp_path, limits=Limits(max_unapplied_entries=10)) as chat:
         chat.leader.raft.applier._can_run_inline = lambda queries: False
         chat.leader.raft.applier._run_blocking = InlineRunner(10.0)
@@ -118,21 +118,21 @@ async def test_a_leader_into_whose_log_nothing_gets_refuses_at_once(tmp_path, au
             assert trio.current_time() == began
 
 
-async def test_a_burst_that_can_be_done_in_time_is_not_refused(tmp_path, autojump_clock):
+async def test_a_burst_that_can_be_done_in_time_is_not_refused(tmp_path, virtual_clock):
     async with chatting(tmp_path, limits=Limits(max_unapplied_entries=10)) as chat:
-        chat.cluster.disk_speeds[chat.leader_id].delay_s = 0.02
+        chat.cluster.machines[chat.leader_id].disk_delay_s = 0.02
         outcomes, *_ = await sent_at_once(chat, list(chat.cluster.nodes.values()), 20, 10, alone)
         assert outcomes == {"Posted": 200}
 
 
-async def test_a_node_with_many_requests_in_progress_takes_as_many_more_as_fit(tmp_path, autojump_clock):
+async def test_a_node_with_many_requests_in_progress_takes_as_many_more_as_fit(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1, limits=Limits(max_open_requests=20)) as chat:
         assert overload(chat.leader, 20) is None
         assert overload(chat.leader, 21).reason == "overloaded"
         assert (await chat.send(chat.leader, "one more")).seq == 2
 
 
-async def test_writes_before_the_log_of_a_lost_leader_are_done_by_the_next(tmp_path, autojump_clock):
+async def test_writes_before_the_log_of_a_lost_leader_are_done_by_the_next(tmp_path, virtual_clock):
     async with chatting(tmp_path, limits=Limits(max_unapplied_entries=10)) as chat:
         chat.cluster.isolate(chat.leader_id)
         async with trio.open_nursery() as nursery:
@@ -140,7 +140,7 @@ async def test_writes_before_the_log_of_a_lost_leader_are_done_by_the_next(tmp_p
             @nursery.start_soon
             async def heal():
                 await trio.sleep(1.0)
-                chat.cluster.cuts.clear()
+                chat.cluster.heal()
 
             outcomes, *_ = await sent_at_once(chat, [chat.leader], 2, 10, alone)
         assert outcomes == {"Posted": 20}

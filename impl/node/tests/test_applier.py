@@ -13,7 +13,6 @@ import pytest
 import trio
 import trio.testing
 
-from harness.simulation.memory_cluster import InlineRunner
 from impl.chat.commands import (
     Chats,
     CreateUser,
@@ -42,6 +41,7 @@ from impl.node.disk_io import HANGS_AFTER_S, DiskMonitor
 from impl.node.futures import Tokens
 from impl.node.service import NotDone
 from impl.node.tests.chatting import application
+from impl.node.tests.inline_workers import InlineRunner
 from impl.raft.events import DiskSpace, Event
 from impl.raft.messages import NO_OP, NORMAL, Base, Entry
 from impl.runtime.limits import DEFAULT_LIMITS

@@ -13,7 +13,7 @@ HEARTBEAT = {"heartbeat_ticks": 50, "election_ticks": 150}
 
 
 @pytest.mark.usefixtures("everywhere")
-async def test_a_subscriber_at_a_follower_does_not_wait_for_a_heartbeat(tmp_path, autojump_clock):
+async def test_a_subscriber_at_a_follower_does_not_wait_for_a_heartbeat(tmp_path, virtual_clock):
     async with chatting(tmp_path, **HEARTBEAT) as chat:
         node = chat.cluster.nodes[chat.followers[0]]
         listener = node.subscriptions.subscribe(chat.user, position=node.subscriptions.last_id)
@@ -27,7 +27,7 @@ async def test_a_subscriber_at_a_follower_does_not_wait_for_a_heartbeat(tmp_path
         listener.close()
 
 
-async def test_a_follower_without_subscribers_asks_nothing(tmp_path, autojump_clock):
+async def test_a_follower_without_subscribers_asks_nothing(tmp_path, virtual_clock):
     async with chatting(tmp_path, **HEARTBEAT) as chat:
         followers = [chat.cluster.nodes[node_id] for node_id in chat.followers]
         before = [node.statistics().reads for node in followers]

@@ -7,7 +7,6 @@ from collections import Counter
 import pytest
 import trio
 
-from harness.simulation.memory_network import Link
 from impl.chat.commands import ReadMessages, Send
 from impl.node.tests.chatting import chatting
 from impl.node.tests.counting import counted_calls
@@ -48,7 +47,7 @@ async def requests(chat, node, kind):
 @pytest.mark.parametrize(
     ("kind", "asked", "turns"), [("write", 0, 1), ("write", 1, 1), ("read", 0, 1), ("read", 1, 1)], ids=str
 )
-async def test_a_client_waits_once_for_each_request(kind, asked, turns, tmp_path, autojump_clock):
+async def test_a_client_waits_once_for_each_request(kind, asked, turns, tmp_path, virtual_clock):
     """Asked is the leader, or a follower."""
     async with chatting(tmp_path) as chat:
         counted = Turns()
@@ -58,7 +57,7 @@ async def test_a_client_waits_once_for_each_request(kind, asked, turns, tmp_path
         assert counted.of[f"{__name__}.requests.<locals>.client"] == CLIENTS * (1 + turns * ROUNDS)
 
 
-async def test_the_driver_of_a_leader_is_woken_once_for_a_write_and_that_of_a_follower_never(tmp_path, autojump_clock):
+async def test_the_driver_of_a_leader_is_woken_once_for_a_write_and_that_of_a_follower_never(tmp_path, virtual_clock):
     """What peers and the log say takes effect in the task that brings it."""
     async with chatting(tmp_path) as chat:
         counted = Turns()
@@ -70,7 +69,7 @@ async def test_the_driver_of_a_leader_is_woken_once_for_a_write_and_that_of_a_fo
 
 
 @pytest.mark.long
-async def test_nothing_but_heartbeats_and_their_answers_wakes_an_idle_cluster(tmp_path, autojump_clock):
+async def test_nothing_but_heartbeats_and_their_answers_wakes_an_idle_cluster(tmp_path, virtual_clock):
     """With the times that nodes have by default. Each message takes one turn of the node that gets it."""
     async with chatting(tmp_path, tick_ms=10, heartbeat_ticks=6, election_ticks=30):
         await trio.sleep(1)  # some streams are still being made
@@ -80,13 +79,12 @@ async def test_nothing_but_heartbeats_and_their_answers_wakes_an_idle_cluster(tm
         trio.lowlevel.remove_instrument(counted)
     rounds = counted.of.pop("impl.node.driver.Driver.tick")
     assert rounds == pytest.approx(IDLE_S / 0.06, abs=1)
+    assert counted.of.pop("impl.http.server.Connections._close_idle") <= 6, "each server sweeps twice a minute"
     nodes = {name: turns for name, turns in counted.of.items() if name.startswith("impl.")}
     assert sum(nodes.values()) <= 1, nodes
 
 
-async def test_writes_that_come_one_by_one_are_few_batches_for_the_state_machines_of_followers(
-    tmp_path, autojump_clock
-):
+async def test_writes_that_come_one_by_one_are_few_batches_for_the_state_machines_of_followers(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
 
         def batches():
@@ -103,12 +101,11 @@ async def test_writes_that_come_one_by_one_are_few_batches_for_the_state_machine
         assert 0 < max(followers) <= MESSAGES // 8
 
 
-async def test_a_message_takes_an_append_to_each_follower_and_its_answer(tmp_path, autojump_clock, monkeypatch):
+async def test_a_message_takes_an_append_to_each_follower_and_its_answer(tmp_path, virtual_clock):
     """That it is committed goes with the next append, or with a heartbeat."""
-    frames, send = [], Link.send
-    monkeypatch.setattr(Link, "send", lambda self, receiver, frame: frames.append(frame) or send(self, receiver, frame))
     async with chatting(tmp_path) as chat:
-        frames.clear()
+        frames = []
+        chat.cluster.observe_send = lambda _, message: frames.append(message)
         for turn in range(MESSAGES):
             await chat.leader.execute(Send(chat.user, chat.chat, f"alone {turn}", "x"), timeout_s=3.0)
         assert 4 * MESSAGES <= len(frames) <= 4.4 * MESSAGES
@@ -118,7 +115,7 @@ async def test_a_message_takes_an_append_to_each_follower_and_its_answer(tmp_pat
 
 
 @pytest.mark.parametrize(("kind", "most_calls"), [("write", 36), ("read", 44)])
-async def test_requests_that_come_together_share_what_they_cost(kind, most_calls, tmp_path, autojump_clock):
+async def test_requests_that_come_together_share_what_they_cost(kind, most_calls, tmp_path, virtual_clock):
     """The bounds are a fifth above what is needed."""
     async with chatting(tmp_path, 1, check_invariants=False) as chat:
         before = chat.leader.statistics()
@@ -130,7 +127,7 @@ async def test_requests_that_come_together_share_what_they_cost(kind, most_calls
 
 
 @pytest.mark.parametrize(("state_machine", "most_calls"), [(False, 2.2), (True, 27)])
-async def test_messages_of_one_request_share_what_an_entry_costs(state_machine, most_calls, tmp_path, autojump_clock):
+async def test_messages_of_one_request_share_what_an_entry_costs(state_machine, most_calls, tmp_path, virtual_clock):
     """The bounds are a fifth above what is needed."""
     async with chatting(tmp_path, 1, check_invariants=False) as chat:
         sends = [Send(chat.user, chat.chat, f"{number}", "x") for number in range(100)]

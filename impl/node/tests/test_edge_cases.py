@@ -11,13 +11,13 @@ import trio
 import trio.testing
 from msgspec import structs
 
-from harness.simulation.memory_cluster import MemoryCluster, ask
 from impl.chat.commands import CreateUser, ReadMessages, UserCreated
 from impl.chat.snowflake import TIME_MAX_MS
 from impl.http.limits import PAGE_MAX_ITEMS, TEXT_MAX_CHARACTERS
 from impl.node.request_routing import RequestKind
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import chatting
+from impl.node.tests.scripted_cluster import ScriptedCluster, ask
 from impl.raft.events import DiskSpace
 from impl.raft.messages import AppendEntriesResponse, Base, TimeoutNow
 from impl.storage.errors import EntriesLost
@@ -27,7 +27,7 @@ LONGEST_TEXT = "\U0001f600" * (TEXT_MAX_CHARACTERS - 10)
 
 
 @pytest.mark.long
-async def test_the_largest_page_and_more_than_one_frame_of_entries_reach_a_follower(tmp_path, autojump_clock):
+async def test_the_largest_page_and_more_than_one_frame_of_entries_reach_a_follower(tmp_path, virtual_clock):
     """The follower was away, and has to catch up on all of it while its disk is slow."""
     async with chatting(tmp_path) as chat:
         cluster, away = chat.cluster, chat.followers[0]
@@ -37,14 +37,14 @@ async def test_the_largest_page_and_more_than_one_frame_of_entries_reach_a_follo
         async with trio.open_nursery() as nursery:
             for number in range(count):
                 nursery.start_soon(chat.send, chat.leader, f"{number:10}{LONGEST_TEXT}", 30.0)
-        cluster.disk_speeds[away].delay_s = 0.5  # so that batches pile up behind the first
+        cluster.machines[away].disk_delay_s = 0.5  # so that batches pile up behind the first
         node = await cluster.start(away)
         await cluster.settled(within_s=30.0)
         page = await ask(node, ReadMessages(chat.user, chat.chat, 1, PAGE_MAX_ITEMS), timeout_s=30.0)
         assert len(page.items) == PAGE_MAX_ITEMS
 
 
-async def test_a_reply_that_fits_no_frame_leaves_the_outcome_unknown(tmp_path, autojump_clock):
+async def test_a_reply_that_fits_no_frame_leaves_the_outcome_unknown(tmp_path, virtual_clock):
     async def enormous(command, deadline):
         return bytes(MAX_FRAME_BYTES)
 
@@ -55,13 +55,13 @@ async def test_a_reply_that_fits_no_frame_leaves_the_outcome_unknown(tmp_path, a
             await chat.send(chat.cluster.nodes[chat.followers[0]], "x")
 
 
-async def test_a_reply_of_another_release_leaves_the_outcome_unknown(tmp_path, autojump_clock):
+async def test_a_reply_of_another_release_leaves_the_outcome_unknown(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster, follower = chat.cluster, chat.cluster.nodes[chat.followers[0]]
         ids = chat.leader_id, follower.config.node_id
-        cluster.cuts.add(ids)
+        cluster.dropped.add(ids)
         forwards = []
-        cluster.observe_send = lambda _, message, __: isinstance(message, Forward) and forwards.append(message)
+        cluster.observe_send = lambda _, message: isinstance(message, Forward) and forwards.append(message)
 
         async def create():
             with pytest.raises(OutcomeUnknown, match="another release"):
@@ -74,11 +74,11 @@ async def test_a_reply_of_another_release_leaves_the_outcome_unknown(tmp_path, a
             await follower.raft.deliver(ForwardReply(0, *ids, follower.raft.run_id, forwards[0].request, "ok", odd))
 
 
-async def test_writes_whose_entries_a_snapshot_has_replaced_are_tried_again_and_no_others(tmp_path, autojump_clock):
+async def test_writes_whose_entries_a_snapshot_has_replaced_are_tried_again_and_no_others(tmp_path, virtual_clock):
     """What the state machine answered to them is not known here."""
     async with chatting(tmp_path, 1) as chat:
         node, first = chat.leader, chat.leader.status().last_index + 1
-        chat.cluster.disk_speeds[1].delay_s = 0.2
+        chat.cluster.machines[1].disk_delay_s = 0.2
         async with trio.open_nursery() as nursery:
             for number in range(3):
                 nursery.start_soon(chat.send, node, f"{number}")
@@ -90,9 +90,10 @@ async def test_writes_whose_entries_a_snapshot_has_replaced_are_tried_again_and_
         assert sorted(await chat.texts(node)) == ["0", "1", "2"]
 
 
-async def test_a_clock_beyond_the_last_id_is_named_by_every_node(tmp_path, autojump_clock):
-    cluster = MemoryCluster(tmp_path, 3, seed=3)
-    cluster.clocks_ahead_ms = dict.fromkeys((1, 2, 3), TIME_MAX_MS)
+async def test_a_clock_beyond_the_last_id_is_named_by_every_node(tmp_path, virtual_clock):
+    cluster = ScriptedCluster(tmp_path, 3, seed=3)
+    for machine in cluster.machines.values():
+        machine.clock_ahead_ms = TIME_MAX_MS
     async with cluster.running():
         await cluster.leader()
         started = trio.current_time()
@@ -103,7 +104,7 @@ async def test_a_clock_beyond_the_last_id_is_named_by_every_node(tmp_path, autoj
         assert trio.current_time() - started < 0.1, "to wait would not help"
 
 
-async def test_a_database_of_another_log_is_set_aside_and_made_anew(tmp_path, autojump_clock):
+async def test_a_database_of_another_log_is_set_aside_and_made_anew(tmp_path, virtual_clock):
     for name in ("one", "other"):
         (tmp_path / name).mkdir()
     async with chatting(tmp_path / "other", 1) as other:
@@ -111,26 +112,26 @@ async def test_a_database_of_another_log_is_set_aside_and_made_anew(tmp_path, au
         await other.cluster.start(1)
         await other.send(await other.cluster.leader(), "in a second term")
         await other.cluster.stop(1)
-    async with MemoryCluster(tmp_path / "one", 1, seed=5).running() as one:
+    async with ScriptedCluster(tmp_path / "one", 1, seed=5).running() as one:
         for number in range(10):
             await ask(await one.leader(), CreateUser(f"t{number}", f"user-{number}"))
         await one.stop(1)
-        shutil.copy(tmp_path / "other" / "node-1" / "chat.db", tmp_path / "one" / "node-1" / "chat.db")
+        shutil.copy(other.cluster.machines[1].database, one.machines[1].database)
         await one.start(1)
         await one.leader()
         await one.settled()
-        assert (tmp_path / "one" / "node-1" / "chat.db.set-aside").exists()
+        assert one.machines[1].database.with_name("chat.db.set-aside").exists()
         assert isinstance(await ask(one.nodes[1], CreateUser("t0", "user-0")), UserCreated)
 
 
-async def test_a_log_that_has_lost_what_was_applied_does_not_start(tmp_path, autojump_clock):
+async def test_a_log_that_has_lost_what_was_applied_does_not_start(tmp_path, virtual_clock):
     """Damage of the last write alone looks like a crash; the state knows better. Else the node would go on without what
     it had acknowledged, and so could a majority."""
     async with chatting(tmp_path, 1) as chat:
         cluster = chat.cluster
         applied_index = chat.leader.status().applied_index
         await cluster.stop(1)
-        disk, folder = cluster.disks[1], chat.leader.config.data_dir
+        disk, folder = cluster.machines[1].disk, chat.leader.config.data_dir
         segment = folder / max(name for name in disk.list_directory(folder) if name.startswith("log-"))
         disk.flip_bit(segment, len(disk.read_file(segment).rstrip(b"\0")) - 1, 0)
         for _ in range(2):  # the second time the damaged write has been cut
@@ -139,7 +140,7 @@ async def test_a_log_that_has_lost_what_was_applied_does_not_start(tmp_path, aut
             assert (refused.value.last_index, refused.value.applied_index) == (applied_index - 1, applied_index)
 
 
-async def test_a_node_without_space_that_is_asked_to_take_over_refuses_and_logs_it_once(tmp_path, autojump_clock):
+async def test_a_node_without_space_that_is_asked_to_take_over_refuses_and_logs_it_once(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         follower = chat.cluster.nodes[chat.followers[0]]
         asked = TimeoutNow(0, chat.leader_id, chat.followers[0], chat.leader.status().term)
@@ -165,7 +166,7 @@ async def test_a_node_without_space_that_is_asked_to_take_over_refuses_and_logs_
         assert await ask_to_take_over(1) == refused, "by the leader of an earlier term"
 
 
-async def test_a_member_that_has_lost_what_it_had_acknowledged_is_logged_once(tmp_path, autojump_clock):
+async def test_a_member_that_has_lost_what_it_had_acknowledged_is_logged_once(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         leader, peer = chat.leader, chat.followers[0]
         await trio.sleep(1.0)  # some rounds

@@ -16,10 +16,10 @@ def rejected_as_disk_full():
     return pytest.RaisesExc(NotDone, check=lambda error: error.reason == "disk-full")
 
 
-async def test_a_log_without_space(tmp_path, autojump_clock):
+async def test_a_log_without_space(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1) as chat:
         cluster, node = chat.cluster, chat.leader
-        cluster.disks[1].capacity_bytes = 0
+        cluster.machines[1].disk.capacity_bytes = 0
         acknowledged = []
         for number in range(40):
             try:
@@ -31,7 +31,7 @@ async def test_a_log_without_space(tmp_path, autojump_clock):
         assert len(await chat.texts(node)) >= len(acknowledged)
         assert node.statistics().disk_full
         assert node.status().refuses_reads == ""
-        cluster.disks[1].capacity_bytes = None
+        cluster.machines[1].disk.capacity_bytes = None
         await trio.sleep(2.0)
         await chat.send(node, "room again")
         read = await chat.texts(node)
@@ -43,7 +43,7 @@ async def test_a_log_without_space(tmp_path, autojump_clock):
 
 
 @pytest.mark.usefixtures("everywhere")
-async def test_a_database_without_space_beside_a_log_that_has_some(tmp_path, autojump_clock):
+async def test_a_database_without_space_beside_a_log_that_has_some(tmp_path, virtual_clock):
     """What is applied can be read, what is not is refused."""
     async with chatting(tmp_path, 1) as chat:
         node = chat.leader
@@ -83,7 +83,7 @@ async def test_a_database_without_space_beside_a_log_that_has_some(tmp_path, aut
 
 
 @pytest.mark.usefixtures("everywhere")
-async def test_answered_messages_whose_rows_find_no_space_are_neither_lost_nor_left_out(tmp_path, autojump_clock):
+async def test_answered_messages_whose_rows_find_no_space_are_neither_lost_nor_left_out(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1) as chat:
         node, texts = chat.leader, [f"{number} " + "x" * 3000 for number in range(5)]
         await chat.texts(node)
@@ -100,22 +100,22 @@ async def test_answered_messages_whose_rows_find_no_space_are_neither_lost_nor_l
         assert await chat.texts(node) == texts
 
 
-async def test_a_leader_elected_on_a_full_disk_reports_that_it_refuses_reads(tmp_path, autojump_clock):
+async def test_a_leader_elected_on_a_full_disk_reports_that_it_refuses_reads(tmp_path, virtual_clock):
     """It can vote, and has no space for the first entry of its term: the file system copies on write."""
     async with chatting(tmp_path, 1) as chat:
-        cluster, disk = chat.cluster, chat.cluster.disks[1]
-        disk.copies_on_write = True
+        cluster, machine = chat.cluster, chat.cluster.machines[1]
+        machine.disk.copies_on_write = True
         for _ in range(2):  # the second start writes what the third one will
-            used_bytes = disk.used_bytes
+            used_bytes = machine.disk.used_bytes
             await cluster.stop(1)
             await cluster.start(1)
             await chat.texts(await cluster.leader())
-        disk.capacity_bytes = disk.used_bytes + (disk.used_bytes - used_bytes) - 1
+        machine.disk.capacity_bytes = machine.disk.used_bytes + (machine.disk.used_bytes - used_bytes) - 1
         await cluster.stop(1)
         node = await cluster.start(1)
         with pytest.raises(NotDone):
             await chat.texts(node)
         assert (node.status().role, node.status().refuses_reads) == ("leader", "disk-full")
-        disk.capacity_bytes = None
+        machine.disk.capacity_bytes = None
         await chat.texts(node)
         assert node.status().refuses_reads == ""

@@ -14,9 +14,9 @@ import trio
 import trio.testing
 
 from harness.simulation.disk import SimulatedDisk
-from harness.simulation.memory_cluster import InlineWorker
 from impl.node.disk_io import RETRY_S, DiskMonitor
 from impl.node.group_commit import SYNC_BUCKETS_S, LogWriter, merged
+from impl.node.tests.inline_workers import InlineWorker
 from impl.node.worker_thread import WorkerThread
 from impl.raft.events import DiskSpace, Event, Persist, Persisted
 from impl.raft.messages import Base, Configuration, Entry, HardState

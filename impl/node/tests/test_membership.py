@@ -15,6 +15,7 @@ from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import OFTEN, chatting
 from impl.raft.messages import Configuration, Member, TimeoutNow
 from impl.runtime.config import NodeConfig
+from impl.transport import tcp
 from impl.transport.links import LINGER_S
 
 
@@ -30,16 +31,7 @@ def membership_losses(logged):
     return [words[line["event"]] for line in logged if line["event"] in words]
 
 
-def wipe(cluster, node_id, *, joins):
-    """A node that is down loses its disk, and is formatted anew: to be added, or once more as a founding member."""
-    cluster.wipe(node_id)
-    founders = cluster.count
-    cluster.count = 0 if joins else founders
-    cluster.format(node_id)
-    cluster.count = founders
-
-
-async def test_a_cluster_grows_by_two_that_know_nobody_and_shrinks_by_two_initial_members(tmp_path, autojump_clock):
+async def test_a_cluster_grows_by_two_that_know_nobody_and_shrinks_by_two_initial_members(tmp_path, virtual_clock):
     async with chatting(tmp_path, **OFTEN) as chat:
         cluster = chat.cluster
         sent = await chat.send_many(chat.leader, "a", 100)
@@ -55,19 +47,21 @@ async def test_a_cluster_grows_by_two_that_know_nobody_and_shrinks_by_two_initia
         assert await chat.texts(cluster.nodes[5]) == sent
         assert len(set(cluster.digests().values())) == 1
         # Where 3, a founder, is reached, its own streams tell the others.
-        assert {node_id: cluster.port(node_id).links.peers for node_id in (3, 4, 5)} == {3: {4, 5}, 4: {5}, 5: {4}}
+        assert {node_id: cluster.peers_of(node_id) for node_id in (3, 4, 5)} == {3: {4, 5}, 4: {5}, 5: {4}}
 
 
 @pytest.mark.parametrize("linger_s", [LINGER_S, 0.0])
-async def test_a_leader_removes_itself_and_transfers_leadership_while_clients_write(linger_s, tmp_path, autojump_clock):
+async def test_a_leader_removes_itself_and_transfers_leadership_while_clients_write(
+    linger_s, tmp_path, virtual_clock, monkeypatch
+):
     """Also where no link lasts longer than it must."""
     async with chatting(tmp_path) as chat:
         cluster, leader, stay = chat.cluster, chat.leader, chat.followers
-        cluster.linger_s = linger_s
+        monkeypatch.setattr(tcp, "LINGER_S", linger_s)
         term = leader.status().term
         asked_to_take_over, acknowledged = [], []
 
-        def watch(source, message, _):
+        def watch(source, message):
             if isinstance(message, TimeoutNow):
                 asked_to_take_over.append(source)
 
@@ -92,15 +86,15 @@ async def test_a_leader_removes_itself_and_transfers_leadership_while_clients_wr
         assert sorted(await chat.texts(successor)) == sorted(acknowledged)
 
 
-async def test_members_keep_their_links_to_a_removed_one_until_that_is_committed(tmp_path, autojump_clock):
+async def test_members_keep_their_links_to_a_removed_one_until_that_is_committed(tmp_path, virtual_clock):
     """Until then the leader, which removes itself here, needs their answers."""
     async with chatting(tmp_path) as chat:
         cluster, linked = chat.cluster, []
 
-        def watch(source, _, __):
+        def watch(source, _):
             core = cluster.nodes[source].raft.driver.core
             if core.configuration_index > core.commit_index:
-                linked.append(cluster.port(source).links.peers | {source})
+                linked.append(cluster.peers_of(source) | {source})
 
         cluster.observe_send = watch
         await cluster.change(remove=[chat.leader_id], through=chat.leader)
@@ -108,7 +102,7 @@ async def test_members_keep_their_links_to_a_removed_one_until_that_is_committed
         assert all(nodes == {1, 2, 3} for nodes in linked)
 
 
-async def test_leadership_is_transferred_once_when_any_node_is_asked_and_at_an_orderly_end(tmp_path, autojump_clock):
+async def test_leadership_is_transferred_once_when_any_node_is_asked_and_at_an_orderly_end(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster, (first, second), term = chat.cluster, chat.followers, chat.leader.status().term
         await cluster.nodes[second].transfer(0, timeout_s=3.0)  # to whichever
@@ -131,7 +125,7 @@ async def test_leadership_is_transferred_once_when_any_node_is_asked_and_at_an_o
         assert cluster.nodes[first].status().leader_id not in (0, first)
 
 
-async def test_a_leader_that_finds_no_successor_ends_in_time_and_reports_it(tmp_path, autojump_clock):
+async def test_a_leader_that_finds_no_successor_ends_in_time_and_reports_it(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         started = trio.current_time()
         chat.cluster.isolate(chat.leader_id)
@@ -141,7 +135,7 @@ async def test_a_leader_that_finds_no_successor_ends_in_time_and_reports_it(tmp_
         assert [line["event"] for line in logged] == ["leadership transfer failed"]
 
 
-async def test_every_node_reports_who_leads_and_where_also_after_a_change(tmp_path, autojump_clock):
+async def test_every_node_reports_who_leads_and_where_also_after_a_change(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster = chat.cluster
 
@@ -153,7 +147,7 @@ async def test_every_node_reports_who_leads_and_where_also_after_a_change(tmp_pa
             return found
 
         term = chat.leader.status().term
-        assert await told() == {(term, chat.leader_id, f"http://node-{chat.leader_id}")}
+        assert await told() == {(term, chat.leader_id, cluster.machines[chat.leader_id].url)}
         members = [cluster.member(node_id) for node_id in (1, 2, 3)]
         moved = tuple(structs.replace(member, url=f"http://moved-{member.node_id}") for member in members)
         view = await chat.leader.cluster(timeout_s=3)
@@ -165,7 +159,7 @@ async def test_every_node_reports_who_leads_and_where_also_after_a_change(tmp_pa
         assert await told() == {(term + 1, successor, f"http://moved-{successor}")}
 
 
-async def test_a_change_names_the_term_of_the_one_before(tmp_path, autojump_clock):
+async def test_a_change_names_the_term_of_the_one_before(tmp_path, virtual_clock):
     """Two leaders may have changed the cluster at the same index: only one of the changes was committed."""
     async with chatting(tmp_path) as chat:
         leader, members = chat.leader, tuple(map(chat.cluster.member, (1, 2, 3)))
@@ -179,14 +173,14 @@ async def test_a_change_names_the_term_of_the_one_before(tmp_path, autojump_cloc
             )
 
 
-async def test_a_change_of_the_cluster_that_takes_too_long_is_unknown(tmp_path, autojump_clock):
+async def test_a_change_of_the_cluster_that_takes_too_long_is_unknown(tmp_path, virtual_clock):
     """It is committed as soon as the leader reaches the others again."""
     async with chatting(tmp_path) as chat:
         cluster, leader, demoted = chat.cluster, chat.leader, chat.followers[0]
         cluster.isolate(chat.leader_id)
         with pytest.raises(OutcomeUnknown):
             await cluster.change(demote=[demoted], through=leader, timeout_s=0.1)
-        cluster.cuts.clear()
+        cluster.heal()
         await cluster.settled()
         assert cluster.nodes[demoted].status().membership == "learner"
 
@@ -194,11 +188,11 @@ async def test_a_change_of_the_cluster_that_takes_too_long_is_unknown(tmp_path, 
 # --- directories that are not a member's -----------------------------------------------------------------------------
 
 
-async def test_a_node_that_lost_its_disk_counts_again_once_it_was_removed_and_added(tmp_path, autojump_clock):
+async def test_a_node_that_lost_its_disk_counts_again_once_it_was_removed_and_added(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster, (wiped, other) = chat.cluster, chat.followers
         await cluster.stop(wiped)
-        wipe(cluster, wiped, joins=True)
+        cluster.format(wiped, joins=True)
         node = await cluster.start(wiped)
         await trio.sleep(2.0)
         assert node.status().membership == "waiting"
@@ -216,12 +210,12 @@ async def test_a_node_that_lost_its_disk_counts_again_once_it_was_removed_and_ad
         assert len(set(cluster.digests().values())) == 1
 
 
-async def test_a_node_that_was_removed_or_replaced_while_it_was_down_learns_it(tmp_path, autojump_clock):
+async def test_a_node_that_was_removed_or_replaced_while_it_was_down_learns_it(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster, away = chat.cluster, chat.followers[0]
-        database = tmp_path / f"node-{away}" / "chat.db"
+        machine = cluster.machines[away]
         await cluster.stop(away)
-        old = cluster.disks[away], database.read_bytes()
+        database = machine.database.read_bytes()
         await cluster.change(remove=[away])
         with structlog.testing.capture_logs() as logged:
             node = await cluster.start(away)
@@ -229,13 +223,14 @@ async def test_a_node_that_was_removed_or_replaced_while_it_was_down_learns_it(t
         assert node.status().membership == "removed"
         assert membership_losses(logged) == ["removed"]
         await cluster.stop(away)
-        wipe(cluster, away, joins=True)
+        disk = machine.disk
+        cluster.format(away, joins=True)
         await cluster.start(away)
         await cluster.change(add=[away])
         await cluster.settled()
         await cluster.stop(away)
-        cluster.disks[away] = old[0]
-        database.write_bytes(old[1])
+        machine.disk = disk
+        machine.database.write_bytes(database)
         with structlog.testing.capture_logs() as logged:
             node = await cluster.start(away)
             await trio.sleep(3.0)
@@ -244,15 +239,15 @@ async def test_a_node_that_was_removed_or_replaced_while_it_was_down_learns_it(t
         await chat.send(await cluster.leader(), "all the same")
 
 
-async def test_an_initial_member_that_was_formatted_again_helps_nobody_to_a_majority(tmp_path, autojump_clock):
+async def test_an_initial_member_that_was_formatted_again_helps_nobody_to_a_majority(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster, (behind, twice), late = chat.cluster, chat.followers, chat.leader_id
         await cluster.stop(behind)
         sent = await chat.send_many(chat.leader, "a", 50)  # held by two of three, one of which is lost
         for node_id in (twice, late):
             await cluster.stop(node_id)
-        wipe(cluster, twice, joins=False)
-        cluster.disks[behind] = cluster.disks[behind].crash(cluster.random)
+        cluster.format(twice, joins=False)
+        cluster.machines[behind].power_off()
         for node_id in (twice, behind):
             await cluster.start(node_id)
         with pytest.raises(trio.TooSlowError):
@@ -271,7 +266,7 @@ async def test_an_initial_member_that_was_formatted_again_helps_nobody_to_a_majo
             await chat.send(leader, "not with two of three")
 
 
-async def test_members_that_never_met_an_initial_member_know_which_directory_is_its_first(tmp_path, autojump_clock):
+async def test_members_that_never_met_an_initial_member_know_which_directory_is_its_first(tmp_path, virtual_clock):
     """Those who have met it have told them."""
     async with chatting(tmp_path) as chat:
         cluster, twice = chat.cluster, chat.followers[0]
@@ -280,7 +275,7 @@ async def test_members_that_never_met_an_initial_member_know_which_directory_is_
         for node_id in (4, 5):
             await cluster.join(node_id)
         await cluster.settled()
-        wipe(cluster, twice, joins=False)
+        cluster.format(twice, joins=False)
         await cluster.start(twice)
         minority = {twice, 4, 5}
         cluster.partition(minority)

@@ -3,24 +3,28 @@ three outcomes. A message was *done* if it can be read afterwards."""
 
 from __future__ import annotations
 
+from contextlib import nullcontext
+
 import pytest
 import trio
 import trio.testing
 
-from harness.simulation.memory_cluster import MemoryCluster, ask
 from impl.chat.commands import CreateUser, ListChats, Posted, Rejected, Send, UserCreated
 from impl.chat.store.logical_state import RETENTION_MS
 from impl.node import request_routing
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import chatting
-from impl.raft.messages import RequestVoteResponse
+from impl.node.tests.scripted_cluster import ScriptedCluster, ask
+from impl.raft.messages import RequestVote, RequestVoteResponse
 from impl.runtime.limits import Limits
 from impl.storage.errors import StorageFailed
+from model_checks.mutants import injected
+from model_checks.mutants.node import BUGS
 
 
 @pytest.mark.parametrize("count", [1, 3])
 @pytest.mark.usefixtures("everywhere")
-async def test_any_node_serves_writes_and_linearizable_reads(count, tmp_path, autojump_clock):
+async def test_any_node_serves_writes_and_linearizable_reads(count, tmp_path, virtual_clock):
     async with chatting(tmp_path, count) as chat:
         for number in range(20):
             writer, reader = (chat.cluster.nodes[1 + (number + step) % count] for step in (0, 1))
@@ -29,7 +33,7 @@ async def test_any_node_serves_writes_and_linearizable_reads(count, tmp_path, au
 
 
 @pytest.mark.parametrize("asked", [0, 1], ids=["leader", "follower"])
-async def test_writes_that_are_sent_together_share_a_sync_and_have_an_outcome_each(asked, tmp_path, autojump_clock):
+async def test_writes_that_are_sent_together_share_a_sync_and_have_an_outcome_each(asked, tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         node = chat.cluster.nodes[[chat.leader_id, *chat.followers][asked]]
         syncs = chat.leader.statistics().persistence.syncs
@@ -38,12 +42,12 @@ async def test_writes_that_are_sent_together_share_a_sync_and_have_an_outcome_ea
         replies = await node.execute_many(sends, timeout_s=3.0)
         assert replies.pop(20) == Rejected("unknown-chat", 0)
         assert [reply.seq for reply in replies] == list(range(2, 51))
-        if node is chat.leader:  # from a follower they come one by one, over a link in memory
+        if node is chat.leader:  # from a follower they may come one by one
             assert chat.leader.statistics().persistence.syncs - syncs <= 2
         assert await chat.texts(node) == [send.text for send in sends if send.chat_id == chat.chat]
 
 
-async def test_of_writes_that_are_sent_together_each_is_retried_at_the_next_leader(tmp_path, autojump_clock):
+async def test_of_writes_that_are_sent_together_each_is_retried_at_the_next_leader(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         for node in (chat.leader, chat.cluster.nodes[chat.followers[0]]):
             leader = await chat.cluster.leader()
@@ -57,7 +61,7 @@ async def test_of_writes_that_are_sent_together_each_is_retried_at_the_next_lead
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(send)
                 await trio.sleep(1.5)
-                chat.cluster.cuts.clear()
+                chat.cluster.heal()
             assert {type(outcome) for outcome in outcomes} == {Posted}
             await chat.cluster.settled()
         assert await chat.texts(chat.leader) == ["x"] * 20
@@ -76,18 +80,18 @@ async def falls_silent(chat):
 
 async def loses_outgoing_links(chat):
     """It takes the forwarded write into its log, and can neither commit it nor say so."""
-    chat.cluster.cuts |= {(chat.leader_id, follower) for follower in chat.followers}
+    chat.cluster.dropped |= {(chat.leader_id, follower) for follower in chat.followers}
 
 
 async def has_a_disk_that_hangs(chat):
-    chat.cluster.disk_speeds[chat.leader_id].delay_s = 60.0
+    chat.cluster.machines[chat.leader_id].disk_delay_s = 60.0
 
 
 @pytest.mark.parametrize(
     ("leader", "asked"),
     [(stops, 0), (falls_silent, 0), (loses_outgoing_links, 0), (has_a_disk_that_hangs, 0), (has_a_disk_that_hangs, 1)],
 )
-async def test_a_write_is_retried_at_the_next_leader(leader, asked, tmp_path, autojump_clock):
+async def test_a_write_is_retried_at_the_next_leader(leader, asked, tmp_path, virtual_clock):
     """Whether a follower was asked or the leader itself, and soon after there is a next one."""
     async with chatting(tmp_path) as chat:
         node = (chat.cluster.nodes[chat.followers[0]], chat.leader)[asked]
@@ -98,21 +102,21 @@ async def test_a_write_is_retried_at_the_next_leader(leader, asked, tmp_path, au
         assert await chat.texts(chat.cluster.nodes[chat.followers[0]]) == ["carried over"]
 
 
-async def test_a_write_whose_reply_is_lost_with_the_link_is_sent_again_at_once(tmp_path, autojump_clock):
+async def test_a_write_whose_reply_is_lost_with_the_link_is_sent_again_at_once(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster, asked = chat.cluster, chat.followers[0]
-        cluster.cuts.add((chat.leader_id, asked))
+        cluster.dropped.add((chat.leader_id, asked))
         started = trio.current_time()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(chat.send, cluster.nodes[asked], "once", 30.0)
             await trio.sleep(0.05)
-            cluster.cuts.clear()
+            cluster.heal()
             cluster.nodes[asked].raft.on_loss(chat.leader_id)
         assert trio.current_time() - started < 1.0
         assert await chat.texts(chat.leader) == ["once"]
 
 
-async def test_a_request_that_waits_for_a_leader_goes_on_as_soon_as_there_is_one(tmp_path, autojump_clock):
+async def test_a_request_that_waits_for_a_leader_goes_on_as_soon_as_there_is_one(tmp_path, virtual_clock):
     """Elections that fail in between, from no leader in one term to none in the next, must not orphan it."""
     async with chatting(tmp_path) as chat:
         cluster = chat.cluster
@@ -139,10 +143,10 @@ async def test_a_request_that_waits_for_a_leader_goes_on_as_soon_as_there_is_one
 
 
 @pytest.mark.parametrize("timeout_s", [0.1, 1.0], ids=["while it leads", "after it has stepped down"])
-async def test_a_leader_that_hears_nobody_cannot_know_the_outcome_of_a_write(timeout_s, tmp_path, autojump_clock):
+async def test_a_leader_that_hears_nobody_cannot_know_the_outcome_of_a_write(timeout_s, tmp_path, virtual_clock):
     """The others hear it, so the write is done. Reads that wait beside it are refused, which says nothing of it."""
     async with chatting(tmp_path) as chat:
-        chat.cluster.cuts |= {(other, chat.leader_id) for other in chat.followers}
+        chat.cluster.dropped |= {(other, chat.leader_id) for other in chat.followers}
 
         async def read():
             with pytest.raises(NotDone):
@@ -153,7 +157,7 @@ async def test_a_leader_that_hears_nobody_cannot_know_the_outcome_of_a_write(tim
                 nursery.start_soon(read)
             with pytest.raises(OutcomeUnknown):
                 await chat.send(chat.leader, "done all the same", timeout_s)
-        chat.cluster.cuts.clear()
+        chat.cluster.heal()
         await chat.cluster.settled()
         assert await chat.texts(chat.leader) == ["done all the same"]
 
@@ -161,11 +165,11 @@ async def test_a_leader_that_hears_nobody_cannot_know_the_outcome_of_a_write(tim
 @pytest.mark.parametrize(
     "lost_s", [None, 0.2 - request_routing.RETRY_PAUSE_S / 2], ids=["no answer", "link lost at the end"]
 )
-async def test_a_forwarded_write_without_an_answer_is_unknown_when_its_time_is_up(lost_s, tmp_path, autojump_clock):
+async def test_a_forwarded_write_without_an_answer_is_unknown_when_its_time_is_up(lost_s, tmp_path, virtual_clock):
     """And not later; nor is another attempt begun that could not be finished."""
     async with chatting(tmp_path) as chat:
         asked = chat.cluster.nodes[chat.followers[0]]
-        chat.cluster.cuts.add((chat.leader_id, asked.config.node_id))
+        chat.cluster.dropped.add((chat.leader_id, asked.config.node_id))
         started = trio.current_time()
         async with trio.open_nursery() as nursery:
 
@@ -182,7 +186,7 @@ async def test_a_forwarded_write_without_an_answer_is_unknown_when_its_time_is_u
         assert await chat.texts(chat.leader) == ["done all the same"]
 
 
-async def test_a_forwarded_write_in_the_log_of_a_leader_that_steps_down_is_unknown(tmp_path, autojump_clock):
+async def test_a_forwarded_write_in_the_log_of_a_leader_that_steps_down_is_unknown(tmp_path, virtual_clock):
     """Both are cut off together, so there is nobody to ask next. Another leader's entries take its place."""
     async with chatting(tmp_path, 5) as chat:
         follower, *others = chat.followers
@@ -197,16 +201,21 @@ async def test_a_forwarded_write_in_the_log_of_a_leader_that_steps_down_is_unkno
                 nursery.start_soon(send, text)
         assert chat.leader.status().role != "leader"
         await chat.send(await chat.cluster.leader(among=set(others)), "instead")
-        chat.cluster.cuts.clear()
+        chat.cluster.heal()
         await chat.cluster.settled()
         assert chat.leader.statistics().writes.lost == 2
         assert await chat.texts(chat.leader) == ["instead"]
 
 
-async def test_a_write_that_was_called_not_done_after_a_pause_stays_so(tmp_path, autojump_clock):
+def jump(clock, pause_s):
+    """Let time pass while nothing runs, as when the machine of all nodes is suspended."""
+    clock.now += pause_s
+
+
+async def test_a_write_that_was_called_not_done_after_a_pause_stays_so(tmp_path, virtual_clock):
     """The machine pauses between the arrival of a write and its proposal, until its time is up: it is withdrawn."""
     async with chatting(tmp_path) as chat:
-        chat.cluster.observe_timestamp = lambda _: autojump_clock.jump(0.06)
+        chat.cluster.observe_timestamp = lambda: jump(virtual_clock, 0.06)
         not_done = set()
         for number in range(20):
             try:
@@ -222,11 +231,11 @@ async def test_a_write_that_was_called_not_done_after_a_pause_stays_so(tmp_path,
         assert not_done.isdisjoint(await chat.texts(await chat.cluster.leader()))
 
 
-async def test_a_write_whose_client_leaves_before_its_proposal_is_withdrawn(tmp_path, autojump_clock):
+async def test_a_write_whose_client_leaves_before_its_proposal_is_withdrawn(tmp_path, virtual_clock):
     """It leaves while the write is stamped: the proposal is made in the same moment, or never."""
     async with chatting(tmp_path, 1) as chat:
         leaving = []
-        chat.cluster.observe_timestamp = lambda _: leaving[-1].cancel()
+        chat.cluster.observe_timestamp = lambda: leaving[-1].cancel()
         for number in range(20):
             leaving.append(trio.CancelScope())
             with leaving[-1]:
@@ -237,11 +246,11 @@ async def test_a_write_whose_client_leaves_before_its_proposal_is_withdrawn(tmp_
         assert chat.leader.statistics().writes.waiting == 0
 
 
-async def test_a_reply_to_the_process_before_a_restart_is_dropped(tmp_path, autojump_clock):
+async def test_a_reply_to_the_process_before_a_restart_is_dropped(tmp_path, virtual_clock):
     """A follower forwards a write, loses its power and forwards another one, as many requests on as it was then."""
     async with chatting(tmp_path) as chat:
         cluster, asked = chat.cluster, chat.followers[0]
-        cluster.disk_speeds[chat.leader_id].delay_s = 0.4
+        cluster.machines[chat.leader_id].disk_delay_s = 0.4
         async with trio.open_nursery() as nursery:
 
             async def send():
@@ -256,7 +265,7 @@ async def test_a_reply_to_the_process_before_a_restart_is_dropped(tmp_path, auto
         assert (await chat.texts(follower))[posted.seq - 2] == "later"
 
 
-async def test_without_a_majority_requests_are_refused_in_time(tmp_path, autojump_clock):
+async def test_without_a_majority_requests_are_refused_in_time(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         for node_id in chat.followers:
             await chat.cluster.stop(node_id)
@@ -268,7 +277,7 @@ async def test_without_a_majority_requests_are_refused_in_time(tmp_path, autojum
         assert trio.current_time() - started <= 3.0 + 1e-6
 
 
-async def test_a_follower_that_is_cut_off_answers_only_reads_that_may_be_stale(tmp_path, autojump_clock):
+async def test_a_follower_that_is_cut_off_answers_only_reads_that_may_be_stale(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         follower = chat.cluster.nodes[chat.followers[0]]
         before = await chat.send_many(chat.leader, "a", 3)
@@ -287,9 +296,9 @@ async def test_a_follower_that_is_cut_off_answers_only_reads_that_may_be_stale(t
 
 
 @pytest.mark.parametrize("count", [1, 3], ids=["asked by clients", "asked by two followers"])
-async def test_requests_beyond_the_bound_are_refused_at_once(count, tmp_path, autojump_clock):
+async def test_requests_beyond_the_bound_are_refused_at_once(count, tmp_path, virtual_clock):
     async with chatting(tmp_path, count, limits=Limits(max_open_requests=20)) as chat:
-        chat.cluster.disk_speeds[chat.leader_id].delay_s = 1.0
+        chat.cluster.machines[chat.leader_id].disk_delay_s = 1.0
         asked = [chat.cluster.nodes[node_id] for node_id in chat.followers or [chat.leader_id]]
         refused = []
 
@@ -313,7 +322,7 @@ async def test_requests_beyond_the_bound_are_refused_at_once(count, tmp_path, au
         assert chat.leader.statistics().requests.open == 0
 
 
-async def test_a_peer_that_sends_more_than_a_node_can_take_is_held_up(tmp_path, autojump_clock):
+async def test_a_peer_that_sends_more_than_a_node_can_take_is_held_up(tmp_path, virtual_clock):
     async with chatting(tmp_path, limits=Limits(max_inbox=50)) as chat:
         follower = chat.cluster.nodes[chat.followers[0]]
         stale = RequestVoteResponse(0, chat.leader_id, chat.followers[0], 0, 0, False)
@@ -323,33 +332,33 @@ async def test_a_peer_that_sends_more_than_a_node_can_take_is_held_up(tmp_path, 
         await chat.send(follower, "in between")
 
 
-async def test_a_pause_of_the_machine_costs_no_leader_its_leadership(tmp_path, autojump_clock):
+async def test_a_pause_of_the_machine_costs_no_leader_its_leadership(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         term = chat.leader.status().term
         for pause_s in (0.5, 2.0, 60.0):
-            autojump_clock.jump(pause_s)
+            jump(virtual_clock, pause_s)
             await trio.sleep(1.0)
             assert (chat.leader.status().role, chat.leader.status().term) == ("leader", term)
         assert {node.status().leader_id for node in chat.cluster.nodes.values()} == {chat.leader_id}
 
 
-async def test_a_leader_does_not_answer_by_its_lease_after_a_pause(tmp_path, autojump_clock):
+async def test_a_leader_does_not_answer_by_its_lease_after_a_pause(tmp_path, virtual_clock):
     """Another one may have been elected meanwhile."""
     async with chatting(tmp_path, lease_ms=200) as chat:
         for _ in range(4):  # in some of them the read reaches the core before the next tick does
             chat.cluster.isolate(chat.leader_id)
             assert await chat.texts(chat.leader, 0.05, "lease") == []
-            autojump_clock.jump(0.25)
+            jump(virtual_clock, 0.25)
             with pytest.raises(NotDone):
                 await chat.texts(chat.leader, 0.05, "lease")
-            chat.cluster.cuts.clear()
+            chat.cluster.heal()
             await trio.sleep(1.0)
 
 
-async def test_a_leader_whose_clock_is_a_day_ahead_forgets_no_stored_response(tmp_path, autojump_clock):
+async def test_a_leader_whose_clock_is_a_day_ahead_forgets_no_stored_response(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster, (wrong_id, right_id) = chat.cluster, chat.followers
-        cluster.clocks_ahead_ms[wrong_id] = RETENTION_MS + 60_000
+        cluster.machines[wrong_id].clock_ahead_ms = RETENTION_MS + 60_000
         first = await chat.send(chat.leader, "once")
         for leader_id in (wrong_id, right_id):
             await cluster.settled()
@@ -362,9 +371,34 @@ async def test_a_leader_whose_clock_is_a_day_ahead_forgets_no_stored_response(tm
         assert len(set(cluster.digests().values())) == 1
 
 
-async def test_a_failed_sync_ends_the_node(tmp_path, autojump_clock):
+async def test_a_failed_sync_ends_the_node(tmp_path, virtual_clock):
     with pytest.RaisesGroup(StorageFailed, flatten_subgroups=True):
-        async with MemoryCluster(tmp_path, 1, seed=9).running() as cluster:
+        async with ScriptedCluster(tmp_path, 1, seed=9).running() as cluster:
             await cluster.leader()
-            cluster.disks[1].fail_nth_sync(1)
+            cluster.machines[1].disk.fail_nth_sync(1)
             await ask(cluster.nodes[1], CreateUser("t", "ann"))
+
+
+@pytest.mark.parametrize(
+    ("bug", "times"), [(nullcontext(), 1), (injected(BUGS["lost-vote"]), 2)], ids=["real", "lost-vote"]
+)
+async def test_a_node_votes_once_in_a_term_unless_it_forgets_its_vote_at_a_restart(bug, times, tmp_path, virtual_clock):
+    """Random runs seldom restart a node between the requests of two candidates of one term."""
+    votes = []
+
+    def watch(source, message):
+        if isinstance(message, RequestVoteResponse) and message.granted and not message.pre_vote:
+            votes.append((source, message.target))
+
+    with bug:
+        async with chatting(tmp_path) as chat:
+            cluster, (voter, other) = chat.cluster, chat.followers
+            cluster.observe_send = watch
+            cluster.drop_messages_of(voter)
+            for candidate in (chat.leader_id, other):
+                await trio.sleep(0.5)  # it hears of no leader any more
+                await cluster.nodes[voter].raft.deliver(RequestVote(0, candidate, voter, 50, 1000, 50))
+                await trio.sleep(0.05)
+                await cluster.crash(voter)
+                await cluster.start(voter)
+    assert votes == [(voter, chat.leader_id), (voter, other)][:times]

@@ -17,10 +17,10 @@ from msgspec.structs import replace
 
 from harness.cluster.ports import free_ports
 from harness.simulation.disk import SimulatedDisk
-from harness.simulation.memory_cluster import MemoryCluster
 from impl.node import peer_verification as admission_module
 from impl.node.peer_verification import UNKNOWN, MemberAt, PeerVerifier, PeerVerifierStatistics
 from impl.node.tests.chatting import chatting
+from impl.node.tests.scripted_cluster import ScriptedCluster
 from impl.raft.messages import AppendEntriesResponse, Configuration, Member
 from impl.storage.errors import DiskFull
 from impl.storage.identity import Identity as Owner
@@ -162,8 +162,8 @@ async def test_a_peer_is_let_in_only_once_its_directory_is_recorded(monkeypatch)
     assert one.statistics().pins == 1
 
 
-async def test_a_node_knows_the_present_incarnation_by_the_cluster(tmp_path, autojump_clock):
-    async with MemoryCluster(tmp_path, 1, seed=1).running() as cluster:
+async def test_a_node_knows_the_present_incarnation_by_the_cluster(tmp_path, virtual_clock):
+    async with ScriptedCluster(tmp_path, 1, seed=1).running() as cluster:
         leader = await cluster.leader()
         await cluster.join(3, votes=False)
         with pytest.raises(NotAdmitted):
@@ -174,7 +174,7 @@ async def test_a_node_knows_the_present_incarnation_by_the_cluster(tmp_path, aut
         await leader.raft.admit(cluster.nodes[3].raft.introduce(1))
 
 
-async def test_a_cluster_that_was_restored_hears_nobody_of_the_one_before(tmp_path, autojump_clock):
+async def test_a_cluster_that_was_restored_hears_nobody_of_the_one_before(tmp_path, virtual_clock):
     """Under the same name, and after any number of changes; the restored group has no node 4."""
     async with chatting(tmp_path) as chat:
         cluster = chat.cluster
@@ -189,9 +189,10 @@ async def test_a_cluster_that_was_restored_hears_nobody_of_the_one_before(tmp_pa
         await chat.send(await cluster.leader(), "with 1 and 3")
 
 
-async def test_nodes_that_were_removed_while_they_were_cut_off_learn_it(tmp_path, autojump_clock):
+async def test_nodes_that_were_removed_while_they_were_cut_off_learn_it(tmp_path, virtual_clock, monkeypatch):
     """Their streams outlast it, so nobody dials anew: the leader, a follower, and a learner, which asks nobody."""
-    async with MemoryCluster(tmp_path, 5, seed=1).running() as cluster:
+    monkeypatch.setattr("harness.simulation.runtime.network.MAX_MISSED_PROBES", 1000)
+    async with ScriptedCluster(tmp_path, 5, seed=1).running() as cluster:
         cluster.joiners_know_peers = True
         leader = (await cluster.leader()).config.node_id
         await cluster.join(6, votes=False)
@@ -204,7 +205,7 @@ async def test_nodes_that_were_removed_while_they_were_cut_off_learn_it(tmp_path
         await cluster.change(remove=gone, through=await cluster.leader(among=stay))
         await trio.sleep(2 * LINGER_S)
         assert [cluster.nodes[node_id].status().membership for node_id in gone].count("removed") == 0
-        cluster.cuts.clear()
+        cluster.heal()
         await trio.sleep(1.0)
         assert {cluster.nodes[node_id].status().membership for node_id in gone} == {"removed"}
 

@@ -27,7 +27,7 @@ async def refused(cluster, **change):
 
 @pytest.mark.parametrize(("how", "ago_s"), [("stop", 0), ("partition", 0), ("partition", 2)])
 @pytest.mark.parametrize("forwarded", [False, True])
-async def test_with_one_of_three_down_only_that_one_can_leave(how, ago_s, forwarded, tmp_path, autojump_clock):
+async def test_with_one_of_three_down_only_that_one_can_leave(how, ago_s, forwarded, tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster, (dead, live) = chat.cluster, chat.followers
         through = cluster.nodes[live] if forwarded else chat.leader
@@ -44,7 +44,7 @@ async def test_with_one_of_three_down_only_that_one_can_leave(how, ago_s, forwar
         await chat.send(through, "still available")
 
 
-async def test_a_new_leader_counts_only_voters_that_answer_it(tmp_path, autojump_clock):
+async def test_a_new_leader_counts_only_voters_that_answer_it(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster = chat.cluster
         await cluster.stop(chat.leader_id)
@@ -53,14 +53,14 @@ async def test_a_new_leader_counts_only_voters_that_answer_it(tmp_path, autojump
         await cluster.change(remove=[chat.leader_id])
 
 
-async def test_a_new_leader_of_a_healthy_cluster_accepts_a_change_at_once(tmp_path, autojump_clock):
+async def test_a_new_leader_of_a_healthy_cluster_accepts_a_change_at_once(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         successor, other = chat.followers
         await chat.leader.transfer(successor, timeout_s=3)
         await chat.cluster.change(remove=[other], through=await chat.cluster.leader(among={successor}))
 
 
-async def test_a_learner_that_has_just_failed_gets_no_vote_that_the_quorum_needs(tmp_path, autojump_clock):
+async def test_a_learner_that_has_just_failed_gets_no_vote_that_the_quorum_needs(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster, (dead, live) = chat.cluster, chat.followers
         await cluster.stop(dead)
@@ -70,13 +70,13 @@ async def test_a_learner_that_has_just_failed_gets_no_vote_that_the_quorum_needs
             cluster.isolate(4)
             refusal = await refused(cluster, **change)
             assert (refusal.reason, "node 4" in refusal.detail) == ("not-caught-up", True)
-            cluster.cuts.clear()
+            cluster.heal()
             await trio.sleep(0.5)
         await cluster.change(promote=[4], remove=[dead])
         await chat.send(chat.leader, "still available")
 
 
-async def test_a_change_of_several_voters_is_checked_as_a_whole(tmp_path, autojump_clock):
+async def test_a_change_of_several_voters_is_checked_as_a_whole(tmp_path, virtual_clock):
     async with chatting(tmp_path, 5) as chat:
         cluster, (first, second, live, _) = chat.cluster, chat.followers
         for node_id in (first, second):
@@ -87,15 +87,15 @@ async def test_a_change_of_several_voters_is_checked_as_a_whole(tmp_path, autoju
         await chat.send(chat.leader, "with two of three")
 
 
-async def test_a_voter_that_answers_but_cannot_store_entries_does_not_count(tmp_path, autojump_clock):
+async def test_a_voter_that_answers_but_cannot_store_entries_does_not_count(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster, (stalled, live) = chat.cluster, chat.followers
-        cluster.disk_speeds[stalled].delay_s = 20.0
+        cluster.machines[stalled].disk_delay_s = 20.0
         await chat.send(chat.leader, "stored by two")
         assert (await refused(cluster, remove=[live])).reason == "no-quorum"
 
 
-async def test_an_isolated_leader_appends_no_change(tmp_path, autojump_clock):
+async def test_an_isolated_leader_appends_no_change(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         chat.cluster.isolate(chat.leader_id)
         await refused(chat.cluster, remove=chat.followers[:1], through=chat.leader)
@@ -103,7 +103,7 @@ async def test_an_isolated_leader_appends_no_change(tmp_path, autojump_clock):
 
 
 @pytest.mark.parametrize("how", ["stop", "partition"])
-async def test_the_check_works_with_an_election_timeout_longer_than_the_request(how, tmp_path, autojump_clock):
+async def test_the_check_works_with_an_election_timeout_longer_than_the_request(how, tmp_path, virtual_clock):
     async with chatting(tmp_path, 1, election_ticks=100) as chat:
         cluster = chat.cluster
         for node_id in (2, 3):
@@ -114,7 +114,7 @@ async def test_the_check_works_with_an_election_timeout_longer_than_the_request(
 
 
 @pytest.mark.parametrize("forwarded", [False, True])
-async def test_a_forced_change_is_made_and_commits_when_the_node_is_back(forwarded, tmp_path, autojump_clock):
+async def test_a_forced_change_is_made_and_commits_when_the_node_is_back(forwarded, tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster, (dead, live) = chat.cluster, chat.followers
         stay = tuple(sorted((chat.leader_id, dead)))

@@ -10,8 +10,8 @@ import pytest
 import trio
 import trio.testing
 
-from harness.simulation.memory_cluster import InlineRunner
 from impl.node.snapshot_transfer import SnapshotTransfers, SnapshotTransferStatistics
+from impl.node.tests.inline_workers import InlineRunner
 from impl.raft import Settings
 from impl.raft.events import ChunkStored, SendChunk, StoreChunk, Unreachable
 from impl.raft.messages import Base, InstallSnapshot

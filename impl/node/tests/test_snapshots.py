@@ -17,11 +17,12 @@ import trio
 import trio.testing
 from msgspec.structs import replace
 
-from harness.simulation.memory_cluster import InlineRunner, MemoryCluster
 from impl.chat.store.snapshots import decode_header, read_blocks
 from impl.node.node import BLOCKING_THREADS
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import OFTEN, chatting, open_chat
+from impl.node.tests.inline_workers import InlineRunner, InlineWorker
+from impl.node.tests.scripted_cluster import ScriptedCluster
 from impl.raft.events import StoreChunk
 from impl.raft.messages import Base
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
@@ -49,12 +50,12 @@ async def download(node, *, fresh=True):
 def damage(cluster, node):
     """Flip a bit in the middle of the newest snapshot of a node."""
     newest = node.raft.snapshotter.newest
-    cluster.disks[node.config.node_id].flip_bit(newest.path, newest.size_bytes // 2, 3)
+    cluster.machines[node.config.node_id].disk.flip_bit(newest.path, newest.size_bytes // 2, 3)
 
 
 def files(cluster, node):
     """Of the snapshots of a node, complete or not."""
-    return cluster.disks[node.config.node_id].list_directory(node.config.data_dir / SNAPSHOTS_FOLDER)
+    return cluster.machines[node.config.node_id].disk.list_directory(node.config.data_dir / SNAPSHOTS_FOLDER)
 
 
 async def fails_cleanly(chat, node, text):
@@ -77,7 +78,7 @@ async def stop_one_behind_a_snapshot(chat, piece_bytes=CHUNK_BYTES):
 # --- taken -----------------------------------------------------------------------------------------------------------
 
 
-async def test_the_larger_the_state_the_fewer_snapshots(tmp_path, autojump_clock):
+async def test_the_larger_the_state_the_fewer_snapshots(tmp_path, virtual_clock):
     """At most four times as many bytes are written as there are in the entries; else it would be ten times as many."""
     settings = {"snapshot_entries": 5, "snapshot_bytes": 20_000, "keep_entries": 5}
     async with chatting(tmp_path, 1, **settings) as chat:
@@ -96,7 +97,7 @@ async def test_the_larger_the_state_the_fewer_snapshots(tmp_path, autojump_clock
 @pytest.mark.parametrize("count", [1, 3])
 @pytest.mark.usefixtures("everywhere")
 async def test_everything_acknowledged_survives_power_cuts_of_all_while_snapshots_shorten_the_log(
-    count, tmp_path, autojump_clock
+    count, tmp_path, virtual_clock
 ):
     """Only the last frame of a log is ever at risk, because an append syncs the one before: so there are many cuts."""
     async with chatting(tmp_path, count, **OFTEN) as chat:
@@ -119,10 +120,10 @@ async def test_everything_acknowledged_survives_power_cuts_of_all_while_snapshot
         assert len(set(cluster.digests().values())) == 1
 
 
-async def test_a_snapshot_holds_what_was_applied_up_to_the_index_that_it_names(tmp_path, autojump_clock):
+async def test_a_snapshot_holds_what_was_applied_up_to_the_index_that_it_names(tmp_path, virtual_clock):
     """Also while more is committed than applied."""
     async with chatting(tmp_path, 1, **OFTEN) as chat:
-        chat.cluster.disk_speeds[1].delay_s = 0.02
+        chat.cluster.machines[1].disk_delay_s = 0.02
         async with trio.open_nursery() as nursery:
             for number in range(300):
                 nursery.start_soon(chat.send, chat.leader, f"{number}", 30.0)
@@ -134,7 +135,7 @@ async def test_a_snapshot_holds_what_was_applied_up_to_the_index_that_it_names(t
 
 
 async def test_a_snapshot_is_taken_when_so_much_has_been_applied_and_the_log_keeps_what_it_shall(
-    tmp_path, autojump_clock
+    tmp_path, virtual_clock
 ):
     """Since the last snapshot, also if the node was started in between."""
     async with chatting(tmp_path, 1, snapshot_entries=40, keep_entries=5) as chat:
@@ -161,7 +162,7 @@ async def test_a_snapshot_is_taken_when_so_much_has_been_applied_and_the_log_kee
 
 
 async def test_a_snapshot_that_fails_leaves_no_file_and_is_tried_again_after_a_pause(
-    tmp_path, autojump_clock, monkeypatch
+    tmp_path, virtual_clock, monkeypatch
 ):
     async with chatting(tmp_path, 1, **OFTEN) as chat:
         node, tried = chat.leader, []
@@ -174,7 +175,7 @@ async def test_a_snapshot_that_fails_leaves_no_file_and_is_tried_again_after_a_p
             return finish(writer)
 
         monkeypatch.setattr(SnapshotWriter, "finish", finish_in_time)
-        chat.cluster.disk_speeds[1].delay_s = 0.5
+        chat.cluster.machines[1].disk_delay_s = 0.5
         await chat.send_many(node, "a", 50)
         await trio.sleep(1.0)
         assert files(chat.cluster, node) == []
@@ -186,27 +187,27 @@ async def test_a_snapshot_that_fails_leaves_no_file_and_is_tried_again_after_a_p
 
 
 @pytest.mark.usefixtures("everywhere")
-async def test_a_node_without_its_database_makes_it_anew_from_snapshot_and_log(tmp_path, autojump_clock):
+async def test_a_node_without_its_database_makes_it_anew_from_snapshot_and_log(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1, **OFTEN) as chat:
         sent = await chat.send_many(chat.leader, "a", 100)
         assert chat.leader.statistics().raft.first_index > 50
         await chat.cluster.stop(1)
-        for file in tmp_path.glob("node-1/chat.db*"):
+        for file in chat.cluster.machines[1].database_dir.glob("chat.db*"):
             file.unlink()
         await chat.cluster.start(1)
         assert await chat.texts(await chat.cluster.leader()) == sent
 
 
 @pytest.mark.usefixtures("everywhere")
-async def test_a_long_log_is_applied_again_in_chunks_and_reads_wait_for_its_end(tmp_path, autojump_clock):
+async def test_a_long_log_is_applied_again_in_chunks_and_reads_wait_for_its_end(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1) as chat:
         count = 2 * DEFAULT_LIMITS.max_apply_entries + 100
         async with trio.open_nursery() as nursery:
             for number in range(count):
                 nursery.start_soon(chat.send, chat.leader, f"{number}", 30.0)
         await chat.cluster.stop(1)
-        (tmp_path / "node-1" / "chat.db").unlink()
-        chat.cluster.disk_speeds[1].delay_s = 0.05  # so that the read comes while entries are still being applied
+        chat.cluster.machines[1].database.unlink()
+        chat.cluster.machines[1].disk_delay_s = 0.05  # so that the read comes while entries are still being applied
         node = await chat.cluster.start(1)
         assert len(await chat.texts(node, timeout_s=10.0)) == count
         assert node.statistics().machine.batches >= 3
@@ -216,7 +217,7 @@ async def test_a_long_log_is_applied_again_in_chunks_and_reads_wait_for_its_end(
 
 
 @pytest.mark.usefixtures("everywhere")
-async def test_a_node_that_was_away_goes_on_from_a_snapshot_and_keeps_it_through_a_power_cut(tmp_path, autojump_clock):
+async def test_a_node_that_was_away_goes_on_from_a_snapshot_and_keeps_it_through_a_power_cut(tmp_path, virtual_clock):
     async with chatting(tmp_path, **OFTEN) as chat:
         cluster, away = chat.cluster, chat.followers[0]
         await cluster.stop(away)
@@ -231,12 +232,12 @@ async def test_a_node_that_was_away_goes_on_from_a_snapshot_and_keeps_it_through
         assert await chat.texts(node) == sent
 
 
-async def test_a_member_without_space_for_a_snapshot_does_not_keep_the_log_of_the_leader(tmp_path, autojump_clock):
+async def test_a_member_without_space_for_a_snapshot_does_not_keep_the_log_of_the_leader(tmp_path, virtual_clock):
     async with chatting(tmp_path, tick_ms=50, limits=Limits(transfer_stalled_s=3.0), **OFTEN) as chat:
         cluster, leader, away = chat.cluster, chat.leader, chat.followers[0]
         await cluster.stop(away)
         await chat.send_many(leader, "a", 100)
-        cluster.disks[away].capacity_bytes = 0
+        cluster.machines[away].disk.capacity_bytes = 0
         node = await cluster.start(away)
         while leader.statistics().raft.peers[away].state != "snapshot":
             await trio.sleep(0.1)
@@ -245,18 +246,18 @@ async def test_a_member_without_space_for_a_snapshot_does_not_keep_the_log_of_th
         await trio.sleep(5.0)
         assert leader.statistics().raft.peers[away].state == "snapshot"
         assert leader.statistics().raft.first_index > before.last_index
-        cluster.disks[away].capacity_bytes = None
+        cluster.machines[away].disk.capacity_bytes = None
         await cluster.settled()
         assert await chat.texts(node) == await chat.texts(leader)
 
 
-async def test_no_snapshot_is_taken_while_one_is_sent(tmp_path, autojump_clock):
+async def test_no_snapshot_is_taken_while_one_is_sent(tmp_path, virtual_clock):
     """It would take the place of the one that is being sent."""
     async with chatting(tmp_path, **OFTEN) as chat:
         cluster, leader = chat.cluster, chat.leader
         away, _ = await stop_one_behind_a_snapshot(chat)
         taken = leader.statistics().snapshots.taken
-        cluster.links[chat.leader_id, away].extra_s = 0.1
+        cluster.network.extra_latency_s[cluster.machines[away].host] = 0.05
         node = await cluster.start(away)
         while not leader.statistics().transfers.sent_chunks:
             await trio.sleep(0.01)
@@ -270,10 +271,10 @@ async def test_no_snapshot_is_taken_while_one_is_sent(tmp_path, autojump_clock):
         assert len(files(cluster, node)) == 1
 
 
-async def test_chunks_that_arrive_faster_than_a_disk_stores_them_are_dropped(tmp_path, autojump_clock):
+async def test_chunks_that_arrive_faster_than_a_disk_stores_them_are_dropped(tmp_path, virtual_clock):
     """The leader sends them again."""
     async with chatting(tmp_path, 1) as chat:
-        chat.cluster.disk_speeds[1].delay_s = 0.1
+        chat.cluster.machines[1].disk_delay_s = 0.1
         for _ in range(100):
             chat.leader.raft._transfers.store_chunk(StoreChunk(Base(1000, 1), 0, b"a", 9))
         await trio.sleep(20.0)
@@ -281,11 +282,11 @@ async def test_chunks_that_arrive_faster_than_a_disk_stores_them_are_dropped(tmp
 
 
 @pytest.mark.long
-async def test_a_slow_member_is_served_from_the_log_which_is_shortened_all_the_same(tmp_path, autojump_clock):
+async def test_a_slow_member_is_served_from_the_log_which_is_shortened_all_the_same(tmp_path, virtual_clock):
     """It is always further behind than ``keep_entries``, and takes what it is sent: it needs no snapshot."""
     async with chatting(tmp_path, snapshot_entries=160, keep_entries=5) as chat:
         leader, slow = chat.leader, chat.followers[0]
-        chat.cluster.disk_speeds[slow].delay_s = 0.06
+        chat.cluster.machines[slow].disk_delay_s = 0.06
         unsent = 0
         for number in range(10):
             await chat.send_many(leader, f"{number}-", 100)
@@ -298,7 +299,7 @@ async def test_a_slow_member_is_served_from_the_log_which_is_shortened_all_the_s
         assert after.raft.last_index - after.raft.first_index < 3 * 160
 
 
-async def test_a_member_that_is_cut_off_does_not_keep_many_bytes_of_the_log(tmp_path, autojump_clock):
+async def test_a_member_that_is_cut_off_does_not_keep_many_bytes_of_the_log(tmp_path, virtual_clock):
     async with chatting(tmp_path, snapshot_entries=100_000, snapshot_bytes=20_000, keep_entries=5) as chat:
         chat.cluster.isolate(chat.followers[0])
         for number in range(100):
@@ -308,7 +309,7 @@ async def test_a_member_that_is_cut_off_does_not_keep_many_bytes_of_the_log(tmp_
 
 
 async def test_a_snapshot_that_is_done_after_a_newer_one_was_received_is_not_the_newest(
-    tmp_path, autojump_clock, monkeypatch
+    tmp_path, virtual_clock, monkeypatch
 ):
     """The request that waited for the older snapshot gets the newer one."""
     async with chatting(tmp_path, **SELDOM) as chat:
@@ -320,7 +321,7 @@ async def test_a_snapshot_that_is_done_after_a_newer_one_was_received_is_not_the
             while not node.status().applied_index:
                 await trio.sleep(0.01)
         written, received = trio.Event(), trio.Event()
-        work = cluster.disk_speeds[away]
+        work = node.raft.run_blocking
 
         class PausesAfterWriting(InlineRunner):
             async def __call__(self, function, /, *arguments):
@@ -340,7 +341,7 @@ async def test_a_snapshot_that_is_done_after_a_newer_one_was_received_is_not_the
 
             nursery.start_soon(take)
             await written.wait()
-            cluster.cuts.clear()
+            cluster.heal()
             await cluster.settled()
             received.set()
         newest = chat.leader.statistics().snapshots.newest_index
@@ -349,7 +350,7 @@ async def test_a_snapshot_that_is_done_after_a_newer_one_was_received_is_not_the
 
 
 async def test_a_power_cut_between_a_received_snapshot_and_the_log_that_contradicts_it(
-    tmp_path, autojump_clock, monkeypatch
+    tmp_path, virtual_clock, monkeypatch
 ):
     """A leader that was cut off has a long tail that nobody else has. The snapshot that it gets ends within that; the
     power goes when it is complete, and the database with it. What was committed counts, not the tail."""
@@ -374,17 +375,17 @@ async def test_a_power_cut_between_a_received_snapshot_and_the_log_that_contradi
             progress = store(self, *chunk)
             if progress.complete:
                 complete.set()
-                cluster.disk_speeds[chat.leader_id].delay_s = 60.0
+                cluster.machines[chat.leader_id].disk_delay_s = 60.0
             return progress
 
         monkeypatch.setattr(SnapshotStore, "store", store_and_say)
-        cluster.cuts.clear()
+        cluster.heal()
         with trio.fail_after(5.0):
             await complete.wait()
         await cluster.crash(chat.leader_id)
-        for file in tmp_path.glob(f"node-{chat.leader_id}/chat.db*"):
+        for file in cluster.machines[chat.leader_id].database_dir.glob("chat.db*"):
             file.unlink()
-        cluster.disk_speeds[chat.leader_id].delay_s = 0.0
+        cluster.machines[chat.leader_id].disk_delay_s = 0.0
         await cluster.start(chat.leader_id)
         await cluster.settled()
         assert len(set(cluster.digests().values())) == 1
@@ -393,7 +394,7 @@ async def test_a_power_cut_between_a_received_snapshot_and_the_log_that_contradi
 # --- backed up -------------------------------------------------------------------------------------------------------
 
 
-async def test_a_fresh_backup_holds_all_that_was_acknowledged_and_stays_while_it_is_read(tmp_path, autojump_clock):
+async def test_a_fresh_backup_holds_all_that_was_acknowledged_and_stays_while_it_is_read(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1, **OFTEN) as chat:
         node = chat.leader
         await chat.send_many(node, "a", 50)
@@ -412,12 +413,12 @@ async def test_a_fresh_backup_holds_all_that_was_acknowledged_and_stays_while_it
         assert node.statistics().snapshots.taken == taken + 1, "nothing was written since"
         assert len(files(chat.cluster, node)) == 1, "nobody reads the others any more"
         await chat.send(node, "d")
-        chat.cluster.disk_speeds[1].delay_s = 10.0
+        chat.cluster.machines[1].disk_delay_s = 10.0
         with pytest.raises(NotDone, match="in time"):  # not an old one instead
             await download(node)
 
 
-async def test_backups_take_no_threads_from_the_log_and_the_state_machine(tmp_path, autojump_clock):
+async def test_backups_take_no_threads_from_the_log_and_the_state_machine(tmp_path, virtual_clock):
     class FewThreads(InlineRunner):
         """As many calls at a time as a node has threads. Reading a snapshot through takes long."""
 
@@ -429,8 +430,9 @@ async def test_backups_take_no_threads_from_the_log_and_the_state_machine(tmp_pa
                     await trio.sleep(10.0)
                 return await super().__call__(function, *arguments)
 
-    cluster = MemoryCluster(tmp_path, 1, seed=1)
-    cluster.disk_speeds[1] = FewThreads()
+    cluster = ScriptedCluster(tmp_path, 1, seed=1)
+    threads = FewThreads()
+    cluster.environment |= {"worker": lambda *_: InlineWorker(threads), "thread_pool": lambda _: threads}
     async with cluster.running(), trio.open_nursery() as nursery:
         chat = await open_chat(cluster)
 
@@ -445,7 +447,7 @@ async def test_backups_take_no_threads_from_the_log_and_the_state_machine(tmp_pa
         nursery.cancel_scope.cancel()
 
 
-async def test_a_survivor_is_backed_up_without_a_leader_to_where_it_knows_all_to_be_committed(tmp_path, autojump_clock):
+async def test_a_survivor_is_backed_up_without_a_leader_to_where_it_knows_all_to_be_committed(tmp_path, virtual_clock):
     async with chatting(tmp_path, **SELDOM) as chat:
         committed = chat.leader.status().commit_index
         chat.cluster.isolate(chat.leader_id)
@@ -457,14 +459,14 @@ async def test_a_survivor_is_backed_up_without_a_leader_to_where_it_knows_all_to
 
 
 @pytest.mark.usefixtures("everywhere")
-async def test_a_snapshot_that_vanishes_while_it_is_taken_is_given_up(tmp_path, autojump_clock, monkeypatch):
+async def test_a_snapshot_that_vanishes_while_it_is_taken_is_given_up(tmp_path, virtual_clock, monkeypatch):
     """Like one for which there is no space. The node goes on."""
     async with chatting(tmp_path, 1, **SELDOM) as chat:
         create = SnapshotStore.create
 
         def create_and_remove(self, base):
             writer = create(self, base)
-            chat.cluster.disks[1].remove(writer._draft)
+            chat.cluster.machines[1].disk.remove(writer._draft)
             return writer
 
         with monkeypatch.context() as while_removed:
@@ -479,7 +481,7 @@ async def test_a_snapshot_that_vanishes_while_it_is_taken_is_given_up(tmp_path, 
 
 
 @pytest.mark.parametrize("written_since", [0, 20])
-async def test_who_needs_a_damaged_snapshot_gets_another_one_at_once(written_since, tmp_path, autojump_clock):
+async def test_who_needs_a_damaged_snapshot_gets_another_one_at_once(written_since, tmp_path, virtual_clock):
     """Also when nothing was written since, and the new one ends at the same entry."""
     async with chatting(tmp_path, **SELDOM) as chat:
         cluster, leader = chat.cluster, chat.leader
@@ -496,14 +498,14 @@ async def test_who_needs_a_damaged_snapshot_gets_another_one_at_once(written_sin
 
 
 async def test_a_snapshot_is_read_through_for_each_who_needs_it_and_when_a_transfer_starts_over(
-    tmp_path, autojump_clock
+    tmp_path, virtual_clock
 ):
     async with chatting(tmp_path, **SELDOM) as chat:
         cluster, leader = chat.cluster, chat.leader
         away, content = await stop_one_behind_a_snapshot(chat)
         assert len(content) > 3 * CHUNK_BYTES
         damage(cluster, leader)  # it was whole when it was read for the backup
-        cluster.disk_speeds[chat.leader_id].delay_s = 0.02
+        cluster.machines[chat.leader_id].disk_delay_s = 0.02
         node = await cluster.start(away)
         with trio.fail_after(3.0):
             while not node.statistics().transfers.received_chunks:
@@ -516,7 +518,7 @@ async def test_a_snapshot_is_read_through_for_each_who_needs_it_and_when_a_trans
         assert len(set(cluster.digests().values())) == 1
 
 
-async def test_a_snapshot_of_one_chunk_is_read_through_again_when_it_was_refused(tmp_path, autojump_clock, monkeypatch):
+async def test_a_snapshot_of_one_chunk_is_read_through_again_when_it_was_refused(tmp_path, virtual_clock, monkeypatch):
     """It is damaged between the moment when it was read through and that when it is sent."""
     async with chatting(tmp_path, **SELDOM) as chat:
         cluster, leader = chat.cluster, chat.leader
@@ -536,7 +538,7 @@ async def test_a_snapshot_of_one_chunk_is_read_through_again_when_it_was_refused
         assert node.statistics().applier.restored == 1
 
 
-async def test_another_snapshot_is_taken_for_a_backup_when_the_newest_is_damaged(tmp_path, autojump_clock):
+async def test_another_snapshot_is_taken_for_a_backup_when_the_newest_is_damaged(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1, **SELDOM) as chat:
         cluster, node = chat.cluster, chat.leader
         await chat.send_many(node, "a", 30)
@@ -555,14 +557,14 @@ async def test_another_snapshot_is_taken_for_a_backup_when_the_newest_is_damaged
 @pytest.mark.parametrize("reader", ["client", "backup"])
 @pytest.mark.usefixtures("everywhere")
 async def test_a_node_stops_when_it_reads_a_damaged_text_and_mends_its_state_at_the_next_start(
-    reader, tmp_path, autojump_clock
+    reader, tmp_path, virtual_clock
 ):
     """The text is none any more, which SQLite does not see."""
     async with chatting(tmp_path, 1, **OFTEN) as chat:
         cluster = chat.cluster
         sent = await chat.send_many(chat.leader, "a", 60)
         await cluster.stop(1)
-        with closing(sqlite3.connect(tmp_path / "node-1" / "chat.db")) as database, database:
+        with closing(sqlite3.connect(cluster.machines[1].database)) as database, database:
             database.execute("UPDATE messages SET text = CAST(x'ff' AS TEXT) WHERE seq = 5")
         lasting = cluster.nursery
 
@@ -581,6 +583,5 @@ async def test_a_node_stops_when_it_reads_a_damaged_text_and_mends_its_state_at_
             await start_and_read()
         assert raised.group_contains(sqlite3.OperationalError, match="Could not decode")
         cluster.nursery = lasting
-        await cluster.stop(1)
         await cluster.start(1)
         assert await chat.texts(await cluster.leader()) == sent

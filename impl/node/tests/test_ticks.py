@@ -109,10 +109,10 @@ async def steps_per_second(folder, nodes):
     return {name: count / IDLE_S for name, count in steps.count.items()}
 
 
-async def test_a_node_alone_wakes_up_for_heartbeats_and_checks_of_the_quorum(tmp_path, autojump_clock):
+async def test_a_node_alone_wakes_up_for_heartbeats_and_checks_of_the_quorum(tmp_path, virtual_clock):
     assert sum((await steps_per_second(tmp_path, 1)).values()) < 45
 
 
-async def test_followers_are_woken_by_their_leader_alone(tmp_path, autojump_clock):
+async def test_followers_are_woken_by_their_leader_alone(tmp_path, virtual_clock):
     """The ticks that wake a node are those of the leader."""
     assert (await steps_per_second(tmp_path, 3))["tick"] < 23

@@ -11,8 +11,9 @@ from typing import Any
 
 import pytest
 
-from harness.simulation.memory_cluster import MemoryCluster, ask
+from harness.simulation.cluster.machines import CLUSTER_NAME
 from impl.chat.commands import CreateUser
+from impl.node.tests.scripted_cluster import ScriptedCluster, ask
 from impl.node.tracing import DEFAULT_LIMIT_BYTES, Trace
 from impl.raft import Core, Settings
 from impl.raft.configuration import initial_configuration
@@ -194,13 +195,13 @@ def test_a_file_that_cannot_be_opened_is_no_reason_to_stop(tmp_path):
     assert not trace.recording
 
 
-async def test_a_node_traces_each_step_of_its_core(tmp_path, autojump_clock):
+async def test_a_node_traces_each_step_of_its_core(tmp_path, virtual_clock):
     path = tmp_path / "trace.jsonl"
-    async with MemoryCluster(tmp_path, 1, seed=1, trace_file=path).running() as cluster:
+    async with ScriptedCluster(tmp_path, 1, seed=1, trace_file=path).running() as cluster:
         await ask(await cluster.leader(), CreateUser("t", "ann"))
         await cluster.stop(1)
     start, *steps = records(path)
-    assert (start["record"], start["cluster"], start["node"]) == ("start", "memory", 1)
+    assert (start["record"], start["cluster"], start["node"]) == ("start", CLUSTER_NAME, 1)
     assert [step["seq"] for step in steps] == list(range(1, len(steps) + 1))
     assert {"Tick", "Persisted", "Propose"} <= {step["event"]["type"] for step in steps}
     assert {"persist", "accepted", "apply"} <= {effect for step in steps for effect in step.get("effects", ())}

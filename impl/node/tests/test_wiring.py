@@ -10,9 +10,9 @@ from random import Random
 
 import pytest
 import trio
+from msgspec.structs import replace
 
-from harness.simulation import memory_cluster
-from harness.simulation.memory_cluster import MemoryCluster, ask
+from harness.simulation.cluster import machines
 from impl.chat import snowflake
 from impl.chat.commands import SCHEMA_VERSION, CreateUser, FindUser, Users
 from impl.chat.node.node import ChatNode
@@ -29,6 +29,7 @@ from impl.node.service import ClusterView, MemberView, OutcomeUnknown
 from impl.node.snapshot_transfer import SnapshotTransferStatistics
 from impl.node.snapshots import SnapshotStatistics
 from impl.node.tests.chatting import OFTEN, chatting
+from impl.node.tests.scripted_cluster import ScriptedCluster, ask, node_in_real_time
 from impl.node.writes import WritesStatistics
 from impl.raft import CheckedCore, Core, ProtocolViolation, Settings
 from impl.raft.messages import Configuration, InstallSnapshot, Member
@@ -41,8 +42,8 @@ OPTIONS = {"priority": 1, "lease_ms": 40, "heartbeat_ticks": 4, "election_ticks"
 
 
 @pytest.mark.parametrize(("check_invariants", "core"), [(True, CheckedCore), (False, Core)])
-async def test_the_core_has_the_options_of_its_node(check_invariants, core, tmp_path, autojump_clock):
-    async with MemoryCluster(tmp_path, 1, seed=1, check_invariants=check_invariants, **OPTIONS).running() as cluster:
+async def test_the_core_has_the_options_of_its_node(check_invariants, core, tmp_path, virtual_clock):
+    async with ScriptedCluster(tmp_path, 1, seed=1, check_invariants=check_invariants, **OPTIONS).running() as cluster:
         cluster.format(2)
         node = await cluster.start(2)
         assert type(node.raft.driver.core) is core
@@ -51,10 +52,8 @@ async def test_the_core_has_the_options_of_its_node(check_invariants, core, tmp_
         assert node.raft.driver.core.settings == Settings(2, run_id=run_id, incarnation=incarnation, **OPTIONS)
 
 
-async def test_nothing_is_counted_before_it_happens(tmp_path, autojump_clock):
-    cluster = MemoryCluster(tmp_path, 1, seed=1)
-    cluster.format(1)
-    node = ChatNode(cluster.config(1), Environment(disk=cluster.disks[1], database_dir=tmp_path))
+async def test_nothing_is_counted_before_it_happens(tmp_path, virtual_clock):
+    node = ScriptedCluster(tmp_path, 1).unstarted_node(1)
     closed_after_test(node.raft.applier)
     now = node.statistics()
     assert now.driver == DriverStatistics(proposals=0, reads=0, leader_changes=0, inbox=0)
@@ -73,19 +72,22 @@ async def test_nothing_is_counted_before_it_happens(tmp_path, autojump_clock):
     assert not now.disk_full
 
 
-async def test_a_node_introduces_itself_with_all_that_others_verify_it_by(tmp_path, autojump_clock):
-    async with MemoryCluster(tmp_path, 2, seed=1, advertise_peer="node-3.example:7").running() as cluster:
+async def test_a_node_introduces_itself_with_all_that_others_verify_it_by(tmp_path, virtual_clock):
+    async with ScriptedCluster(tmp_path, 2, seed=1).running() as cluster:
+        cluster.options["advertise_peer"] = "127.0.1.33:7"
         node = await cluster.join(3, votes=False)
         await cluster.settled()
         status = node.status()
         directories = {node_id: cluster.nodes[node_id].raft.peer_verifier.directory_id for node_id in (1, 2, 3)}
-        assert node.raft.introduce(2) == Hello(
+        hello = node.raft.introduce(2)
+        pins = tuple(sorted(hello.pins, key=lambda pin: pin.node_id))  # they are listed as the node met them
+        assert replace(hello, pins=pins) == Hello(
             version=WIRE_VERSION,
-            cluster="memory",
+            cluster=machines.CLUSTER_NAME,
             source=3,
             target=2,
             run_id=node.raft.run_id,
-            reply_to="node-3.example:7",
+            reply_to="127.0.1.33:7",
             incarnation=status.incarnation,
             directory_id=directories[3],
             pins=(Pin(1, 1, directories[1]), Pin(2, 1, directories[2]), Pin(3, status.incarnation, directories[3])),
@@ -96,7 +98,7 @@ async def test_a_node_introduces_itself_with_all_that_others_verify_it_by(tmp_pa
         )
 
 
-async def test_the_leader_shows_the_cluster_and_how_far_each_member_is(tmp_path, autojump_clock):
+async def test_the_leader_shows_the_cluster_and_how_far_each_member_is(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster, leader, (away, stays) = chat.cluster, chat.leader, chat.followers
         for target in (away, chat.leader_id, away, chat.leader_id):  # a term that is no node's id
@@ -118,17 +120,17 @@ async def test_the_leader_shows_the_cluster_and_how_far_each_member_is(tmp_path,
 
         def member(node_id, match_index, incarnation=1, peer="", role="voter"):
             return MemberView(
-                node_id, incarnation, peer, f"http://node-{node_id}", role, match_index, last - match_index
+                node_id, incarnation, peer, cluster.machines[node_id].url, role, match_index, last - match_index
             )
 
         members = (
             member(chat.leader_id, last),
             member(away, changed.last_index),
             member(stays, commit),
-            member(4, commit, learner.status().incarnation, "127.0.0.1:2", "learner"),
+            member(4, commit, learner.status().incarnation, learner.config.peer, "learner"),
         )
         assert await leader.cluster(timeout_s=1.0) == ClusterView(
-            cluster="memory",
+            cluster=machines.CLUSTER_NAME,
             configuration_index=changed.configuration_index,
             changing=False,
             leader_id=chat.leader_id,
@@ -151,14 +153,14 @@ def test_what_a_member_does_while_the_cluster_changes():
     ]
 
 
-async def test_all_that_nodes_of_another_group_send_and_make_names_their_group(tmp_path, autojump_clock, monkeypatch):
+async def test_all_that_nodes_of_another_group_send_and_make_names_their_group(tmp_path, virtual_clock, monkeypatch):
     """Groups have a log each, and share neither ids nor messages."""
-    for module in (memory_cluster, data_directory):
+    for module in (machines, data_directory):
         monkeypatch.setattr(module, "Identity", partial(Identity, group=3))
     async with chatting(tmp_path, **OFTEN) as chat:
         cluster, away = chat.cluster, chat.followers[0]
         said = {}
-        cluster.observe_send = lambda _, message, __: said.setdefault(type(message), set()).add(message.group)
+        cluster.observe_send = lambda _, message: said.setdefault(type(message), set()).add(message.group)
         await cluster.stop(away)
         await chat.send_many(chat.leader, "a", 100)
         node = await cluster.start(away)
@@ -169,8 +171,8 @@ async def test_all_that_nodes_of_another_group_send_and_make_names_their_group(t
         assert set().union(*said.values()) == {3}
 
 
-async def test_requests_between_nodes_have_the_same_numbers_in_every_release(tmp_path, autojump_clock):
-    async with MemoryCluster(tmp_path, 1, seed=1).running() as cluster:
+async def test_requests_between_nodes_have_the_same_numbers_in_every_release(tmp_path, virtual_clock):
+    async with ScriptedCluster(tmp_path, 1, seed=1).running() as cluster:
         kinds = cluster.nodes[1].raft.requests._kinds
         assert {number: (kind.execute.__name__, kind.has_effect) for number, kind in kinds.items()} == {
             0: ("write", True),
@@ -181,8 +183,8 @@ async def test_requests_between_nodes_have_the_same_numbers_in_every_release(tmp
         }
 
 
-async def test_a_node_that_has_applied_nothing_answers_stale_reads(tmp_path, autojump_clock):
-    async with MemoryCluster(tmp_path, 1, seed=1).running() as cluster:
+async def test_a_node_that_has_applied_nothing_answers_stale_reads(tmp_path, virtual_clock):
+    async with ScriptedCluster(tmp_path, 1, seed=1).running() as cluster:
         cluster.format(2)
         waiting = await cluster.start(2)
         assert await waiting.execute(FindUser("ann"), timeout_s=1.0, consistency="stale") == Users((), 0)
@@ -203,33 +205,34 @@ def test_the_lease_clock_works_without_clock_boottime(monkeypatch):
 
 async def test_a_node_works_on_threads_of_its_own_and_leaves_none_behind(tmp_path):
     """On the real clock, because threads know no other."""
-    cluster = MemoryCluster(tmp_path, 1, seed=1)
-    cluster.disk_speeds[1] = None
-    async with cluster.running():
-        node = await cluster.leader(within_s=60.0)
+    async with node_in_real_time(tmp_path) as node:
         await ask(node, CreateUser("t", "ann"), timeout_s=60.0)
         async with node.backup(fresh=True, timeout_s=60.0) as reader:
             assert reader.view.index == node.status().applied_index
         own = [thread for thread in threading.enumerate() if thread.name in ("log", "state machine")]
         assert len(own) == 2
         assert trio.to_thread.current_default_thread_limiter().borrowed_tokens == 0
-        await cluster.stop(1)
-        for thread in own:
-            thread.join(60.0)
-            assert not thread.is_alive()
+    for thread in own:
+        thread.join(60.0)
+        assert not thread.is_alive()
 
 
 async def test_a_node_that_cannot_be_made_lets_its_directory_go(tmp_path, monkeypatch):
+    class AlwaysSeven(Random):
+        def getrandbits(self, _):
+            return 7
+
     def fail(*_):
         raise ProtocolViolation("the log is not one")
 
-    cluster = MemoryCluster(tmp_path, 1, seed=1)
-    cluster.format(1)
-    node = partial(ChatNode, cluster.config(1), cluster.disks[1], Random(1), int, database=tmp_path / "chat.db")
+    cluster = ScriptedCluster(tmp_path, 1, seed=1)
+    machine = cluster.machines[1]
+    environment = Environment(disk=machine.disk, database_dir=tmp_path, entropy=AlwaysSeven())
+    node = partial(ChatNode, cluster.config(1), environment)
     with monkeypatch.context() as broken:
         broken.setattr(node_module, "CheckedCore", fail)
         with pytest.raises(ProtocolViolation, match="the log is not one"):
             node()
-    second = node(run_id=7)
+    second = node()
     closed_after_test(second.raft.applier)
     assert second.raft.run_id == "0000000000000007"

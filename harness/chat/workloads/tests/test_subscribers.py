@@ -10,7 +10,6 @@ import trio
 from harness.chat.workloads.revoked_subscribers import SessionSubscriber
 from harness.chat.workloads.subscribers import Subscriber, delivery_error, missing_delivery
 from harness.simulation.core.seed_search import seeds_from
-from harness.simulation.memory_cluster import ask
 from impl.api.tests.subscription_server import subscription_server
 from impl.chat.commands import (
     CreateUser,
@@ -36,6 +35,7 @@ from impl.client.credentials import session_of
 from impl.http.header_formats import token_of
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import OFTEN, chatting
+from impl.node.tests.scripted_cluster import ask
 from impl.runtime.limits import Limits
 from model_checks.mutants import Bug, Replacement, injected
 from model_checks.mutants.node import SUBSCRIPTION_BUGS as BUGS
@@ -117,7 +117,7 @@ async def disturb(cluster, random):
         else:
             cluster.isolate(victim)
             await trio.sleep(random.uniform(0.1, 3.0))
-            cluster.cuts.clear()
+            cluster.heal()
         await trio.sleep(random.uniform(0.1, 2.0))
 
 
@@ -185,7 +185,7 @@ async def wrong_streams(folder, seed, disturb=disturb, move=in_public):
                 disturbed.cancel_scope.cancel()
             for node_id in {1, 2, 3} - set(cluster.nodes):
                 await cluster.start(node_id)
-            cluster.cuts.clear()
+            cluster.heal()
             await cluster.settled()
             log = (await ask(await cluster.leader(), ReadMessages(chat.user, chat.chat, 0, 10_000))).items
             logs = {chat.chat: log}
@@ -201,11 +201,11 @@ async def wrong_streams(folder, seed, disturb=disturb, move=in_public):
         ]
 
 
-async def test_nobody_misses_a_message_whatever_happens_to_the_nodes(tmp_path, autojump_clock):
+async def test_nobody_misses_a_message_whatever_happens_to_the_nodes(tmp_path, virtual_clock):
     assert await wrong_streams(tmp_path, 1) == []
 
 
-async def test_a_node_that_dies_before_notifying_its_subscribers_takes_no_message_with_it(tmp_path, autojump_clock):
+async def test_a_node_that_dies_before_notifying_its_subscribers_takes_no_message_with_it(tmp_path, virtual_clock):
     assert await wrong_streams(tmp_path, 1, kill_before_delivery, in_private) == []
 
 
@@ -238,7 +238,7 @@ ANSWERS_FROM_THE_PAST = Bug(
     ],
     ids=["lost-at-reconnect", "doubled-after-snapshot", "shown-after-removal", "answers-from-the-past"],
 )
-async def test_an_injected_bug_is_found_and_named(bug, what, tmp_path, autojump_clock):
+async def test_an_injected_bug_is_found_and_named(bug, what, tmp_path, virtual_clock):
     found = []
     with injected(bug):
         for seed in range(1, MAX_SEEDS + 1):
@@ -347,10 +347,10 @@ async def wrong_after_a_snapshot(folder):
             nursery.start_soon(read)
             await chat.send(chat.leader, "before")
             await chat.cluster.settled()
-            chat.cluster.isolate(behind)
+            chat.cluster.drop_messages_of(behind)
             for number in range(60):
                 await chat.send(chat.leader, f"{number} {'x' * 1000}")
-            chat.cluster.cuts.clear()
+            chat.cluster.heal()
             await chat.cluster.settled()
             await chat.send(chat.leader, "after")
             await chat.cluster.settled()
@@ -363,10 +363,10 @@ async def wrong_after_a_snapshot(folder):
         return delivery_error(received, chat.user, logs) or missing_delivery(received, chat.user, logs)
 
 
-async def test_a_snapshot_takes_no_message_from_a_subscriber(tmp_path, autojump_clock):
+async def test_a_snapshot_takes_no_message_from_a_subscriber(tmp_path, virtual_clock):
     assert not await wrong_after_a_snapshot(tmp_path)
 
 
-async def test_a_subscriber_that_overlooks_a_snapshot_is_found(tmp_path, monkeypatch, autojump_clock):
+async def test_a_subscriber_that_overlooks_a_snapshot_is_found(tmp_path, monkeypatch, virtual_clock):
     monkeypatch.setattr(Dispatcher, "resync", lambda self: None)
     assert "those in between were lost" in await wrong_after_a_snapshot(tmp_path)

@@ -5,7 +5,6 @@ import trio
 from msgspec.structs import replace
 from structlog.testing import capture_logs
 
-from harness.simulation.memory_cluster import MemoryCluster, ask
 from impl.chat.commands import (
     ClaimAdministration,
     CreateUser,
@@ -21,10 +20,11 @@ from impl.chat.node.auth_bootstrap import CLAIM_FILE
 from impl.chat.secrets import digest_of
 from impl.node.node import Node
 from impl.node.service import NotDone
+from impl.node.tests.scripted_cluster import ScriptedCluster, ask
 from impl.runtime.config import is_loopback
 
 
-class Reachable(MemoryCluster):
+class Reachable(ScriptedCluster):
     """Of nodes that serve clients of other machines. The third does not stand for election."""
 
     def config(self, node_id):
@@ -32,13 +32,15 @@ class Reachable(MemoryCluster):
         return super().config(node_id).model_copy(update=more)
 
 
-async def test_a_new_cluster_that_others_can_reach_requires_login(tmp_path, autojump_clock):
+async def test_a_new_cluster_that_others_can_reach_requires_login(tmp_path, virtual_clock):
     async with Reachable(tmp_path, 3, seed=1).running() as cluster:
         leader = await cluster.leader()
         assert await ask(leader, CreateUser("t", "eve")) == Rejected("session-needed", 0)
         ann = (await ask(leader, Register("t", "ann", "hash"))).user_id
         session = (await ask(leader, LogIn(ann, "hash", "secret", ""))).session_id
-        claim = cluster.disks[leader.config.node_id].read_file(leader.config.data_dir / CLAIM_FILE).decode().strip()
+        claim = (
+            cluster.machines[leader.config.node_id].disk.read_file(leader.config.data_dir / CLAIM_FILE).decode().strip()
+        )
         claim = ClaimAdministration(ann, digest_of(claim))
         assert await ask(leader, WriteInSession(session, claim)) == Done()
         assert await ask(leader, WriteInSession(session, claim)) == Rejected("wrong-claim", 0)  # it serves once
@@ -49,7 +51,7 @@ async def test_a_new_cluster_that_others_can_reach_requires_login(tmp_path, auto
 
 
 async def test_the_secret_in_the_file_counts_however_often_it_takes_to_bootstrap_the_cluster(
-    tmp_path, autojump_clock, monkeypatch
+    tmp_path, virtual_clock, monkeypatch
 ):
     monkeypatch.setattr(auth_bootstrap, "BOOTSTRAP_TIMEOUT_S", 0.05)
     async with Reachable(tmp_path, 3, seed=1).running() as cluster:
@@ -57,46 +59,48 @@ async def test_the_secret_in_the_file_counts_however_often_it_takes_to_bootstrap
         with capture_logs() as logs:
             for delay_s in (0.2, 0.0):  # at first each attempt ends before its outcome is known
                 for node_id in set(cluster.nodes) - {leader.config.node_id}:
-                    cluster.disk_speeds[node_id].delay_s = delay_s
+                    cluster.machines[node_id].disk_delay_s = delay_s
                 await trio.sleep(1)
         assert [str(leader.config.data_dir / CLAIM_FILE) in line["do"] for line in logs if "do" in line] == [True]
         ann = (await ask(leader, Register("t", "ann", "hash"))).user_id
         session = (await ask(leader, LogIn(ann, "hash", "secret", ""))).session_id
-        claim = cluster.disks[leader.config.node_id].read_file(leader.config.data_dir / CLAIM_FILE).decode().strip()
+        claim = (
+            cluster.machines[leader.config.node_id].disk.read_file(leader.config.data_dir / CLAIM_FILE).decode().strip()
+        )
         assert await ask(leader, WriteInSession(session, ClaimAdministration(ann, digest_of(claim)))) == Done()
 
 
-async def test_the_first_leader_logs_the_secrets_path_at_each_start_until_it_is_claimed(tmp_path, autojump_clock):
+async def test_the_first_leader_logs_the_secrets_path_at_each_start_until_it_is_claimed(tmp_path, virtual_clock):
     async with Reachable(tmp_path, 1, seed=1).running() as cluster:
         await cluster.leader()
 
-        async def named_at_start():
-            await cluster.crash(1)
+        async def named_at_start(end):
+            await end(1)
             with capture_logs() as logs:
                 await cluster.start(1)
                 leader = await cluster.leader()
                 await trio.sleep(1)
             return leader, [line["do"] for line in logs if "first administrator" in line["event"]]
 
-        leader, named = await named_at_start()
+        leader, named = await named_at_start(cluster.crash)
         (steps,) = named
         assert steps.endswith(f"telegraft auth claim {leader.config.data_dir / CLAIM_FILE}")
         ann = (await ask(leader, Register("t", "ann", "hash"))).user_id
         session = (await ask(leader, LogIn(ann, "hash", "secret", ""))).session_id
-        claim = cluster.disks[1].read_file(leader.config.data_dir / CLAIM_FILE).decode().strip()
+        claim = cluster.machines[1].disk.read_file(leader.config.data_dir / CLAIM_FILE).decode().strip()
         assert await ask(leader, WriteInSession(session, ClaimAdministration(ann, digest_of(claim)))) == Done()
-        _, named = await named_at_start()
+        _, named = await named_at_start(cluster.stop)  # after a crash, its state may be from before the claim
         assert named == []
 
 
-async def test_a_development_cluster_trusts_user_ids(tmp_path, autojump_clock):
-    async with MemoryCluster(tmp_path, 1, seed=1).running() as cluster:
+async def test_a_development_cluster_trusts_user_ids(tmp_path, virtual_clock):
+    async with ScriptedCluster(tmp_path, 1, seed=1).running() as cluster:
         leader = await cluster.leader()
         assert isinstance(await ask(leader, CreateUser("t", "ann")), UserCreated)
         assert not leader.status().needs_sessions
 
 
-async def test_accounts_and_batch_entries_wait_until_all_members_know_them(tmp_path, autojump_clock, monkeypatch):
+async def test_accounts_and_batch_entries_wait_until_all_members_know_them(tmp_path, virtual_clock, monkeypatch):
     introduce = Node.introduce
 
     def as_before(node, peer):

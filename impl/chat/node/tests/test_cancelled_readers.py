@@ -26,7 +26,7 @@ async def search(chat, timeout_s):
 
 
 @pytest.mark.parametrize("request_", [backup, search])
-async def test_a_request_that_times_out_closes_its_connection(request_, tmp_path, autojump_clock, monkeypatch):
+async def test_a_request_that_times_out_closes_its_connection(request_, tmp_path, virtual_clock, monkeypatch):
     opened, open_snapshot, open_reader = [], ChatStateMachine.open_snapshot, ChatStateMachine.open_reader
 
     def recorded(method):
@@ -35,7 +35,7 @@ async def test_a_request_that_times_out_closes_its_connection(request_, tmp_path
     monkeypatch.setattr(ChatStateMachine, "open_snapshot", recorded(open_snapshot))
     monkeypatch.setattr(ChatStateMachine, "open_reader", recorded(open_reader))
     async with chatting(tmp_path, 1) as chat:
-        chat.cluster.disk_speeds[1].delay_s = 0.1
+        chat.cluster.machines[1].disk_delay_s = 0.1
         for step in range(8):
             await chat.send(chat.leader, f"tea {step}")
             with suppress(NotDone):

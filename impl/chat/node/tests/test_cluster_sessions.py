@@ -1,11 +1,11 @@
 """Sessions and administrators at nodes that are behind: a token counts from its beginning to its end."""
 
-from harness.simulation.memory_cluster import MemoryCluster, ask
 from impl.api.app import create_app
 from impl.api.tests.asgi import call
 from impl.chat.commands import EndSession, LogIn, Register, SetAdministrator, WriteInSession
 from impl.chat.secrets import digest_of
 from impl.http.header_formats import token_of
+from impl.node.tests.scripted_cluster import ScriptedCluster, ask
 
 SECRET = "s" * 43
 
@@ -21,8 +21,8 @@ async def status_of(app, method, path, token="", body=b""):
     return (await call(app, method, path, body, user=None, headers=headers)).status
 
 
-async def test_a_node_that_is_behind_takes_a_new_token_and_refuses_one_that_has_ended(tmp_path, autojump_clock):
-    async with MemoryCluster(tmp_path, 3, seed=1).running() as cluster:
+async def test_a_node_that_is_behind_takes_a_new_token_and_refuses_one_that_has_ended(tmp_path, virtual_clock):
+    async with ScriptedCluster(tmp_path, 3, seed=1).running() as cluster:
         leader = await cluster.leader()
         ann = (await ask(leader, Register("t", "ann", "hash"))).user_id
         old, ended = await log_in(leader, ann)
@@ -31,7 +31,7 @@ async def test_a_node_that_is_behind_takes_a_new_token_and_refuses_one_that_has_
         app = create_app(cluster.nodes[slow], cluster=cluster.nodes[slow])
         assert await status_of(app, "GET", "/v1/users/me", ended) == 200  # the node remembers whose it is
 
-        cluster.disk_speeds[slow].delay_s = 0.3  # for each write of its log, and each batch that it applies
+        cluster.machines[slow].disk_delay_s = 0.3  # for each write of its log, and each batch that it applies
         assert await ask(leader, WriteInSession(old, EndSession(ann, old)))
         _, new = await log_in(leader, ann)
         assert cluster.nodes[slow].status().applied_index < leader.status().applied_index
@@ -41,9 +41,9 @@ async def test_a_node_that_is_behind_takes_a_new_token_and_refuses_one_that_has_
 
 
 async def test_nobody_changes_the_cluster_through_a_node_that_has_not_heard_of_its_administrator(
-    tmp_path, autojump_clock
+    tmp_path, virtual_clock
 ):
-    async with MemoryCluster(tmp_path, 3, seed=1).running() as cluster:
+    async with ScriptedCluster(tmp_path, 3, seed=1).running() as cluster:
         leader = await cluster.leader()
         ann = (await ask(leader, Register("t", "ann", "hash"))).user_id
         await cluster.settled()
@@ -51,7 +51,7 @@ async def test_nobody_changes_the_cluster_through_a_node_that_has_not_heard_of_i
         app = create_app(slow, cluster=slow)
         assert await status_of(app, "GET", "/v1/cluster") == 200
 
-        cluster.disk_speeds[slow.config.node_id].delay_s = 0.3
+        cluster.machines[slow.config.node_id].disk_delay_s = 0.3
         await ask(leader, SetAdministrator(ann, ann, True))
         assert not slow.status().needs_sessions
         transfer = b'{"target":%d}' % slow.config.node_id

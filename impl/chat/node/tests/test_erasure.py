@@ -3,10 +3,10 @@
 import pytest
 import trio
 
-from harness.simulation.memory_cluster import ask
 from impl.chat.commands import Send, SendAbout
 from impl.chat.node.maintenance import HOUR_MS
 from impl.node.tests.chatting import chatting
+from impl.node.tests.scripted_cluster import ask
 from impl.storage.errors import DiskFull
 
 LIMIT_H = 16
@@ -16,7 +16,7 @@ def kept(cluster, words):
     """The files of log and snapshots, of all nodes, that have these words."""
     found = []
     for node_id, node in cluster.nodes.items():
-        disk, folder = cluster.disks[node_id], node.config.data_dir
+        disk, folder = cluster.machines[node_id].disk, node.config.data_dir
         names = [name for name in disk.list_directory(folder) if name.endswith(".segment")]
         if "snapshots" in disk.list_directory(folder):
             names += [f"snapshots/{name}" for name in disk.list_directory(folder / "snapshots")]
@@ -28,7 +28,7 @@ async def pass_time(cluster, hours):
     """Hours pass while nobody writes, and each node looks at its log as often as it would."""
     for _ in range(hours):
         for node_id, node in cluster.nodes.items():
-            cluster.clocks_ahead_ms[node_id] = cluster.clocks_ahead_ms.get(node_id, 0) + HOUR_MS
+            cluster.machines[node_id].clock_ahead_ms += HOUR_MS
             await node._erasure.erase_once()
         await trio.sleep(0.1)
 
@@ -42,7 +42,7 @@ async def deleted(chat, text):
 
 
 @pytest.mark.usefixtures("everywhere")
-async def test_in_a_quiet_cluster_a_deleted_text_is_gone_in_time(tmp_path, autojump_clock):
+async def test_in_a_quiet_cluster_a_deleted_text_is_gone_in_time(tmp_path, virtual_clock):
     async with chatting(tmp_path, erase_hours=LIMIT_H) as chat:
         await deleted(chat, "a secret")
         await pass_time(chat.cluster, LIMIT_H // 4)
@@ -55,7 +55,7 @@ async def test_in_a_quiet_cluster_a_deleted_text_is_gone_in_time(tmp_path, autoj
         assert await chat.texts(chat.leader) == ["", "2 ", "nothing"]
 
 
-async def test_a_deleted_text_is_gone_in_time_with_occasional_writes_and_restarts(tmp_path, autojump_clock):
+async def test_a_deleted_text_is_gone_in_time_with_occasional_writes_and_restarts(tmp_path, virtual_clock):
     async with chatting(tmp_path, erase_hours=LIMIT_H) as chat:
         await deleted(chat, "a secret")
         for hour in range(LIMIT_H):
@@ -71,7 +71,7 @@ async def test_a_deleted_text_is_gone_in_time_with_occasional_writes_and_restart
         assert max(node.statistics().persistence.log.segments for node in chat.cluster.nodes.values()) <= 2
 
 
-async def test_without_a_limit_everything_stays_until_the_log_is_long(tmp_path, autojump_clock):
+async def test_without_a_limit_everything_stays_until_the_log_is_long(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1, erase_hours=0) as chat:
         await deleted(chat, "a secret")
         with trio.move_on_after(10):
@@ -80,7 +80,7 @@ async def test_without_a_limit_everything_stays_until_the_log_is_long(tmp_path, 
         assert kept(chat.cluster, b"a secret")
 
 
-async def test_without_room_for_another_file_the_log_goes_on_in_the_old_one(tmp_path, autojump_clock, monkeypatch):
+async def test_without_room_for_another_file_the_log_goes_on_in_the_old_one(tmp_path, virtual_clock, monkeypatch):
     async with chatting(tmp_path, 1, erase_hours=LIMIT_H) as chat:
         await deleted(chat, "a secret")
         wal = chat.leader.raft.persistence._wal
@@ -97,7 +97,7 @@ async def test_without_room_for_another_file_the_log_goes_on_in_the_old_one(tmp_
         assert await chat.texts(chat.leader) == ["", "2 ", "nothing"]
 
 
-async def test_a_log_that_is_empty_already_does_not_keep_the_file(tmp_path, autojump_clock):
+async def test_a_log_that_is_empty_already_does_not_keep_the_file(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1, erase_hours=LIMIT_H, keep_entries=0) as chat:
         await deleted(chat, "a secret")
         await chat.leader.raft.snapshotter.take()

@@ -3,10 +3,10 @@
 import pytest
 import trio
 
-from harness.simulation.memory_cluster import MemoryCluster, ask
 from impl.chat.commands import FindSession, LogIn, Register
 from impl.chat.node import maintenance
 from impl.chat.rules import accounts
+from impl.node.tests.scripted_cluster import ScriptedCluster, ask
 
 STEP_MS = 50 * 60 * 1000
 
@@ -15,17 +15,17 @@ STEPS = 10
 
 
 @pytest.mark.usefixtures("everywhere")
-async def test_a_session_expires_though_nobody_writes(tmp_path, autojump_clock, monkeypatch):
+async def test_a_session_expires_though_nobody_writes(tmp_path, virtual_clock, monkeypatch):
     monkeypatch.setattr(maintenance, "LOG_TIME_CHECK_S", 0.1)
     monkeypatch.setattr(accounts, "IDLE_MS", STEPS * STEP_MS)
-    async with MemoryCluster(tmp_path, 1, seed=1).running() as cluster:
+    async with ScriptedCluster(tmp_path, 1, seed=1).running() as cluster:
         node = await cluster.leader()
 
         async def pass_time(steps):
             """Let the clock go on, faster than the node. Returns the number of new entries."""
             before = node.status().last_index
             for _ in range(steps):
-                cluster.clocks_ahead_ms[1] = cluster.clocks_ahead_ms.get(1, 0) + STEP_MS
+                cluster.machines[1].clock_ahead_ms += STEP_MS
                 await trio.sleep(0.11)
             return node.status().last_index - before
 

@@ -4,7 +4,7 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
-from harness.simulation.memory_cluster import MemoryCluster, ask
+from harness.simulation.cluster import machines
 from impl.api.app import create_app
 from impl.api.auth.loopback_guard import PROXY_HEADERS
 from impl.api.fast_path import FastPath
@@ -14,7 +14,9 @@ from impl.chat.node.auth_bootstrap import EXPOSED_REMEDY
 from impl.chat.secrets import digest_of
 from impl.http.header_formats import token_of
 from impl.http.parser import Head
+from impl.node.tests.scripted_cluster import ScriptedCluster, ask
 from impl.storage.identity import read_identity_file
+from impl.storage.initialization import format_directory
 
 LOOPBACK = {"http": "127.0.0.1:8101", "proxies": ()}
 OPEN_ADDRESS = {"http": "10.0.0.1:8101"}
@@ -23,7 +25,7 @@ BEHIND_A_PROXY = {"proxies": ("127.0.0.1",)}
 BACKUP = "/v1/cluster/snapshot"
 
 
-class Moving(MemoryCluster):
+class Moving(ScriptedCluster):
     """Of nodes that get another address, or a proxy, between two starts."""
 
     place = LOOPBACK
@@ -36,10 +38,20 @@ class Moving(MemoryCluster):
         self.place = place
         for node_id in list(self.nodes):
             await self.stop(node_id)
-        for node_id in range(1, self.count + 1):
+        for node_id in self.initial_members:
             await self.start(node_id)
         await self.settled()
         return await self.leader()
+
+
+@pytest.fixture
+def without_accounts(monkeypatch):
+    """Format data directories as a release without accounts did."""
+
+    def format_as_before(*arguments, **options):
+        return format_directory(*arguments, **options | {"has_accounts": False})
+
+    monkeypatch.setattr(machines, "format_directory", format_as_before)
 
 
 async def status_of(node, path="/v1/users/me", *, user=None, **headers):
@@ -57,7 +69,7 @@ async def quick_answer(node, user, *headers):
 
 
 @pytest.mark.parametrize("place", [OPEN_ADDRESS, BEHIND_A_PROXY])
-async def test_nobody_is_served_without_a_login_where_others_can_reach_the_cluster(tmp_path, autojump_clock, place):
+async def test_nobody_is_served_without_a_login_where_others_can_reach_the_cluster(tmp_path, virtual_clock, place):
     async with Moving(tmp_path, 1, seed=1).running() as cluster:
         node = await cluster.leader()
         ann = (await ask(node, Register("t", "ann", "hash"))).user_id
@@ -86,7 +98,7 @@ async def test_nobody_is_served_without_a_login_where_others_can_reach_the_clust
         assert await status_of(node, Authorization=token) == await status_of(node, "/readyz") == 200
 
 
-async def test_what_a_proxy_has_forwarded_is_not_trusted(tmp_path, autojump_clock):
+async def test_what_a_proxy_has_forwarded_is_not_trusted(tmp_path, virtual_clock):
     async with Moving(tmp_path, 1, seed=1).running() as cluster:
         node = await cluster.leader()
         ann = (await ask(node, CreateUser("t", "ann"))).user_id
@@ -96,33 +108,29 @@ async def test_what_a_proxy_has_forwarded_is_not_trusted(tmp_path, autojump_cloc
         assert await status_of(node, user=ann) == 200
 
 
-async def test_an_older_cluster_goes_on_wherever_it_is(tmp_path, autojump_clock):
-    cluster = Moving(tmp_path, 1, seed=1)
-    cluster.has_accounts = False
-    async with cluster.running():
+async def test_an_older_cluster_goes_on_wherever_it_is(tmp_path, virtual_clock, without_accounts):
+    async with Moving(tmp_path, 1, seed=1).running() as cluster:
         ann = (await ask(await cluster.leader(), CreateUser("t", "ann"))).user_id
         node = await cluster.move(OPEN_ADDRESS)
         assert (await status_of(node, user=ann), await quick_answer(node, ann, (b"via", b"1.1 a"))) == (200, 404)
 
 
-async def test_a_node_that_joins_learns_that_its_cluster_has_accounts(tmp_path, autojump_clock):
+async def test_a_node_that_joins_learns_that_its_cluster_has_accounts(tmp_path, virtual_clock):
     async with Moving(tmp_path, 1, seed=1).running() as cluster:
         await ask(await cluster.leader(), CreateUser("t", "ann"))
         cluster.place = OPEN_ADDRESS
         node = await cluster.join(2)
         assert node.status().refuses_users == "reachable"
         await cluster.crash(2)
-        assert read_identity_file(cluster.disks[2], node.config.data_dir).has_accounts
+        assert read_identity_file(cluster.machines[2].disk, node.config.data_dir).has_accounts
 
 
 # --- a node that is cut off --------------------------------------------------------------------------------------
 
 
 @pytest.mark.long
-async def test_a_node_that_is_cut_off_trusts_callers_for_a_minute_at_most(tmp_path, autojump_clock):
-    cluster = Moving(tmp_path, 3, seed=1)
-    cluster.has_accounts = False
-    async with cluster.running():
+async def test_a_node_that_is_cut_off_trusts_callers_for_a_minute_at_most(tmp_path, virtual_clock, without_accounts):
+    async with Moving(tmp_path, 3, seed=1).running() as cluster:
         ann = (await ask(await cluster.leader(), Register("t", "ann", "hash"))).user_id
         leader = await cluster.move(OPEN_ADDRESS)
         away = next(node for node in cluster.nodes.values() if node is not leader)
@@ -133,12 +141,12 @@ async def test_a_node_that_is_cut_off_trusts_callers_for_a_minute_at_most(tmp_pa
         assert await status_of(away, stale, user=ann) == 200
         await trio.sleep(61)
         assert await status_of(away, stale, user=ann) == await status_of(away, BACKUP) == 503
-        cluster.cuts.clear()
+        cluster.heal()
         await cluster.settled()
         assert await status_of(away, stale, user=ann) == await status_of(away, BACKUP) == 401
 
 
-async def test_on_the_loopback_a_node_that_is_cut_off_goes_on_with_stale_reads(tmp_path, autojump_clock):
+async def test_on_the_loopback_a_node_that_is_cut_off_goes_on_with_stale_reads(tmp_path, virtual_clock):
     async with Moving(tmp_path, 3, seed=1).running() as cluster:
         leader = await cluster.leader()
         ann = (await ask(leader, CreateUser("t", "ann"))).user_id

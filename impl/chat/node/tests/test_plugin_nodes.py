@@ -9,13 +9,11 @@ from random import Random
 import pytest
 import trio
 
-from harness.simulation.memory_cluster import InlineRunner, MemoryCluster, ask, run_in_virtual_time
 from impl.chat.commands import CustomCommand, CustomQuery, CustomReply, ListCustomDigests
 from impl.chat.out_of_process.tests.in_thread import served
 from impl.chat.tests.custom import KV
-from impl.node.applier import Applier
 from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.worker_thread import WorkerThread
+from impl.node.tests.scripted_cluster import ScriptedCluster, ask, node_in_real_time
 from impl.plugin import process
 from impl.runtime.config import ConfigError
 from impl.runtime.output import leaf_exceptions
@@ -36,29 +34,26 @@ async def got(node, key):
 
 @pytest.mark.long
 @pytest.mark.usefixtures("everywhere")
-def test_a_cluster_goes_on_when_processes_and_nodes_are_killed(tmp_path):
-    async def scene(clock):
-        async with MemoryCluster(tmp_path, 3, seed=1, state_machine=KV).running() as cluster:
-            leader = await cluster.leader()
-            for number in range(9):
-                node = cluster.nodes[1 + number % 3]
-                os.kill(process_of(node), signal.SIGKILL)
-                assert await ask(node, command({"put": "a", "value": number}, f"t{number}")) == CustomReply("true")
-                assert await got(cluster.nodes[1 + (number + 1) % 3], "a") == number
-            ended = leader.config.node_id
-            await cluster.crash(ended)
-            after = await cluster.leader()
-            again = command({"put": "a", "value": 8}, "t8")
-            assert await ask(after, again) == CustomReply("true")
-            await ask(after, command({"put": "a", "value": 9}, "t9"))
-            assert await ask(after, again) == CustomReply("true")
-            await cluster.start(ended)
-            assert await got(cluster.nodes[ended], "a") == 9
-            await cluster.settled()
-            assert len(set(cluster.digests().values())) == 1
-            return [(await ask(node, ListCustomDigests())).items for node in cluster.nodes.values()]
-
-    one, two, three = run_in_virtual_time(scene)
+async def test_a_cluster_goes_on_when_processes_and_nodes_are_killed(tmp_path, virtual_clock):
+    async with ScriptedCluster(tmp_path, 3, seed=1, state_machine=KV).running() as cluster:
+        leader = await cluster.leader()
+        for number in range(9):
+            node = cluster.nodes[1 + number % 3]
+            os.kill(process_of(node), signal.SIGKILL)
+            assert await ask(node, command({"put": "a", "value": number}, f"t{number}")) == CustomReply("true")
+            assert await got(cluster.nodes[1 + (number + 1) % 3], "a") == number
+        ended = leader.config.node_id
+        await cluster.crash(ended)
+        after = await cluster.leader()
+        again = command({"put": "a", "value": 8}, "t8")
+        assert await ask(after, again) == CustomReply("true")
+        await ask(after, command({"put": "a", "value": 9}, "t9"))
+        assert await ask(after, again) == CustomReply("true")
+        await cluster.start(ended)
+        assert await got(cluster.nodes[ended], "a") == 9
+        await cluster.settled()
+        assert len(set(cluster.digests().values())) == 1
+        one, two, three = [(await ask(node, ListCustomDigests())).items for node in cluster.nodes.values()]
     assert len(one) == 10
     assert one == two == three
 
@@ -80,7 +75,7 @@ done
 
 @pytest.mark.long
 @pytest.mark.usefixtures("everywhere")
-def test_each_command_counts_once_whatever_is_killed_while_snapshots_are_taken(tmp_path):
+async def test_each_command_counts_once_whatever_is_killed_while_snapshots_are_taken(tmp_path, virtual_clock):
     (tmp_path / "deaths").mkdir()
     (tmp_path / "counts").write_text(COUNTS.replace("FOLDER", str(tmp_path / "deaths")))
     (tmp_path / "counts").chmod(0o755)
@@ -93,79 +88,64 @@ def test_each_command_counts_once_whatever_is_killed_while_snapshots_are_taken(t
                 node_id = random.choice(sorted(cluster.nodes))
                 return await cluster.request(node_id, CustomCommand(0, f"t{number}", "1"), 1.0)
 
-    async def scene(clock):
-        random = Random(1)
-        async with MemoryCluster(tmp_path, 3, seed=1, **settings).running() as cluster:
-            await cluster.leader()
-            down = 0
-            for number in range(1, 41):
-                async with trio.open_nursery() as nursery:
-                    if number % 20 == 1:  # the power goes while a command is on its way
-                        down = random.randint(1, 3)
-                        nursery.start_soon(cluster.crash, down)
-                    assert await count(cluster, random, number) == CustomReply(str(number))
-                if number % 20 == 0:  # the others keep none of the commands that it lacks
-                    await cluster.start(down)
-            await cluster.settled()
-            assert len(set(cluster.digests().values())) == 1
-            assert any(node.statistics().applier.restored for node in cluster.nodes.values())
-
-    run_in_virtual_time(scene)
+    random = Random(1)
+    async with ScriptedCluster(tmp_path, 3, seed=1, **settings).running() as cluster:
+        await cluster.leader()
+        down = 0
+        for number in range(1, 41):
+            async with trio.open_nursery() as nursery:
+                if number % 20 == 1:  # the power goes while a command is on its way
+                    down = random.randint(1, 3)
+                    nursery.start_soon(cluster.crash, down)
+                assert await count(cluster, random, number) == CustomReply(str(number))
+            if number % 20 == 0:  # the others keep none of the commands that it lacks
+                await cluster.start(down)
+        await cluster.settled()
+        assert len(set(cluster.digests().values())) == 1
+        assert any(node.statistics().applier.restored for node in cluster.nodes.values())
     assert len(list((tmp_path / "deaths").iterdir())) == 13
 
 
-def test_a_new_node_gets_the_rows_with_a_snapshot(tmp_path):
-    async def scene(clock):
-        settings = {"state_machine": KV, "snapshot_entries": 5, "keep_entries": 0}
-        async with MemoryCluster(tmp_path, 1, seed=1, **settings).running() as cluster:
-            for number in range(20):
-                await ask(cluster.nodes[1], command({"put": f"k{number}", "value": number}, f"t{number}"))
-            await cluster.join(2)
-            assert cluster.nodes[2].statistics().applier.restored == 1
-            assert await got(cluster.nodes[2], "k3") == 3
-            await cluster.settled()
-            assert len(set(cluster.digests().values())) == 1
-
-    run_in_virtual_time(scene)
+async def test_a_new_node_gets_the_rows_with_a_snapshot(tmp_path, virtual_clock):
+    settings = {"state_machine": KV, "snapshot_entries": 5, "keep_entries": 0}
+    async with ScriptedCluster(tmp_path, 1, seed=1, **settings).running() as cluster:
+        for number in range(20):
+            await ask(cluster.nodes[1], command({"put": f"k{number}", "value": number}, f"t{number}"))
+        await cluster.join(2)
+        assert cluster.nodes[2].statistics().applier.restored == 1
+        assert await got(cluster.nodes[2], "k3") == 3
+        await cluster.settled()
+        assert len(set(cluster.digests().values())) == 1
 
 
-def test_nodes_without_a_state_machine_refuse_commands_before_they_are_in_the_log(tmp_path):
-    async def scene(clock):
-        async with MemoryCluster(tmp_path, 1, seed=1).running() as cluster:
-            with pytest.raises(NotDone, match="node 1 has no state machine"):
-                await ask(await cluster.leader(), command(1, "t"))
-
-    run_in_virtual_time(scene)
+async def test_nodes_without_a_state_machine_refuse_commands_before_they_are_in_the_log(tmp_path, virtual_clock):
+    async with ScriptedCluster(tmp_path, 1, seed=1).running() as cluster:
+        with pytest.raises(NotDone, match="node 1 has no state machine"):
+            await ask(await cluster.leader(), command(1, "t"))
 
 
-def test_no_command_is_proposed_that_would_end_a_member_without_a_state_machine(tmp_path):
-    async def scene(clock):
-        cluster = MemoryCluster(tmp_path, 3, seed=1, state_machine=KV)
-        async with cluster.running():
-            leader = await cluster.leader()
-            other = next(node_id for node_id in cluster.nodes if node_id != leader.config.node_id)
-            await cluster.stop(other)
-            cluster.settings["state_machine"] = None
-            await cluster.start(other)
-            await trio.sleep(1)
-            with pytest.raises(NotDone, match=f"node {other} has no state machine"):
-                await ask(leader, command({"put": "a", "value": 1}, "t"))
-            await cluster.stop(other)
-            cluster.settings["state_machine"] = KV
-            await cluster.start(other)
-            await trio.sleep(1)
-            assert await ask(leader, command({"put": "a", "value": 1}, "t")) == CustomReply("true")
-
-    run_in_virtual_time(scene)
+async def test_no_command_is_proposed_that_would_end_a_member_without_a_state_machine(tmp_path, virtual_clock):
+    cluster = ScriptedCluster(tmp_path, 3, seed=1, state_machine=KV)
+    async with cluster.running():
+        leader = await cluster.leader()
+        other = next(node_id for node_id in cluster.nodes if node_id != leader.config.node_id)
+        await cluster.stop(other)
+        cluster.options["state_machine"] = None
+        await cluster.start(other)
+        await trio.sleep(1)
+        with pytest.raises(NotDone, match=f"node {other} has no state machine"):
+            await ask(leader, command({"put": "a", "value": 1}, "t"))
+        await cluster.stop(other)
+        cluster.options["state_machine"] = KV
+        await cluster.start(other)
+        await trio.sleep(1)
+        assert await ask(leader, command({"put": "a", "value": 1}, "t")) == CustomReply("true")
 
 
-def test_a_program_that_does_not_start_is_a_mistake_of_the_configuration(tmp_path):
-    async def scene(clock):
-        async with MemoryCluster(tmp_path, 1, seed=1, state_machine=tmp_path / "none").running():
-            pass
-
+async def test_a_program_that_does_not_start_is_a_mistake_of_the_configuration(tmp_path, virtual_clock):
     with pytest.raises(BaseExceptionGroup) as raised:
-        run_in_virtual_time(scene)
+        async with ScriptedCluster(tmp_path, 1, seed=1, state_machine=tmp_path / "none").running():
+            pass
     (error,) = leaf_exceptions(raised.value)
     assert isinstance(error, ConfigError)
     assert "cannot be run: No such file or directory" in str(error)
@@ -184,20 +164,10 @@ run(apply, None)
 """
     )
     monkeypatch.setattr(process, "SILENCE_S", 600)
-    thread = WorkerThread("state machine")
-    make = Applier.__init__
-
-    def with_thread(self, machine, restore, run_blocking, *others):
-        assert isinstance(run_blocking, InlineRunner)
-        make(self, machine, restore, thread, *others)
-
-    monkeypatch.setattr(Applier, "__init__", with_thread)
     with trio.fail_after(60):
-        async with MemoryCluster(tmp_path, 1, seed=1, state_machine=tmp_path / "hangs.py").running() as cluster:
-            leader = await cluster.leader()
+        async with node_in_real_time(tmp_path, state_machine=tmp_path / "hangs.py") as leader:
             with pytest.raises(Exception, match=r"not committed in time|in time"):
                 await ask(leader, command(1, "t"), timeout_s=0.5)
             while not (tmp_path / "begun").exists():
                 await trio.sleep(0.01)
             leader.status()  # the node's loop is free meanwhile
-    thread.close()

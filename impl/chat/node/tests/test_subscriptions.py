@@ -8,7 +8,7 @@ from impl.node.tests.chatting import chatting
 from impl.runtime.limits import DEFAULT_LIMITS
 
 
-async def test_a_node_that_loses_its_leader_ends_its_subscriptions(tmp_path, autojump_clock):
+async def test_a_node_that_loses_its_leader_ends_its_subscriptions(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         connected, isolated = chat.followers
         staying, leaving = (

@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from harness.simulation.memory_cluster import ask
 from impl.chat.commands import DECLARATIONS, SCHEMA_VERSION, Posted, Send, SendAbout
 from impl.node.node import Node
 from impl.node.service import EARLIER_RELEASE, NotDone
 from impl.node.tests.chatting import chatting
+from impl.node.tests.scripted_cluster import ask
 
 
-async def test_a_new_kind_of_a_command_waits_until_all_members_know_it(tmp_path, autojump_clock, monkeypatch):
+async def test_a_new_kind_of_a_command_waits_until_all_members_know_it(tmp_path, virtual_clock, monkeypatch):
     """Otherwise the members would carry it out by different rules, and their states would differ."""
     introduce = Node.introduce
 
@@ -51,7 +51,7 @@ async def test_a_new_kind_of_a_command_waits_until_all_members_know_it(tmp_path,
         assert [type(outcome) for outcome in await leader.execute_many(sends, timeout_s=3.0)] == [Posted] * 3
 
 
-async def test_a_kind_that_no_member_knows_never_enters_the_log(tmp_path, autojump_clock):
+async def test_a_kind_that_no_member_knows_never_enters_the_log(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         text = await chat.send(chat.leader, "tea?")
         unknown = SendAbout(chat.user, chat.chat, "t", "pin", text.seq, "")

@@ -4,13 +4,13 @@ import msgspec
 import pytest
 import trio
 
-from harness.simulation.memory_cluster import ask
 from impl.chat.commands import CreateUser, Join, Leave, Send
 from impl.chat.subscriptions import presence
 from impl.chat.subscriptions.presence import PresenceReport
 from impl.chat.subscriptions.subscriber import ChatPresence
 from impl.http.header_formats import ID_MAX
 from impl.node.tests.chatting import chatting
+from impl.node.tests.scripted_cluster import ask
 
 
 class Listening:
@@ -36,7 +36,7 @@ class Listening:
         subscriber.close()
 
 
-async def test_presence_is_gathered_from_all_nodes(tmp_path, autojump_clock, monkeypatch):
+async def test_presence_is_gathered_from_all_nodes(tmp_path, virtual_clock, monkeypatch):
     for name, seconds in (("REPORT_EXPIRY_S", 6.0), ("REPEAT_S", 3.0), ("GRACE_S", 2.0), ("TYPING_S", 4.0)):
         monkeypatch.setattr(presence, name, seconds)
     async with chatting(tmp_path) as chat, trio.open_nursery() as nursery:
@@ -99,7 +99,7 @@ async def test_presence_is_gathered_from_all_nodes(tmp_path, autojump_clock, mon
 
 
 @pytest.mark.long
-async def test_nothing_is_broadcast_without_presence_subscribers(tmp_path, autojump_clock):
+async def test_nothing_is_broadcast_without_presence_subscribers(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat, trio.open_nursery() as nursery:
         payload = []
         for node in chat.cluster.nodes.values():
@@ -119,7 +119,7 @@ async def test_nothing_is_broadcast_without_presence_subscribers(tmp_path, autoj
         nursery.cancel_scope.cancel()
 
 
-async def test_a_large_chat_is_left_out(tmp_path, autojump_clock, monkeypatch):
+async def test_a_large_chat_is_left_out(tmp_path, virtual_clock, monkeypatch):
     monkeypatch.setattr(presence, "LARGE_CHAT", 1)
     async with chatting(tmp_path) as chat, trio.open_nursery() as nursery:
         listening = Listening(chat.cluster, 1, chat.user, wants_presence=True)
@@ -135,7 +135,7 @@ async def test_a_large_chat_is_left_out(tmp_path, autojump_clock, monkeypatch):
 
 
 @pytest.mark.parametrize("payload", [b"", b"\xc1", msgspec.msgpack.encode([1, 2]), b"\x91" * 5000])
-async def test_an_invalid_report_is_ignored(payload, tmp_path, autojump_clock):
+async def test_an_invalid_report_is_ignored(payload, tmp_path, virtual_clock):
     async with chatting(tmp_path, count=1) as chat:
         known = chat.leader.subscriptions.presence
         known.receive_report(2, payload)
@@ -143,7 +143,7 @@ async def test_an_invalid_report_is_ignored(payload, tmp_path, autojump_clock):
         await trio.sleep(3)
 
 
-async def test_the_number_of_typing_users_is_limited(tmp_path, autojump_clock, monkeypatch):
+async def test_the_number_of_typing_users_is_limited(tmp_path, virtual_clock, monkeypatch):
     monkeypatch.setattr(presence, "MAX_TYPING", 2)
     payload = []
     async with chatting(tmp_path, count=1) as chat:

@@ -1,0 +1,283 @@
+"""Conveniences for tests that drive a ``SimulatedCluster`` step by step. They need the ``virtual_clock`` fixture.
+
+The tests call the nodes directly, so the HTTP application is not built. Disks take no time unless a test slows them.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections import defaultdict
+from contextlib import asynccontextmanager
+from itertools import product
+
+import outcome
+import trio
+
+from harness.simulation.cluster.environment import SimulatedThreads, SimulatedWorker
+from harness.simulation.cluster.machines import PEER_PORT, Machine, SimulatedCluster, node_host
+from harness.simulation.runtime.scheduler import VirtualClock
+from impl.chat.node.node import ChatNode
+from impl.node.environment import Environment
+from impl.node.service import OutcomeUnknown
+from impl.raft.messages import Member
+from impl.runtime.limits import DEFAULT_LIMITS
+from impl.transport.framing import FrameReader, Hello
+
+OPTIONS = {"check_invariants": True, "tick_ms": 20, "heartbeat_ticks": 3, "election_ticks": 15}
+"""The production timeouts with half as many ticks."""
+
+MAX_NODES = 9
+
+
+async def ask(node, command, timeout_s=3.0):
+    return await node.execute(command, timeout_s=timeout_s)
+
+
+class ScriptedMachine(Machine):
+    """A machine whose disk latency and wall clock a test can set exactly, while the node runs."""
+
+    disk_delay_s = 0.0
+    """The duration of each blocking call."""
+    clock_ahead_ms = 0
+
+    @property
+    def database(self):
+        """The file of the state machine. Each process has its own copy."""
+        return self.database_dir / "chat.db"
+
+    def config(self):
+        return self.cluster.config(self.node_id)
+
+    def _environment(self, process):
+        environment, threads = super()._environment(process), SimulatedThreads(process, lambda: self.disk_delay_s)
+
+        def clock_ms():
+            if self.cluster.observe_timestamp is not None:
+                self.cluster.observe_timestamp()
+            return environment.clock_ms() + self.clock_ahead_ms
+
+        parts = {"clock_ms": clock_ms, "worker": lambda *_: SimulatedWorker(threads), "thread_pool": lambda _: threads}
+        return dataclasses.replace(environment, **parts | self.cluster.environment)
+
+
+class ScriptedCluster(SimulatedCluster):
+    """A cluster with ``count`` initial members. ``options`` go into the configuration of every node."""
+
+    def __init__(self, folder, count, seed=1, limits=DEFAULT_LIMITS, **options):
+        super().__init__(trio.lowlevel.current_clock(), folder, 0, seed=seed, options=OPTIONS | options)
+        self.environment = {"limits": limits}
+        """Fields of ``Environment`` that replace the simulated ones."""
+        self.initial_members = tuple(range(1, count + 1))
+        self.machines = {node_id: ScriptedMachine(self, node_id) for node_id in self.initial_members}
+        self.joiners_know_peers = False
+        """Whether joining nodes are configured with the initial members' addresses."""
+        self.dropped = set()
+        """The pairs of sender and receiver whose messages are lost, while their connection stays up."""
+        self.observe_send = None
+        """Called with the sender and each message that it writes to a peer connection."""
+        self.observe_timestamp = None
+        """Called when a node reads its wall clock, as it does for a write before proposing it."""
+        self._serving = {}  # node id -> its process, once that listens
+        self._starting = defaultdict(lambda: trio.open_memory_channel(1))  # process -> the outcome of its start
+        self._requests = defaultdict(set)  # process -> the scopes of ``while_up``
+        self._cut = []
+        self._frames = defaultdict(FrameReader)
+        self.on_start.append(self._prepare)
+        self.on_exit = self._report_exit
+        self.network.on_send.append(self._decode)
+
+    def config(self, node_id):
+        config = Machine.config(self.machines[node_id])
+        knows_peers = self.joiners_know_peers or node_id in self.initial_members
+        peers = {one: f"{node_host(one)}:{PEER_PORT}" for one in self.initial_members if knows_peers and one != node_id}
+        urls = {one: self.machines[one].url for one in self.initial_members}
+        return config.model_copy(update={"peers": peers, "peer_urls": urls})
+
+    # --- processes ---------------------------------------------------------------------------------------------------
+
+    @asynccontextmanager
+    async def running(self):
+        assert isinstance(self.clock, VirtualClock), "the test needs the virtual_clock fixture"
+        async with super().running():
+            for process in [machine.process for machine in self.machines.values()]:
+                await self._started(process)
+            yield self
+
+    @property
+    def nodes(self):
+        """The nodes that serve."""
+        return {node_id: process.node for node_id, process in sorted(self._serving.items()) if not process.has_ended}
+
+    def format(self, node_id, *, joins=True):
+        """Give a stopped or new machine an empty data directory."""
+        if node_id not in self.machines:
+            self.machines[node_id] = ScriptedMachine(self, node_id)
+        self.machines[node_id].format(joins=joins)
+
+    async def start(self, node_id):
+        """Start a node and return it once it listens. Raises the error with which it refuses to start."""
+        self.machines[node_id].start()
+        return await self._started(self.machines[node_id].process)
+
+    async def _started(self, process):
+        return (await self._starting[process][1].receive()).unwrap()
+
+    def _prepare(self, process):
+        network = process.server.network
+        deliver = network._deliver
+
+        async def deliver_or_drop(message):
+            if (message.source, message.target) not in self.dropped:
+                await deliver(message)
+
+        async def report_start():
+            self._serving[process.node_id] = process
+            self._starting[process][0].send_nowait(outcome.Value(process.node))
+
+        network._deliver, process.server.build_application = deliver_or_drop, report_start
+
+    def _report_exit(self, process, error):
+        if error is not None and process.server is not None:
+            raise error
+        if error is not None:
+            self._starting[process][0].send_nowait(outcome.Error(error))
+
+    def _withdraw(self, node_id):
+        process = self._serving.pop(node_id)
+        for scope in self._requests.pop(process, ()):
+            scope.cancel()
+        return process
+
+    async def stop(self, node_id):
+        """Make a node sync and close its files and exit. A leader does not transfer leadership first."""
+        process = self._withdraw(node_id)
+        process.cancel_scope.cancel()
+        await process.ended.wait()
+
+    async def crash(self, node_id):
+        """Cut the power of a node's machine."""
+        self._withdraw(node_id).machine.power_off()
+        await trio.lowlevel.cancel_shielded_checkpoint()
+
+    def unstarted_node(self, node_id):
+        """Open a node's data directory with real threads and clocks, for a test that does not run the cluster."""
+        machine = self.machines[node_id]
+        return ChatNode(self.config(node_id), Environment(disk=machine.disk, database_dir=machine.database_dir))
+
+    # --- the network -------------------------------------------------------------------------------------------------
+
+    def partition(self, group):
+        """Cut ``group`` off from all other nodes. As in TCP, bytes wait for ``heal`` unless their connection breaks."""
+        pairs = product(range(1, MAX_NODES + 1), repeat=2)
+        routes = [(node_host(one), node_host(other)) for one, other in pairs if (one in group) != (other in group)]
+        self.network.cut(routes)
+        self._cut += routes
+
+    def isolate(self, node_id):
+        self.partition({node_id})
+
+    def drop_messages_of(self, node_id):
+        """Lose every message from and to a node."""
+        self.dropped |= {pair for pair in product(range(1, MAX_NODES + 1), repeat=2) if node_id in pair}
+
+    def heal(self):
+        """End all partitions and stop dropping messages."""
+        self.network.heal(self._cut)
+        self._cut.clear()
+        self.dropped.clear()
+
+    def peers_of(self, node_id):
+        """Return the ids of the nodes to which a node's transport keeps permanent links."""
+        return self.machines[node_id].process.server.network._links.peers
+
+    def _decode(self, sock, data):
+        if self.observe_send is not None and sock.getpeername()[1] == PEER_PORT:
+            for message in self._frames[sock].feed(data):
+                if not isinstance(message, Hello):
+                    self.observe_send(message.source, message)
+
+    # --- requests ----------------------------------------------------------------------------------------------------
+
+    async def while_up(self, node_id, work):
+        """Run ``work`` inside a node's process, like a request. Raises ``OutcomeUnknown`` if the node stops."""
+        process = self._serving[node_id]
+        requests = self._requests[process]
+        with process.entered(), trio.CancelScope() as scope:
+            requests.add(scope)
+            try:
+                return await work()
+            finally:
+                requests.discard(scope)
+        raise OutcomeUnknown("the node has ended")
+
+    async def request(self, node_id, command, timeout_s):
+        return await self.while_up(node_id, lambda: ask(self.nodes[node_id], command, timeout_s))
+
+    def member(self, node_id):
+        """Return the record that adds a node to a configuration."""
+        machine = self.machines[node_id]
+        return Member(node_id, machine.incarnation, f"{machine.host}:{PEER_PORT}", machine.url)
+
+    async def change(self, *, add=(), remove=(), promote=(), demote=(), through=None, timeout_s=5.0):
+        """Change the membership through any node, and return the new configuration's index. Adds nodes as learners."""
+        node = through or await self.leader()
+        view = await node.cluster(timeout_s=timeout_s)
+        members = {one.node_id: Member(one.node_id, one.incarnation, one.peer, one.url) for one in view.members}
+        members |= {node_id: self.member(node_id) for node_id in add}
+        voters = {one.node_id for one in view.members if one.role == "voter"}.union(promote).difference(remove, demote)
+        kept = tuple(member for node_id, member in sorted(members.items()) if node_id not in remove)
+        change = view.configuration_index, view.configuration_term, kept, tuple(sorted(voters))
+        return await self.while_up(node.config.node_id, lambda: node.reconfigure(*change, timeout_s=timeout_s))
+
+    async def join(self, node_id, *, votes=True):
+        """Format and start a node and add it to the cluster; with ``votes``, promote it once it has caught up."""
+        self.format(node_id)
+        node = await self.start(node_id)
+        await self.change(add=[node_id])
+        if votes:
+            with trio.fail_after(20):
+                while await self._is_behind(node_id):
+                    await trio.sleep(0.05)
+            await self.change(promote=[node_id])
+        return node
+
+    async def _is_behind(self, node_id):
+        members = (await (await self.leader()).cluster(timeout_s=2.0)).members
+        return any(not one.match_index or one.behind > 5 for one in members if one.node_id == node_id)
+
+    async def leader(self, *, among=None, within_s=5.0):
+        """Wait for a node (of those in ``among``, if given) that considers itself the leader, and return it."""
+        with trio.fail_after(within_s):
+            while True:
+                for node_id, node in self.nodes.items():
+                    if node.status().role == "leader" and (among is None or node_id in among):
+                        return node
+                await trio.sleep(0.01)
+
+    async def settled(self, within_s=10.0):
+        """Wait until there is one leader and all nodes follow it and have applied its whole log."""
+        with trio.fail_after(within_s):
+            while True:
+                status = [node.status() for node in self.nodes.values()]
+                leads = [one for one in status if one.role == "leader" and one.commit_index == one.last_index]
+                progress = {(one.leader_id, one.applied_index) for one in status}
+                if len(leads) == 1 and progress == {(leads[0].node_id, leads[0].last_index)}:
+                    return
+                await trio.sleep(0.02)
+
+    def digests(self):
+        """Return the digest of each node's state machine."""
+        return {node_id: node.raft.machine.digest() for node_id, node in self.nodes.items()}
+
+
+@asynccontextmanager
+async def node_in_real_time(folder, **options):
+    """Run the only member of a cluster with real threads, and yield it once it leads. It opens no socket."""
+    node = ScriptedCluster(folder, 1, **options).unstarted_node(1)
+    async with trio.open_nursery() as nursery:
+        await nursery.start(node.run, node.raft.tcp_network(None))
+        with trio.fail_after(60):
+            while node.status().role != "leader":
+                await trio.sleep(0.01)
+        yield node
+        nursery.cancel_scope.cancel()
