@@ -1,6 +1,7 @@
 """Bugs injected into running nodes and their subscriptions, most of them for ``telegraft demo --bug``.
 
-``impl/node/tests/test_campaign.py`` and ``harness/chat/workloads/tests/test_subscribers.py`` show their effects.
+``harness/simulation/tests/test_injected_bugs.py`` and ``harness/chat/workloads/tests/test_subscribers.py`` show their
+effects.
 """
 
 from __future__ import annotations

@@ -166,7 +166,7 @@ class Machine:
                 async with trio.open_nursery() as nursery:
                     await nursery.start(server.run)
                     await server.build_application()
-        except Exception as error:
+        except* Exception as error:  # at the end of a run, the group also holds ``Cancelled``
             failure = error
         if not process.has_ended and not self.cluster.is_stopping:
             self.kill()

@@ -5,22 +5,22 @@ The tests call the nodes directly, so the HTTP application is not built. Disks t
 
 from __future__ import annotations
 
-import dataclasses
 from collections import defaultdict
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from itertools import product
 
 import outcome
 import trio
 
 from harness.simulation.cluster.environment import SimulatedThreads, SimulatedWorker
-from harness.simulation.cluster.machines import PEER_PORT, Machine, SimulatedCluster, node_host
+from harness.simulation.cluster.machines import PEER_PORT, SIMULATED_LIMITS, Machine, SimulatedCluster, node_host
 from harness.simulation.runtime.scheduler import VirtualClock
 from impl.chat.node.node import ChatNode
 from impl.node.environment import Environment
 from impl.node.service import OutcomeUnknown
 from impl.raft.messages import Member
-from impl.runtime.limits import DEFAULT_LIMITS
+from impl.runtime.output import leaf_exceptions
 from impl.transport.framing import FrameReader, Hello
 
 OPTIONS = {"check_invariants": True, "tick_ms": 20, "heartbeat_ticks": 3, "election_ticks": 15}
@@ -57,15 +57,16 @@ class ScriptedMachine(Machine):
             return environment.clock_ms() + self.clock_ahead_ms
 
         parts = {"clock_ms": clock_ms, "worker": lambda *_: SimulatedWorker(threads), "thread_pool": lambda _: threads}
-        return dataclasses.replace(environment, **parts | self.cluster.environment)
+        return replace(environment, **parts | self.cluster.environment)
 
 
 class ScriptedCluster(SimulatedCluster):
     """A cluster with ``count`` initial members. ``options`` go into the configuration of every node."""
 
-    def __init__(self, folder, count, seed=1, limits=DEFAULT_LIMITS, **options):
-        super().__init__(trio.lowlevel.current_clock(), folder, 0, seed=seed, options=OPTIONS | options)
-        self.environment = {"limits": limits}
+    def __init__(self, folder, count, seed=1, limits=SIMULATED_LIMITS, **options):
+        limits = replace(limits, segment_bytes=min(limits.segment_bytes, SIMULATED_LIMITS.segment_bytes))
+        super().__init__(trio.lowlevel.current_clock(), folder, 0, seed=seed, options=OPTIONS | options, limits=limits)
+        self.environment = {}
         """Fields of ``Environment`` that replace the simulated ones."""
         self.initial_members = tuple(range(1, count + 1))
         self.machines = {node_id: ScriptedMachine(self, node_id) for node_id in self.initial_members}
@@ -140,7 +141,7 @@ class ScriptedCluster(SimulatedCluster):
         if error is not None and process.server is not None:
             raise error
         if error is not None:
-            self._starting[process][0].send_nowait(outcome.Error(error))
+            self._starting[process][0].send_nowait(outcome.Error(next(iter(leaf_exceptions(error)))))
 
     def _withdraw(self, node_id):
         process = self._serving.pop(node_id)

@@ -432,7 +432,7 @@ async def test_backups_take_no_threads_from_the_log_and_the_state_machine(tmp_pa
 
     cluster = ScriptedCluster(tmp_path, 1, seed=1)
     threads = FewThreads()
-    cluster.environment |= {"worker": lambda *_: InlineWorker(threads), "thread_pool": lambda _: threads}
+    cluster.environment = {"worker": lambda *_: InlineWorker(threads), "thread_pool": lambda _: threads}
     async with cluster.running(), trio.open_nursery() as nursery:
         chat = await open_chat(cluster)
 
