@@ -21,6 +21,7 @@ from harness.chat.demo.web_access import FaultFeed, RedirectServer
 from harness.chat.system import prepare
 from harness.chat.workloads.chat import KINDS, ChatWorkload
 from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, Service
+from harness.chat.workloads.subscribers import Behavior
 from harness.chat.workloads.users import ChatUsers
 from harness.faults.family import FaultPlan
 from harness.faults.schedule import Schedule
@@ -50,8 +51,13 @@ TICK_MS: int = NodeConfig.model_fields["tick_ms"].default
 INVITE_S = 5.0
 """Timeout for creating the guest chat on a healthy cluster."""
 
-SUBSCRIBERS = 3
-"""The number of clients that also subscribe; each costs as much CPU as several plain clients."""
+SUBSCRIBERS = (
+    Behavior(0),
+    Behavior(1, uses_library=True),
+    Behavior(2, stall_s=0.2, presence=True),
+    Behavior(0, start="earlier", one_chat=True, token=True),
+)
+"""Few, because each costs as much CPU as several plain clients."""
 
 CLOSED_ACCOUNTS = 3
 """Accounts closed at the end of a run: enough to pause different followers."""

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final
+from typing import Final, Literal
 
 import trio
 
@@ -21,10 +21,13 @@ from harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, Service
 from harness.chat.workloads.subscribers import (
     CONNECTION_ERRORS,
     POLL_PAUSE_S,
+    Behavior,
     Subscriber,
     connect_to,
     describe_delivery,
 )
+from harness.chat.workloads.subscription import Observer
+from harness.chat.workloads.websocket_client import SocketClosed
 from harness.randomness import substream
 from impl.client.client import Client
 from impl.client.credentials import session_of
@@ -49,6 +52,7 @@ class Sessions:
     username: str
     nodes: Sequence[Client]  # pinned to each node
     rng: random.Random
+    uses_tokens: bool = False
 
     async def log_in(self) -> Client:
         return await self.client.log_in(self.username, PASSWORD, label="listener")
@@ -56,7 +60,7 @@ class Sessions:
     async def end(self, session: Client) -> None:
         """Log out on a random node, or revoke the session as if from another device."""
         node = self.rng.choice(self.nodes)
-        if self.rng.randrange(2):
+        if not self.uses_tokens and self.rng.randrange(2):
             await node.in_session(session.token).log_out()
         else:
             assert self.client.user_id is not None
@@ -70,7 +74,7 @@ class Sessions:
 
 @dataclass
 class SessionSubscriber(Subscriber):
-    """A subscriber that logs in and sometimes has its session revoked."""
+    """A subscriber that logs in or creates an API token, and sometimes has its session revoked."""
 
     sessions: Sessions = field(kw_only=True)
     _session: Client | None = None  # None if the last session has ended or may have
@@ -80,14 +84,28 @@ class SessionSubscriber(Subscriber):
         assert self._session is not None
         return self._session
 
+    def choose_chat(self) -> None:
+        if self._session is None or not self.behavior.token:  # a token is limited to its chat
+            super().choose_chat()
+
+    async def _open_session(self) -> Client:
+        if not self.behavior.token:
+            return await self.sessions.log_in()
+        token = await self.client.make_token("subscriber", chat_id=self.only_chat or None)
+        return self.client.in_session(token, self.user_id)
+
     async def subscribe_for(self, transport: str, seconds: float, move_on_after: TimeLimit) -> None:
         try:
             if self._session is None:
-                self._session = await self.sessions.log_in()
+                self._session = await self._open_session()
             if self.rng.randrange(ENDED_ONE_IN):
                 await super().subscribe_for(transport, seconds, move_on_after)
             else:
                 await self._revoke_while_subscribed(transport, seconds, move_on_after)
+        except SocketClosed as closed:
+            if str(closed) == "session-ended":  # by the user's other clients
+                self._session = None
+            raise
         except (OutcomeUnknown, RequestInvalid, RequestRejected):
             self._session = None
             await trio.sleep(POLL_PAUSE_S)
@@ -118,20 +136,48 @@ class SessionSubscriber(Subscriber):
         while True:
             with suppress(*CONNECTION_ERRORS, *CLIENT_ERRORS):
                 await self.subscribe(transport)
-            await trio.sleep(POLL_PAUSE_S)
+            await trio.sleep(self.rng.uniform(POLL_PAUSE_S, AFTER_END_S / 2))
+
+
+def draw_behaviors(rng: random.Random) -> tuple[Behavior, ...]:
+    """Return the behaviors of a random number of subscribers, some of which may share a user."""
+    return tuple(_draw_behavior(rng) for _ in range(rng.choice((0, 1, 2, 3, 3, 4))))
+
+
+def _draw_behavior(rng: random.Random) -> Behavior:
+    start: Literal["last", "earlier", "now"] = rng.choice(("last", "last", "last", "earlier", "earlier", "now"))
+    return Behavior(
+        lane=rng.randrange(3),
+        transport=rng.choice(("", "", "", "events", "socket")),
+        uses_library=rng.random() < 0.3,
+        connection_s=rng.choice((0.6, 2.0, 8.0)),
+        start=start,
+        one_chat=start != "last" and rng.random() < 0.6,
+        stall_s=rng.choice((0.0, 0.0, 0.5, 2.0)),
+        presence=rng.random() < 0.25,
+        token=rng.random() < 0.35,
+    )
 
 
 def subscribers_of(
-    people: Sequence[ClientState], service: Service, urls: Sequence[str], seed: int, *, in_sessions: bool
+    people: Sequence[ClientState],
+    behaviors: Sequence[Behavior],
+    service: Service,
+    seed: int,
+    observe: Observer,
+    *,
+    in_sessions: bool,
 ) -> list[Subscriber]:
-    """Return a subscriber for each of these clients."""
+    """Return a subscriber for each behavior. With ``in_sessions``, those without API tokens log in."""
     subscribers: list[Subscriber] = []
-    connect = partial(connect_to, tls=service.tls)
-    for lane, person in enumerate(people):
-        client, rng = service.client_of(person.lane, person.user_id), substream(seed, "listener", lane)
-        if in_sessions:
-            sessions = Sessions(client, f"user-{person.lane}", list(service.through.values()), rng)
-            subscribers.append(SessionSubscriber(client, rng, urls, connect, first_transport=lane, sessions=sessions))
+    urls, connect = [*service.urls.values()], partial(connect_to, tls=service.tls)
+    for number, behavior in enumerate(behaviors):
+        person, rng = people[behavior.lane % len(people)], substream(seed, "listener", number)
+        client = service.client_of(person.lane, person.user_id)
+        common = client, rng, urls, connect, number, behavior, observe
+        if in_sessions or behavior.token:
+            sessions = Sessions(client, f"user-{person.lane}", list(service.through.values()), rng, behavior.token)
+            subscribers.append(SessionSubscriber(*common, sessions=sessions))
         else:
-            subscribers.append(Subscriber(client, rng, urls, connect, first_transport=lane))
+            subscribers.append(Subscriber(*common))
     return subscribers

@@ -1,7 +1,7 @@
 """Subscribes to chats during a run, and compares the delivered messages with the chat logs.
 
-A ``Subscriber`` follows all chats of one user from the beginning. Every few seconds it reconnects to any node and
-resumes from its position, rotating through server-sent events, polling and a WebSocket with few credits.
+A ``Subscriber`` follows the chats of one user. It keeps reconnecting to any node, rotating through server-sent events,
+long polling and a WebSocket with few credits. Its ``Behavior`` says where it resumes and how slowly it reads.
 
 After all faults heal, ``delivery_error`` checks that no message was lost, duplicated, reordered, altered or delivered
 to a non-member. A user who left a chat while disconnected receives only the departure (``spec.chat.subscriptions``).
@@ -11,21 +11,25 @@ from __future__ import annotations
 
 import random
 import ssl
+from bisect import bisect_right
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field
 from itertools import count
+from operator import attrgetter
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 import msgspec
 import trio
 
-from harness.chat.workloads.websocket_client import Socket, SocketClosed
-from impl.chat.commands import CatchUp, Event, Message, Missed, Rejected
+from harness.chat.workloads.client_calls import CLIENT_ERRORS
+from harness.chat.workloads.subscription import Notice, Observer, Page, Subscription, ignore
+from harness.chat.workloads.websocket_client import SocketClosed
+from impl.chat.commands import Event, Message
 from impl.client.client import Client
-from impl.client.errors import NotDone, RequestRejected
-from impl.client.requests import missed_of
+from impl.client.errors import NotDone
 from impl.http.limits import PAGE_MAX_ITEMS
 from impl.http.server import parse_bind
 from impl.runtime.supervisor import TimeLimit
@@ -35,16 +39,12 @@ from spec.chat import affected_members, without_text
 TRANSPORTS: Final = ("events", "sync", "socket")
 """The subscription transports, named after their paths under /v1."""
 
-CONNECTION_S: Final = (0.2, 4.0)
-"""The minimum and maximum duration of one connection."""
+MIN_CONNECTION_S: Final = 0.2
 
 POLL_PAUSE_S: Final = 0.1
 
-CREDITS: Final = 8
-"""The maximum credits granted at once: few, so that messages have to wait for more."""
-
-WITHOUT_CREDITS_S: Final = 0.2
-"""The maximum time for which a subscriber withholds credits."""
+REWIND_EVENTS: Final = 40
+"""How far back a subscriber may resume."""
 
 DELETABLE_KINDS: Final = ("text", "reply", "edit")
 """Kinds of messages whose text may be gone when the log is read."""
@@ -66,19 +66,47 @@ async def connect_to(url: str, tls: ssl.SSLContext | None = None) -> trio.abc.St
     return stream if tls is None else trio.SSLStream(stream, tls, server_hostname=host, https_compatible=True)
 
 
+class Behavior(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """How one subscriber uses the service."""
+
+    lane: int = 0
+    """The workload client whose user it subscribes as."""
+    transport: str = ""
+    """One of ``TRANSPORTS``; by default all in turn."""
+    uses_library: bool = False
+    """Whether it reads server-sent events through the client library, which reconnects by itself."""
+    connection_s: float = 4.0
+    """The maximum duration of one connection."""
+    start: Literal["last", "earlier", "now"] = "last"
+    """Where each connection begins. Only with "last" must the subscriber receive every message."""
+    one_chat: bool = False
+    """Whether it follows one chat at a time. Requires another ``start`` than "last"."""
+    stall_s: float = 0.0
+    """The maximum time for which it stops reading."""
+    presence: bool = False
+    """Whether it asks who is online, and reports that it is typing."""
+    token: bool = False
+    """Whether it uses API tokens, which it sometimes revokes."""
+
+
 @dataclass
 class Subscriber:
     """One user's subscriber and the messages it received."""
 
     client: Client
     rng: random.Random
-    urls: Sequence[str]  # of the nodes, for WebSockets
+    urls: Sequence[str]  # of the nodes
     connect: Callable[[str], Awaitable[trio.abc.Stream]] = connect_to
     first_transport: int = 0  # an index in ``TRANSPORTS``
+    behavior: Behavior = field(default_factory=Behavior)
+    observe: Observer = ignore
+    subscriptions: list[Subscription] = field(default_factory=list)
     received: list[Event] = field(default_factory=list)
     received_by: Counter[str] = field(default_factory=Counter)  # the number of messages, by transport
     violation: str = ""  # the first message that was delivered when it should not have been, such as without a credit
     sessions_ended: int = 0  # during a subscription
+    position: int = 0  # the last one that a node reported
+    only_chat: int = 0
 
     @property
     def user_id(self) -> int:
@@ -90,20 +118,21 @@ class Subscriber:
         """The client used to subscribe."""
         return self.client
 
-    @property
-    def position(self) -> int:
-        return self.received[-1].message.message_id if self.received else 0
-
     async def run(self, move_on_after: TimeLimit = trio.move_on_after) -> None:
-        """Subscribe until canceled, rotating through the transports."""
+        """Subscribe until canceled."""
         for turn in count(self.first_transport):
-            transport, before = TRANSPORTS[turn % len(TRANSPORTS)], len(self.received)
+            transport = self.behavior.transport or TRANSPORTS[turn % len(TRANSPORTS)]
+            self.choose_chat()
             try:
-                await self.subscribe_for(transport, self.rng.uniform(*CONNECTION_S), move_on_after)
+                seconds = self.rng.uniform(MIN_CONNECTION_S, self.behavior.connection_s)
+                await self.subscribe_for(transport, seconds, move_on_after)
             except CONNECTION_ERRORS:
                 await trio.sleep(POLL_PAUSE_S)
-            finally:
-                self.received_by[transport] += len(self.received) - before
+
+    def choose_chat(self) -> None:
+        """Choose the chat to follow next, if any, giving rarely used chats the same chance as busy ones."""
+        if self.behavior.one_chat:
+            self.only_chat = self.rng.choice([0, *sorted({event.chat_id for event in self.received})])
 
     async def subscribe_for(self, transport: str, seconds: float, move_on_after: TimeLimit) -> None:
         """Run ``subscribe`` for at most ``seconds``."""
@@ -112,42 +141,61 @@ class Subscriber:
 
     async def subscribe(self, transport: str) -> None:
         """Receive messages over one of ``TRANSPORTS`` until disconnected. Raises one of ``CONNECTION_ERRORS``."""
-        await {"events": self._stream, "sync": self._poll, "socket": self._socket}[transport]()
+        behavior, rng = self.behavior, self.rng
+        since = None if behavior.start == "now" else self.position
+        if behavior.start == "earlier" and self.received:
+            since = rng.choice(self.received[-REWIND_EVENTS:]).message.message_id - rng.randrange(2)
+        url = "" if behavior.uses_library and transport == "events" else rng.choice(self.urls)
+        async with trio.open_nursery() as nursery:
+            if behavior.presence and self.received and rng.randrange(2):
+                nursery.start_soon(self._type, self.received[-1].chat_id)
+            try:
+                while True:  # only polls return
+                    await self._connect(transport, url, since)
+                    since = self.position
+                    await trio.sleep(rng.uniform(0, POLL_PAUSE_S))
+            except (*CONNECTION_ERRORS, *CLIENT_ERRORS) as error:
+                lost = error  # raised below, outside of an exception group
+            nursery.cancel_scope.cancel()
+        raise lost
 
-    async def _stream(self) -> None:
-        async with self.reader.events(self.position) as events:
-            async for event in events:
-                self.received.append(event)
+    async def _connect(self, transport: str, url: str, since: int | None) -> None:
+        options = self.only_chat, self.behavior.presence, self.behavior.stall_s
+        async with await self.connect(url) if url else nullcontext() as stream:
+            self.subscriptions.append(
+                Subscription(self.reader, transport, url, since, self.rng, self._record, *options)
+            )
+            await self.subscriptions[-1].run(stream)
 
-    async def _poll(self) -> None:
-        while True:
-            missed = await self.reader.execute(CatchUp(self.user_id, self.position, 0))
-            if isinstance(missed, Rejected):
-                raise RequestRejected(missed, attempts=1, node=0)
-            assert isinstance(missed, Missed)
-            self.received += missed.events
-            if missed.is_all:
-                await trio.sleep(POLL_PAUSE_S)
+    async def _type(self, chat_id: int) -> None:
+        with suppress(*CLIENT_ERRORS):
+            await self.client.say_typing(chat_id)
 
-    async def _socket(self) -> None:
-        async with await self.connect(self.rng.choice(self.urls)) as stream:
-            socket = Socket(stream)
-            await socket.open(self.user_id, f"/v1/socket?since={self.position}", token=self.reader.token)
-            while True:
-                credits_left = self.rng.randint(1, CREDITS)
-                await socket.send_json({"credits": credits_left})
-                while credits_left > 0:
-                    credits_left -= self._record(await socket.receive_text(), credits_left)
-                with trio.move_on_after(self.rng.uniform(0, WITHOUT_CREDITS_S)):
-                    self._record(await socket.receive_text(), 0)
+    def _record(self, subscription: Subscription, notice: Notice) -> None:
+        self.observe(subscription, notice)
+        if isinstance(notice, Page):
+            self.position = notice.position
+            self.received += notice.events
+            self.received_by[subscription.transport] += len(notice.events)
+            if subscription.credits < 0 and not self.violation:
+                self.violation = f"{describe_delivery(self.user_id, notice.events[-1])} without a credit for it"
 
-    def _record(self, frame: bytes, credits_left: int) -> int:
-        """Record the messages in a WebSocket frame and return their number."""
-        events = missed_of(frame).events
-        if len(events) > credits_left and not self.violation:
-            self.violation = f"{describe_delivery(self.user_id, events[credits_left])} without a credit for it"
-        self.received += events
-        return len(events)
+    def stop_stalling(self) -> None:
+        self.behavior = msgspec.structs.replace(self.behavior, stall_s=0.0)
+        for subscription in self.subscriptions[-1:]:
+            subscription.stall_s = 0.0
+
+    def first_error(self, logs: Logs) -> str:
+        """Describe the first wrong delivery, or return an empty string."""
+        if self.behavior.start == "last":
+            return delivery_error(self.received, self.user_id, logs) or self.violation
+        starts = [
+            (one.events, one.events[0].message.message_id - 1 if one.since is None else one.since)
+            for one in self.subscriptions
+            if one.events
+        ]
+        errors = (delivery_error(events, self.user_id, logs, since) for events, since in starts)
+        return next(filter(None, errors), self.violation)
 
 
 class Subscribers:
@@ -165,6 +213,10 @@ class Subscribers:
         return {transport: sum(one.received_by[transport] for one in self._subscribers) for transport in TRANSPORTS}
 
     @property
+    def wants_presence(self) -> bool:
+        return any(subscriber.behavior.presence for subscriber in self._subscribers)
+
+    @property
     def sessions_ended(self) -> int:
         return sum(subscriber.sessions_ended for subscriber in self._subscribers)
 
@@ -178,6 +230,8 @@ class Subscribers:
         """Wait for the subscribers to catch up, and set ``violation`` if their messages differ from the chats' logs.
         Return an error message on timeout, or an empty string."""
         logs = {}
+        for subscriber in self._subscribers:
+            subscriber.stop_stalling()
         missing = "the logs of all chats were not read"
         with self._move_on_after(CATCH_UP_S):
             readers = dict(members)
@@ -185,12 +239,11 @@ class Subscribers:
                 readers |= {chat.chat_id: subscriber.client for chat in (await subscriber.client.chats()).items}
             logs = {chat_id: await log_of(chat_id, client) for chat_id, client in readers.items()}
             missing = ""
-            for subscriber in self._subscribers:
+            for subscriber in [one for one in self._subscribers if one.behavior.start == "last"]:
                 while missing := missing_delivery(subscriber.received, subscriber.user_id, logs):  # noqa: ASYNC110 - no event to wait on
                     await trio.sleep(POLL_PAUSE_S)
         if logs:
-            errors = [delivery_error(subscriber.received, subscriber.user_id, logs) for subscriber in self._subscribers]
-            self.violation = next(filter(None, errors + [one.violation for one in self._subscribers]), "")
+            self.violation = next(filter(None, (one.first_error(logs) for one in self._subscribers)), "")
         return f"{missing} within {CATCH_UP_S:g} s after all faults healed" if missing else ""
 
     def write(self, path: Path) -> None:
@@ -248,11 +301,11 @@ def describe_delivery(user_id: int, event: Event) -> str:
     return f"user {user_id} received message {event.message.seq} of chat {event.chat_id}"
 
 
-def delivery_error(received: Sequence[Event], user_id: int, logs: Logs) -> str:
-    """Describe the first wrong delivery, or return "". Messages that have not arrived yet are not errors."""
+def delivery_error(received: Sequence[Event], user_id: int, logs: Logs, position: int = 0) -> str:
+    """Describe the first wrong delivery after ``position``, or return "". Messages that have not arrived yet are not
+    errors."""
     intervals = {chat_id: memberships_of(user_id, log) for chat_id, log in logs.items()}
-    newest: dict[int, int] = {}
-    position = 0
+    newest = {chat_id: bisect_right(log, position, key=attrgetter("message_id")) for chat_id, log in logs.items()}
     for event in received:
         chat_id, message, name = event.chat_id, event.message, describe_delivery(user_id, event)
         possible = [message]

@@ -17,7 +17,8 @@ from harness.chat.workloads.deletions import DeletionLog, Deletions, Pausable
 from harness.chat.workloads.read_markers import MarkerCaller, MarkerLog
 from harness.chat.workloads.revoked_subscribers import subscribers_of
 from harness.chat.workloads.sessions import Accounts, SessionCaller, SessionLog, require_login
-from harness.chat.workloads.subscribers import Subscribers
+from harness.chat.workloads.subscribers import Behavior, Subscribers
+from harness.chat.workloads.subscription import Observer, ignore
 from harness.randomness import substream
 from harness.recorder import Recorder
 from harness.run.params import RunParams
@@ -81,10 +82,10 @@ class ChatUsers:
             caller = SessionCaller(plain, self.sessions, rng, self.deletions, self.accounts)
         return MarkerCaller(caller, plain, self.markers, substream(seed, "markers", lane))
 
-    def subscribe(self, nursery: trio.Nursery, count: int) -> None:
-        """Start subscribers for the first ``count`` users. They run until the end of ``check_recovery``."""
-        people, urls, params = self.workload.people[:count], [*self.service.urls.values()], self._params
-        created = subscribers_of(people, self.service, urls, params.seed, in_sessions=params.sessions)
+    def subscribe(self, nursery: trio.Nursery, behaviors: Sequence[Behavior], observe: Observer = ignore) -> None:
+        """Start a subscriber for each behavior. They run until the end of ``check_recovery``."""
+        people, params = self.workload.people, self._params
+        created = subscribers_of(people, behaviors, self.service, params.seed, observe, in_sessions=params.sessions)
         self.subscribers = Subscribers(created, self._move_on_after)
 
         async def run() -> None:

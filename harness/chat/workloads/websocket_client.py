@@ -7,10 +7,10 @@ The client library cannot check that: it uses server-sent events, which have no 
 from __future__ import annotations
 
 from collections import deque
-from typing import Any, Final
+from collections.abc import Mapping
+from typing import Any, Final, Protocol
 
 import msgspec
-import trio
 from wsproto import ConnectionType, WSConnection
 from wsproto.connection import ConnectionState
 from wsproto.events import (
@@ -31,13 +31,24 @@ READ_BYTES: Final = 64 * 1024
 
 
 class SocketClosed(Exception):
-    """The node closed the WebSocket or rejected the handshake; the message gives the reason."""
+    """The node ended or refused a subscription; the message gives the reason."""
+
+
+class ByteStream(Protocol):
+    async def send_all(self, data: bytes, /) -> None: ...
+    async def receive_some(self, max_bytes: int, /) -> bytes | bytearray: ...
+
+
+def credential_headers(user_id: int, token: str) -> Mapping[str, str]:
+    """Return the header that carries ``token``, or that names the user if there is no token."""
+    return {"Authorization": f"Bearer {token}"} if token else user_header(user_id)
 
 
 class Socket:
     """A WebSocket client connection. The caller closes ``stream``."""
 
-    def __init__(self, stream: trio.abc.Stream) -> None:
+    def __init__(self, stream: ByteStream) -> None:
+        self.status = 0  # of a rejected handshake
         self._stream = stream
         self._frames = WSConnection(ConnectionType.CLIENT)
         self._events: deque[Event] = deque()
@@ -45,13 +56,13 @@ class Socket:
 
     async def open(self, user_id: int, path: str = "/v1/socket", *, token: str = "") -> None:
         """Perform the handshake, authenticating with ``token`` if given. Raises ``SocketClosed``."""
-        credentials = {"Authorization": f"Bearer {token}"} if token else user_header(user_id)
+        credentials = credential_headers(user_id, token)
         headers = [(name.encode("ascii"), value.encode("ascii")) for name, value in credentials.items()]
         await self.send(Request(host="node", target=path, extra_headers=headers))
         response = await self.next()
         if not isinstance(response, AcceptConnection):
-            status = response.status_code if isinstance(response, RejectConnection) else "no response"
-            raise SocketClosed(f"no WebSocket was opened: {status}")
+            self.status = response.status_code if isinstance(response, RejectConnection) else 0
+            raise SocketClosed(f"no WebSocket was opened: {self.status or 'no response'}")
 
     async def send_json(self, frame: Any) -> None:
         await self.send(TextMessage(msgspec.json.encode(frame).decode("utf-8")))

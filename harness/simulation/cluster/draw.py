@@ -9,6 +9,7 @@ from __future__ import annotations
 from random import Random
 from typing import Any
 
+from harness.chat.workloads.revoked_subscribers import draw_behaviors
 from harness.randomness import substream
 from harness.simulation.cluster.faults import FAULT_KINDS
 from harness.simulation.cluster.plan import Fault, Plan
@@ -35,7 +36,7 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
         split_rate=random.choice((0.0, 0.0, 0.2)),
         disk_latency_s=random.choice((0.001, 0.001, 0.005, 0.02)),
         clients=random.choice((2, 3, 4)),
-        subscribers=random.choice((0, 1, 2)),
+        subscribers=draw_behaviors(substream(seed, "subscribers")),
         rate_per_client=random.choice((3.0, 6.0, 12.0)),
         attempt_timeout_s=random.choice((0.3, 1.0)),
         faults=_draw_faults(substream(seed, "faults"), voters, duration_s),

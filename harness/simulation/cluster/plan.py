@@ -10,6 +10,8 @@ from typing import Any, Literal
 
 import msgspec
 
+from harness.chat.workloads.subscribers import Behavior
+
 
 class Fault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """One fault or operator action. It has its own generator, so removing it leaves the others' choices unchanged."""
@@ -53,7 +55,7 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     disk_latency_s: float = 0.001
 
     clients: int = 2
-    subscribers: int = 0
+    subscribers: tuple[Behavior, ...] = ()
     rate_per_client: float = 5.0
     attempt_timeout_s: float = 1.0
     operation_timeout_s: float = 2.5

@@ -29,6 +29,7 @@ from pathlib import Path
 
 import msgspec
 
+from harness.chat.workloads.subscribers import Behavior
 from harness.simulation.cluster.outcome import Failure, Outcome
 from harness.simulation.cluster.plan import Plan
 from impl.runtime.shutdown import end_with_parent
@@ -36,7 +37,7 @@ from impl.runtime.shutdown import end_with_parent
 LOOKAHEAD = 16
 """Plans per job that may start before an earlier one is yielded, so that one slow plan does not idle the other jobs."""
 
-WARM_UP = Plan(seed=0, duration_s=0.2, voters=2, clients=1, subscribers=1)
+WARM_UP = Plan(seed=0, duration_s=0.2, voters=2, clients=1, subscribers=(Behavior(),))
 
 
 class NoResult(msgspec.Struct, frozen=True):
