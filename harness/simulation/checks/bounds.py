@@ -29,7 +29,7 @@ POLL_S = 0.1
 
 COVERAGE = (
     "limit reached: unapplied entries",
-    "limit reached: uncommitted entries",
+    "limit reached: pending reads",
     "limit reached: entries in one append",
     "limit reached: appends in flight",
     "limit reached: entries in one applied batch",
@@ -104,7 +104,7 @@ class Bounds:
         process.node.raft.on_applied.append(partial(self._on_applied, process))
 
     def _count_refusal(self, _: Socket, data: bytes) -> None:
-        if b'"reason":"overloaded"' in data:
+        if b"overloaded" in data:
             self._journal.coverage["request refused as overloaded"] += 1
 
     def _on_step(self, process: NodeProcess, core: Core, _: Event, effects: Effects) -> None:

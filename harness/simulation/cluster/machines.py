@@ -41,7 +41,7 @@ HTTP_PORT, PEER_PORT = 8101, 9101
 START_MS = 1_800_000_000_000
 """The Unix time at which every simulation starts."""
 
-SIMULATED_LIMITS = Limits(segment_bytes=64 * 1024)
+SIMULATED_LIMITS = Limits(segment_bytes=16 * 1024)
 """The limits of production, except for small log segments: simulated disks copy their files at a power loss."""
 
 CHEAPEST_PASSWORD_COST = (1, 8)
