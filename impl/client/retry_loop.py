@@ -29,6 +29,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from itertools import count
 from typing import NamedTuple, TypeAlias, TypeVar
 
@@ -252,7 +253,7 @@ class RetryingClient:
             if attempt.outcome is AttemptOutcome.REPLY:
                 if only is None:
                     self._nodes.current = leader if leader is not None and self._follow_leader else target
-                return attempt, attempts, node
+                return (attempt._replace(follows_unknown=True) if maybe_applied else attempt), attempts, node
             if attempt.outcome is AttemptOutcome.INVALID:
                 break
             maybe_applied = maybe_applied or attempt.outcome is AttemptOutcome.UNKNOWN
@@ -362,7 +363,11 @@ class RetryingClient:
         if isinstance(attempt.value, Rejected):
             return [_outcome_of(attempt, attempts, node)] * size
         single = request_of(sample)
-        return [_outcome_of(outcomes.of_response(single, *response), attempts, node) for response in attempt.value]
+        sent = [_outcome_of(outcomes.of_response(single, *response), attempts, node) for response in attempt.value]
+        if not attempt.follows_unknown:
+            return sent
+        unknown = partial(OutcomeUnknown, attempts=attempts, node=node)
+        return [one if _is_final(one) else unknown(f"an attempt went unanswered; last error: {one}") for one in sent]
 
 
 def _number(text: str) -> int:

@@ -25,6 +25,7 @@ def problem(status, name, **members):
 
 NOT_YET = problem(503, "not-done", reason="no-leader")
 MAYBE = problem(504, "outcome-unknown")
+LOGGED_OUT = problem(401, "unauthenticated", reason="session-ended", as_of=0)
 REJECTED = problem(403, "not-a-member", reason="not-a-member", as_of=4)
 
 
@@ -66,6 +67,8 @@ async def test_messages_that_one_node_cannot_do_are_sent_to_another(autojump_clo
         ([INVALID], [RequestInvalid, RequestInvalid]),
         ([outcomes(DONE)], [OutcomeUnknown, OutcomeUnknown]),  # one is missing
         ([ENDED], [RequestRejected, RequestRejected]),
+        ([LOST, outcomes(DONE, NOT_YET), outcomes(NOT_YET)], [Posted, OutcomeUnknown]),
+        ([LOST, outcomes(LOGGED_OUT, LOGGED_OUT)], [OutcomeUnknown, OutcomeUnknown]),
         ([LOST, ENDED], [OutcomeUnknown, OutcomeUnknown]),
         ([outcomes(MAYBE, NOT_YET), ENDED], [OutcomeUnknown, RequestRejected]),
     ],
