@@ -71,7 +71,7 @@ class Recorder:
         self._clock_ns = clock_ns
         self._wall_clock = wall_clock
         self._started_ns = clock_ns()
-        self._lanes = lanes
+        self.lanes = lanes
         self._next_index = first_index
         self._open: dict[int, str] = {}  # process -> f of its pending operation
         self._retired: set[int] = set()
@@ -99,7 +99,7 @@ class Recorder:
         if process in self._open:
             raise MalformedHistory(f"process {process} invoked {f} while its {self._open[process]} is pending")
         if process in self._retired:
-            raise MalformedHistory(f"process {process} continued after an unknown outcome; use {process + self._lanes}")
+            raise MalformedHistory(f"process {process} continued after an unknown outcome; use {process + self.lanes}")
         self._open[process] = f
         self.tallies.setdefault(f, Tally()).pending += 1
         return self._write(process, "invoke", f, request)
@@ -123,14 +123,14 @@ class Recorder:
         if outcome != "info":
             return process
         self._retired.add(process)
-        return process + self._lanes
+        return process + self.lanes
 
     def abandon(self, process: int) -> int:
         """Leave the process's operation pending forever, and return a new process number for its client."""
         if self._open.pop(process, None) is None:
             raise MalformedHistory(f"process {process} abandoned an operation that it never invoked")
         self._retired.add(process)
-        return process + self._lanes
+        return process + self.lanes
 
     def nemesis(self, family: str, value: Value) -> int:
         """Record the start or the end of a fault."""

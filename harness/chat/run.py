@@ -19,6 +19,7 @@ from harness.chat.demo.guest_accounts import TooManyAccounts, add_accounts
 from harness.chat.demo.guest_chat import HOST_CREATION, open_chat
 from harness.chat.demo.web_access import FaultFeed, RedirectServer
 from harness.chat.system import prepare
+from harness.chat.workloads.api_calls import CALLS, UNRECORDABLE
 from harness.chat.workloads.chat import KINDS, ChatWorkload
 from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, Service
 from harness.chat.workloads.subscribers import Behavior
@@ -58,6 +59,9 @@ SUBSCRIBERS = (
     Behavior(0, start="earlier", one_chat=True, token=True),
 )
 """Few, because each costs as much CPU as several plain clients."""
+
+VISITS_PER_S = 2.0
+"""The rate of visitors in a run with sessions. It is low, because many of their calls hash a password."""
 
 CLOSED_ACCOUNTS = 3
 """Accounts closed at the end of a run: enough to pause different followers."""
@@ -149,9 +153,11 @@ class ChatRun(Run[Cluster]):
         users, urls, timeout_s = self.users, cluster.client_urls(), ATTEMPT_TIMEOUT_S * self.time_scale
         async with Service(urls, params.clients, timeout_s, tls=cluster.tls, credentials=users.credentials) as service:
             await users.set_up(service, params)
+            if self.params.sessions:
+                await users.add_visitors({name: 1 for name in CALLS if name not in UNRECORDABLE}, VISITS_PER_S)
             async with self._open_to_guests(users.workload, cluster), trio.open_nursery() as nursery:
                 users.subscribe(nursery, SUBSCRIBERS)
-                await self.work(users.workload, cluster)
+                await self.work(users, cluster)
                 self.liveness = await users.check_recovery(cluster.members)
             if self.params.sessions:
                 assert self.observer is not None

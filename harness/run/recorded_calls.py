@@ -6,7 +6,9 @@ fail or info.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import count
 from typing import Protocol
 
 from harness.recorder import EndType, Recorder, Value
@@ -21,6 +23,10 @@ PROGRESS_TIMEOUT_S = 15.0
 
 FINAL_READ_TIMEOUT_S = 60.0
 """Total for all final reads. A thousand messages take well under a second on an idle cluster."""
+
+BATCH = "batch"
+"""The ``f`` of a call that carries several operations. Its request has the fields of the first, and ``f`` and
+``requests``. Its completion has one ``Completion`` for each in ``parts``, unless it failed as a whole."""
 
 
 class SetUpFailed(RuntimeError):
@@ -52,20 +58,49 @@ class Caller(Protocol):
 
 
 class RecordedCaller:
-    """Wraps a ``Caller`` and records the invocation and the completion of each call."""
+    """Wraps a ``Caller`` and records the invocation and the completion of each call.
+
+    Operations of one client may overlap. Each then takes a process number of its own, congruent to ``process`` modulo
+    the recorder's lanes.
+    """
 
     def __init__(self, caller: Caller, recorder: Recorder, process: int) -> None:
         self._caller = caller
         self._recorder = recorder
-        self._process = process
+        self._idle: list[int] = []
+        self._unused = count(process, recorder.lanes)
 
     async def call(self, f: str, request: Value, *, node: int | None = None, timeout_s: float) -> Completion:
         """Execute and record an operation. A canceled call stays pending, so its outcome is unknown."""
-        self._recorder.invoke(self._process, f, request)
+        process = self._invoke(f, request)
         try:
             completion = await self._caller.call(f, request, node=node, timeout_s=timeout_s)
         except BaseException:
-            self._process = self._recorder.abandon(self._process)
+            self._recorder.abandon(process)
             raise
-        self._process = self._recorder.complete(self._process, completion.outcome, completion.value)
+        return self._complete(process, completion)
+
+    async def call_batch(
+        self, f: str, requests: Sequence[Value], *, node: int | None = None, timeout_s: float
+    ) -> list[Completion]:
+        """Execute operations of one kind in one call of ``BATCH``, and record them as concurrent operations."""
+        processes = [self._invoke(f, request) for request in requests]
+        batch = {**requests[0], "f": f, "requests": requests}
+        try:
+            whole = await self._caller.call(BATCH, batch, node=node, timeout_s=timeout_s)
+        except BaseException:
+            for process in processes:
+                self._recorder.abandon(process)
+            raise
+        parts = whole.value.get("parts") or [Completion(whole.outcome, whole.value | {"request": r}) for r in requests]
+        return [self._complete(process, part) for process, part in zip(processes, parts, strict=True)]
+
+    def _invoke(self, f: str, request: Value) -> int:
+        process = self._idle.pop() if self._idle else next(self._unused)
+        self._recorder.invoke(process, f, request)
+        return process
+
+    def _complete(self, process: int, completion: Completion) -> Completion:
+        if self._recorder.complete(process, completion.outcome, completion.value) == process:
+            self._idle.append(process)
         return completion

@@ -6,6 +6,8 @@ actions from a weighted mix sequentially, at a given rate:
 * Reads mostly fetch new messages, but also older ranges, to expose a stale or rewritten prefix.
 * *resend* retries an earlier send, even one with unknown outcome, as a separate operation on a random node. It must get
   the stored response.
+* *send_batch* sends messages to several chats in one request, among them duplicates, retries and ones that must be
+  rejected. Each message is an operation of its own in the history. *burst* runs several actions at once.
 * *manage* changes another client's role or membership, with or without permission, in a chat created during the run.
   Half of the chats allow ownership transfer and the others removal, so the creator always stays a member.
 * *reuse_txn_id* sends a different text under a used transaction id, and *send_as_non_member* writes as a non-member.
@@ -19,10 +21,10 @@ from __future__ import annotations
 
 import random
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from itertools import product
-from typing import Any
+from typing import Any, Final
 
 import trio
 
@@ -55,6 +57,36 @@ MAX_EXTRA_CHATS = 8
 
 RECENT_SENDS = 16
 """The number of latest sends from which *resend* and *reuse_txn_id* choose."""
+
+MIX: Final = {
+    "send": 36,
+    "send_batch": 2,
+    "burst": 1,
+    "send_and_read": 2,
+    "read_new": 22,
+    "read_back": 8,
+    "read_all": 3,
+    "resend": 5,
+    "send_as_non_member": 2,
+    "reuse_txn_id": 1,
+    "manage": 3,
+    "open_direct": 1,
+    "list_members": 4,
+    "list_chats": 4,
+    "look_up": 3,
+    "send_about": 3,
+    "join": 4,
+    "leave": 3,
+    "create_user": 1,
+    "create_chat": 1,
+}
+"""The actions of a client and their default weights. Their order determines what a seed draws."""
+
+BATCH_SIZES = (1, 2, 2, 3, 3, 4, 4, 5, 6, 8, 12, 40)
+BURST_SIZES = (2, 3, 4, 6, 10)
+
+TEXT_ENDINGS = (" @user-0", " @user-1, hi", " café \u2028 世界 \U0001f600", ' "a" \\ b\n', " long" * 40, " lông" * 780)
+"""Appended to some texts. Backslashes keep a request off the fast path, and the last is near the maximum length."""
 
 READ_LIMIT = 20
 FROM_START_LIMIT = 50
@@ -99,6 +131,22 @@ class ClientState:
         self.written += 1
         return f"t{self.lane}-{self.written}"
 
+    def new_message(self, chat: str) -> Value:
+        """Return a ``send`` request with a unique text. Some transaction ids need escaping in a path."""
+        txn_id = self.next_txn() + ("/%?" if self.rng.random() < 0.1 else "")
+        ending = self.rng.choice(TEXT_ENDINGS) if self.rng.random() < 0.15 else ""
+        return self.request("send", chat=chat, txn_id=txn_id, text=f"message {txn_id}{ending}")
+
+    def reused_txn_id(self) -> Value | None:
+        """Return a ``send`` request with a new text and the transaction id of an acknowledged one, if there is any."""
+        acknowledged = [request for request, was_ok in self.recent if was_ok]
+        return {**self.rng.choice(acknowledged), "text": f"other text {self.next_txn()}"} if acknowledged else None
+
+    def note_sent(self, request: Value, completion: Completion) -> None:
+        self.recent.append((request, completion.outcome == "ok"))
+        if completion.reply_type == "posted":
+            self.posted = request["chat"], int(completion.reply["seq"])
+
     def add_home(self, chat: str) -> None:
         self.homes += (chat,)
         self.member_of.add(chat)
@@ -133,6 +181,8 @@ class ChatWorkload:
         self.nodes = list(range(1, params.nodes + 1))
         """The ids of the nodes that operations may name."""
         self.timeout_s = params.operation_timeout_s
+        self.mix: Mapping[str, int] = MIX
+        """The weights of the actions. Set it before ``run``."""
         self.chats: list[str] = []
         self.owners: dict[str, ClientState] = {}  # each chat's creator, who stays a member
         self._extra_chats = 0
@@ -200,31 +250,33 @@ class ChatWorkload:
     def stop(self) -> None:
         self._stopping = True
 
-    def _mix(self) -> dict[Callable[[ClientState], Awaitable[None]], int]:
-        """Return the client actions and their relative weights. Their order determines what a seed draws."""
+    def _actions(self) -> dict[str, Callable[[ClientState], Awaitable[None]]]:
         return {
-            self._send: 36,
-            self._read_new: 22,
-            self._read_back: 8,
-            self._read_all: 3,
-            self._resend: 5,
-            self._send_as_non_member: 2,
-            self._reuse_txn_id: 1,
-            self._manage: 3,
-            self._open_direct: 1,
-            self._list_members: 4,
-            self._list_chats: 4,
-            self._look_up: 3,
-            self._send_about: 3,
-            self._join: 4,
-            self._leave: 3,
-            self._create_user: 1,
-            self._create_chat: 1,
+            "send": self._send,
+            "send_batch": self._send_batch,
+            "burst": self._burst,
+            "send_and_read": self._send_and_read,
+            "read_new": self._read_new,
+            "read_back": self._read_back,
+            "read_all": self._read_all,
+            "resend": self._resend,
+            "send_as_non_member": self._send_as_non_member,
+            "reuse_txn_id": self._reuse_txn_id,
+            "manage": self._manage,
+            "open_direct": self._open_direct,
+            "list_members": self._list_members,
+            "list_chats": self._list_chats,
+            "look_up": self._look_up,
+            "send_about": self._send_about,
+            "join": self._join,
+            "leave": self._leave,
+            "create_user": self._create_user,
+            "create_chat": self._create_chat,
         }
 
     async def _run_client(self, person: ClientState) -> None:
         mean_s = 1 / self._params.rate_per_client
-        actions, weights = zip(*self._mix().items(), strict=True)
+        actions, weights = [self._actions()[name] for name in self.mix], [*self.mix.values()]
         action = actions[-1 - person.lane % len(actions)]  # try the rarest kinds once before any fault
         next_at = trio.current_time() + person.rng.uniform(0, mean_s)
         while not self._stopping:
@@ -239,16 +291,46 @@ class ChatWorkload:
         await self._post(person, person.rng.choice(sorted(person.member_of)))
 
     async def _send_as_non_member(self, person: ClientState) -> None:
-        foreign = [chat for chat in self.chats if chat not in person.member_of]
-        await self._post(person, person.rng.choice([*foreign, NO_SUCH_CHAT]))
+        await self._post(person, self._foreign_chat(person))
+
+    def _foreign_chat(self, person: ClientState) -> str:
+        return person.rng.choice([*(chat for chat in self.chats if chat not in person.member_of), NO_SUCH_CHAT])
 
     async def _post(self, person: ClientState, chat: str) -> None:
-        txn_id = person.next_txn()
-        request = person.request("send", chat=chat, txn_id=txn_id, text=f"message {txn_id}")
-        completion = await self._call(person, "send", **request)
-        person.recent.append((request, completion.outcome == "ok"))
-        if completion.reply_type == "posted":
-            person.posted = chat, int(completion.reply["seq"])
+        request = person.new_message(chat)
+        person.note_sent(request, await self._call(person, "send", **request))
+
+    async def _send_batch(self, person: ClientState) -> None:
+        rng, requests, new = person.rng, list[Value](), list[int]()
+        for position in range(rng.choice(BATCH_SIZES)):
+            kind = rng.choices(("new", "foreign", "duplicate", "retry", "reuse"), (12, 1, 1, 2, 1))[0]
+            if kind == "duplicate" and requests:
+                requests.append(rng.choice(requests))
+            elif kind == "retry" and person.recent:
+                requests.append(rng.choice(person.recent)[0])
+            elif kind == "reuse" and (reused := person.reused_txn_id()):
+                requests.append(reused)
+            else:
+                chat = self._foreign_chat(person) if kind == "foreign" else rng.choice(sorted(person.member_of))
+                requests.append(person.new_message(chat))
+                new.append(position)
+        node = rng.choice((None, rng.choice(self.nodes)))
+        completions = await person.caller.call_batch("send", requests, node=node, timeout_s=self.timeout_s)
+        for position in new:
+            person.note_sent(requests[position], completions[position])
+
+    async def _burst(self, person: ClientState) -> None:
+        """Make several requests at once, so that nodes group their entries, forwarded commands and reads."""
+        actions = (self._send, self._read_new, self._send_batch, self._resend)
+        async with trio.open_nursery() as nursery:
+            for action in person.rng.choices(actions, (6, 4, 1, 1), k=person.rng.choice(BURST_SIZES)):
+                nursery.start_soon(action, person)
+
+    async def _send_and_read(self, person: ClientState) -> None:
+        """Send a message, and at once ask a random node for it."""
+        await self._send(person)
+        chat, seq = person.posted or (person.homes[0], 1)
+        await self._call(person, "read", person.rng.choice(self.nodes), chat=chat, after=seq - 1, limit=READ_LIMIT)
 
     async def _send_about(self, person: ClientState) -> None:
         """Send a message that refers to the client's last message, or to a random one."""
@@ -291,10 +373,8 @@ class ChatWorkload:
             await self._call(person, "send", node=person.rng.choice(self.nodes), **request)
 
     async def _reuse_txn_id(self, person: ClientState) -> None:
-        if acknowledged := [request for request, was_ok in person.recent if was_ok]:
-            person.written += 1
-            request = person.rng.choice(acknowledged)
-            await self._call(person, "send", **{**request, "text": f"other text {person.lane}-{person.written}"})
+        if request := person.reused_txn_id():
+            await self._call(person, "send", **request)
 
     async def _read_new(self, person: ClientState) -> None:
         chat = person.rng.choice(sorted(person.member_of))

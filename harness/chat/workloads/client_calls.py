@@ -21,12 +21,15 @@ import trio
 from harness.chat.oracle import history_records
 from harness.randomness import substream
 from harness.recorder import EndType, Value
-from harness.run.recorded_calls import Completion
+from harness.run.recorded_calls import BATCH, Completion
 from impl.chat import commands
 from impl.chat.commands import ChatCommand
+from impl.chat.commands.replies import masks_stored_response
 from impl.client.client import CALL_TIMEOUT_S, Answer, Client
+from impl.client.connections import open_http
 from impl.client.credentials import Credentials, user_header
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from impl.client.retry_loop import ATTEMPT_MIN_S, SendOutcome
 
 COMMANDS = {kind.__name__: kind for kind in commands.DECLARATIONS}
 """The implementation's commands, which have the same names and fields as the specification's."""
@@ -71,7 +74,9 @@ class Service:
         rng = None if seed is None else substream(seed, "clients")
         self._new_client = partial(new_client, credentials=credentials, tls=tls, rng=rng)
         self._transports, self._lanes = transports, lanes
-        self._callers: list[ServiceCaller] = []
+        self.callers: list[ServiceCaller] = []
+        self.http = open_http(attempt_timeout_s, transports[0], tls=tls)
+        """For requests that ``Client`` has no method for."""
         self.connect(urls, attempt_timeout_s, timeout_s)
 
     def connect(self, urls: dict[int, str], attempt_timeout_s: float, timeout_s: float) -> None:
@@ -83,28 +88,29 @@ class Service:
         for lane in range(self._lanes):
             host = lane % len(transports)
             client = new(rotated(urls, lane), follow_leader=lane % 2 == 0, transport=transports[host])
-            if lane == len(self._callers):
-                self._callers.append(ServiceCaller(client, pinned[host]))
-            self._callers[lane].client, self._callers[lane].through = client, pinned[host]
+            if lane == len(self.callers):
+                self.callers.append(ServiceCaller(client, pinned[host]))
+            self.callers[lane].client, self.callers[lane].through = client, pinned[host]
 
     async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *exception: object) -> None:
         with trio.CancelScope(shield=True):
-            for client in (*(caller.client for caller in self._callers), *self.through.values()):
+            for client in (*(caller.client for caller in self.callers), *self.through.values()):
                 await client.aclose()
+            await self.http.aclose()
 
     def client(self, lane: int) -> Client:
         """Return the API client of the workload client numbered ``lane``. It does not act as any user."""
-        return self._callers[lane].client
+        return self.callers[lane].client
 
     def client_of(self, lane: int, user_id: str) -> Client:
         """Return the API client of the workload client numbered ``lane``, acting as the given user."""
-        return self._callers[lane].client.as_user(int(user_id))
+        return self.callers[lane].client.as_user(int(user_id))
 
     def caller_of(self, lane: int) -> ServiceCaller:
-        return self._callers[lane]
+        return self.callers[lane]
 
 
 class ServiceCaller:
@@ -128,6 +134,8 @@ class ServiceCaller:
         client = self.client if node is None else self.through[node]
         if token:
             client = client.in_session(token)
+        if f == BATCH:
+            return await _send_batch(client, request["requests"], timeout_s)
         return await _completion(request, partial(client.call, command_of(f, request), timeout_s=timeout_s))
 
     async def register(self, request: Value, password: str, *, timeout_s: float) -> Completion:
@@ -147,16 +155,37 @@ class ServiceCaller:
         return await _completion(request, registered)
 
 
+async def _send_batch(client: Client, requests: Sequence[Value], timeout_s: float) -> Completion:
+    """Send the messages of one user's ``send`` operations as a batch. It is *ok* if any of them is."""
+    unanswered = OutcomeUnknown(f"no response within {timeout_s:g} s", attempts=1, node=0)
+    outcomes: list[SendOutcome] = [unanswered] * len(requests)
+    with trio.move_on_after(timeout_s + ATTEMPT_MIN_S):  # a client with this timeout gets to report its own outcome
+        outcomes = await client.in_session(client.token, int(requests[0]["actor"])).send_many(
+            [(int(one["chat"]), one["text"]) for one in requests], txn_ids=[one["txn_id"] for one in requests]
+        )
+    parts = [_completion_of(request, outcome) for request, outcome in zip(requests, outcomes, strict=True)]
+    return Completion("ok" if any(part.outcome == "ok" for part in parts) else "info", {"parts": parts})
+
+
 async def _completion(request: Value, call: Callable[[], Awaitable[Answer]]) -> Completion:
     """Run ``call`` and convert its outcome to a ``Completion``."""
     try:
-        answer = await call()
-    except NotDone as error:
-        return failed("fail", request, error.reason, error.detail, error.attempts, error.node)
-    except OutcomeUnknown as error:
-        return failed("info", request, "unknown", error.detail, error.attempts, error.node)
-    except RequestInvalid as error:
-        return failed("fail", request, f"http-{error.status}", str(error), error.attempts, error.node)
+        return _completion_of(request, await call())
+    except (NotDone, OutcomeUnknown, RequestInvalid) as error:
+        return _completion_of(request, error)
+
+
+def _completion_of(request: Value, outcome: Answer | SendOutcome) -> Completion:
+    match outcome:
+        case NotDone():
+            return failed("fail", request, outcome.reason, outcome.detail, outcome.attempts, outcome.node)
+        case OutcomeUnknown():
+            return failed("info", request, "unknown", outcome.detail, outcome.attempts, outcome.node)
+        case RequestInvalid():
+            return failed("fail", request, f"http-{outcome.status}", str(outcome), outcome.attempts, outcome.node)
+        case RequestRejected() if masks_stored_response(outcome.reply):  # the history's model has no sessions
+            return failed("fail", request, outcome.reply.reason, "", outcome.attempts, outcome.node)
+    answer = Answer(outcome, 1, 0) if isinstance(outcome, commands.Posted) else outcome
     value = {"request": request, "reply": history_records.reply_record(answer.reply), "attempts": answer.attempts}
     return Completion("ok", value | ({"node": answer.node} if answer.node else {}))
 

@@ -156,6 +156,7 @@ class SessionCaller:
         self._accounts = accounts
         self._client: Client | None = None
         self._username = ""
+        self._changing = trio.Lock()  # concurrent operations must not log in, or end a session, at the same time
 
     async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float) -> Completion:
         deadline = trio.current_time() + timeout_s
@@ -170,33 +171,38 @@ class SessionCaller:
             return completion
         try:
             with trio.fail_after(timeout_s):
-                if self._client is None:
-                    await self._log_in(int(request.get("actor", 0)))
-                elif self._accounts is not None and self._accounts.login_required and not self._log.without_token:
-                    await self._act_without_token(self._accounts)  # even the shortest run has one
-                elif self._rng.randrange(LOGGED_IN_ONE_IN) == 0:
-                    old = self._client
-                    await self._open_session()
-                    await self._end(old)
-                elif self._rng.randrange(CHANGED_ONE_IN) == 0:
-                    await self._use_api_token()
-                elif self._deletions and self._idle_users and self._rng.randrange(CHANGED_ONE_IN) == 0:
-                    with suppress(*CLIENT_ERRORS):
-                        await self._deletions.delete_chat(self._rng.choice(self._idle_users))
+                async with self._changing:
+                    client = await self._prepare_session(int(request.get("actor", 0)))
         except (trio.TooSlowError, *CLIENT_ERRORS) as error:
             return failed("fail", request, "no-session", f"{type(error).__name__}: {error}", 0, 0)
-        client = self._client
-        assert client is not None
         began_s = trio.current_time()
         if began_s >= deadline:
             return failed("fail", request, "no-session", "no time was left for the request", 0, 0)
         completion = await self._caller.call(f, request, node=node, timeout_s=deadline - began_s, token=client.token)
         if (reason := completion.reply.get("reason")) in ("session-ended", "session-needed"):
-            self._client = None  # a user with many sessions loses the oldest: the next call logs in again
+            if self._client is client:  # a user with many sessions loses the oldest: the next call logs in again
+                self._client = None
             return failed("fail", request, str(reason), "", 0, 0)
         if completion.outcome == "ok":
             self._note("used", client, began_s, int(completion.value.get("node", 0)))
         return completion
+
+    async def _prepare_session(self, user_id: int) -> Client:
+        """Return the session for the next operation, after logging in if necessary or, rarely, running a probe."""
+        client = self._client
+        if client is None:
+            client = await self._log_in(user_id)
+        elif self._accounts is not None and self._accounts.login_required and not self._log.without_token:
+            await self._act_without_token(self._accounts)  # even the shortest run has one
+        elif self._rng.randrange(LOGGED_IN_ONE_IN) == 0:
+            old, client = client, await self._open_session()
+            await self._end(old, client)
+        elif self._rng.randrange(CHANGED_ONE_IN) == 0:
+            await self._use_api_token(client)
+        elif self._deletions and self._idle_users and self._rng.randrange(CHANGED_ONE_IN) == 0:
+            with suppress(*CLIENT_ERRORS):
+                await self._deletions.delete_chat(self._rng.choice(self._idle_users))
+        return client
 
     async def _register(self, request: Value, timeout_s: float, accounts: Accounts) -> Completion:
         completion = await self._caller.register(request, PASSWORD, timeout_s=timeout_s)
@@ -204,7 +210,7 @@ class SessionCaller:
             accounts.registered.add(int(completion.reply["user_id"]))
         return completion
 
-    async def _log_in(self, user_id: int) -> None:
+    async def _log_in(self, user_id: int) -> Client:
         """Log in for the first time, setting a password first if the user has none."""
         if self._accounts is None:
             _, pinned = self._caller.random_node(self._rng)
@@ -213,32 +219,31 @@ class SessionCaller:
             except RequestInvalid as refused:
                 if refused.status != 401:  # 401: an earlier attempt already set it
                     raise
-        await self._open_session()
+        return await self._open_session()
 
-    async def _open_session(self) -> None:
+    async def _open_session(self) -> Client:
         _, pinned = self._caller.random_node(self._rng)
         self._client = client = await pinned.log_in(self._username, PASSWORD)
         if self._accounts is not None:
             assert client.user_id is not None
             self._accounts.tokens[client.user_id] = client.token
+        return client
 
-    async def _use_api_token(self) -> None:
+    async def _use_api_token(self, session: Client) -> None:
         """Create an API token, use it on a random node, and revoke it."""
-        assert self._client is not None
         if self._accounts is not None and self._accounts.login_required:
             await self._act_without_token(self._accounts)
-        _, pinned = self._caller.random_node(self._rng, self._client.token)
+        _, pinned = self._caller.random_node(self._rng, session.token)
         token = await pinned.make_token("a program", scope=self._rng.choice(("read", "write")))
         node, api_client = self._caller.random_node(self._rng, token)
         began_s = trio.current_time()
         await api_client.chats()
         self._note("used", api_client, began_s, node)
-        await self._end(api_client)
+        await self._end(api_client, session)
 
-    async def _end(self, old: Client) -> None:
-        """End a session, and then try to use it."""
-        assert self._client is not None
-        node, pinned = self._caller.random_node(self._rng, self._client.token)
+    async def _end(self, old: Client, session: Client) -> None:
+        """End the session ``old`` from ``session``, and then try to use it."""
+        node, pinned = self._caller.random_node(self._rng, session.token)
         began_s = trio.current_time()
         await pinned.end_session(session_of(old.token))
         self._note("ended", old, began_s, node)

@@ -1,12 +1,14 @@
-"""Assembles the client side of a chat run, real or simulated: the workload, sessions, read markers and subscribers.
+"""Assembles the client side of a chat run, real or simulated: the workload, sessions, read markers, subscribers and
+visitors.
 
-The oracle checks the history. Four side checks cover the rest: ended sessions are unusable, deleted data is never
-shown, read markers never move back, and subscribers receive each message once and in order.
+The oracle checks the history. Five side checks cover the rest: ended sessions are unusable, deleted data is never
+shown, read markers never move back, subscribers receive each message once and in order, and plain HTTP requests get
+consistent responses.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 
 import trio
@@ -19,6 +21,7 @@ from harness.chat.workloads.revoked_subscribers import subscribers_of
 from harness.chat.workloads.sessions import Accounts, SessionCaller, SessionLog, require_login
 from harness.chat.workloads.subscribers import Behavior, Subscribers
 from harness.chat.workloads.subscription import Observer, ignore
+from harness.chat.workloads.visitors import Visitors
 from harness.randomness import substream
 from harness.recorder import Recorder
 from harness.run.params import RunParams
@@ -31,8 +34,8 @@ from impl.runtime.supervisor import TimeLimit
 class ChatUsers:
     """The users of one run and the state of their side checks.
 
-    Call ``set_up``, ``subscribe``, ``workload.run`` and ``workload.stop``, ``check_recovery``, ``close_accounts``, and
-    then ``violations``. ``announce`` receives the name of each phase.
+    Call ``set_up``, ``subscribe``, ``run`` and ``stop``, ``check_recovery``, ``close_accounts``, and then
+    ``violations``. ``announce`` receives the name of each phase.
     """
 
     service: Service
@@ -57,6 +60,7 @@ class ChatUsers:
         self.deletions = DeletionLog()
         self.markers = MarkerLog()
         self.subscribers = Subscribers(())
+        self.visitors: Visitors | None = None
 
     async def set_up(self, service: Service, params: RunParams | None = None) -> None:
         """Create the users and chats and, in a secured run, make the nodes require a login. ``params`` replaces the
@@ -72,6 +76,26 @@ class ChatUsers:
                 self.deletions.idle_users += await require_login(caller, client, service.through, self.accounts)
             if scope.cancelled_caught:
                 raise SetUpFailed(f"the nodes did not enable authentication within {SET_UP_TIMEOUT_S:g} s")
+
+    async def add_visitors(
+        self, weights: Mapping[str, int], rate: float, before_unrecordable: Callable[[], None] = lambda: None
+    ) -> None:
+        """After ``set_up``, add visitors to the run; the arguments are as for ``Visitors``. Raises ``SetUpFailed``."""
+        rng = substream(self._params.seed, "visitors")
+        self.visitors = Visitors(self.service, rng, weights, rate, before_unrecordable)
+        await self.visitors.set_up(self._recorder, needs_login=self._params.secured)
+
+    async def run(self) -> None:
+        """Run the workload and the visitors until ``stop`` is called and their current operations finish."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self.workload.run)
+            if self.visitors is not None:
+                nursery.start_soon(self.visitors.run)
+
+    def stop(self) -> None:
+        self.workload.stop()
+        if self.visitors is not None:
+            self.visitors.stop()
 
     def _caller(self, lane: int) -> Caller:
         """Return the object that makes one client's calls, moves its read markers and, if enabled, logs it in."""
@@ -135,4 +159,5 @@ class ChatUsers:
             "read-after-deletion": self.deletions.violation,
             "read-marker-regression": self.markers.violation,
             "wrong-delivery": self.subscribers.violation,
+            "wrong-response": "" if self.visitors is None else self.visitors.violation,
         }

@@ -64,6 +64,7 @@ class ChatClients:
         )
         self.users = ChatUsers(params, self.recorder)
         self._timeouts_s = HEALTHY_TIMEOUTS_S
+        self._history_bytes: int | None = None
         self.service = Service(
             {node_id: cluster.machines[node_id].url for node_id in cluster.initial_members},
             plan.clients,
@@ -83,6 +84,10 @@ class ChatClients:
         if process.node_id not in self.service.urls:
             self._connect([*self.service.urls, process.node_id], self._timeouts_s)
 
+    def _end_history(self) -> None:
+        """Leave what follows out of the history's check. Each HTTP attempt is still checked against the log."""
+        self._history_bytes = self._history_bytes or self.history.tell()
+
     def _members(self) -> list[int]:
         """Return the members in the configuration of the node that has committed the most."""
         cores = [node.raft.driver.core for node in self._cluster.nodes.values()]
@@ -96,6 +101,9 @@ class ChatClients:
             while not self._cluster.leader_id():  # noqa: ASYNC110 - no event to wait on
                 await trio.sleep(LEADER_POLL_S)
         await self.users.set_up(self.service)
+        self.users.workload.mix = self._plan.mix or self.users.workload.mix
+        if self._plan.visits:
+            await self.users.add_visitors(self._plan.visits, self._plan.visit_rate, self._end_history)
         self._connect({*self.service.urls, *self._cluster.nodes}, HEALTHY_TIMEOUTS_S)
         self._cluster.on_start.append(self._add_node)
         self.users.subscribe(self._cluster.nursery, self._plan.subscribers)
@@ -103,10 +111,10 @@ class ChatClients:
     async def run(self) -> None:
         """Make requests until ``stop`` is called."""
         self._connect(self.service.urls, (self._plan.attempt_timeout_s, self._plan.operation_timeout_s))
-        await self.users.workload.run()
+        await self.users.run()
 
     def stop(self) -> None:
-        self.users.workload.stop()
+        self.users.stop()
 
     async def check_recovery(self) -> None:
         """After all faults have healed, check that every member serves, and report what the side checks found."""
@@ -128,7 +136,7 @@ class ChatClients:
 
     def check_history(self, file: Path) -> None:
         """Write the history to ``file`` and check it for linearizability."""
-        file.write_bytes(self.history.getvalue())
+        file.write_bytes(self.history.getvalue()[: self._history_bytes])
         result = check_history(file, 60.0, "chat")
         if result.verdict != "valid":
             self._journal.fail("linearizability", result.reason)

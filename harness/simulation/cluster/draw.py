@@ -11,6 +11,7 @@ from typing import Any
 
 from harness.chat.workloads.revoked_subscribers import draw_behaviors
 from harness.randomness import substream
+from harness.simulation.cluster.client_mix import draw_clients
 from harness.simulation.cluster.faults import FAULT_KINDS
 from harness.simulation.cluster.plan import Fault, Plan
 
@@ -35,13 +36,11 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
         window_bytes=random.choice((256 * 1024, 256 * 1024, 4096)),
         split_rate=random.choice((0.0, 0.0, 0.2)),
         disk_latency_s=random.choice((0.001, 0.001, 0.005, 0.02)),
-        clients=random.choice((2, 3, 4)),
         subscribers=draw_behaviors(substream(seed, "subscribers")),
-        rate_per_client=random.choice((3.0, 6.0, 12.0)),
-        attempt_timeout_s=random.choice((0.3, 1.0)),
         faults=_draw_faults(substream(seed, "faults"), voters, duration_s),
         bug=bug,
         state_machine=state_machine,
+        **draw_clients(substream(seed, "client mix"), duration_s),
     )
 
 

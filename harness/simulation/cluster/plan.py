@@ -57,6 +57,11 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     clients: int = 2
     subscribers: tuple[Behavior, ...] = ()
     rate_per_client: float = 5.0
+    mix: dict[str, int] = {}
+    """The weights of the recorded clients' actions; empty for the defaults, ``harness.chat.workloads.chat.MIX``."""
+    visits: dict[str, int] = {}
+    """The weights of the visitors' calls, which ``harness.chat.workloads.api_calls`` lists; empty for no visitors."""
+    visit_rate: float = 2.0
     attempt_timeout_s: float = 1.0
     operation_timeout_s: float = 2.5
 

@@ -11,7 +11,7 @@ from harness.chat.oracle.commands import QUERIES
 from harness.chat.oracle.history_records import reply_record
 from harness.chat.workloads.client_calls import command_of
 from harness.recorder import Value
-from harness.run.recorded_calls import Completion
+from harness.run.recorded_calls import BATCH, Completion
 from impl.chat import commands
 from spec import chat as spec
 
@@ -30,6 +30,9 @@ class SpecifiedService:
         return self
 
     async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float) -> Completion:
+        if f == BATCH:
+            parts = [await self.call(request["f"], one, node=node, timeout_s=timeout_s) for one in request["requests"]]
+            return Completion("ok", {"parts": parts})
         await trio.sleep(self._rng.uniform(0.001, 0.02))
         reply = self.carry_out(command_of(f, request))
         await trio.sleep(self._rng.uniform(0.001, 0.02))

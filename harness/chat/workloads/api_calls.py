@@ -1,0 +1,118 @@
+"""Lists the calls that visitors make (``harness.chat.workloads.visitors``): at least one for each route of the API.
+
+Subscriptions, cluster operations and plug-ins have workloads of their own. A new route needs a row in ``CALLS``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Any, Final, NamedTuple
+
+from impl.client.client import Client
+from impl.node.service import Consistency
+
+
+@dataclass(frozen=True)
+class Arguments:
+    """The random arguments of one call. Most name objects that exist."""
+
+    user: int  # a visitor, possibly the caller
+    username: str
+    administrator: int  # like ``user``, but unknown if making it an administrator would begin to require a login
+    chat: int
+    seq: int
+    session: int
+    text: str
+    word: str  # occurs in some texts
+    role: str
+    flag: bool
+    password: str  # the caller's, as far as it is known
+    new_password: str
+    txn: dict[str, Any]  # the keyword arguments for a write: sometimes a transaction id that others have used
+    consistency: Consistency
+    page: dict[str, Any]  # the keyword arguments for a query of a list, including ``consistency``
+    limit: int
+    get: Callable[[Client, str], Awaitable[None]]  # makes plain requests for a path, and checks the responses
+
+
+class Call(NamedTuple):
+    """One way to call the API."""
+
+    route: str
+    make: Callable[[Client, Arguments], Awaitable[object]]
+    shown_by: str = ""
+    """The query that shows its effect, which is often made on another node just before and after."""
+
+
+REVOKED: Final = "revoked"
+"""As ``shown_by``: the call ends the session ``Arguments.session``, which is used before and after."""
+
+CHAT: Final = "/v1/chats/{chat}"
+MESSAGE: Final = CHAT + "/messages/{txn_id:path}"
+
+CALLS: Final[dict[str, Call]] = {
+    "register": Call("POST /v1/users", lambda c, a: c.create_user(a.word, password=a.new_password, **a.txn)),
+    "log_in": Call("POST /v1/sessions", lambda c, a: c.log_in(a.username, a.password, label=a.word)),
+    "make_token": Call("POST /v1/tokens", lambda c, a: c.make_token(a.word, scope="write", lasts_s=a.seq)),
+    "sessions": Call("GET /v1/sessions", lambda c, a: c.sessions(after=a.page["after"], limit=a.page["limit"])),
+    "end_session": Call("DELETE /v1/sessions/{session}", lambda c, a: c.end_session(a.session), REVOKED),
+    "end_other_sessions": Call("DELETE /v1/sessions", lambda c, _: c.end_other_sessions(), REVOKED),
+    "set_password": Call("PUT /v1/users/me/password", lambda c, a: c.set_password(a.password, a.new_password), REVOKED),
+    "reset_password": Call("PUT /v1/users/{user}/password", lambda c, a: c.reset_password(a.user, a.new_password)),
+    "close_account": Call("PUT /v1/users/me/closed", lambda c, a: c.close_account(a.password), REVOKED),
+    "close_account_of": Call("PUT /v1/users/{user}/closed", lambda c, a: c.close_account_of(a.user), "users"),
+    "forget_own": Call("DELETE /v1/users/me/messages", lambda c, _: c.forget_messages(0), "read"),
+    "forget": Call("DELETE /v1/users/{user}/messages", lambda c, a: c.forget_messages(a.user), "search"),
+    "promote": Call("PUT /v1/administrators/{user}", lambda c, a: c.set_administrator(a.administrator)),
+    "demote": Call("DELETE /v1/administrators/{user}", lambda c, a: c.set_administrator(a.user, False)),
+    "claim": Call("POST /v1/administrators", lambda c, a: c.claim_administration(a.word)),
+    "close_registration": Call("PUT /v1/registration/closed", lambda c, _: c.set_registration(False), "register"),
+    "open_registration": Call("DELETE /v1/registration/closed", lambda c, _: c.set_registration(True)),
+    "users": Call("GET /v1/users", lambda c, a: c.users([a.user, a.chat], consistency=a.consistency)),
+    "find_user": Call("GET /v1/users", lambda c, a: c.find_user(a.username, consistency=a.consistency)),
+    "me": Call("GET /v1/users/me", lambda c, a: c.me(consistency=a.consistency)),
+    "user": Call("GET /v1/users/{user}", lambda c, a: a.get(c, f"/v1/users/{a.user}")),
+    "set_profile": Call("PUT /v1/users/me/profile", lambda c, a: c.set_profile(name=a.word, about=a.role), "me"),
+    "chats": Call("GET /v1/users/me/chats", lambda c, a: c.chats(**a.page)),
+    "own_chats": Call("GET /v1/users/me/chats", lambda c, a: c.own_chats(limit=a.limit, consistency=a.consistency)),
+    "mentions": Call("GET /v1/users/me/mentions", lambda c, a: c.mentions(limit=a.limit, consistency=a.consistency)),
+    "search": Call("GET /v1/search", lambda c, a: c.search(a.word, limit=a.limit)),
+    "create_chat": Call("POST /v1/chats", lambda c, a: c.create_chat(a.word, **a.txn), "chats"),
+    "open_direct": Call("PUT /v1/users/{user}/chat", lambda c, a: c.open_direct(a.user, **a.txn), "own_chats"),
+    "chat": Call(f"GET {CHAT}", lambda c, a: c.chat(a.chat, consistency=a.consistency)),
+    "delete_chat": Call(f"DELETE {CHAT}", lambda c, a: c.delete_chat(a.chat), "read"),
+    "rename": Call(f"PUT {CHAT}/name", lambda c, a: c.rename(a.chat, a.word, **a.txn), "chats"),
+    "set_topic": Call(f"PUT {CHAT}/topic", lambda c, a: c.set_topic(a.chat, a.word * a.flag, **a.txn), "chat"),
+    "make_private": Call(f"PUT {CHAT}/private", lambda c, a: c.make_private(a.chat, **a.txn), "chat"),
+    "invite": Call(f"PUT {CHAT}/invitations/{{user}}", lambda c, a: c.invite(a.chat, a.user, **a.txn)),
+    "uninvite": Call(f"DELETE {CHAT}/invitations/{{user}}", lambda c, a: c.uninvite(a.chat, a.user, **a.txn)),
+    "members": Call(f"GET {CHAT}/members", lambda c, a: c.members(a.chat, **a.page)),
+    "join": Call(f"PUT {CHAT}/members/me", lambda c, a: c.join(a.chat, **a.txn), "members"),
+    "leave": Call(f"DELETE {CHAT}/members/me", lambda c, a: c.leave(a.chat, **a.txn), "read"),
+    "remove": Call(f"DELETE {CHAT}/members/{{user}}", lambda c, a: c.remove(a.chat, a.user, **a.txn), "members"),
+    "give_role": Call(f"PUT {CHAT}/members/{{user}}/role", lambda c, a: c.give_role(a.chat, a.user, a.role), "roles"),
+    "roles": Call(f"GET {CHAT}/roles", lambda c, a: c.roles(a.chat, **a.page)),
+    "mark_read": Call(f"PUT {CHAT}/marker", lambda c, a: c.mark_read(a.chat, a.seq), "own_chats"),
+    "say_typing": Call(f"PUT {CHAT}/typing", lambda c, a: c.say_typing(a.chat)),
+    "send": Call(f"PUT {MESSAGE}", lambda c, a: c.send(a.chat, a.text, **a.txn), "search"),
+    "send_many": Call("POST /v1/messages", lambda c, a: c.send_many([(a.chat, a.text), (a.user, a.word)] * 2), "chat"),
+    "reply": Call(f"PUT {MESSAGE}", lambda c, a: c.reply(a.chat, a.seq, a.text, **a.txn), "mentions"),
+    "edit": Call(f"PUT {MESSAGE}", lambda c, a: c.edit(a.chat, a.seq, a.text, **a.txn), "read_around"),
+    "react": Call(f"PUT {MESSAGE}", lambda c, a: c.react(a.chat, a.seq, "+", **a.txn)),
+    "delete": Call(f"DELETE {MESSAGE}", lambda c, a: c.delete(a.chat, a.seq, **a.txn), "read"),
+    "read": Call(f"GET {CHAT}/messages", lambda c, a: c.read(a.chat, consistency=a.consistency)),
+    "read_before": Call(f"GET {CHAT}/messages", lambda c, a: c.read(a.chat, before=a.seq + 1, limit=a.limit)),
+    "read_around": Call(f"GET {CHAT}/messages", lambda c, a: c.read(a.chat, around=a.seq, limit=a.limit)),
+    "poll": Call(f"GET {CHAT}/messages", lambda c, a: a.get(c, f"/v1/chats/{a.chat}/messages?limit={a.limit}")),
+    "status": Call("GET /v1/status", lambda c, _: c.status()),
+    "metrics": Call("GET /metrics", lambda c, a: a.get(c, "/metrics")),
+    "livez": Call("GET /livez", lambda c, a: a.get(c, "/livez")),
+    "readyz": Call("GET /readyz", lambda c, a: a.get(c, "/readyz")),
+    "openapi": Call("GET /v1/openapi.json", lambda c, a: a.get(c, "/v1/openapi.json")),
+    "openapi_at_root": Call("GET /openapi.json", lambda c, a: a.get(c, "/openapi.json")),
+}
+
+UNRECORDABLE: Final = ("register", "close_account", "close_account_of", "close_registration")
+"""The calls that a history cannot account for. They change the number of users, which its responses include, or make
+the nodes reject new users."""

@@ -1,0 +1,244 @@
+"""Runs visitors: a few users outside the recorded history who make every call of ``api_calls`` in chats of their own.
+
+They call at random times, without waiting for each other, with every kind of credential: a login session, a user
+header, a limited API token, or a token that has been revoked. What they remember only steers their arguments toward
+objects that exist, and may be out of date. A simulation checks each of their requests against the specification; this
+module checks only the plain requests, for which there is none.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from random import Random
+from typing import Final
+
+import httpx2
+import trio
+
+from harness.chat.workloads.api_calls import CALLS, REVOKED, UNRECORDABLE, Arguments
+from harness.chat.workloads.chat import NO_SUCH_USER
+from harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, Service
+from harness.chat.workloads.sessions import ADMINISTRATOR
+from harness.recorder import Recorder
+from harness.run.recorded_calls import SetUpFailed
+from impl.api.parameters import CONSISTENCIES
+from impl.chat import commands
+from impl.client.client import Client
+from impl.client.credentials import session_of, user_header
+from impl.client.errors import RequestInvalid, RequestRejected
+
+NAMES: Final = ("ann", "bob", "eve")
+"""The first owns the first chat and, if the cluster requires a login, is an administrator."""
+
+PASSWORDS: Final = (PASSWORD, "another phrase for a visitor")
+WORDS: Final = ("tea", "kettle", "steam")
+TEXTS: Final = ("tea, @ann?", "@bob @eve the kettle is on", "Steam \\ TEA ☕", "@eve: kettle, steam and tea")
+
+SET_UP_TIMEOUT_S: Final = 10.0
+
+FIRST_PROCESS: Final = 2_000_000
+"""Multiplied by the client count, a process number that the recorded clients never reach."""
+
+STATUSES: Final = {"/livez": {200}, "/readyz": {200, 503}, "/metrics": {200}, "/openapi.json": {200}}
+"""The statuses of plain requests, by the end of their path. Other paths may have any but 500."""
+
+
+@dataclass
+class Visitor:
+    """What one visitor remembers."""
+
+    name: str
+    user_id: int
+    password: str = PASSWORD
+    session: str = ""  # the token of its login session; empty if it has none
+    tokens: list[str] = field(default_factory=list)  # all that it ever had
+    chats: list[int] = field(default_factory=list)
+
+
+class Visitors:
+    """The visitors of one run."""
+
+    def __init__(
+        self,
+        service: Service,
+        rng: Random,
+        weights: Mapping[str, int],
+        rate: float,
+        before_unrecordable: Callable[[], None],
+    ) -> None:
+        """They start calls ``rate`` times per second, chosen from ``CALLS`` by ``weights``. ``before_unrecordable`` is
+        called before each that is in ``UNRECORDABLE``."""
+        self._service = service
+        self._rng = rng
+        self._weights, self._rate = weights, rate
+        self._before_unrecordable = before_unrecordable
+        self._visitors: list[Visitor] = []
+        self._lengths: dict[int, int] = {}  # of all chats that they ever had
+        self._needs_login = False
+        self._bodies: dict[str, bytes] = {}  # by ETag
+        self._calling = trio.CancelScope()
+        self.violation = ""
+        """Describes the first wrong response to a plain request; empty if there is none."""
+
+    async def set_up(self, recorder: Recorder, *, needs_login: bool) -> None:
+        """Register the visitors, as operations of the history, and give them a chat. Raises ``SetUpFailed``."""
+        self._needs_login, caller = needs_login, self._service.caller_of(0)
+        for number, name in enumerate(NAMES):
+            request, process = {"username": name, "txn_id": name}, (FIRST_PROCESS + number) * recorder.lanes
+            recorder.invoke(process, "create_user", request)
+            created = await caller.register(request, PASSWORD, timeout_s=SET_UP_TIMEOUT_S)
+            recorder.complete(process, created.outcome, created.value)
+            if created.reply_type != "user_created":
+                raise SetUpFailed(f"the user {name!r} could not be created: {created.value}")
+            self._visitors.append(Visitor(name, int(created.reply["user_id"])))
+        with suppress(*CLIENT_ERRORS):  # visitors make do with whatever exists
+            if needs_login:
+                await (await caller.client.log_in(ADMINISTRATOR, PASSWORD)).set_administrator(self._visitors[0].user_id)
+            for visitor, first in zip(self._visitors, ("create_chat", "join", "join"), strict=True):
+                client = await self._own_client(visitor, caller.client)
+                for name in (first, "send"):
+                    await self._call(name, visitor, client, replace(self._arguments(visitor), txn={}))
+
+    async def run(self) -> None:
+        """Start calls until ``stop`` is called, and then wait for them to end."""
+        names, weights = [*self._weights], [*self._weights.values()]
+        async with trio.open_nursery() as nursery:
+            with self._calling:
+                while True:
+                    await trio.sleep(self._rng.expovariate(self._rate))
+                    for name in self._rng.choices(names, weights, k=self._rng.choice((1, 1, 1, 3))):
+                        nursery.start_soon(self._visit, name)
+
+    def stop(self) -> None:
+        self._calling.cancel()
+
+    async def _visit(self, name: str) -> None:
+        """Make a call as a random visitor, often between two calls on another node that show its effect."""
+        rng, shown_by = self._rng, CALLS[name].shown_by
+        visitor = rng.choice([self._visitors[0], *self._visitors])
+        caller = rng.choice(self._service.callers)
+        client, witness = rng.choice((caller.client, caller.random_node(rng)[1])), caller.random_node(rng)[1]
+        with suppress(*CLIENT_ERRORS):
+            client = await self._own_client(visitor, client)
+            if not visitor.chats:
+                await self._call(rng.choice(("join", "create_chat")), visitor, client, self._arguments(visitor))
+            arguments = self._arguments(visitor)
+            token = client.token
+            if shown_by == REVOKED or rng.random() < 0.1:
+                token = await self._new_token(visitor, client, arguments.chat)
+                arguments = replace(arguments, session=session_of(token))
+            if shown_by == REVOKED:
+                shown_by = rng.choice(("read", "read", "send", "send_many", "chats", "search", "poll"))
+            else:
+                token = rng.choice((token, rng.choice(["", *visitor.tokens]))) if rng.random() < 0.4 else token
+                client = client.in_session(token, visitor.user_id)
+                shown_by = rng.choice((shown_by, ""))
+            witness = witness.in_session(token, visitor.user_id)
+            for step, through in ((shown_by, witness), (name, client), (shown_by, witness)):
+                if step:
+                    await self._call(step, visitor, through, arguments)
+
+    async def _own_client(self, visitor: Visitor, client: Client) -> Client:
+        """Return ``client`` acting as the visitor, who logs in first if that is required, and otherwise sometimes."""
+        if not visitor.session and (self._needs_login or self._rng.random() < 0.3):
+            visitor.session = await self._log_in(visitor, client)
+        return client.in_session(visitor.session, visitor.user_id)
+
+    async def _log_in(self, visitor: Visitor, client: Client) -> str:
+        try:
+            token = (await client.log_in(visitor.name, visitor.password)).token
+        except RequestInvalid:  # the password was changed
+            visitor.password = PASSWORDS[visitor.password == PASSWORD]
+            raise
+        visitor.tokens.append(token)
+        return token
+
+    async def _new_token(self, visitor: Visitor, client: Client, chat: int) -> str:
+        """Return the token of a further login session, or an API token with random limits."""
+        rng = self._rng
+        if rng.random() < 0.3:
+            return await self._log_in(visitor, client)
+        scope, lasts_s = rng.choice(("read", "write", "write")), rng.choice((None, None, 1))
+        token = await client.make_token("a program", scope=scope, chat_id=rng.choice((None, chat)), lasts_s=lasts_s)
+        visitor.tokens.append(token)
+        return token
+
+    def _arguments(self, visitor: Visitor) -> Arguments:
+        rng, known = self._rng, [*self._lengths] or [1]
+        chat = rng.choice((rng.random() < 0.85 and visitor.chats) or known)
+        user, consistency = rng.choice(self._visitors).user_id, rng.choice(CONSISTENCIES)
+        after, limit = rng.choice((None, None, user, chat)), rng.choice((None, 1, 2))
+        return Arguments(
+            user=user,
+            username=visitor.name,
+            administrator=user if self._needs_login else int(NO_SUCH_USER),
+            chat=chat,
+            seq=max(1, self._lengths.get(chat, 0) + rng.choice((1, 0, 0, 0, -1, -2, -4))),
+            session=1,
+            text=rng.choice(TEXTS),
+            word=rng.choice(WORDS),
+            role=rng.choice(sorted(commands.ROLES)),
+            flag=rng.random() < 0.7,
+            password=visitor.password,
+            new_password=rng.choice(PASSWORDS),
+            txn={"txn_id": rng.choice(WORDS)} if rng.random() < 0.15 else {},
+            consistency=consistency,
+            page={"after": after, "limit": limit, "consistency": consistency},
+            limit=rng.choice((1, 2, 3, 250)),
+            get=self._get,
+        )
+
+    async def _call(self, name: str, visitor: Visitor, client: Client, arguments: Arguments) -> None:
+        """Make a call, and remember what its outcome says about the visitor's chats, session and password."""
+        if name in UNRECORDABLE:
+            self._before_unrecordable()
+        chat = arguments.chat
+        try:
+            result = await CALLS[name].make(client, arguments)
+        except RequestRejected as rejected:
+            if rejected.reply.reason == "session-ended" and client.token == visitor.session:
+                visitor.session = ""
+            if rejected.reply.reason in ("not-a-member", "unknown-chat") and chat in visitor.chats:
+                visitor.chats.remove(chat)
+            return
+        except CLIENT_ERRORS:
+            return
+        match result:
+            case commands.ChatCreated() | commands.ChatFound():
+                self._lengths.setdefault(result.chat_id, 1)
+                visitor.chats.append(result.chat_id)
+            case commands.Posted():
+                self._lengths[chat] = result.seq
+                visitor.chats += [chat] * (name == "join")
+            case str():
+                visitor.tokens.append(result)
+            case None if name == "set_password":
+                visitor.password = arguments.new_password
+
+    async def _get(self, client: Client, path: str) -> None:
+        """Request a path with the client's credentials. If the response has an ``ETag``, request it again with one."""
+        assert client.user_id is not None
+        url = self._rng.choice([*self._service.urls.values()]) + path
+        headers = {"Authorization": f"Bearer {client.token}"} if client.token else user_header(client.user_id)
+        with suppress(httpx2.RequestError), trio.move_on_after(self._service.http.timeout.read or 0):
+            first = await self._service.http.get(url, headers=headers)
+            self._check(path, first, "")
+            if etag := first.headers.get("ETag"):
+                known = etag if "openapi" in path else self._rng.choice((etag, self._rng.choice([etag, *self._bodies])))
+                self._check(path, await self._service.http.get(url, headers=headers | {"If-None-Match": known}), known)
+
+    def _check(self, path: str, response: httpx2.Response, known: str) -> None:
+        """Check the response to a plain request, whose ``If-None-Match`` was ``known``."""
+        status, etag = response.status_code, response.headers.get("ETag")
+        allowed = next((statuses | {304} for end, statuses in STATUSES.items() if path.endswith(end)), {status} - {500})
+        error = ""
+        if status not in allowed:
+            error = "an unexpected status"
+        elif (status == 304) != (etag == known):
+            error = f"the ETag {etag} for If-None-Match {known or 'absent'}"
+        elif status == 200 and etag and self._bodies.setdefault(etag, response.content) != response.content:
+            error = f"the ETag {etag} of a different body"
+        if error and not self.violation:
+            self.violation = f"GET {response.url} returned {status} with {error}"

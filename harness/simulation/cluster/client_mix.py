@@ -1,0 +1,45 @@
+"""Draws the client side of a plan. As with faults, each seed enables only some actions, which then happen often."""
+
+from __future__ import annotations
+
+from random import Random
+from typing import Any, Final
+
+from harness.chat.workloads.api_calls import CALLS, REVOKED, UNRECORDABLE
+from harness.chat.workloads.chat import MIX
+
+ACTIONS: Final = (15, 15, 25, 25, 25, 40, 90)
+"""Choices for the number of recorded actions in a run. Requests are most of what a seed costs."""
+
+VISITS: Final = (0, 8, 12, 12, 25)
+"""Choices for the number of times that visitors start calls. Each time costs about three requests."""
+
+TIMEOUTS_S: Final = ((0.05, 0.4), (0.3, 1.0), (0.3, 2.5), (1.0, 2.5), (1.0, 2.5), (5.0, 6.0))
+"""Choices for the timeouts of an attempt and of an operation. The last lets the nodes' own timeout expire first."""
+
+RARE_CALLS: Final = ("openapi", "openapi_at_root", "metrics")
+"""Calls that cost as much as many others."""
+
+
+def draw_clients(random: Random, duration_s: float, *, is_calm: bool = False) -> dict[str, Any]:
+    """Return the fields of a plan that describe its clients. In a calm plan, no timeout is short enough to expire."""
+    clients, visits = random.choice((2, 3, 3, 4)), random.choice(VISITS)
+    mix = {name: weight * random.choice((1, 1, 4)) for name, weight in MIX.items() if random.random() < 0.6}
+    mix |= {"send": random.choice((10, 36)), "send_batch": random.choice((1, 6, 20)), "burst": random.choice((1, 6))}
+    excluded = UNRECORDABLE if random.random() < 0.5 else ()
+    calls = {
+        name: 3 if call.shown_by == REVOKED and name not in UNRECORDABLE else 1
+        for name, call in CALLS.items()
+        if visits and name not in excluded and random.random() < (0.35 if name in RARE_CALLS else 0.5)
+    }
+    attempt_timeout_s, operation_timeout_s = TIMEOUTS_S[-1] if is_calm else random.choice(TIMEOUTS_S)
+    return {
+        "auth": random.choice(("header", "header", "sessions", "required", "required")),
+        "clients": clients,
+        "rate_per_client": round(random.choice(ACTIONS) / clients / duration_s, 2),
+        "mix": mix,
+        "visits": calls,
+        "visit_rate": round(max(visits, 1) / duration_s, 2),
+        "attempt_timeout_s": attempt_timeout_s,
+        "operation_timeout_s": operation_timeout_s,
+    }
