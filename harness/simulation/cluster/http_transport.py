@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import math
 import ssl
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from functools import cache
+from typing import TypeAlias
 
 import httpx2
 import trio
@@ -26,6 +28,12 @@ from impl.http.parser import Body, ChunkedBody, Malformed
 HTTPX_SEED_PERIOD = 6
 """One seed in this many uses the transport of httpx2."""
 
+Send: TypeAlias = Callable[[httpx2.Request], Awaitable[httpx2.Response]]
+Interceptor: TypeAlias = Callable[[httpx2.Request, Operation, dict[str, str], Send], Awaitable[httpx2.Response]]
+
+INTERCEPTOR: ContextVar[Interceptor | None] = ContextVar("interceptor", default=None)
+"""Sends each request for an API operation, given also the parameters in its path. Set it in the run's main task."""
+
 _NO_TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # httpx2 would load the system's certificates without a context
 _compile_path = cache(compile_path)
 
@@ -33,13 +41,13 @@ _compile_path = cache(compile_path)
 def new_transport(plan: Plan, journal: Journal, tls: ssl.SSLContext | None = None) -> httpx2.AsyncBaseTransport:
     """Return a transport with its own connections, for ``Client(transport=...)`` or ``open_http``."""
     if plan.seed % HTTPX_SEED_PERIOD != HTTPX_SEED_PERIOD - 1:
-        return _CountingTransport(SmallTransport(tls), journal)
+        return _ObservedTransport(SmallTransport(tls), journal)
     limits = httpx2.Limits(
         max_connections=LIMITS.max_connections,
         max_keepalive_connections=LIMITS.max_keepalive_connections,
         keepalive_expiry=None,
     )
-    return _CountingTransport(httpx2.AsyncHTTPTransport(verify=tls or _NO_TLS, limits=limits, trust_env=False), journal)
+    return _ObservedTransport(httpx2.AsyncHTTPTransport(verify=tls or _NO_TLS, limits=limits, trust_env=False), journal)
 
 
 def find_operation(method: str, path: str) -> tuple[Operation | None, dict[str, str]]:
@@ -50,15 +58,17 @@ def find_operation(method: str, path: str) -> tuple[Operation | None, dict[str, 
     return None, {}
 
 
-class _CountingTransport(httpx2.AsyncBaseTransport):
-    """Counts the responses by route."""
+class _ObservedTransport(httpx2.AsyncBaseTransport):
+    """Passes requests to the interceptor, and counts the responses by route."""
 
     def __init__(self, inner: httpx2.AsyncBaseTransport, journal: Journal) -> None:
         self._inner, self._journal = inner, journal
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
-        response = await self._inner.handle_async_request(request)
-        if operation := find_operation(request.method, request.url.path)[0]:
+        send, intercept = self._inner.handle_async_request, INTERCEPTOR.get()
+        operation, path = find_operation(request.method, request.url.path)
+        response = await (intercept(request, operation, path, send) if operation and intercept else send(request))
+        if operation is not None:
             self._journal.coverage[f"route: {operation.method} {template(operation.path)}"] += 1
         return response
 

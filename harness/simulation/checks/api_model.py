@@ -1,0 +1,359 @@
+"""Translates HTTP requests into the specification's commands, and its replies into the JSON that the API must send.
+
+The translation follows ``docs/api.md`` and shares no code with the server's, so it also checks parsing and encoding.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator, Sequence
+from datetime import UTC, datetime, timedelta
+from functools import cached_property, lru_cache
+from typing import Any, TypeAlias
+
+import httpx2
+
+from harness.simulation.checks.committed_log import CommittedWrite, execute
+from impl.api.routing import Operation
+from impl.chat.secrets import digest_of
+from impl.chat.snowflake import unix_ms
+from impl.http.header_formats import PROBLEM_PREFIX, TXN_HEADER, USER_HEADER, read_token
+from impl.http.limits import PAGE_DEFAULT_ITEMS
+from spec import chat
+from spec.chat import account_types as account
+from spec.chat import search
+from spec.chat import user_views as views
+from spec.chat.account_types import State
+
+Json: TypeAlias = dict[str, Any]
+
+SESSION_REASONS = ("session-ended", "session-needed")
+"""The rejections that come before a retry is recognized, and so say nothing about earlier attempts."""
+
+
+class _Anything:
+    def __eq__(self, other: object) -> bool:
+        return True
+
+    __hash__ = object.__hash__
+
+
+ANY: Any = _Anything()
+"""Stands in a command for a field that the server chooses."""
+
+
+def _id(text: str) -> int:
+    if not 0 < int(text) <= chat.ID_MAX:
+        raise ValueError(f"{text} is not an id")
+    return int(text)
+
+
+class Question:
+    """What one HTTP request asks for. Reading a part that is missing or invalid raises one of ``INVALID``."""
+
+    INVALID = (KeyError, TypeError, ValueError, AttributeError)
+
+    def __init__(
+        self, request: httpx2.Request, operation: Operation, path: dict[str, str], sessions: dict[int, account.Session]
+    ) -> None:
+        """``sessions`` has every session that was ever opened."""
+        self.operation, self.path, self.query = operation, path, dict(request.url.params)
+        self.txn = request.headers.get(TXN_HEADER, ANY)
+        self._request, self._sessions = request, sessions
+
+    @cached_property
+    def body(self) -> Any:
+        return json.loads(self._request.content)
+
+    @cached_property
+    def session_id(self) -> int:
+        authorization = self._request.headers.get("Authorization")
+        return 0 if authorization is None or self.operation.is_public else self.session_of(authorization.split()[-1])
+
+    def session_of(self, token: str) -> int:
+        session_id, secret = read_token(token)
+        if self._sessions[session_id].secret != digest_of(secret):
+            raise ValueError("the token has the wrong secret")
+        return session_id
+
+    @property
+    def actor(self) -> int:
+        return self._sessions[self.session_id].user_id if self.session_id else _id(self._request.headers[USER_HEADER])
+
+    @property
+    def chat(self) -> int:
+        return _id(self.path["chat"])
+
+    @property
+    def user(self) -> int:
+        return _id(self.path["user"]) if "user" in self.path else self.actor
+
+    @property
+    def on_chat(self) -> tuple[int, int, str]:
+        return self.actor, self.chat, self.txn
+
+    @property
+    def limit(self) -> int:
+        return int(self.query.get("limit", PAGE_DEFAULT_ITEMS))
+
+    @property
+    def before(self) -> int:
+        return int(self.query.get("before", chat.ID_MAX))
+
+    @property
+    def after(self) -> int:
+        return int(self.query.get("after", 0))
+
+    @property
+    def page(self) -> chat.Page | None:
+        """The requested page of a list, if any, with one more item that shows whether another page follows."""
+        return chat.Page(self.after, self.limit + 1) if self.query.keys() & {"after", "limit"} else None
+
+
+# --- writes ----------------------------------------------------------------------------------------------------------
+
+
+def _create_user(q: Question) -> object:
+    fields = q.txn, q.body["username"]
+    return chat.CreateUser(*fields) if q.body.get("password") is None else account.Register(*fields, ANY)
+
+
+def _send(q: Question) -> object:
+    fields, kind = (q.actor, q.chat, q.path["txn_id"]), q.body.get("kind", "text")
+    text = q.body["text"]
+    return chat.Send(*fields, text) if kind == "text" else chat.SendAbout(*fields, kind, q.body["about"], text)
+
+
+def _make_token(q: Question) -> object:
+    only_chat, lasts_s = int(q.body.get("chat_id") or 0), q.body.get("lasts_s") or 0
+    return account.MakeToken(q.actor, ANY, q.body["label"], q.body.get("scope") == "write", only_chat, lasts_s * 1000)
+
+
+WRITES: dict[str, Callable[[Question], Any]] = {
+    "create_user": _create_user,
+    "log_in": lambda q: account.LogIn(ANY, ANY, ANY, q.body.get("label", "")),
+    "make_token": _make_token,
+    "end_session": lambda q: account.EndSession(q.actor, _id(q.path["session"])),
+    "end_other_sessions": lambda q: account.EndOtherSessions(q.actor),
+    "set_password": lambda q: account.SetPassword(q.actor, ANY, ANY),
+    "reset_password": lambda q: account.ResetPassword(q.actor, q.user, ANY),
+    "close_own_account": lambda q: account.CloseAccount(q.actor, q.actor, ANY),
+    "close_account": lambda q: account.CloseAccount(q.actor, q.user, ""),
+    "forget_own_messages": lambda q: account.ForgetTexts(q.actor, q.actor, ANY),
+    "forget_messages": lambda q: account.ForgetTexts(q.actor, q.user, ANY),
+    "delete_chat": lambda q: account.DeleteChat(q.actor, q.chat),
+    "add_administrator": lambda q: account.SetAdministrator(q.actor, q.user, True),
+    "remove_administrator": lambda q: account.SetAdministrator(q.actor, q.user, False),
+    "close_registration": lambda q: account.SetRegistration(q.actor, False),
+    "open_registration": lambda q: account.SetRegistration(q.actor, True),
+    "claim_administration": lambda q: account.ClaimAdministration(q.actor, digest_of(q.body["claim"])),
+    "create_chat": lambda q: chat.CreateChat(q.actor, q.txn, q.body["name"]),
+    "open_direct": lambda q: chat.OpenDirect(q.actor, q.txn, q.user),
+    "rename": lambda q: chat.Describe(*q.on_chat, "name", q.body["name"]),
+    "set_topic": lambda q: chat.Describe(*q.on_chat, "topic", q.body["topic"]),
+    "make_private": lambda q: chat.MakePrivate(*q.on_chat),
+    "invite": lambda q: chat.Invite(*q.on_chat, q.user),
+    "uninvite": lambda q: chat.Manage(*q.on_chat, "uninvite", q.user),
+    "remove": lambda q: chat.Manage(*q.on_chat, "remove", q.user),
+    "give_role": lambda q: chat.Manage(*q.on_chat, q.body["role"], q.user),
+    "join": lambda q: chat.Join(*q.on_chat),
+    "leave": lambda q: chat.Leave(*q.on_chat),
+    "send": _send,
+    "delete": lambda q: chat.SendAbout(*q.on_chat, "delete", _id(q.path["txn_id"]), ""),
+    "send_many": lambda q: [chat.Send(q.actor, _id(m["chat_id"]), m["txn_id"], m["text"]) for m in q.body["messages"]],
+    "move_marker": lambda q: views.MoveMarker(q.actor, q.chat, q.body["read"]),
+    "set_profile": lambda q: views.SetProfile(q.actor, q.body.get("name", ""), q.body.get("about", "")),
+}
+"""The command of each endpoint that writes, or the list of them for a batch."""
+
+CHECKED_PASSWORDS = {"log_in": "password", "set_password": "old", "close_own_account": "password"}
+NEW_PASSWORDS = {"create_user": "password", "set_password": "new", "reset_password": "new"}
+"""The keys of request bodies that hold passwords, by endpoint."""
+
+
+def commands_of(q: Question) -> list[tuple[Any, ...]]:
+    """Return the commands that a write asks for, with one tuple for each outcome in its response."""
+    asked = WRITES[q.operation.endpoint](q)
+    if isinstance(asked, chat.CreateChat) and q.body.get("is_private"):
+        return [(asked, chat.MakePrivate(q.actor, ANY, q.txn))]
+    return [(command,) for command in asked] if isinstance(asked, list) else [(asked,)]
+
+
+def response_to_write(q: Question, write: CommittedWrite) -> Json:
+    """Return the keys that the response must have if it reports this committed write."""
+    command, reply = write.command, write.reply
+    if isinstance(reply, chat.Rejected):
+        return to_json(reply)
+    wanted = {} if isinstance(reply, views.Granted) else to_json(reply)
+    match q.operation.endpoint:
+        case "create_user":
+            wanted["username"] = command.username
+        case "log_in" | "make_token":
+            wanted |= {"user_id": str(command[0]), "token": (reply.session_id, command.secret)}
+        case "create_chat" if isinstance(command, chat.MakePrivate):
+            wanted = {"chat_id": str(command.chat_id), "name": q.body["name"], "as_of": reply.as_of}
+        case "create_chat":
+            wanted |= {"name": command.name} | ({"as_of": 2} if q.body.get("is_private") else {})
+        case "open_direct":
+            wanted["created"] = isinstance(reply, chat.ChatCreated)
+        case _ if len(q.operation.responses) > 1:
+            is_posted = isinstance(reply, chat.Posted)
+            wanted |= {"changed": is_posted, "chat_id": str(command.chat_id) if is_posted else None}
+    return wanted | {"type": None}
+
+
+# --- queries ---------------------------------------------------------------------------------------------------------
+
+_ID_FIELDS = frozenset({"user_id", "chat_id", "message_id", "session_id", "author", "owner", "next"})
+
+
+def problem(name: str) -> Json:
+    return {"type": PROBLEM_PREFIX + name}
+
+
+def to_json(value: Any) -> Any:
+    """Encode a reply of the specification, or a part of one, as the API does. Ids are strings."""
+    match value:
+        case chat.Message():
+            return _message_json(value)
+        case views.Found():
+            return {"chat_id": str(value.chat_id), **_message_json(value.message)}
+        case chat.Rejected():
+            return problem("unauthenticated" if value.reason in SESSION_REASONS else value.reason) | value._asdict()
+        case tuple() if type(value) is tuple:
+            return [str(item) if type(item) is int else to_json(item) for item in value]
+        case tuple():
+            fields = {"items" if key == "user_ids" else key: item for key, item in value._asdict().items()}  # type: ignore[attr-defined]
+            if isinstance(value, chat.ChatSummary | views.OwnChat):
+                fields = {key: item for key, item in fields.items() if item or key not in ("topic", "user_id")}
+            return {k: (str(v) if v else None) if k in _ID_FIELDS else to_json(v) for k, v in fields.items()}
+    return value
+
+
+@lru_cache(4096)
+def _message_json(message: chat.Message) -> Json:
+    sent_at = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=unix_ms(message.message_id))
+    encoded = message._asdict() | {"message_id": str(message.message_id), "author": str(message.author)}
+    if message.kind in chat.ABOUT:
+        about, _, text = message.text.partition(" ")
+        encoded |= {"about": int(about), "text": text}
+    return encoded | {"sent_at": sent_at.isoformat(timespec="milliseconds").replace("+00:00", "Z")}
+
+
+def ask(q: Question, state: State, query: Any) -> Json:
+    """Return the specification's answer to a query in the request's session."""
+    answer: Json = to_json(execute(state, q.session_id, query)[1])
+    return answer
+
+
+def _paged(q: Question, answer: Json, key: str = "items", id_key: str = "") -> Json:
+    if q.page is None or key not in answer:
+        return answer
+    items, last = answer[key][: q.limit], answer[key][q.limit - 1] if len(answer[key]) > q.limit else None
+    return answer | {key: items, "next": last and (last[id_key] if id_key else last)}
+
+
+def _users(q: Question, state: State) -> Json:
+    if "ids" not in q.query:
+        return ask(q, state, chat.FindUser(q.query["username"]))
+    return ask(q, state, chat.LookUpUsers(q.actor, tuple(map(_id, q.query["ids"].split(",")))))
+
+
+def _user(q: Question, state: State) -> Json:
+    answer = ask(q, state, chat.LookUpUsers(q.actor, (q.user,)))
+    if "items" not in answer:
+        return answer
+    return {**answer["items"][0], "as_of": answer["as_of"]} if answer["items"] else problem("no-such-user")
+
+
+def _chats(q: Question, state: State) -> Json:
+    query = chat.ListChats(q.actor) if q.page is None else views.ListOwnChats(q.actor, q.page)
+    return _paged(q, ask(q, state, query), id_key="chat_id")
+
+
+def _sessions(q: Question, state: State) -> Json:
+    reply = execute(state, q.session_id, account.ListSessions(q.actor))[1]
+    if isinstance(reply, chat.Rejected):
+        return ask(q, state, account.ListSessions(q.actor))
+    items = [
+        {
+            "session_id": str(one.session_id),
+            "label": one.label,
+            "is_this": one.session_id == q.session_id,
+            "idle_s": (reply.time_ms - one.used_ms) // 1000,
+            "scope": one.scope or "all",
+            "chat_id": str(one.only_chat) if one.only_chat else None,
+            "ends_in_s": (one.ends_ms - reply.time_ms) // 1000 if one.ends_ms else None,
+        }
+        for one in reply.items
+        if one.session_id > q.after
+    ]
+    return _paged(q, {"items": items}, id_key="session_id")
+
+
+def _read(q: Question, state: State, earlier: Sequence[State], _found: Json) -> Iterator[Json]:
+    queries: list[Any] = [chat.ReadMessages(q.actor, q.chat, q.after, q.limit)]
+    if "around" in q.query:
+        queries = [views.ReadAround(q.actor, q.chat, int(q.query["around"]), q.limit)]
+    elif "before" in q.query:  # a first read may find where the chat ends
+        ends = sorted({min(q.before - 1, chat.chat_of(one.chat, q.chat).as_of) for one in earlier})
+        queries = [chat.ReadMessages(q.actor, q.chat, max(end - q.limit, 0), min(end, q.limit)) for end in ends]
+    for answer in (ask(q, state, query) for query in queries):
+        last = answer["items"][-1]["seq"] if answer.get("items") else 0
+        yield answer | {"next": last if 0 < last < answer["as_of"] else None}
+
+
+def _chat(q: Question, state: State, earlier: Sequence[State], _found: Json) -> Iterator[Json]:
+    may_read = views.ListRoles(q.actor, q.chat)
+    if "type" in (refusal := ask(q, state, may_read)):
+        yield refusal
+    if any("type" not in ask(q, one, may_read) for one in earlier):
+        answer = ask(q, state, views.ListOwnChats(q.actor, chat.Page(q.chat - 1, 1)))
+        own = (item for item in answer.get("items", ()) if item["chat_id"] == str(q.chat))
+        yield answer if "type" in answer else next(own, problem("unknown-chat"))
+
+
+def _search(q: Question, state: State, earlier: Sequence[State], found: Json) -> Iterator[Json]:
+    if "type" in (refusal := ask(q, state, views.MaySearch(q.actor))):
+        yield refusal
+    if any("type" not in ask(q, one, views.MaySearch(q.actor)) for one in earlier):
+        end = min(int(found.get("next") or 0), q.before - 1)  # a page may stop early
+        hits = [hit for hit in search.search(state.chat, q.actor, q.query["text"]) if end <= hit.message_id < q.before]
+        items = []
+        for hit in hits[: q.limit]:
+            subject = chat.chat_of(state.chat, hit.chat_id)
+            message = next(message for message in subject.messages if message.message_id == hit.message_id)
+            items.append(views.Found(hit.chat_id, views.as_edited(subject, message)))
+        end = hits[q.limit - 1].message_id if len(hits) > q.limit else end
+        yield to_json(views.FoundMessages(tuple(items), end, len(state.chat.users)))
+
+
+QUERIES: dict[str, Callable[[Question, State], Json]] = {
+    "users": _users,
+    "me": _user,
+    "user": _user,
+    "chats": _chats,
+    "sessions": _sessions,
+    "members": lambda q, state: _paged(q, ask(q, state, chat.ListMembers(q.actor, q.chat, q.page))),
+    "roles": lambda q, state: _paged(q, ask(q, state, views.ListRoles(q.actor, q.chat, q.page)), "moderators"),
+    "mentions": lambda q, state: ask(q, state, views.ListMentions(q.actor, q.before, q.limit)),
+}
+"""The response of each endpoint that reads one state."""
+
+TWO_STEP_QUERIES: dict[str, Callable[[Question, State, Sequence[State], Json], Iterator[Json]]] = {
+    "read": _read,
+    "chat": _chat,
+    "search": _search,
+}
+"""The allowed responses of each endpoint that may first read one of the ``earlier`` states, which include the last."""
+
+
+def responses_to_query(q: Question, states: Sequence[State], found: Json) -> Iterator[Json]:
+    """Yield the responses that a query may get from these successive states, the newest first."""
+    name = q.operation.endpoint
+    for count in range(len(states), 0, -1):
+        state = states[count - 1]
+        if name in QUERIES:
+            yield {"type": None} | QUERIES[name](q, state)
+        else:
+            yield from ({"type": None} | one for one in TWO_STEP_QUERIES[name](q, state, states[:count], found))

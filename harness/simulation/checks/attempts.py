@@ -1,0 +1,458 @@
+"""Checks every HTTP request of every client against the committed log and the specification.
+
+Retries hide a false "not done", so each *attempt* is judged by itself, as it passes through the client's transport:
+
+- A query returns the specification's answer at an index that was current during the attempt, or for a stale read at one
+  that the node had reached.
+- A write that is answered is a committed entry with the requested fields and that reply.
+- Every committed write was asked for by an attempt that began before its proposal and was not told that it failed.
+- The status and problem type are declared, the leader headers were true, and the response comes in time.
+
+Subscriptions, cluster operations and a user's state machine get only the last of these checks here.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, Literal
+
+import httpx2
+
+from harness.simulation.checks import api_model
+from harness.simulation.checks.api_model import ANY, SESSION_REASONS, Json, Question, ask, problem
+from harness.simulation.checks.committed_log import CommittedLog, CommittedWrite, describe_difference, shortened
+from harness.simulation.cluster.http_transport import INTERCEPTOR, Send
+from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from harness.simulation.cluster.outcome import Event, Journal
+from harness.simulation.runtime.network import Socket
+from harness.simulation.runtime.scheduler import CURRENT_PROCESS
+from impl.api.routing import Operation
+from impl.chat import commands
+from impl.chat.commands.replies import masks_stored_response
+from impl.chat.secrets import digest_of
+from impl.client import outcomes
+from impl.client.client import Client
+from impl.client.errors import NotDone, RequestInvalid, RequestRejected
+from impl.client.requests import Request
+from impl.client.retry_loop import SendOutcome
+from impl.http import header_formats, problems
+from impl.raft import Core
+from spec import chat
+from spec.chat import account_types as account
+from spec.chat.sessions import password_of
+
+COVERAGE = (
+    *(f"attempt: {outcome}" for outcome in ("done", "refused", "not done", "unknown")),
+    "retry answered from a stored response",
+    "unknown outcome that committed",
+    "unknown outcome that did not commit",
+)
+
+POLL_S = 0.1
+"""How often an open attempt is examined for a response that is overdue."""
+
+_REFUSALS = (401, 403, 404, 409)
+"""The statuses that depend on the replicated state, except for the problems in ``_GUARDS``."""
+
+_GUARDS = (problems.REACHABLE.type, problems.FOREIGN_PAGE.type)
+
+_MULTI_STEP = {"create_chat", "chat", "search", *api_model.CHECKED_PASSWORDS, *api_model.NEW_PASSWORDS}
+"""The endpoints that take several steps, each with its own timeout."""
+
+
+@dataclass(eq=False)
+class _Attempt:
+    """One HTTP request."""
+
+    request: httpx2.Request
+    question: Question
+    client: str
+    node_id: int
+    begin_s: float
+    begin_index: int  # the highest that any node had applied
+    process: NodeProcess | None  # of its node, when it began
+    node_index: int  # the highest that this process had applied
+    begin_leadership: int  # the position in its node's list of terms and leaders
+    parts: list[_Part] = field(default_factory=list)
+    socket: Socket | None = None
+    end_s: float = 0.0
+
+
+@dataclass(eq=False)
+class _Part:
+    """One message of a batch, or the whole of any other request."""
+
+    attempt: _Attempt
+    commands: tuple[Any, ...] = ()
+    outcome: Literal["done", "refused", "not done", "unknown"] = "unknown"
+    response: Json = field(default_factory=dict)  # the body and "status"
+
+    @property
+    def event(self) -> Event:
+        attempt, body = self.attempt, self.response
+        asked = f"{attempt.request.method} {attempt.request.url.raw_path.decode()}"
+        if len(attempt.parts) > 1:
+            asked += f" (message {attempt.parts.index(self) + 1} of {len(attempt.parts)})"
+        result = [str(body.get("status", "no response")), str(body.get("reason") or "")]
+        result += [f"{key} {body[key]}" for key in ("seq", "as_of") if key in body]
+        text = f"{shortened(asked)} -> {' '.join(filter(None, result))}"
+        return Event(attempt.begin_s, "client", text, (attempt.node_id,), attempt.client, attempt.end_s)
+
+
+_ATTEMPT: ContextVar[_Attempt | None] = ContextVar("attempt", default=None)
+_CALLS: ContextVar[tuple[list[_Part], ...]] = ContextVar("calls", default=())
+"""The attempts so far of each client call that the current task is in."""
+
+
+def _key(command: Any) -> tuple[type, object]:
+    return type(command), getattr(command, "txn_id", ANY)
+
+
+def _matches(found: Json, wanted: Json) -> bool:
+    return all(found.get(key) == value for key, value in wanted.items())
+
+
+class AttemptChecker:
+    """Judges the requests that pass through the transports of ``new_transport``."""
+
+    def __init__(self, log: CommittedLog, cluster: SimulatedCluster, journal: Journal) -> None:
+        self._log, self._cluster, self._journal = log, cluster, journal
+        self._asked: defaultdict[tuple[type, object], list[_Part]] = defaultdict(list)
+        self._committed: defaultdict[tuple[type, object], list[CommittedWrite]] = defaultdict(list)
+        self._sent_otherwise: set[tuple[int, int, str, str]] = set()
+        self._sessions: dict[int, account.Session] = {}  # including those that have ended
+        self._usernames: dict[int, str] = {}
+        self._passwords: dict[str, set[str]] = {}  # for each hash, the passwords that it may be the hash of
+        self._starts: defaultdict[int, list[tuple[float, NodeProcess, int]]] = defaultdict(list)  # with applied index
+        self._leaderships: defaultdict[int, list[tuple[int, int]]] = defaultdict(list)  # terms and leaders, by node
+        log.on_write.append(self._check_committed)
+        cluster.on_start.append(self._observe)
+        cluster.network.on_send.append(self._note_socket)
+
+    def install(self) -> None:
+        """Judge the requests of the current task and of all that it starts from now on."""
+        INTERCEPTOR.set(self._intercept)
+
+    def allow_send(self, actor: int, chat_id: int, txn_id: str, text: str) -> None:
+        """Announce a message that is about to be sent without an HTTP request, such as through a WebSocket."""
+        self._sent_otherwise.add((actor, chat_id, txn_id, text))
+
+    def _observe(self, process: NodeProcess) -> None:
+        raft, leaderships = process.node.raft, self._leaderships[process.node_id]
+
+        def note_leadership(core: Core, *_: object) -> None:
+            if not process.has_ended and (not leaderships or leaderships[-1] != (core.term, core.leader_id)):
+                leaderships.append((core.term, core.leader_id))
+
+        note_leadership(raft.driver.core)
+        raft.driver.on_step.append(note_leadership)
+        self._starts[process.node_id].append((self._cluster.clock.now, process, raft.machine.applied_index))
+
+    def _fail(self, name: str, detail: str, *parts: _Part) -> None:
+        self._journal.fail(name, detail, tuple(part.event for part in parts))
+
+    # --- attempts ----------------------------------------------------------------------------------------------------
+
+    async def _intercept(
+        self, request: httpx2.Request, operation: Operation, path: dict[str, str], send: Send
+    ) -> httpx2.Response:
+        """Send a request and judge its response."""
+        attempt = self._begin(request, Question(request, operation, path, self._sessions))
+        token, found = _ATTEMPT.set(attempt), {}
+        try:
+            response = await send(request)
+            attempt.socket = None
+            if "json" in response.headers.get("Content-Type", ""):
+                try:
+                    found = json.loads(await response.aread())
+                finally:
+                    await response.aclose()
+        except BaseException as error:
+            self._end(attempt, "not done" if isinstance(error, outcomes.NOTHING_SENT) else "unknown")
+            raise
+        finally:
+            _ATTEMPT.reset(token)
+        found["status"] = response.status_code
+        for part, body in zip(attempt.parts, found.get("outcomes") or [found] * len(attempt.parts), strict=False):
+            part.response, status = body, body["status"]
+            is_refusal = status in _REFUSALS and body.get("type") not in _GUARDS
+            part.outcome = "done" if status < 400 else "refused" if is_refusal else "not done"
+            part.outcome = "unknown" if status == 504 else part.outcome
+        self._end(attempt)
+        self._check_headers(attempt, response)
+        self._check_response(attempt, found)
+        return response
+
+    def _begin(self, request: httpx2.Request, q: Question) -> _Attempt:
+        machine = next(machine for machine in self._cluster.machines.values() if machine.host == request.url.host)
+        process = machine.process if machine.process and machine.process.server else None
+        attempt = _Attempt(
+            request,
+            q,
+            client=f"client {CURRENT_PROCESS.get().host.rpartition('.')[2]}",
+            node_id=machine.node_id,
+            begin_s=self._cluster.clock.now,
+            begin_index=self._log.last_index,
+            process=process,
+            node_index=process.node.raft.machine.applied_index if process else 0,
+            begin_leadership=len(self._leaderships[machine.node_id]) - (process is not None),
+        )
+        name = q.operation.endpoint
+        with suppress(*Question.INVALID):
+            if name in api_model.WRITES and q.session_id >= 0:  # an unknown token raises
+                attempt.parts = [_Part(attempt, asked) for asked in api_model.commands_of(q)]
+        attempt.parts = attempt.parts or [_Part(attempt)]
+        for part in attempt.parts:
+            for command in part.commands:
+                self._asked[_key(command)].append(part)
+        for call in _CALLS.get():
+            call += attempt.parts
+        if _is_specified(name) and name not in _MULTI_STEP and "before" not in q.query:
+            steps = 3 if "Authorization" in request.headers else 1  # the token is looked up, and its use recorded
+            self._check_in_time(attempt, steps * self._cluster.limits.request_timeout_s, 0.0)
+        return attempt
+
+    def _end(self, attempt: _Attempt, outcome: Any = None) -> None:
+        attempt.end_s = self._cluster.clock.now
+        for part in attempt.parts:
+            part.outcome = outcome or part.outcome
+            self._journal.coverage[f"attempt: {part.outcome}"] += 1
+            for write in self._writes_of(part):
+                self._check_explained(write)
+
+    def _note_socket(self, sock: Socket, _data: bytes) -> None:
+        if (attempt := _ATTEMPT.get()) is not None:
+            attempt.socket = sock
+
+    def _check_in_time(self, attempt: _Attempt, limit_s: float, waited_s: float) -> None:
+        """Count the time for which the node has had the whole request, has been running, and has sent nothing."""
+        if attempt.end_s:
+            return
+        ends = [attempt.socket, attempt.socket and attempt.socket.peer]
+        is_waiting = all(end and end.fileno() >= 0 and not (end._unread_bytes or end.process.is_paused) for end in ends)
+        waited_s = waited_s + POLL_S if is_waiting else 0.0
+        if waited_s > limit_s + 3 * POLL_S:
+            detail = f"node {attempt.node_id} has not responded after {waited_s:.1f} s; its timeout is {limit_s:g} s"
+            self._fail("request-timeout", detail, attempt.parts[0])
+        self._cluster.clock.call_later(POLL_S, self._check_in_time, attempt, limit_s, waited_s)
+
+    def _check_headers(self, attempt: _Attempt, response: httpx2.Response) -> None:
+        names = (header_formats.NODE_HEADER, header_formats.TERM_HEADER, header_formats.LEADER_ID_HEADER)
+        node_id, term, leader_id = (int(response.headers.get(name, 0)) for name in names)
+        if not node_id and attempt.parts[0].outcome == "not done":  # the request did not reach the API
+            return
+        url, leader = response.headers.get(header_formats.LEADER_HEADER), self._cluster.machines.get(leader_id)
+        known = self._leaderships[attempt.node_id][attempt.begin_leadership :]
+        if node_id != attempt.node_id or (term, leader_id) not in known or url not in (None, leader and leader.url):
+            detail = f"node {attempt.node_id} responds as node {node_id} with leader {leader_id} ({url}) in term {term}"
+            self._fail("leader-headers", f"{detail}, but its terms and leaders were {known}", attempt.parts[0])
+
+    def _check_response(self, attempt: _Attempt, found: Json) -> None:
+        operation, first = attempt.question.operation, attempt.parts[0]
+        name, status = operation.endpoint, found["status"]
+        declared = {(kind.status, kind.type) for kind in operation.problems if kind is not problems.INTERNAL}
+        is_unknown_query = status == 504 and name == "custom_query"
+        if is_unknown_query or (status not in (operation.status, 304) and (status, found.get("type")) not in declared):
+            detail = f"{name} must not respond with {status} {found.get('type')}: {shortened(found.get('detail'))}"
+            self._fail("declared-response", detail, first)
+        elif name == "send_many" and status == 200 and len(found["outcomes"]) != len(attempt.parts):
+            self._fail("write-response", f"{len(attempt.parts)} messages get {len(found['outcomes'])} outcomes", first)
+        elif self._log.is_specified and _is_specified(name) and status != 304:
+            positions: dict[int, int] = {}  # of the last message of a batch, by chat
+            for part in attempt.parts:
+                if part.commands and part.outcome in ("done", "refused"):
+                    self._check_write(part, positions)
+                elif part.outcome in ("done", "refused"):
+                    self._check_query(part)
+
+    def _check_query(self, part: _Part) -> None:
+        attempt, found, states = part.attempt, part.response, self._log.states
+        q, low, high = attempt.question, attempt.begin_index, self._log.last_index
+        try:
+            if q.query.get("consistency") == "stale" and not q.session_id:
+                runs = [run[1:] for run in self._starts[attempt.node_id] if run[0] >= attempt.begin_s]
+                runs += [(attempt.process, attempt.node_index)] if attempt.process else []
+                low = min(index for _, index in runs)
+                high = max(process.node.raft.machine.applied_index for process, _ in runs)
+            allowed = partial(api_model.responses_to_query, q, found=found)
+            if any(_matches(found, wanted) for wanted in allowed(states[low : high + 1])):
+                return
+        except Question.INVALID as error:  # as for every write that could not be translated
+            if part.outcome == "done":
+                self._fail("invalid-request", f"an invalid or unauthenticated request succeeds ({error!r})", part)
+            return
+        old = (index for index in reversed(range(low)) if any(_matches(found, one) for one in allowed([states[index]])))
+        if (index := next(old, None)) is not None:
+            missed = next(write for write in self._log.writes if write.log_index > index)
+            detail = f"node {attempt.node_id} responds from the state at entry {index}, although entry {low} had been"
+            detail += f" applied before the request; it misses {shortened(missed.command)}"
+            self._fail("stale-read", detail, *self._askers(missed)[-1:], part)
+        else:
+            difference = describe_difference(found, found | next(allowed(states[low : high + 1])))
+            self._fail("query-response", f"no state from entry {low} to {high} gives this response: {difference}", part)
+
+    def _check_write(self, part: _Part, positions: dict[int, int]) -> None:
+        attempt, found = part.attempt, dict(part.response)
+        if "token" in found:
+            session_id, secret = header_formats.read_token(found["token"])
+            found["token"] = session_id, digest_of(secret)
+        writes, chat_id = self._writes_of(part), getattr(part.commands[0], "chat_id", 0)
+        wanted = [api_model.response_to_write(attempt.question, write) for write in writes]
+        matching = [write for write, one in zip(writes, wanted, strict=True) if _matches(found, one)]
+        if in_order := [write for write in matching if write.position > positions.get(chat_id, -1)]:
+            positions[chat_id] = in_order[0].position
+            first = self._committed[_key(in_order[0].command)][0]
+            is_stored = (
+                first is not in_order[0] and first.reply == in_order[0].reply and hasattr(first.command, "txn_id")
+            )
+            self._journal.coverage["retry answered from a stored response"] += is_stored
+        elif any(_matches(found, refusal) for refusal in self._early_refusals(attempt)):
+            pass
+        elif matching:
+            self._fail("batch-order", "a message is committed before one that precedes it in its batch", part)
+        elif writes:
+            detail = (
+                f"in the response for entry {writes[-1].log_index}, {describe_difference(found, found | wanted[-1])}"
+            )
+            self._fail("write-response", detail, part)
+        else:
+            name = type(part.commands[0]).__name__
+            self._fail("uncommitted-write", f"a {name} is answered, but no such command was committed for it", part)
+
+    def _early_refusals(self, attempt: _Attempt) -> Iterator[Json]:
+        """Yield the responses with which a node may refuse a write without proposing it."""
+        q, name = attempt.question, attempt.question.operation.endpoint
+        for state in self._log.states[attempt.begin_index :]:
+            checks: list[Any] = [account.FindSession(0)] if q.session_id else []
+            if name in api_model.CHECKED_PASSWORDS:
+                if name == "log_in":
+                    user_id = next(
+                        (user.user_id for user in state.chat.users if user.username == q.body["username"]), 0
+                    )
+                else:
+                    user_id = q.actor
+                    checks += [chat.LookUpUsers(user_id, ()), account.FindAccount(self._usernames.get(user_id, ""))]
+                hashed, given = password_of(state, user_id), q.body.get(api_model.CHECKED_PASSWORDS[name], "")
+                if self._passwords.get(hashed) != {given} and (hashed or name == "log_in"):
+                    yield problem("wrong-credentials")
+            answers = (ask(q, state, check) for check in checks)
+            reasons = None if name in api_model.CHECKED_PASSWORDS else ("session-ended",)
+            yield from (one for one in answers if "type" in one and (reasons is None or one["reason"] in reasons))
+
+    # --- committed writes --------------------------------------------------------------------------------------------
+
+    def _asks_for(self, part: _Part, write: CommittedWrite) -> bool:
+        """Return whether a request has the fields, session and password of a write, and began before its proposal."""
+        q, command = part.attempt.question, write.command
+        if part.attempt.begin_s > write.proposed_s or q.session_id != write.session_id:
+            return False
+        if not any(type(asked) is type(command) and asked[:-1] == command[:-1] for asked in part.commands):
+            return False
+        if isinstance(command, account.LogIn) and self._usernames.get(command.user_id) != q.body.get("username"):
+            return False
+        key = api_model.CHECKED_PASSWORDS.get(q.operation.endpoint)
+        hashed = key and (command.before if isinstance(command, account.SetPassword) else command.password)
+        return not hashed or q.body.get(key, "") in self._passwords.get(hashed, ())
+
+    def _askers(self, write: CommittedWrite) -> list[_Part]:
+        keys = dict.fromkeys([_key(write.command), (type(write.command), ANY)])
+        return [part for key in keys for part in self._asked.get(key, ()) if self._asks_for(part, write)]
+
+    def _writes_of(self, part: _Part) -> list[CommittedWrite]:
+        return [one for asked in part.commands for one in self._committed[_key(asked)] if self._asks_for(part, one)]
+
+    def _check_committed(self, write: CommittedWrite) -> None:
+        command, reply = write.command, write.reply
+        for key in dict.fromkeys([_key(command), (type(command), ANY)]):
+            self._committed[key].append(write)
+        if isinstance(reply, account.SessionOpened):
+            self._sessions |= {session.session_id: session for session in self._log.states[-1].sessions}
+        elif isinstance(reply, chat.UserCreated):
+            self._usernames[reply.user_id] = command.username
+        if isinstance(command, account.Register | account.SetPassword | account.ResetPassword):
+            questions = [part.attempt.question for part in self._askers(write) if part.outcome == "unknown"]
+            given = {q.body.get(api_model.NEW_PASSWORDS[q.operation.endpoint]) for q in questions}
+            self._passwords.setdefault(command.password, given)
+        self._check_explained(write)
+
+    def _check_explained(self, write: CommittedWrite) -> None:
+        command = write.command
+        if isinstance(command, account.UseSession | account.AskForSessions) or command[:-1] in self._sent_otherwise:
+            return
+        askers = self._askers(write)
+        if not any(_allows(part, write) for part in askers):
+            detail = f"entry {write.log_index} commits {shortened(command)}"
+            if askers:
+                self._fail("false-not-done", f"{detail}, although its client was told that it had failed", *askers[-2:])
+            else:
+                self._fail("unrequested-write", f"{detail}, which no client had asked for")
+
+    def count_unknown_outcomes(self) -> None:
+        """Count the writes with an unknown outcome by whether they were committed. Call it at the end of a run."""
+        for part in (part for parts in self._asked.values() for part in parts if part.outcome == "unknown"):
+            is_own = any(self._askers(write)[-1] is part for write in self._writes_of(part))
+            self._journal.coverage[f"unknown outcome that {'committed' if is_own else 'did not commit'}"] += 1
+
+
+def _is_specified(endpoint: str) -> bool:
+    return endpoint in api_model.WRITES or endpoint in api_model.QUERIES or endpoint in api_model.TWO_STEP_QUERIES
+
+
+def _allows(part: _Part, write: CommittedWrite) -> bool:
+    """Return whether what the client was told, if anything, leaves room for this committed write."""
+    if part.outcome in ("done", "unknown") or isinstance(write.reply, account.DoneInPart):
+        return True
+    if part.outcome == "not done":
+        return False
+    # A command without a transaction id is proposed again after a leader change, and its own effect may reject it then.
+    is_repeated = not hasattr(write.command, "txn_id") and part.response.get("reason") not in (None, *SESSION_REASONS)
+    return isinstance(write.reply, chat.Rejected) or is_repeated or len(part.commands) > 1
+
+
+class CheckedClient(Client):
+    """A client that checks its own conclusions: it may report that a write failed only if every attempt did."""
+
+    def __init__(self, journal: Journal, *arguments: Any, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        self._journal = journal
+
+    async def _retry(self, request: Request, timeout_s: float, only: str | None) -> tuple[outcomes.Attempt, int, int]:
+        with _collected_attempts() as parts:
+            try:
+                result = await super()._retry(request, timeout_s, only)
+            except (NotDone, RequestInvalid) as error:
+                self._check_conclusion(error, parts if request.is_write else ())
+                raise
+        self._check_conclusion(result[0].value, parts if request.is_write else ())
+        return result
+
+    async def _send_batch(self, sends: Sequence[commands.Send], request: Request) -> list[SendOutcome]:
+        with _collected_attempts() as parts:
+            results = await super()._send_batch(sends, request)
+        for send, result in zip(sends, results, strict=True):
+            fields = send.chat_id, send.txn_id, send.text
+            own = (part for part in parts if part.commands and part.commands[0][1:-1] == fields)
+            self._check_conclusion(result.reply if isinstance(result, RequestRejected) else result, own)
+        return results
+
+    def _check_conclusion(self, result: object, parts: Iterable[_Part]) -> None:
+        has_failed = isinstance(result, NotDone | RequestInvalid) or masks_stored_response(result)
+        if has_failed and (part := next((part for part in parts if part.outcome in ("done", "unknown")), None)):
+            detail = f"the client reports {shortened(repr(result))}, but an attempt may have had an effect"
+            self._journal.fail("client-conclusion", detail, (part.event,))
+
+
+@contextmanager
+def _collected_attempts() -> Iterator[list[_Part]]:
+    parts: list[_Part] = []
+    token = _CALLS.set((*_CALLS.get(), parts))
+    try:
+        yield parts
+    finally:
+        _CALLS.reset(token)
