@@ -48,7 +48,7 @@ class AccountEndpoints(EndpointGroup):
         "POST",
         "/v1/sessions",
         status=201,
-        problems=(problems.WRONG_CREDENTIALS, problems.TOO_MANY_ATTEMPTS, problems.NOT_DONE),
+        problems=(problems.WRONG_CREDENTIALS, problems.PASSWORD_CHANGED, problems.TOO_MANY_ATTEMPTS, problems.NOT_DONE),
         is_public=True,  # a client may still send the token of an ended session
     )
     async def log_in(self, address: ClientAddress, body: schemas.NewSession) -> schemas.SessionOpened:

@@ -92,7 +92,9 @@ class ChatEndpoints(EndpointGroup):
         cursor = items[-1].chat_id if len(reply.items) > page.limit else None
         return schemas.ChatPage(items=items, as_of=reply.as_of, next=cursor)
 
-    @Operation("POST", "/v1/chats", status=201)
+    @Operation(
+        "POST", "/v1/chats", status=201, problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED, problems.UNKNOWN_CHAT)
+    )
     async def create_chat(self, actor: Writer, txn_id: HeaderTxnId, body: schemas.NewChat) -> schemas.Chat:
         """Create a chat; the caller becomes its first member."""
         created = await self._write(commands.CreateChat(actor, txn_id, body.name), commands.ChatCreated)
@@ -130,7 +132,7 @@ class ChatEndpoints(EndpointGroup):
         """Make a chat invitation-only; current members may leave and rejoin. Owner and moderators only."""
         return await self._change_chat(commands.MakePrivate(actor, chat, txn_id))
 
-    @Operation("PUT", "/v1/chats/{chat}/invitations/{user}", problems=(problems.NOT_A_MEMBER,))
+    @Operation("PUT", "/v1/chats/{chat}/invitations/{user}", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
     async def invite(
         self, actor: Writer, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId
     ) -> Annotated[bytes, schemas.Sent]:
@@ -159,7 +161,7 @@ class ChatEndpoints(EndpointGroup):
         """Join a chat."""
         return await self._change_chat(commands.Join(actor, chat, txn_id))
 
-    @Operation("DELETE", "/v1/chats/{chat}/members/me")
+    @Operation("DELETE", "/v1/chats/{chat}/members/me", problems=(problems.NOT_ALLOWED,))
     async def leave(self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId) -> ChatChange:
         """Leave a chat."""
         return await self._change_chat(commands.Leave(actor, chat, txn_id))

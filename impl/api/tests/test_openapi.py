@@ -100,3 +100,13 @@ def test_every_list_that_can_grow_has_pages():
         if any(get_origin(field.annotation) is tuple for model in operation.responses for field in fields_of(model))
     }
     assert {name for name, has_pages in lists.items() if not has_pages} == SHORT
+
+
+def test_rare_rejections_are_declared():
+    declared = {operation.endpoint: operation.problems for operation in OPERATIONS}
+    assert problems.NOT_ALLOWED in declared["leave"]  # a direct chat
+    assert problems.NOT_ALLOWED in declared["invite"]
+    assert problems.NOT_ALLOWED in declared["create_chat"]  # a retry that makes it private
+    assert problems.PASSWORD_CHANGED in declared["log_in"]
+    assert problems.NOT_A_MEMBER in declared["socket"]
+    assert all(problems.UNKNOWN_CHAT in declared[name] for name in ("events", "socket", "sync"))
