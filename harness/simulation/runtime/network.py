@@ -108,8 +108,10 @@ class Network(trio.abc.SocketFactory):
     def power_off(self, host: str) -> None:
         """Drop a host's sockets without telling their peers, and hold traffic for it until ``power_on``."""
         self._powered_off.add(host)
-        for sock in [sock for sock in (*self._open, *self._holding) if sock.process.host == host]:
+        sockets = [sock for sock in (*self._open, *self._holding) if sock.process.host == host]
+        for sock in sockets:
             sock.forget()
+        for sock in sockets:  # a listener also closes the connections that it has not accepted
             sock.close()
 
     def power_on(self, host: str) -> None:
@@ -155,7 +157,7 @@ class Socket(trio.socket.SocketType):
         self._unread_bytes = 0  # sent, and not yet read by the peer
         self._last_arrival_s = 0.0
         self._errno = 0
-        self._has_fin = self._is_forgotten = self._resets_on_close = False
+        self._has_fin = self._is_forgotten = self._has_lost_data = self._resets_on_close = False
         self._is_closed = process.has_ended
         self._reader: Task | None = None
         self._writer: Task | None = None
@@ -247,8 +249,10 @@ class Socket(trio.socket.SocketType):
         raise _error(self._errno) if self._errno else BlockingIOError()
 
     def write(self, data: bytes, /) -> int:
-        if self._is_closed or self._errno:
+        if self._is_closed or self._errno or self.did_shutdown_SHUT_WR:
             raise _error(errno.EBADF if self._is_closed else errno.EPIPE)
+        if not data:
+            return 0
         network = self._network
         data = bytes(data[: network.conditions.window_bytes - self._unread_bytes])
         if not data:
@@ -334,16 +338,21 @@ class Socket(trio.socket.SocketType):
         """Hand one of this socket's segments to the peer, or hold it while the route is cut."""
         network, peer = self._network, self.peer
         assert peer is not None
-        if (is_cut := network.is_cut(self.route)) or self._held:
-            if not self._is_forgotten:
+        if (is_cut := network.is_cut(self.route)) or self._held or self._has_lost_data:
+            if self._is_forgotten:
+                self._has_lost_data = True  # nothing retransmits it, so later segments cannot be delivered either
+            else:
                 self._held.append(segment)
                 if is_cut:
                     network._holding[self] = None
         elif isinstance(segment, int):
             peer._fail(segment)
-        elif peer._is_closed or peer._is_forgotten:
+        elif peer._is_forgotten:
             if segment:
                 network.clock.call_later(network._latency_s(peer.route), self._fail, errno.ECONNRESET)
+        elif peer._is_closed:
+            if segment:
+                peer._send(errno.ECONNRESET)
         else:
             peer._received += segment
             peer._has_fin = not segment
@@ -372,6 +381,7 @@ class Socket(trio.socket.SocketType):
     def forget(self) -> None:
         """Drop the connection's state without telling the peer. Segments that a cut holds are lost."""
         self._is_forgotten = True
+        self._has_lost_data |= bool(self._held)
         self._held.clear()
 
     def _fail(self, number: int) -> None:

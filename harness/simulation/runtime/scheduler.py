@@ -4,11 +4,13 @@ The clock owns a queue of events, such as the arrival of a TCP segment or the en
 it executes events in order of time until one wakes a task or trio's next deadline is reached, so waiting costs nothing.
 Computation takes no virtual time.
 
-This is the only module of the simulation that uses trio's private names: the run queue and the order of its tasks.
+This is the only module of the simulation that uses trio's private names: the run queue, the order of its tasks, and
+its idle threads.
 """
 
 from __future__ import annotations
 
+import gc
 import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
@@ -21,6 +23,7 @@ from typing import Any, Generic, TypeVar
 import outcome
 import trio
 from trio._core import _run as trio_internals
+from trio._core._thread_cache import THREAD_CACHE
 
 T = TypeVar("T")
 
@@ -177,9 +180,22 @@ class ProcessEnded(Exception):
     """A blocking call did not run because its process was killed first."""
 
 
+@contextmanager
+def without_idle_threads() -> Iterator[None]:
+    """Hide the threads that trio keeps for reuse, so that ``trio.to_thread`` has to start a new one."""
+    idle, THREAD_CACHE._idle_workers = THREAD_CACHE._idle_workers, {}
+    try:
+        yield
+    finally:
+        THREAD_CACHE._idle_workers |= idle
+
+
 def run_deterministically(main: Callable[[], Awaitable[T]], clock: VirtualClock, seed: int) -> T:
-    """Run ``main`` in virtual time. ``seed`` determines the order of the tasks that are runnable at the same time."""
-    was_deterministic = trio_internals._ALLOW_DETERMINISTIC_SCHEDULING
+    """Run ``main`` in virtual time. ``seed`` determines the order of the tasks that are runnable at the same time.
+
+    The garbage collector is off meanwhile: its timing depends on earlier runs, and finalizers can start tasks."""
+    was_deterministic, was_collecting = trio_internals._ALLOW_DETERMINISTIC_SCHEDULING, gc.isenabled()
+    gc.disable()
     trio_internals._ALLOW_DETERMINISTIC_SCHEDULING = True  # type: ignore[misc]
     trio_internals._r.seed(seed)
     try:
@@ -187,3 +203,5 @@ def run_deterministically(main: Callable[[], Awaitable[T]], clock: VirtualClock,
     finally:
         trio_internals._ALLOW_DETERMINISTIC_SCHEDULING = was_deterministic  # type: ignore[misc]
         trio_internals._r.seed()
+        if was_collecting:
+            gc.enable()

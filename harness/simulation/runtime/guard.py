@@ -1,0 +1,62 @@
+"""Detects real sockets, threads and child processes in a simulation, which would make it unrepeatable."""
+
+from __future__ import annotations
+
+import sys
+import threading
+import traceback
+from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager
+from functools import cache
+
+from harness.simulation.runtime.scheduler import without_idle_threads
+
+RESOURCES = {
+    "socket.__new__": "socket",
+    "_thread.start_new_thread": "thread",
+    "_thread.start_joinable_thread": "thread",
+    **dict.fromkeys(("subprocess.Popen", "os.fork", "os.posix_spawn", "os.system"), "child process"),
+}
+"""What each forbidden audit event creates."""
+
+LIBRARIES = sys.stdlib_module_names | {"trio", "anyio", "outcome"}
+"""The packages that create resources on behalf of their callers."""
+
+_guards: dict[int, Callable[[str], None]] = {}  # by thread
+
+
+class Escape(Exception):
+    """Simulated code has used a real socket, thread or child process."""
+
+
+@cache
+def _install_hook() -> None:
+    def hook(event: str, _: object) -> None:
+        if event in RESOURCES and (guard := _guards.get(threading.get_ident())):
+            guard(RESOURCES[event])
+
+    sys.addaudithook(hook)  # it cannot be removed
+
+
+@contextmanager
+def forbid_escapes(exempt: Collection[str] = ()) -> Iterator[None]:
+    """Raise ``Escape`` where this thread creates a real resource during the block, unless the caller is one of the
+    modules ``exempt``. Raise it again at the end, because the caller may have caught it."""
+    escapes: list[Escape] = []
+
+    def guard(resource: str) -> None:
+        frames = ((frame.f_globals.get("__name__", ""), line) for frame, line in traceback.walk_stack(sys._getframe(2)))
+        module, line = next((one for one in frames if one[0].partition(".")[0] not in LIBRARIES), ("", 0))
+        if module not in exempt:
+            escapes.append(Escape(f"{module}, line {line}, created a real {resource}: use a simulated one instead"))
+            raise escapes[-1]
+
+    _install_hook()
+    _guards[threading.get_ident()] = guard
+    try:
+        with without_idle_threads():
+            yield
+    finally:
+        del _guards[threading.get_ident()]
+        if escapes:
+            raise escapes[0]
