@@ -9,12 +9,10 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from functools import cache
 
-from harness.simulation.runtime.scheduler import without_idle_threads
+from harness.simulation.runtime.scheduler import observing_threads
 
 RESOURCES = {
     "socket.__new__": "socket",
-    "_thread.start_new_thread": "thread",
-    "_thread.start_joinable_thread": "thread",
     **dict.fromkeys(("subprocess.Popen", "os.fork", "os.posix_spawn", "os.system"), "child process"),
 }
 """What each forbidden audit event creates."""
@@ -29,6 +27,10 @@ class Escape(Exception):
     """Simulated code has used a real socket, thread or child process."""
 
 
+def _is_caller(module: str) -> bool:
+    return module.partition(".")[0] not in LIBRARIES and module not in (__name__, observing_threads.__module__)
+
+
 @cache
 def _install_hook() -> None:
     def hook(event: str, _: object) -> None:
@@ -41,22 +43,30 @@ def _install_hook() -> None:
 @contextmanager
 def forbid_escapes(exempt: Collection[str] = ()) -> Iterator[None]:
     """Raise ``Escape`` where this thread creates a real resource during the block, unless the caller is one of the
-    modules ``exempt``. Raise it again at the end, because the caller may have caught it."""
+    modules ``exempt``. Raise it again at the end, because the caller may have caught it. A thread that is not
+    trio's is reported only then."""
     escapes: list[Escape] = []
 
     def guard(resource: str) -> None:
-        frames = ((frame.f_globals.get("__name__", ""), line) for frame, line in traceback.walk_stack(sys._getframe(2)))
-        module, line = next((one for one in frames if one[0].partition(".")[0] not in LIBRARIES), ("", 0))
+        frames = ((frame.f_globals.get("__name__", ""), line) for frame, line in traceback.walk_stack(sys._getframe()))
+        module, line = next((one for one in frames if _is_caller(one[0])), ("", 0))
         if module not in exempt:
             escapes.append(Escape(f"{module}, line {line}, created a real {resource}: use a simulated one instead"))
             raise escapes[-1]
 
+    def on_new_thread(*_: object) -> None:  # not every Python has an audit event for threads
+        sys.setprofile(None)
+        escapes.append(Escape(f"the real thread {threading.current_thread().name} ran: use a simulated one instead"))
+
     _install_hook()
+    profile = threading.getprofile()
+    threading.setprofile(on_new_thread)
     _guards[threading.get_ident()] = guard
     try:
-        with without_idle_threads():
+        with observing_threads(lambda: guard("thread")):
             yield
     finally:
+        threading.setprofile(profile)
         del _guards[threading.get_ident()]
         if escapes:
             raise escapes[0]

@@ -181,13 +181,19 @@ class ProcessEnded(Exception):
 
 
 @contextmanager
-def without_idle_threads() -> Iterator[None]:
-    """Hide the threads that trio keeps for reuse, so that ``trio.to_thread`` has to start a new one."""
-    idle, THREAD_CACHE._idle_workers = THREAD_CACHE._idle_workers, {}
+def observing_threads(observe: Callable[[], object]) -> Iterator[None]:
+    """Call ``observe`` whenever trio is about to give work to a thread during the block."""
+
+    class IdleThreads(dict[Any, None]):
+        def popitem(self) -> tuple[Any, None]:
+            observe()
+            return super().popitem()
+
+    THREAD_CACHE._idle_workers = IdleThreads(THREAD_CACHE._idle_workers)
     try:
         yield
     finally:
-        THREAD_CACHE._idle_workers |= idle
+        THREAD_CACHE._idle_workers = dict(THREAD_CACHE._idle_workers)
 
 
 def run_deterministically(main: Callable[[], Awaitable[T]], clock: VirtualClock, seed: int) -> T:

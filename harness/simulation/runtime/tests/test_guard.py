@@ -16,17 +16,11 @@ def open_socket():
     socket.socket().close()
 
 
-def start_thread():
-    threading.Thread().start()
-
-
 def start_child():
     subprocess.run([sys.executable, "-S", "-c", ""], check=True)
 
 
-@pytest.mark.parametrize(
-    ("create", "resource"), [(open_socket, "socket"), (start_thread, "thread"), (start_child, "child process")]
-)
+@pytest.mark.parametrize(("create", "resource"), [(open_socket, "socket"), (start_child, "child process")])
 def test_an_escape_names_its_caller_even_if_it_is_caught(create, resource):
     message = f"{__name__}, line {create.__code__.co_firstlineno + 1}, created a real {resource}"
     with pytest.raises(Escape, match=message), forbid_escapes(), suppress(Escape):
@@ -41,6 +35,13 @@ async def test_a_thread_that_trio_would_reuse_is_an_escape():
     with pytest.raises(Escape, match=f"{__name__}.*thread"), forbid_escapes():
         await trio.to_thread.run_sync(int)
     assert await trio.to_thread.run_sync(int) == 0
+
+
+def test_a_new_thread_is_named_at_the_end():
+    thread = threading.Thread(target=int, name="resolver")
+    with pytest.raises(Escape, match="thread resolver"), forbid_escapes():  # noqa: PT012
+        thread.start()
+        thread.join()
 
 
 def test_other_threads_are_not_guarded():
