@@ -35,7 +35,7 @@ from impl.raft.events import Compact
 from impl.raft.messages import Base, Entry
 from impl.runtime.config import NodeConfig
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
-from impl.storage.errors import DiskFull, SnapshotMissing
+from impl.storage.errors import DiskFull, SnapshotMissing, StorageFailed
 from impl.storage.snapshots import Snapshot, SnapshotStore
 
 MAX_WRITE_AMPLIFICATION = 4
@@ -79,6 +79,8 @@ class Snapshotter:
         self._readers: Counter[int] = Counter()  # active backup readers, by snapshot index
         self._reading = trio.Lock()  # held by one backup at a time, which leaves threads for other work
         self._counters = SnapshotStatistics()
+        self._backup_failure: Exception | None = None
+        self._has_backup_failed = trio.Event()
 
     @property
     def _newest_index(self) -> int:
@@ -214,17 +216,28 @@ class Snapshotter:
         return snapshot
 
     async def _take_for_backup(self) -> Snapshot | None:
-        """Take a snapshot for a backup, or return None. On a storage error, also schedule a background snapshot: an
-        unreadable state must stop the node, which happens when the background task gets the same error."""
-        try:
+        """Take a snapshot for a backup, or return None."""
+        with suppress(NotDone), self._stopping_node_on_failure():
             return await self.take()
-        except self._applier.storage_errors:
-            self._schedule_snapshot()
-            return None
+        return None
 
-    def _schedule_snapshot(self) -> None:
-        self._is_lost = True
-        self._due.set()
+    @contextmanager
+    def _stopping_node_on_failure(self) -> Iterator[None]:
+        """Pass a storage failure to ``raise_backup_failure``, and raise ``NotDone`` instead. A backup runs in the task
+        of its request, where an exception would end only that request."""
+        fatal: tuple[type[Exception], ...] = (StorageFailed, *self._applier.storage_errors)
+        try:
+            yield
+        except fatal as error:
+            self._backup_failure = self._backup_failure or error
+            self._has_backup_failed.set()
+            raise NotDone("snapshot-gone", str(error)) from error
+
+    async def raise_backup_failure(self) -> None:
+        """Background task: stop the node with the error of a disk or a state that fails during a backup."""
+        await self._has_backup_failed.wait()
+        assert self._backup_failure is not None
+        raise self._backup_failure
 
     async def _verify(self, snapshot: Snapshot) -> bool:
         with self.held(snapshot), suppress(NotDone):
@@ -247,7 +260,8 @@ class Snapshotter:
         """Return a chunk of a snapshot file. Raises ``NotDone`` if the snapshot is gone."""
         try:
             async with self._reading:
-                data, _ = await self._run_blocking(self._store.read, snapshot.base, offset, limit_bytes, reverify)
+                with self._stopping_node_on_failure():
+                    data, _ = await self._run_blocking(self._store.read, snapshot.base, offset, limit_bytes, reverify)
         except SnapshotMissing as error:
             self.missing(snapshot.base, error)
             raise NotDone("snapshot-gone", str(error)) from error
@@ -258,7 +272,8 @@ class Snapshotter:
         if self.newest is not None and self.newest.base == base:
             self.newest = None
             self._counters.lost += 1
-            self._schedule_snapshot()
+            self._is_lost = True
+            self._due.set()
             log.error("the newest snapshot is lost; taking another one", index=base.index, error=str(error))
 
     async def keep_only_newest(self) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import errno
 import sqlite3
-from contextlib import closing
+from contextlib import closing, suppress
 from itertools import pairwise
 from pathlib import Path
 
@@ -26,7 +26,7 @@ from impl.node.tests.scripted_cluster import ScriptedCluster
 from impl.raft.events import StoreChunk
 from impl.raft.messages import Base
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
-from impl.storage.errors import DiskFull
+from impl.storage.errors import DiskFull, StorageFailed
 from impl.storage.initialization import SNAPSHOTS_FOLDER
 from impl.storage.snapshots import SnapshotStore, SnapshotWriter
 
@@ -585,3 +585,30 @@ async def test_a_node_stops_when_it_reads_a_damaged_text_and_mends_its_state_at_
         cluster.nursery = lasting
         await cluster.start(1)
         assert await chat.texts(await cluster.leader()) == sent
+
+
+@pytest.mark.parametrize("failing", ["write", "sync", "verification", "read"])
+async def test_a_node_stops_when_its_disk_fails_during_a_backup(failing, tmp_path, virtual_clock, monkeypatch):
+    def read_fails(*_):
+        raise OSError(errno.EIO, "Input/output error")
+
+    async def back_up():
+        async with chatting(tmp_path, 1, **SELDOM) as chat:
+            node, disk = chat.leader, chat.cluster.machines[1].disk
+            await chat.send_many(node, "a", 5)
+            await download(node)
+            await chat.send_many(node, "b", 5)
+            await trio.sleep(1.0)  # the log is idle now
+            if failing == "verification":
+                monkeypatch.setattr(disk, "read_at", read_fails)
+            elif failing != "read":
+                getattr(disk, f"fail_nth_{failing}")(1)
+            with suppress(NotDone, StorageFailed):  # as the HTTP server does
+                async with node.backup(fresh=failing in ("write", "sync"), timeout_s=3.0) as reader:
+                    monkeypatch.setattr(disk, "read_at", read_fails)
+                    await reader.read(0, 1000)
+            await trio.sleep(0.1)
+
+    with pytest.raises(ExceptionGroup) as raised:
+        await back_up()
+    assert raised.group_contains(StorageFailed, match="The node stops")
