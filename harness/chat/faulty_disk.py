@@ -5,17 +5,20 @@
 - hung: a sync blocks until the fault heals, for at most ``HANG_MAX_S``.
 
 This covers the log and the snapshots. SQLite writes the state machine's database itself, so only *full* affects it
-(``harness.chat.node_main``).
+(``FaultyConnection``).
 """
 
 from __future__ import annotations
 
 import errno
 import os
+import sqlite3
 import threading
 import time
 from collections.abc import Callable
 from pathlib import Path
+from random import Random
+from typing import Any
 
 import msgspec
 
@@ -27,6 +30,9 @@ POLL_INTERVAL_S = 0.01
 
 HANG_MAX_S = 60.0
 """Longer than any scheduled fault; unblocks a node whose harness has died."""
+
+SPILL_RATE = 0.1
+"""The share of a transaction's statements that need the disk."""
 
 
 class Faults:
@@ -78,6 +84,39 @@ class Faults:
         give_up_s = self._clock_s() + HANG_MAX_S
         while self.state().hung and self._clock_s() < give_up_s:
             self._sleep(POLL_INTERVAL_S)
+
+
+class FaultyConnection(sqlite3.Connection):
+    """A connection whose transactions cannot write while ``is_full()``: their commits fail with ``SQLITE_FULL``.
+
+    With ``random``, so do some statements before the commit, as when SQLite spills its cache. SQLite then undoes either
+    the statement or the whole transaction.
+    """
+
+    def __init__(self, is_full: Callable[[], bool], random: Random | None, *arguments: Any, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        self._is_full, self._random = is_full, random
+        self._changes_before = 0  # the current transaction
+
+    def execute(self, sql: str, parameters: Any = (), /) -> sqlite3.Cursor:
+        self._check_space(sql)
+        return super().execute(sql, parameters)
+
+    def executemany(self, sql: str, parameters: Any, /) -> sqlite3.Cursor:
+        self._check_space(sql)
+        return super().executemany(sql, parameters)
+
+    def _check_space(self, sql: str) -> None:
+        if not self.in_transaction:
+            self._changes_before = self.total_changes
+        elif self.total_changes > self._changes_before and self._is_full() and not sql.startswith("ROLLBACK"):
+            draw = 0.0 if sql == "COMMIT" else self._random.random() if self._random else 1.0
+            if draw < SPILL_RATE / 2:
+                self.rollback()
+            if draw < SPILL_RATE:
+                error = sqlite3.OperationalError("database or disk is full")
+                error.sqlite_errorcode = sqlite3.SQLITE_FULL
+                raise error
 
 
 class FaultyFile(RealFile):

@@ -1,17 +1,14 @@
 """Runs the production node with disk fault injection and, optionally, an injected bug.
 
-Both are patched in from outside; the node itself has no fault hooks. Small log segments make a full disk take effect
-within seconds.
+The disk is part of the node's ``Environment``, and the bug is patched in; the node itself has no fault hooks. Small log
+segments make a full disk take effect within seconds.
 """
 
 from __future__ import annotations
 
 import argparse
-import sqlite3
 import sys
-import time
-from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
 
@@ -19,39 +16,19 @@ from impl.cli.startup import fast_imports
 from impl.runtime.shutdown import end_with_parent
 
 with fast_imports():
-    from harness.chat.faulty_disk import Faults, FaultyDisk
-    from impl.chat.state_machine import ChatStateMachine
-    from impl.chat.store.logical_state import Progress
+    from harness.chat.faulty_disk import Faults, FaultyConnection, FaultyDisk
     from impl.cli import node_process
+    from impl.node.environment import Environment
     from impl.runtime.limits import DEFAULT_LIMITS, Limits
-    from model_checks.mutants import Bug, Replacement, injected
+    from model_checks.mutants import injected
     from model_checks.mutants.demo_bug_names import DEMONSTRATED
     from model_checks.mutants.node import BUGS
 
 
-def on_faulty_disk(control: Path, clock_s: Callable[[], float] = time.monotonic) -> Bug:
-    """Return a patch that gives the node a ``FaultyDisk``. SQLite bypasses ``Disk``, so the patch also makes the state
-    machine's commits fail with ``SQLITE_FULL`` while the disk is full."""
-    faults = Faults(control, clock_s=clock_s)
-
-    def fail_if_full(save: Callable[..., None]) -> Callable[..., None]:
-        def patched(self: ChatStateMachine, progress: Progress) -> None:
-            if faults.state().full:
-                error = sqlite3.OperationalError("database or disk is full")
-                error.sqlite_errorcode = sqlite3.SQLITE_FULL
-                raise error
-            save(self, progress)
-
-        return patched
-
-    return Bug(
-        "faulty-disk",
-        "the disk is full, slow or hung",
-        replaces=(
-            Replacement(node_process, "Environment", lambda original: partial(original, disk=FaultyDisk(faults))),
-            Replacement(ChatStateMachine, "_save", fail_if_full),
-        ),
-    )
+def faulty_environment(faults: Faults, limits: Limits = DEFAULT_LIMITS) -> Environment:
+    """Return the environment of a real process whose disk, also for SQLite, has these faults."""
+    connect = partial(FaultyConnection, lambda: faults.state().full, None)
+    return Environment(disk=FaultyDisk(faults), connect_database=connect, limits=limits)
 
 
 def main(arguments: list[str]) -> int:
@@ -66,12 +43,9 @@ def main(arguments: list[str]) -> int:
     options = parser.parse_args(arguments)
     if options.end_with_parent:
         end_with_parent(options.parent_id)
-    with ExitStack() as patches:
-        patches.enter_context(injected(on_faulty_disk(options.disk)))
-        if options.bug:
-            patches.enter_context(injected(BUGS[options.bug]))
-        limits = Limits(segment_bytes=options.segment_bytes) if options.segment_bytes else DEFAULT_LIMITS
-        return node_process.main(options.config, environment=node_process.Environment(limits=limits))
+    limits = Limits(segment_bytes=options.segment_bytes) if options.segment_bytes else DEFAULT_LIMITS
+    with injected(BUGS[options.bug]) if options.bug else nullcontext():
+        return node_process.main(options.config, environment=faulty_environment(Faults(options.disk), limits))
 
 
 if __name__ == "__main__":

@@ -186,6 +186,7 @@ def metrics_of(
     network: Callable[[], NetworkStatistics],
     status: Callable[[], NodeStatus],
     http: Callable[[], HttpCounters],
+    proc_dir: str = "/proc",
 ) -> Callable[[], bytes]:
     """Return a function that renders the body of ``GET /metrics`` from the components' current statistics."""
 
@@ -196,5 +197,5 @@ def metrics_of(
 
     registry = CollectorRegistry()
     registry.register(NodeCollector())
-    ProcessCollector(registry=registry)
+    ProcessCollector(proc=proc_dir, registry=registry)
     return lambda: generate_latest(registry)

@@ -35,6 +35,7 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import (
     AUXILIARY_SUFFIXES,
     IN_MEMORY,
+    Connect,
     Origin,
     StateDamaged,
     StateUnusable,
@@ -131,6 +132,7 @@ def open_or_rebuild(
     log: LogExtent,
     newest: Callable[[], Iterable[bytes] | None],
     disk: Disk | None = None,
+    connect: Connect = sqlite3.connect,
 ) -> tuple[M, str | None]:
     """Open the database at ``path``, rebuilding it if it does not match the log, and remove leftover temporary
     databases.
@@ -141,7 +143,7 @@ def open_or_rebuild(
     if str(path) != IN_MEMORY:
         remove_leftovers(disk or RealDisk(), Path(path))
     try:
-        machine = machine_class.open(path, origin, disk)
+        machine = machine_class.open(path, origin, disk, connect)
         reason = _mismatch(path, log, machine.applied_index, machine.applied_term)
         if reason is None:
             return machine, None
@@ -152,7 +154,7 @@ def open_or_rebuild(
     except StateDamaged as error:
         reason = str(error)
     rebuild(path, origin, newest(), log, disk)
-    return machine_class.open(path, origin, disk), reason
+    return machine_class.open(path, origin, disk, connect), reason
 
 
 def _mismatch(path: str | Path, log: LogExtent, applied_index: int, applied_term: int) -> str | None:

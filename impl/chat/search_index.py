@@ -20,13 +20,14 @@ import sqlite3
 import threading
 import time
 import unicodedata
+from collections.abc import Callable
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from impl.chat.commands import Found, FoundMessages, Message
 from impl.chat.store.cache import IS_EMPTY
-from impl.chat.store.database import AUXILIARY_SUFFIXES, IN_MEMORY, make_private
+from impl.chat.store.database import AUXILIARY_SUFFIXES, IN_MEMORY, Connect, make_private
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 SUFFIX: Final = "-search"
@@ -79,10 +80,16 @@ def _without_accents(text: str) -> str:
 class SearchIndex:
     """One node's search index. Calls from any thread are serialized."""
 
-    def __init__(self, database: Path | None, limits: Limits = DEFAULT_LIMITS) -> None:
+    def __init__(
+        self,
+        database: Path | None,
+        limits: Limits = DEFAULT_LIMITS,
+        connect: Connect = sqlite3.connect,
+        timer_s: Callable[[], float] = time.monotonic,
+    ) -> None:
         """Place the index next to the file ``database``, or in memory if that is None. It is opened on first use."""
         self._path = None if database is None else database.with_name(database.name + SUFFIX)
-        self._limits = limits
+        self._limits, self._connect_file, self._timer_s = limits, connect, timer_s
         self._connection: sqlite3.Connection | None = None
         self._lock = threading.RLock()  # shutdown may close the index during a search
 
@@ -139,7 +146,7 @@ class SearchIndex:
         if self._path is None:
             return sqlite3.connect(IN_MEMORY, check_same_thread=False)
         make_private(self._path)
-        connection = sqlite3.connect(self._path, check_same_thread=False)
+        connection = self._connect_file(self._path, check_same_thread=False)
         with suppress(sqlite3.DatabaseError):  # corruption is reported again on the first read
             connection.execute("PRAGMA locking_mode = EXCLUSIVE")  # avoids memory mapping
             connection.execute("PRAGMA journal_mode = WAL")
@@ -199,7 +206,7 @@ class SearchIndex:
     # --- searching ---------------------------------------------------------------------------------------------
 
     def _find(self, connection: sqlite3.Connection, state: sqlite3.Connection, query: SearchQuery) -> FoundMessages:
-        deadline = time.monotonic() + self._limits.search_page_time_s
+        deadline = self._timer_s() + self._limits.search_page_time_s
         (users,) = state.execute("SELECT users FROM progress").fetchone()
         memberships = state.execute("SELECT chat_id FROM members WHERE user_id = ?", (query.actor,))
         readable = frozenset(chat_id for (chat_id,) in memberships)
@@ -218,9 +225,9 @@ class SearchIndex:
             for message_id, edit_id in hits:
                 found = _message(state, message_id, edit_id, readable)
                 items += [] if found is None else [found]
-                if len(items) == query.limit or time.monotonic() > deadline:
+                if len(items) == query.limit or self._timer_s() > deadline:
                     return FoundMessages(tuple(items), message_id, users)
-            if time.monotonic() > deadline:
+            if self._timer_s() > deadline:
                 return FoundMessages(tuple(items), first_id, users)
             before = first_id
         return FoundMessages(tuple(items), 0, users)

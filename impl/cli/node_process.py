@@ -115,17 +115,17 @@ async def watch_certificates(
     async with trio.open_nursery() as nursery:
         certificates = [one.certificates for one in secured if one is not None]
         for each in certificates:
-            nursery.start_soon(each.watch)
+            nursery.start_soon(each.watch, environment.detached_thread, environment.wall_clock_s)
         with environment.signals(signal.SIGHUP) as signals:
             task_status.started()
             async for _ in signals:
                 for each in certificates:
-                    await trio.to_thread.run_sync(each.reload, abandon_on_cancel=True)
+                    await environment.detached_thread(each.reload)
 
 
-def days_until_expiry(*secured: PeerSecurity | Https | None) -> int | None:
+def days_until_expiry(environment: Environment, *secured: PeerSecurity | Https | None) -> int | None:
     """Return the days until the earliest certificate expiry, or None without certificates."""
-    days = [one.certificates.expiry.days() for one in secured if one is not None]
+    days = [one.certificates.expiry.days(environment.wall_clock_s()) for one in secured if one is not None]
     return min((left for left in days if left is not None), default=None)
 
 
@@ -155,13 +155,14 @@ def make_application(
     from impl.api.app import create_app  # deferred: these two are a fifth of a node's imports
     from impl.api.metrics import metrics_of
 
+    environment = environment or Environment()
     return create_app(
         node,
         authenticator=authenticator,
         writes=writes,
         cluster=node,
-        request_timeout_s=(environment.limits if environment else DEFAULT_LIMITS).request_timeout_s,
-        metrics=metrics_of(node.statistics, network.statistics, node.status, counters.statistics),
+        request_timeout_s=environment.limits.request_timeout_s,
+        metrics=metrics_of(node.statistics, network.statistics, node.status, counters.statistics, environment.proc_dir),
         allowed_origins=node.config.allowed_origins,
         proxies=node.config.proxies,
         environment=environment,
@@ -174,9 +175,9 @@ class NodeServer:
     def __init__(self, config: NodeConfig, environment: Environment, node_class: type[ChatNode] = ChatNode) -> None:
         """Load the certificates and recover the data directory. Raises one of ``OPERATOR_ERRORS``."""
         self._environment = environment
-        self._peer_security, self._https = peer_security(config), https(config)
+        self._peer_security, self.https = peer_security(config), https(config)
         self.node = node = node_class(config, environment)
-        node.certificate_days = partial(days_until_expiry, self._peer_security, self._https)
+        node.certificate_days = partial(days_until_expiry, environment, self._peer_security, self.https)
         self.network = node.raft.tcp_network(self._peer_security)
         self.counters = HttpCounters()
         timeout_s = environment.limits.request_timeout_s
@@ -198,15 +199,17 @@ class NodeServer:
             serve,
             limits=node.raft.limits,
             fast_path=self._fast_path,
-            https=self._https,
+            https=self.https,
+            open_files=self._environment.open_files,
+            wall_clock_s=self._environment.wall_clock_s,
             shutdown=shutdown,
             counters=self.counters,
         )
         async with trio.open_nursery() as nursery:
             await nursery.start(node.run, self.network)
             await nursery.start(self.network.run)
-            if self._peer_security is not None or self._https is not None:
-                await nursery.start(watch_certificates, self._environment, self._peer_security, self._https)
+            if self._peer_security is not None or self.https is not None:
+                await nursery.start(watch_certificates, self._environment, self._peer_security, self.https)
             async with trio.open_nursery() as front:
                 await front.start(serve_http, self._app, node.config.http)
                 with self._environment.signals(signal.SIGTERM, signal.SIGINT) as signals:

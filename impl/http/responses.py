@@ -52,11 +52,11 @@ def internal_error() -> CompleteResponse:
     return CompleteResponse(problem.kind.status, _PROBLEM_LINES, problem.body())
 
 
-def final_response(problem: Problem) -> bytes:
+def final_response(problem: Problem, wall_clock_s: Callable[[], float] = time.time) -> bytes:
     """Encode a complete error response with ``Connection: close``."""
     status, body = problem.kind.status, problem.body()
     own = header_lines(encoded([*problem.headers.items(), ("Connection", "close")]))
-    head = status_line(status) + _PROBLEM_LINES + own + length_line(status, len(body)) + date_line()
+    head = status_line(status) + _PROBLEM_LINES + own + length_line(status, len(body)) + date_line(int(wall_clock_s()))
     return b"%b\r\n%b" % (head, body)
 
 
@@ -71,10 +71,6 @@ def status_line(status: int) -> bytes:
     return f"HTTP/1.1 {status} {phrases.get(status, '')}\r\n".encode("ascii")
 
 
-def date_line() -> bytes:
-    return _date_line(int(time.time()))
-
-
 @lru_cache(1)
-def _date_line(unix_s: int) -> bytes:
+def date_line(unix_s: int) -> bytes:
     return f"date: {formatdate(unix_s, usegmt=True)}\r\n".encode("ascii")

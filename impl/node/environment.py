@@ -6,11 +6,13 @@ process. A simulation passes its own, and so runs the same code in virtual time.
 
 from __future__ import annotations
 
+import sqlite3
 import sys
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from random import Random, SystemRandom
 
@@ -56,10 +58,16 @@ class Environment:
     """Holds the log, the snapshots and the other files of the data directory."""
     database_dir: Path | None = None
     """The folder of SQLite's files, which do not go through ``disk``. None means the data directory."""
+    connect_database: Callable[..., sqlite3.Connection] = sqlite3.connect
+    """Opens the SQLite connections that write."""
     clock_ms: Callable[[], int] = field(default_factory=SteadyClock)
     """Returns Unix milliseconds for timestamps."""
     monotonic_ms: Callable[[], int] = monotonic_ms
     """The clock for leases."""
+    wall_clock_s: Callable[[], float] = time.time
+    """Returns Unix seconds for the ``Date`` header and the expiry of certificates. It may jump."""
+    timer_s: Callable[[], float] = time.monotonic
+    """Measures short durations, on any thread."""
     entropy: Random = field(default_factory=SystemRandom)
     """The source of ids and secrets, and of the seeds of faster generators."""
     worker: Callable[[str, float], Worker] = WorkerThread
@@ -68,10 +76,18 @@ class Environment:
     """Creates a pool with the given number of threads."""
     low_priority_thread: RunBlocking = run_at_low_priority
     """Runs long computations, such as password hashes."""
+    detached_thread: RunBlocking = field(
+        default_factory=lambda: partial(trio.to_thread.run_sync, abandon_on_cancel=True)
+    )
+    """Runs calls that may hang and that shutdown must not wait for."""
     password_cost: tuple[int, int] | None = None
     """The passes and the KiB of memory of a password hash. None means the recommended cost."""
     signals: Callable[..., AbstractContextManager[AsyncIterator[int]]] = trio.open_signal_receiver
     """Receives the given signals for the duration of a ``with`` block."""
+    open_files: int | None = None
+    """The limit on open files. None means the operating system's."""
+    proc_dir: str = "/proc"
+    """The source of the metrics of the process. They are omitted if it does not exist."""
     limits: Limits = DEFAULT_LIMITS
 
     def new_random(self) -> Random:

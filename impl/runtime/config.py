@@ -11,11 +11,12 @@ import json
 import os
 import re
 import tomllib
+from collections.abc import Mapping
 from ipaddress import ip_address
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
-from pydantic import AfterValidator, BaseModel, ConfigDict, Field, ValidationError, model_validator
+from pydantic import AfterValidator, BaseModel, ConfigDict, Field, ValidationError, ValidationInfo, model_validator
 
 from impl.runtime.node_ids import MAX_NODE_ID
 
@@ -157,10 +158,11 @@ class NodeConfig(BaseModel):
 
     @model_validator(mode="before")
     @classmethod
-    def _with_environment(cls, values: dict[str, Any]) -> dict[str, Any]:
-        """Apply environment variables. A table in the environment is merged into the one in the file."""
+    def _with_environment(cls, values: dict[str, Any], info: ValidationInfo) -> dict[str, Any]:
+        """Apply environment variables: the process's, or the validation context if there is one. A table in the
+        environment is merged into the one in the file."""
         merged = dict(values)
-        for name, value in _environment().items():
+        for name, value in _environment(os.environ if info.context is None else info.context).items():
             below = values.get(name)
             merged[name] = {**below, **value} if isinstance(value, dict) and isinstance(below, dict) else value
         return merged
@@ -215,11 +217,11 @@ class NodeConfig(BaseModel):
         return self.advertise_url or self.peer_urls.get(self.node_id) or f"{scheme}://{self.http}"
 
 
-def _environment() -> dict[str, Any]:
+def _environment(variables: Mapping[str, str]) -> dict[str, Any]:
     """Return the options set by environment variables: lists and tables parsed as JSON, others as strings. Raise
     ``ConfigError`` on invalid JSON."""
     options: dict[str, Any] = {}
-    for variable, text in os.environ.items():
+    for variable, text in variables.items():
         name = variable.lower().removeprefix(PREFIX.lower())
         if name == variable.lower() or name not in NodeConfig.model_fields:
             continue

@@ -10,17 +10,22 @@ predecessor's, in a folder of its own.
 
 from __future__ import annotations
 
+import os
 import shutil
 import signal
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import trio
 
+from harness.chat.faulty_disk import FaultyConnection
 from harness.randomness import substream
+from harness.simulation.cluster.database_files import lose_unsynced_commits
 from harness.simulation.cluster.environment import SimulatedSignals, SimulatedThreads, SimulatedWorker
+from harness.simulation.cluster.tls import TLS_OPTIONS, client_context, use_fixed_size_tickets
 from harness.simulation.disk import SimulatedDisk
 from harness.simulation.runtime.network import LinkConditions, Network
 from harness.simulation.runtime.scheduler import Process, VirtualClock
@@ -44,6 +49,7 @@ START_MS = 1_800_000_000_000
 SIMULATED_LIMITS = Limits(segment_bytes=16 * 1024)
 """The limits of production, except for small log segments: simulated disks copy their files at a power loss."""
 
+OPEN_FILES = 2**20
 CHEAPEST_PASSWORD_COST = (1, 8)
 PASSWORD_HASH_S = (0.002, 0.05)
 """The range of the virtual time that a password hash takes."""
@@ -82,12 +88,14 @@ class Machine:
         self.cluster = cluster
         self.node_id = node_id
         self.host = node_host(node_id)
-        self.url = f"http://{self.host}:{HTTP_PORT}"
+        self.url = f"{'https' if cluster.tls else 'http'}://{self.host}:{HTTP_PORT}"
         self.process: NodeProcess | None = None
         """The running process, which may be paused."""
         self.extra_disk_latency_s = 0.0
+        self.is_database_full = False
+        """Whether SQLite has no space. It takes effect once a process has started, and is independent of ``disk``."""
         self.clock_offset_ms = 0
-        """The error of the wall clock. A process reads it once, at startup."""
+        """The error of the wall clock. A process reads it once, at startup, for its timestamps."""
         self._random = substream(cluster.seed, "machine", node_id)
         self._timing = substream(cluster.seed, "disk latency", node_id, cluster.timing_seed)
         self._folders = 0
@@ -117,7 +125,7 @@ class Machine:
 
     def config(self) -> NodeConfig:
         members = () if self.joins else self.cluster.initial_members
-        return NodeConfig(
+        values = dict(
             cluster=CLUSTER_NAME,
             node_id=self.node_id,
             data_dir=DATA_DIR,
@@ -127,19 +135,30 @@ class Machine:
             peer_urls={member: self.cluster.machines[member].url for member in members},
             **self.cluster.options,
         )
+        return NodeConfig.model_validate(values, context={})  # ignores the real environment variables
 
     def _environment(self, process: NodeProcess) -> Environment:
         clock, start_ms = self.cluster.clock, START_MS + self.clock_offset_ms
         threads = SimulatedThreads(process, self._disk_latency_s)
+
+        def is_full() -> bool:
+            return self.is_database_full and process.server is not None
+
         return Environment(
             disk=self.disk,
             database_dir=self.database_dir,
+            connect_database=partial(FaultyConnection, is_full, substream(self._random.getrandbits(64))),
+            wall_clock_s=lambda: (START_MS + self.clock_offset_ms) / 1000 + clock.now,
+            timer_s=clock.current_time,
             clock_ms=lambda: start_ms + int(clock.now * 1000),
             monotonic_ms=lambda: int(clock.now * 1000),
             entropy=substream(self._random.getrandbits(64)),
             worker=lambda *_: SimulatedWorker(threads),
             thread_pool=lambda _: threads,
             low_priority_thread=SimulatedThreads(process, lambda: self._timing.uniform(*PASSWORD_HASH_S)),
+            detached_thread=SimulatedThreads(process, lambda: 0.0),
+            open_files=OPEN_FILES,
+            proc_dir=os.devnull,
             password_cost=CHEAPEST_PASSWORD_COST,
             signals=process.signals.receiver,
             limits=self.cluster.limits,
@@ -161,6 +180,8 @@ class Machine:
             with process.entered(), process.cancel_scope:
                 await trio.lowlevel.checkpoint()
                 process.server = server = NodeServer(self.config(), self._environment(process))
+                if server.https is not None:
+                    use_fixed_size_tickets(server.https)
                 for observe in self.cluster.on_start:
                     observe(process)
                 async with trio.open_nursery() as nursery:
@@ -195,6 +216,7 @@ class Machine:
         self.cluster.network.power_off(self.host)
         self.kill()
         self.disk = self.disk.crash(self._random)
+        lose_unsynced_commits(self.database_dir, self._random)
 
 
 def _raise_failure(process: NodeProcess, failure: Exception | None) -> None:
@@ -219,12 +241,15 @@ class SimulatedCluster:
         conditions: LinkConditions = LinkConditions(),  # noqa: B008 - immutable
         disk_latency_s: float = 0.001,
         limits: Limits = SIMULATED_LIMITS,
+        tls: bool = False,
     ) -> None:
         """``folder`` receives SQLite's files, and ``options`` go into the configuration of every node."""
         self.clock = clock
         self.folder = folder
         self.seed, self.timing_seed = seed, timing_seed
-        self.options = options or {}
+        self.options = (TLS_OPTIONS if tls else {}) | (options or {})
+        self.tls = client_context() if tls else None
+        """The context for clients, if the nodes use TLS."""
         self.limits = limits
         self.disk_latency_s = disk_latency_s
         self.network = Network(clock, substream(seed, "network", timing_seed).getrandbits(64), conditions)

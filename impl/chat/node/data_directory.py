@@ -20,7 +20,7 @@ import structlog
 
 from impl.chat.recovery import LogExtent, applied_in, open_or_rebuild
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.database import Origin
+from impl.chat.store.database import Connect, Origin
 from impl.node.data_directory import OpenDirectory, last_index, open_directory
 from impl.raft.messages import Base, Entry
 from impl.runtime.config import ConfigError, NodeConfig
@@ -53,7 +53,11 @@ def origin_of(identity: Identity) -> Origin:
 
 
 def open_chat_directory(
-    disk: Disk, config: NodeConfig, database: Path | str, limits: Limits = DEFAULT_LIMITS
+    disk: Disk,
+    config: NodeConfig,
+    database: Path | str,
+    limits: Limits = DEFAULT_LIMITS,
+    connect: Connect = sqlite3.connect,
 ) -> OpenDirectory[ChatStateMachine]:
     """Open the data directory with an in-process state machine.
 
@@ -66,7 +70,9 @@ def open_chat_directory(
             return base.term if index == base.index else entries[index - base.index - 1].term
 
         extent = LogExtent(base.index, last_index(base, entries), term_at)
-        machine, reason = open_or_rebuild(ChatStateMachine, database, origin_of(identity), extent, read_snapshot)
+        machine, reason = open_or_rebuild(
+            ChatStateMachine, database, origin_of(identity), extent, read_snapshot, connect=connect
+        )
         machine.set_limits(limits)
         if reason is not None:
             log.warning("rebuilt the state from the snapshot and the log", reason=reason)
@@ -83,11 +89,15 @@ def open_chat_directory(
 
 
 def open_configured(
-    disk: Disk, config: NodeConfig, database: Path | str, limits: Limits = DEFAULT_LIMITS
+    disk: Disk,
+    config: NodeConfig,
+    database: Path | str,
+    limits: Limits = DEFAULT_LIMITS,
+    connect: Connect = sqlite3.connect,
 ) -> OpenDirectory[AnyMachine]:
     """Open the data directory, with an in-process or a separate-process state machine per ``config.chat_process``."""
     if config.chat_process == "none":
-        return cast("OpenDirectory[AnyMachine]", open_chat_directory(disk, config, database, limits))
+        return cast("OpenDirectory[AnyMachine]", open_chat_directory(disk, config, database, limits, connect))
     from impl.chat.out_of_process.proxy import Process, StateMachineProxy  # deferred: rarely used
 
     path = Path(database)

@@ -43,7 +43,6 @@ from impl.chat.state_machine import StateMachineStatistics
 from impl.chat.store.database import is_corruption
 from impl.chat.subscriptions.dispatcher import Dispatcher, SubscriptionStatistics
 from impl.node.applier import Applier
-from impl.node.disk_io import RunBlocking
 from impl.node.environment import Environment
 from impl.node.node import Network, Node, NodeStatistics
 from impl.node.request_routing import RequestKind
@@ -52,7 +51,6 @@ from impl.node.state_machine import Application
 from impl.raft.messages import NOBODY
 from impl.runtime.config import NodeConfig
 from impl.runtime.event_loop import current_time
-from impl.runtime.limits import Limits
 
 if TYPE_CHECKING:
     from impl.chat.out_of_process.proxy import AnyMachine, ReaderProxy
@@ -84,7 +82,8 @@ class ChatNode:
         ``StateUnusable`` if the database needs an operator.
         """
         disk, clock_ms, limits = environment.disk, environment.clock_ms, environment.limits
-        opened = open_configured(disk, config, (environment.database_dir or config.data_dir) / DATABASE, limits)
+        database = (environment.database_dir or config.data_dir) / DATABASE
+        opened = open_configured(disk, config, database, limits, environment.connect_database)
         machine = opened.machine
         machine.auto_checkpoint = False  # see ``run_checkpoints``
         self.config = config
@@ -118,7 +117,7 @@ class ChatNode:
         self._versions: VersionGate = VersionGate(raft.driver, config.node_id, has_program=has_program)
         self._auth: AuthBootstrap = AuthBootstrap(raft, environment, opened.snapshots)
         self._erasure = LogEraser(raft, clock_ms)
-        self._search = SearchWorker(raft.applier, environment.thread_pool(1), limits)
+        self._search = SearchWorker(raft.applier, environment)
         self._batches = RequestKind(
             BATCH_KIND,
             self.write_batch,
@@ -266,11 +265,12 @@ class SearchWorker:
     while it is indexing new messages, the next one continues from there.
     """
 
-    def __init__(self, applier: Applier[AnyMachine], run_blocking: RunBlocking, limits: Limits) -> None:
-        """Create the worker. ``run_blocking`` must not share a thread with the state machine."""
+    def __init__(self, applier: Applier[AnyMachine], environment: Environment) -> None:
         self._applier = applier
-        self._run_blocking = run_blocking
-        self._index = SearchIndex(applier.machine.path, limits)
+        self._run_blocking = environment.thread_pool(1)
+        self._index = SearchIndex(
+            applier.machine.path, environment.limits, environment.connect_database, environment.timer_s
+        )
         self._lock = trio.Lock()
 
     async def search(self, query: SearchQuery, deadline: float) -> FoundMessages:

@@ -30,17 +30,20 @@ from __future__ import annotations
 
 import sqlite3
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from shlex import quote
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from sqlite_utils import Database
 
 from impl.chat.store import mentions
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.disk import FILE_MODE, AlreadyLocked, Disk, DiskLock
+
+Connect: TypeAlias = Callable[..., sqlite3.Connection]
+"""A function like ``sqlite3.connect``."""
 
 IN_MEMORY: Final = ":memory:"
 
@@ -320,7 +323,13 @@ def check_sqlite_version() -> None:
         )
 
 
-def open_database(path: str | Path, origin: Origin = Origin(), *, check: bool = True) -> Database:  # noqa: B008
+def open_database(
+    path: str | Path,
+    origin: Origin = Origin(),  # noqa: B008
+    *,
+    check: bool = True,
+    connect: Connect = sqlite3.connect,
+) -> Database:
     """Open or create the database at ``path``, in an existing directory, or ``":memory:"``.
 
     ``origin`` is written to a new file and compared with an existing one. ``check`` verifies the structure unless the
@@ -332,7 +341,7 @@ def open_database(path: str | Path, origin: Origin = Origin(), *, check: bool = 
     address = IN_MEMORY if str(path) == IN_MEMORY else _uri(Path(path), "rwc")
     try:
         with ExitStack() as on_failure:
-            connection = sqlite3.connect(
+            connection = connect(
                 address, uri=True, timeout=LOCK_TIMEOUT_S, check_same_thread=False, cached_statements=CACHED_STATEMENTS
             )
             on_failure.callback(connection.close)

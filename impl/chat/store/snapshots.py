@@ -34,7 +34,15 @@ from typing import Final, NamedTuple
 import msgspec
 
 from impl.chat.store import mentions
-from impl.chat.store.database import AUXILIARY_SUFFIXES, IN_MEMORY, Origin, create_tables, make_private, mark_format_2
+from impl.chat.store.database import (
+    AUXILIARY_SUFFIXES,
+    IN_MEMORY,
+    Connect,
+    Origin,
+    create_tables,
+    make_private,
+    mark_format_2,
+)
 from impl.chat.store.logical_state import (
     END_OF_TABLE,
     FORMAT_2_TABLES,
@@ -331,7 +339,11 @@ class PreparedState(msgspec.Struct, frozen=True):
 
 
 def prepare_state(
-    path: str | Path, blocks: Iterable[bytes] | None, origin: Origin, disk: Disk | None = None
+    path: str | Path,
+    blocks: Iterable[bytes] | None,
+    origin: Origin,
+    disk: Disk | None = None,
+    connect: Connect = sqlite3.connect,
 ) -> PreparedState:
     """Build a database from a snapshot to replace the one at ``path``, which is not accessed and may be in use.
 
@@ -347,7 +359,7 @@ def prepare_state(
     remove_database(disk, new)  # a crash may have left one
     make_private(new)
     try:
-        with closing(sqlite3.connect(new, isolation_level=None)) as connection:
+        with closing(connect(new, isolation_level=None)) as connection:
             progress, digest = _fill(connection, blocks, origin)
             connection.execute("PRAGMA journal_mode = WAL")  # stored in the file
         with closing(disk.open_file(new)) as file:

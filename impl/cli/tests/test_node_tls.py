@@ -42,9 +42,9 @@ def test_the_certificate_that_expires_first_counts(tmp_path):
     )
     names = {"peer_certificate": peers.certificate, "peer_key": peers.key, "peer_ca": peers.ca}
     secured = config(**names, http_certificate=clients.certificate, http_key=clients.key)
-    assert days_until_expiry(peer_security(secured), https(secured)) == 12
-    assert days_until_expiry(None, https(secured)) == 90
-    assert days_until_expiry(None, None) is None
+    assert days_until_expiry(Environment(), peer_security(secured), https(secured)) == 12
+    assert days_until_expiry(Environment(), None, https(secured)) == 90
+    assert days_until_expiry(Environment(), None, None) is None
 
 
 async def test_a_hangup_has_new_certificates_used_at_once(tmp_path, mock_clock):

@@ -220,11 +220,12 @@ async def test_a_client_is_asked_to_reconnect_after_many_requests(autojump_clock
         assert await client.is_closed()
 
 
-async def test_each_answer_has_the_date_of_its_second(autojump_clock, monkeypatch):
-    async with serving(echo) as connect:
+async def test_each_answer_has_the_date_of_its_second(autojump_clock):
+    clock_s = [0.0]
+    async with serving(echo, wall_clock_s=lambda: clock_s[0]) as connect:
         client = connect()
         for now_s, expected in ((59.9, "Thu, 01 Jan 1970 00:00:59 GMT"), (60.0, "Thu, 01 Jan 1970 00:01:00 GMT")):
-            monkeypatch.setattr("time.time", lambda now_s=now_s: now_s)
+            clock_s[0] = now_s
             assert (await client.ask(request_bytes("GET", "/"))).headers["date"] == expected
 
 

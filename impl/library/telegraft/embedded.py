@@ -426,13 +426,16 @@ async def open_node(
         security = peer_security(config)
     with bound_contextvars(node=node_id):  # labels log lines, since one process may run several nodes
         opened = await trio.to_thread.run_sync(_recover, machine, config, bootstrap)
-        member = core.Node(config, Environment(), opened, _APPLICATION)
+        environment = Environment()
+        member = core.Node(config, environment, opened, _APPLICATION)
     node, network = Node(member, config.keep_responses), member.tcp_network(security)
+    watch_with = environment.detached_thread, environment.wall_clock_s
+    tasks = [partial(security.certificates.watch, *watch_with)] if security else []
     failure: BaseException | None = None
     try:
         async with trio.open_nursery() as nursery:
             with bound_contextvars(node=node_id):
-                await nursery.start(member.run, network, [security.certificates.watch] if security else [])
+                await nursery.start(member.run, network, tasks)
             try:
                 with _as_config_error(), bound_contextvars(node=node_id):
                     await nursery.start(network.run)

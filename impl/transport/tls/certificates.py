@@ -10,7 +10,7 @@ wrongly signed certificate.
 from __future__ import annotations
 
 import ssl
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Generic, NamedTuple, TypeVar
@@ -154,12 +154,12 @@ class Certificates(Generic[Loaded]):
         self.current = load(files)
         self.expiry = Expiry(files.certificate)
 
-    async def watch(self) -> None:
+    async def watch(self, run_detached: Callable[..., Awaitable[object]], wall_clock_s: Callable[[], float]) -> None:
         """Replace ``current`` whenever the files have changed, and warn before they expire, until canceled."""
         while True:
-            self.expiry.warn()
+            self.expiry.warn(wall_clock_s())
             await trio.sleep(POLL_INTERVAL_S)
-            await trio.to_thread.run_sync(self.reload, abandon_on_cancel=True)
+            await run_detached(self.reload)
 
     def reload(self) -> None:
         """Reload the files if they have changed."""

@@ -48,13 +48,13 @@ class Expiry:
         self._end = expiry_time(certificate)
         self._warned: int | None = None
 
-    def days(self) -> int | None:
-        """Return the whole days left (negative after expiry), or None if unknown."""
-        return None if self._end is None else (self._end - datetime.now(UTC)).days
+    def days(self, now_s: float) -> int | None:
+        """Return the whole days left at this Unix time (negative after expiry), or None if unknown."""
+        return None if self._end is None else (self._end - datetime.fromtimestamp(now_s, UTC)).days
 
-    def warn(self) -> None:
+    def warn(self, now_s: float) -> None:
         """Log a warning, once per threshold, when the days until expiry fall below a value in ``WARNING_DAYS``."""
-        days = self.days()
+        days = self.days(now_s)
         reached = min((limit for limit in WARNING_DAYS if days is not None and days < limit), default=None)
         if reached is None or reached == self._warned:
             return

@@ -2,11 +2,13 @@
 
 import datetime
 import shutil
+import time
 
 import pytest
 import structlog
 import trio
 
+from impl.node.environment import Environment
 from impl.transport.tls.certificates import (
     POLL_INTERVAL_S,
     CertificateFiles,
@@ -114,7 +116,7 @@ def test_the_end_of_a_certificate_is_read_in_both_of_its_forms(tmp_path):
 async def watched(certificates):
     """Watch for a while, until the thread of the last look has ended too: cancelling does not wait for it."""
     with trio.move_on_after(10 * POLL_INTERVAL_S):
-        await certificates.watch()
+        await certificates.watch(Environment().detached_thread, time.time)
     while trio.to_thread.current_default_thread_limiter().borrowed_tokens:
         await trio.sleep(POLL_INTERVAL_S)
 
@@ -124,8 +126,8 @@ async def test_a_warning_is_logged_30_and_7_days_before_the_end(tmp_path, autoju
     for days in (31, 29, 8, 6, -1):
         expiry = Expiry(files_of_node(tmp_path, 1, expires=expires_in(days=days, minutes=1)).certificate)
         with structlog.testing.capture_logs() as logs:
-            expiry.warn()
-            expiry.warn()
+            expiry.warn(time.time())
+            expiry.warn(time.time())
         said.append([(line["event"], line["days"]) for line in logs])
     soon = "a certificate expires soon"
     assert said == [[], [(soon, 29)], [(soon, 8)], [(soon, 6)], [("a certificate has expired", -1)]]
@@ -137,7 +139,7 @@ async def test_a_warning_is_logged_30_and_7_days_before_the_end(tmp_path, autoju
         certificates.reload()
         await watched(certificates)
     assert [line["event"] for line in logs] == [soon, "new certificate in use"]
-    assert certificates.expiry.days() == 399
+    assert certificates.expiry.days(time.time()) == 399
 
 
 async def test_new_files_are_noticed_while_the_node_runs(tmp_path, autojump_clock):
@@ -146,7 +148,7 @@ async def test_new_files_are_noticed_while_the_node_runs(tmp_path, autojump_cloc
     first = certificates.current
     files_of_node(tmp_path, 1)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(certificates.watch)
+        nursery.start_soon(certificates.watch, Environment().detached_thread, time.time)
         while certificates.current is first:
             await trio.sleep(POLL_INTERVAL_S)
         nursery.cancel_scope.cancel()
