@@ -97,6 +97,9 @@ class KeyedWorkload:
     ) -> None:
         self._params = params
         self._mix = mix
+        self.nodes = list(range(1, params.nodes + 1))
+        """The nodes through which the final operations go."""
+        self.timeout_s = params.operation_timeout_s
         self._move_on_after = move_on_after
         self._lanes = [
             ClientState(
@@ -149,7 +152,7 @@ class KeyedWorkload:
         request: Value = {"key": key}
         if f != self._mix.read:
             request["value"] = [old, new] if f == "cas" else new
-        done = await lane.caller.call(f, request, node=node, timeout_s=self._params.operation_timeout_s)
+        done = await lane.caller.call(f, request, node=node, timeout_s=self.timeout_s)
         if done.outcome != "ok":
             lane.error = str(done.value.get("detail", ""))
             return False
@@ -164,7 +167,7 @@ class KeyedWorkload:
     async def wait_for_progress(self) -> str:
         """Retry until a write and a read succeed through each node. Return "", or an error message on timeout."""
         kinds = (self._mix.update, self._mix.read)
-        missing = [(f, node) for node in range(1, self._params.nodes + 1) for f in kinds]
+        missing = [(f, node) for node in self.nodes for f in kinds]
         with self._move_on_after(PROGRESS_TIMEOUT_S):
             while missing:
                 f, node = missing[0]
@@ -181,8 +184,7 @@ class KeyedWorkload:
 
     async def read_everything(self) -> str:
         """Read each key through each node. Return an error message, or "" on success."""
-        nodes = range(1, self._params.nodes + 1)
-        unread = [(key, node) for key in sorted(self._keys) for node in nodes]
+        unread = [(key, node) for key in sorted(self._keys) for node in self.nodes]
         with self._move_on_after(FINAL_READ_TIMEOUT_S):
             while unread:
                 key, node = unread[-1]
@@ -200,7 +202,7 @@ class KeyedWorkload:
         """
         lane = self._lanes[0]
         with self._move_on_after(FINAL_READ_TIMEOUT_S):
-            for node in range(1, self._params.nodes + 1):
+            for node in self.nodes:
                 unread, failures = sorted(self._keys - {PROGRESS_KEY}), 0
                 while unread and failures < MAX_FAILED_READS:
                     succeeded = await self._call(lane, self._mix.read, unread[-1], node)

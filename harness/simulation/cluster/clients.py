@@ -1,4 +1,4 @@
-"""Runs the chat's users against a simulated cluster, and reports what their checks find."""
+"""Runs clients, by default the chat's users, against a simulated cluster, and reports what their checks find."""
 
 from __future__ import annotations
 
@@ -10,16 +10,19 @@ from pathlib import Path
 import httpx2
 import trio
 
+from harness.chat.workloads.chat import ChatWorkload
 from harness.chat.workloads.client_calls import Service
 from harness.chat.workloads.users import ChatUsers
 from harness.recorder import Recorder
 from harness.run.checker_process import check_history
+from harness.run.keyed_workload import KeyedWorkload
 from harness.run.params import RunParams
 from harness.simulation.cluster.machines import START_MS, NodeProcess, SimulatedCluster, client_host
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.runtime.scheduler import Process
 from impl.client.connections import Transport
+from impl.client.credentials import Credentials, user_header
 
 HEALTHY_TIMEOUTS_S = (5.0, 10.0)
 """The attempt and operation timeouts before and after the faults, because a plan's may be too short to succeed."""
@@ -39,8 +42,13 @@ class HostTransport(Transport):
             return await super().handle_async_request(request)
 
 
-class ChatClients:
+class Clients:
     """The client side of one run. Call ``set_up``, ``run`` and ``stop``, ``check_recovery``, then ``check_history``."""
+
+    model: str
+    """The name of the model against which the history is checked."""
+    service: Service
+    workload: ChatWorkload | KeyedWorkload
 
     def __init__(self, plan: Plan, cluster: SimulatedCluster, journal: Journal) -> None:
         self._plan, self._cluster, self._journal = plan, cluster, journal
@@ -52,7 +60,7 @@ class ChatClients:
             clock_ns=lambda: int(clock.now * 1e9),
             wall_clock=lambda: datetime.fromtimestamp(START_MS / 1000 + clock.now, UTC),
         )
-        params = RunParams(
+        self._params = RunParams(
             seed=plan.seed,
             nodes=plan.voters,
             clients=plan.clients,
@@ -62,14 +70,16 @@ class ChatClients:
             sessions=plan.auth != "header",
             secured=plan.auth == "required",
         )
-        self.users = ChatUsers(params, self.recorder)
         self._timeouts_s = HEALTHY_TIMEOUTS_S
         self._history_bytes: int | None = None
-        self.service = Service(
+
+    def _new_service(self, credentials: Credentials = user_header) -> Service:
+        plan, cluster, clock = self._plan, self._cluster, self._cluster.clock
+        return Service(
             {node_id: cluster.machines[node_id].url for node_id in cluster.initial_members},
             plan.clients,
             *HEALTHY_TIMEOUTS_S,
-            credentials=self.users.credentials,
+            credentials=credentials,
             seed=plan.seed,
             transports=[HostTransport(Process(clock, client_host(lane))) for lane in range(plan.clients)],
         )
@@ -78,15 +88,11 @@ class ChatClients:
         """Make the clients call these nodes, with these timeouts for an attempt and for an operation."""
         self._timeouts_s = timeouts_s
         self.service.connect({node_id: self._cluster.machines[node_id].url for node_id in sorted(nodes)}, *timeouts_s)
-        self.users.workload.nodes, self.users.workload.timeout_s = [*self.service.urls], timeouts_s[1]
+        self.workload.nodes, self.workload.timeout_s = [*self.service.urls], timeouts_s[1]
 
     def _add_node(self, process: NodeProcess) -> None:
         if process.node_id not in self.service.urls:
             self._connect([*self.service.urls, process.node_id], self._timeouts_s)
-
-    def _end_history(self) -> None:
-        """Leave what follows out of the history's check. Each HTTP attempt is still checked against the log."""
-        self._history_bytes = self._history_bytes or self.history.tell()
 
     def _members(self) -> list[int]:
         """Return the members in the configuration of the node that has committed the most."""
@@ -95,17 +101,47 @@ class ChatClients:
             return [*self.service.urls]
         return [member.node_id for member in max(cores, key=lambda core: core.commit_index).configuration.members]
 
-    async def set_up(self) -> None:
-        """Create the users and chats, and start the subscribers."""
+    async def _wait_for_leader(self) -> None:
         with trio.move_on_after(HEALTHY_TIMEOUTS_S[1]):  # requests before the first election would only cost CPU time
             while not self._cluster.leader_id():  # noqa: ASYNC110 - no event to wait on
                 await trio.sleep(LEADER_POLL_S)
+
+    def _follow_nodes(self) -> None:
+        """Make the clients call the running nodes, and every node that starts later."""
+        self._connect({*self.service.urls, *self._cluster.nodes}, HEALTHY_TIMEOUTS_S)
+        self._cluster.on_start.append(self._add_node)
+
+    def check_history(self, file: Path) -> None:
+        """Write the history to ``file`` and check it for linearizability."""
+        file.write_bytes(self.history.getvalue()[: self._history_bytes])
+        result = check_history(file, 60.0, self.model)
+        if result.verdict != "valid":
+            self._journal.fail("linearizability", result.reason)
+
+
+class ChatClients(Clients):
+    """The chat's users and subscribers."""
+
+    model = "chat"
+
+    def __init__(self, plan: Plan, cluster: SimulatedCluster, journal: Journal) -> None:
+        super().__init__(plan, cluster, journal)
+        self.users = ChatUsers(self._params, self.recorder)
+        self.service = self._new_service(self.users.credentials)
+
+    def _end_history(self) -> None:
+        """Leave what follows out of the history's check. Each HTTP attempt is still checked against the log."""
+        self._history_bytes = self._history_bytes or self.history.tell()
+
+    async def set_up(self) -> None:
+        """Create the users and chats, and start the subscribers."""
+        await self._wait_for_leader()
         await self.users.set_up(self.service)
         self.users.workload.mix = self._plan.mix or self.users.workload.mix
         if self._plan.visits:
             await self.users.add_visitors(self._plan.visits, self._plan.visit_rate, self._end_history)
-        self._connect({*self.service.urls, *self._cluster.nodes}, HEALTHY_TIMEOUTS_S)
-        self._cluster.on_start.append(self._add_node)
+        self.workload = self.users.workload
+        self._follow_nodes()
         self.users.subscribe(self._cluster.nursery, self._plan.subscribers)
 
     async def run(self) -> None:
@@ -133,10 +169,3 @@ class ChatClients:
         for name, violation in self.users.violations().items():
             if violation:
                 self._journal.fail(name, violation)
-
-    def check_history(self, file: Path) -> None:
-        """Write the history to ``file`` and check it for linearizability."""
-        file.write_bytes(self.history.getvalue()[: self._history_bytes])
-        result = check_history(file, 60.0, "chat")
-        if result.verdict != "valid":
-            self._journal.fail("linearizability", result.reason)
