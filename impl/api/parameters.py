@@ -394,7 +394,7 @@ SocketKey = Annotated[
 ]
 """The key that a client sends to open a WebSocket."""
 
-ChatFilter = Annotated[int, _query(_only_chat, problems.UNKNOWN_CHAT, chat=_ID_SCHEMA)]
+ChatFilter = Annotated[int, _query(_only_chat, chat=_ID_SCHEMA)]
 """The chat to subscribe to, or 0 for all of the caller's chats."""
 
 Wait = Annotated[

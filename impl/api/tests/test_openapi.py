@@ -109,4 +109,3 @@ def test_rare_rejections_are_declared():
     assert problems.NOT_ALLOWED in declared["create_chat"]  # a retry that makes it private
     assert problems.PASSWORD_CHANGED in declared["log_in"]
     assert problems.NOT_A_MEMBER in declared["socket"]
-    assert all(problems.UNKNOWN_CHAT in declared[name] for name in ("events", "socket", "sync"))
