@@ -223,11 +223,13 @@ class Visitors:
         url = self._rng.choice([*self._service.urls.values()]) + path
         headers = {"Authorization": f"Bearer {client.token}"} if client.token else user_header(client.user_id)
         with suppress(httpx2.RequestError), trio.move_on_after(self._service.http.timeout.read or 0):
-            first = await self._service.http.get(url, headers=headers)
-            self._check(path, first, "")
-            if etag := first.headers.get("ETag"):
-                known = etag if "openapi" in path else self._rng.choice((etag, self._rng.choice([etag, *self._bodies])))
-                self._check(path, await self._service.http.get(url, headers=headers | {"If-None-Match": known}), known)
+            known = "*" if "openapi" in path else '"none"'  # the document is too large to transfer
+            for _ in range(2):
+                response = await self._service.http.get(url, headers=headers | {"If-None-Match": known})
+                self._check(path, response, known)
+                if response.status_code != 200 or "ETag" not in response.headers:
+                    return
+                known = self._rng.choice((response.headers["ETag"], self._rng.choice([*self._bodies])))
 
     def _check(self, path: str, response: httpx2.Response, known: str) -> None:
         """Check the response to a plain request, whose ``If-None-Match`` was ``known``."""
@@ -236,9 +238,9 @@ class Visitors:
         error = ""
         if status not in allowed:
             error = "an unexpected status"
-        elif (status == 304) != (etag == known):
-            error = f"the ETag {etag} for If-None-Match {known or 'absent'}"
-        elif status == 200 and etag and self._bodies.setdefault(etag, response.content) != response.content:
+        elif (status == 304) != (etag is not None and known in (etag, "*")):
+            error = f"the ETag {etag} for If-None-Match {known}"
+        if status == 200 and etag and self._bodies.setdefault(etag, response.content) != response.content:
             error = f"the ETag {etag} of a different body"
         if error and not self.violation:
             self.violation = f"GET {response.url} returned {status} with {error}"

@@ -18,7 +18,7 @@ from harness.chat.workloads.tests.spec_service import SpecifiedService
 from harness.recorder import Recorder, Value
 from harness.run.checker_process import check_history
 from harness.run.params import RunParams
-from harness.run.recorded_calls import Completion
+from harness.run.recorded_calls import Completion, RecordedCaller
 from harness.simulation.core.seed_search import seeds_from
 from model_checks.mutants import Bug, injected
 from model_checks.mutants.chat import KEPT_SEAT, KEPT_TEXT, MUTINY
@@ -193,3 +193,22 @@ class Switch:
     async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float) -> Completion:
         completion: Completion = await self._lanes[self._lane].call(f, request, node=node, timeout_s=timeout_s)
         return completion
+
+
+async def test_the_messages_of_a_batch_are_concurrent_operations_of_one_client(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    stream = io.BytesIO()
+    caller = RecordedCaller(Unresponsive(Completion("info", {"error": "unknown"})), Recorder(stream, lanes=4), 1)
+    requests = [{"text": "a"}, {"text": "b"}]
+    for _ in range(2):
+        await caller.call_batch("send", requests, timeout_s=1.0)
+    found = records(stream.getvalue())
+    assert [(record["process"], record["type"]) for record in found[:5]] == [
+        (1, "invoke"),
+        (5, "invoke"),
+        (1, "info"),
+        (5, "info"),
+        (9, "invoke"),
+    ]
+    assert [record["value"]["request"] for record in found[2:4]] == requests
