@@ -1,0 +1,165 @@
+"""Runs plans on a Dask cluster. This is the only module that imports Dask, an optional dependency.
+
+Each plan is one task, which a worker thread passes to its fork server (``processes``). Dask runs the tasks of a lost
+worker again elsewhere. A plan gives the same bytes only with the same code, so all workers' versions are compared with
+the client's at the start, and again by every task, which covers workers that join later.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import pickle
+import platform
+import sqlite3
+import time
+from collections import deque
+from collections.abc import Iterable
+from contextlib import suppress
+from functools import cache
+from hashlib import blake2b
+from importlib import import_module, metadata
+from itertools import islice
+from pathlib import Path
+from typing import Any
+
+import distributed
+
+from harness.simulation.cluster.outcome import Outcome
+from harness.simulation.cluster.plan import Plan
+from harness.simulation.search.processes import (
+    DEFAULT_SANDBOX,
+    LOOKAHEAD,
+    NoResult,
+    Results,
+    RunnerError,
+    Sandbox,
+    run_plans,
+)
+
+TIMEOUT_S = 10.0
+"""How long to wait for a reply from the scheduler."""
+
+WORKER_WAIT_S = 10.0
+"""How long to wait for a worker when there is none; enough for Dask to restart one."""
+
+POLL_S = 0.5
+
+TASKS_PER_THREAD = 2
+"""One task runs while the next one travels."""
+
+
+def run_plans_on_cluster(
+    plans: Iterable[Plan], address: str, state_machine: str = "", sandbox: Sandbox = DEFAULT_SANDBOX
+) -> Results:
+    """Like ``run_plans``, on the workers of the scheduler at ``address``. Raises ``RunnerError``."""
+    expected, remaining = versions(state_machine), iter(plans)
+    started: deque[tuple[Plan, Any]] = deque()
+    results: dict[Any, Outcome | NoResult] = {}
+    try:
+        client = distributed.Client(address, timeout=TIMEOUT_S / 2, set_as_default=False)
+    except (OSError, ValueError, TypeError, RuntimeError) as error:
+        advice = "Check the address, or start one with `dask scheduler`"
+        raise RunnerError(f"cannot connect to a Dask scheduler at {address}: {error}. {advice}") from None
+    try:
+        _wait_for_threads(client, address)
+        _check_workers(client, expected, state_machine)
+        while True:
+            threads, running = _wait_for_threads(client, address), len(started) - len(results)
+            room = min(TASKS_PER_THREAD * threads - running, LOOKAHEAD * threads - len(started))
+            for plan in islice(remaining, max(room, 0)):
+                # Pickled here, so that a worker compares the versions before it decodes anything.
+                task = pickle.dumps((plan, sandbox))
+                started.append((plan, client.submit(_run_task, task, expected, state_machine, pure=False)))
+            if not started:
+                return
+            unfinished = [future for _, future in started if future not in results]
+            with suppress(TimeoutError), client.as_current():
+                for future in distributed.wait(unfinished, POLL_S, "FIRST_COMPLETED").done:
+                    results[future] = _fetch(client, future, expected, state_machine)
+            while started and started[0][1] in results:
+                plan, future = started.popleft()
+                yield plan, results.pop(future)
+    except (OSError, asyncio.CancelledError, concurrent.futures.CancelledError, distributed.client.ClosedClientError):
+        raise RunnerError(f"lost the connection to the Dask scheduler at {address}; see its log") from None
+    finally:
+        with suppress(OSError):
+            client.close(TIMEOUT_S)
+
+
+def _wait_for_threads(client: Any, address: str) -> int:
+    """Wait until the cluster has a worker, and return the number of threads of all workers."""
+    deadline = time.monotonic() + WORKER_WAIT_S
+    while not (threads := sum(client.nthreads(callback_timeout=TIMEOUT_S).values())):
+        if time.monotonic() > deadline:
+            raise RunnerError(f"the Dask scheduler has no workers. Start one with: dask worker {address}")
+        time.sleep(POLL_S)
+    return int(threads)
+
+
+def _check_workers(client: Any, expected: dict[str, str], state_machine: str) -> None:
+    replies = client.run(versions, state_machine, on_error="return", callback_timeout=6 * TIMEOUT_S)
+    for worker, reply in sorted(replies.items()):
+        if isinstance(reply, dict):
+            _compare(worker, reply, expected)
+        elif not isinstance(reply, OSError):  # an unreachable worker is about to be removed
+            raise RunnerError(f"worker {worker} cannot load Telegraft ({reply!r}). Install the same version there")
+
+
+def _fetch(client: Any, future: Any, expected: dict[str, str], state_machine: str) -> Outcome | NoResult:
+    """Return the result of a finished task. Raise ``TimeoutError`` if it was lost with its worker and is run again."""
+    if future.status != "error":
+        result: Outcome | NoResult = future.result(TIMEOUT_S)
+        return result
+    error = future.exception(TIMEOUT_S)
+    if isinstance(error, RunnerError):
+        raise error
+    _check_workers(client, expected, state_machine)  # a worker without Telegraft cannot even start the task
+    return NoResult(f"its Dask task failed with {type(error).__name__}: {error}")
+
+
+def _run_task(task: bytes, expected: dict[str, str], state_machine: str) -> Outcome | NoResult:
+    _compare(distributed.get_worker().address, versions(state_machine), expected)
+    plan, sandbox = pickle.loads(task)
+    [(_, result)] = run_plans([plan], 1, sandbox)
+    return result
+
+
+def _compare(worker: str, found: dict[str, str], expected: dict[str, str]) -> None:
+    differences = [
+        f"{name} is {found.get(name)} there and {ours} here"
+        for name, ours in expected.items()
+        if found.get(name) != ours
+    ]
+    if differences:
+        advice = "Install the same there and restart the worker, or stop it"
+        raise RunnerError(f"worker {worker} is refused: {'; '.join(differences)}. {advice}")
+
+
+def versions(state_machine: str) -> dict[str, str]:
+    """Return the versions of everything that determines a run besides its plan."""
+    if not state_machine:
+        return _loaded_versions()
+    file = Path(state_machine)
+    return _loaded_versions() | {f"the file {file}": _digest([file]) if file.is_file() else "missing"}
+
+
+@cache  # a worker keeps running the code that it has loaded, even if the files change
+def _loaded_versions() -> dict[str, str]:
+    prefix = __name__.partition("harness")[0]  # a wheel installs these packages inside of ``telegraft``
+    packages = [*(prefix + name for name in ("spec", "impl", "model_checks", "harness")), "linearizability"]
+    roots = [Path(import_module(name).__path__[0]) for name in packages]
+    files = [
+        file for root in roots for file in sorted(root.rglob("*.py")) if "tests" not in file.relative_to(root).parts
+    ]
+    return {
+        "Telegraft": metadata.version("telegraft"),
+        "the digest of Telegraft's source": _digest(files),
+        "Python": platform.python_version(),
+        "trio": metadata.version("trio"),
+        "SQLite": sqlite3.sqlite_version,
+    }
+
+
+def _digest(files: list[Path]) -> str:
+    return blake2b(b"\0".join(file.read_bytes() for file in files), digest_size=6).hexdigest()

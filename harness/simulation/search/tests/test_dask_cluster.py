@@ -1,0 +1,111 @@
+"""Campaigns on a real Dask scheduler and its workers, all on loopback."""
+
+import os
+import subprocess
+import sys
+import time
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from harness.cluster.ports import free_ports
+from harness.run.run_folder import new_folder
+from harness.simulation.cluster.plan import Plan
+from harness.simulation.search import campaign
+from harness.simulation.search.campaign import Campaign, run_campaign
+from harness.simulation.search.processes import WARM_UP, NoResult, RunnerError, Sandbox, run_plans
+from harness.simulation.search.tests.stand_ins import act
+from harness.simulation.search.tests.test_processes import wait_until
+
+pytestmark = pytest.mark.long
+
+LOOPBACK = ["--host", "127.0.0.1", "--dashboard-address", "127.0.0.1:0", "--no-dashboard"]
+
+
+class DaskCluster:
+    def __init__(self, folder, exit_stack):
+        self.folder, self.exit_stack = folder, exit_stack
+        [port] = free_ports(1)
+        self.address = f"tcp://127.0.0.1:{port}"
+        self.scheduler = self.start("scheduler", "scheduler", "--port", str(port))
+        self.wait_for_log("Scheduler at", 1)
+
+    def wait_for_log(self, text, count):
+        wait_until(lambda: (self.folder / "scheduler.log").read_text().count(text) >= count)
+
+    def start(self, name, *arguments):
+        with (self.folder / f"{name}.log").open("w") as file:
+            command = [Path(sys.executable).with_name("dask"), *arguments, *LOOPBACK]
+            environment = os.environ | {"TMPDIR": str(self.folder)}
+            process = subprocess.Popen(command, stdout=file, stderr=file, cwd=self.folder, env=environment)
+        self.exit_stack.enter_context(process)
+        self.exit_stack.callback(process.kill)
+        return process
+
+    def start_worker(self, name, *options):
+        return self.start(name, "worker", self.address, "--nthreads", "1", "--no-nanny", *options)
+
+
+def test_a_cluster_from_its_start_to_its_loss(tmp_path, monkeypatch):
+    """One test, because each process takes seconds to start."""
+    from harness.simulation.search import dask_cluster  # slow to import, so not during collection
+
+    def assert_gives_up(message, results):
+        with monkeypatch.context() as patch:
+            patch.setattr(dask_cluster, "WORKER_WAIT_S", 0.1)
+            with pytest.raises(RunnerError, match=message):
+                list(results)
+
+    def summary_of(runner):
+        monkeypatch.setattr(campaign, "draw_plan", lambda seed, **_: replace(WARM_UP, seed=seed))
+        return run_campaign(Campaign(range(1, 3), keep_going=True), runner, new_folder(tmp_path, "simulate", 1))
+
+    def endless():
+        results = on_cluster((Plan(seed=seed, duration_s=0.05) for seed in range(100_000)), sandbox=Sandbox(act))
+        next(results)
+        return results
+
+    with ExitStack() as exit_stack:
+        cluster = DaskCluster(tmp_path, exit_stack)
+        on_cluster = partial(dask_cluster.run_plans_on_cluster, address=cluster.address)
+        assert_gives_up("no workers", on_cluster([]))
+        first, second = cluster.start_worker("first"), cluster.start_worker("second")
+        cluster.wait_for_log("Register worker", 2)
+
+        remote, local = summary_of(on_cluster), summary_of(partial(run_plans, jobs=2))
+        assert (remote.seeds, remote.without_result, remote.digest) == (2, [], local.digest)
+
+        [(_, result)] = on_cluster([Plan(seed=1, duration_s=0, bug="exit")], sandbox=Sandbox(act))
+        assert result == NoResult("its process exited with code 7")
+
+        # Mismatches: here the client differs from both workers, and then one that joins later from the client.
+        with monkeypatch.context() as patch:
+            versions = dask_cluster.versions("") | {"trio": "0.1"}
+            patch.setattr(dask_cluster, "_loaded_versions", lambda: versions)
+            assert_gives_up(r"worker tcp://127.0.0.1:\d+ is refused: trio is \S+ there and 0.1 here", on_cluster([]))
+        (tmp_path / "client").mkdir()
+        (tmp_path / "client" / "store.py").touch()
+        with monkeypatch.context() as patch:
+            patch.chdir(tmp_path / "client")
+            assert_gives_up("the file store.py is missing there", on_cluster([], state_machine="store.py"))
+        results = endless()
+        late = cluster.start_worker("late", "--preload", "import sqlite3; sqlite3.sqlite_version = '2.0'")
+        assert_gives_up("is refused: SQLite is 2.0 there", results)
+        late.kill()
+
+        results = on_cluster([Plan(seed=seed, duration_s=0.2) for seed in range(8)], sandbox=Sandbox(act))
+        outcomes = [next(results)]
+        time.sleep(0.05)
+        first.kill()
+        assert [outcome.seed for _, outcome in [*outcomes, *results]] == list(range(8))
+
+        results, other_results = endless(), endless()
+        monkeypatch.setattr(dask_cluster, "TIMEOUT_S", 1.5)
+        second.kill()
+        assert_gives_up("no workers", results)
+        cluster.scheduler.kill()
+        assert_gives_up("lost the connection", other_results)
+        assert_gives_up("cannot connect", on_cluster([]))
