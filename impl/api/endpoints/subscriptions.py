@@ -36,11 +36,7 @@ class SubscriptionEndpoints(EndpointGroup):
     ) -> Response:
         """Stream new messages from one or all of the caller's chats as server-sent events."""
         subscriber = self._subscribe(actor, position, only_chat, skips=True, wants_presence=wants_presence)
-        try:
-            first = await self._read(subscriber)
-        except BaseException:
-            subscriber.close()
-            raise
+        first = await self._read_or_close(subscriber)
         # X-Accel-Buffering stops nginx from buffering the stream
         headers = {"Content-Type": MEDIA_TYPE, "X-Accel-Buffering": "no"}
         return _Stream(subscriber, EventStream(subscriber, first, position).run, 200, headers)
@@ -52,7 +48,7 @@ class SubscriptionEndpoints(EndpointGroup):
         """Open a WebSocket for sending and receiving messages."""
         subscriber = self._subscribe(actor, position, only_chat, skips=False, wants_presence=wants_presence)
         if position == ID_MAX:  # the stream begins now, not with the first frame
-            await self._read(subscriber)
+            await self._read_or_close(subscriber)
         socket = WebSocket(subscriber, partial(ChatEndpoints(self._service, self._context).send_many, actor))
         return _Stream(subscriber, socket.run, 101, {"Upgrade": "websocket", "Sec-WebSocket-Accept": accept_of(key)})
 
@@ -98,6 +94,14 @@ class SubscriptionEndpoints(EndpointGroup):
             skips=skips,
             wants_presence=wants_presence,
         )
+
+    async def _read_or_close(self, subscriber: Subscriber) -> Sequence[SharedMessage] | Gap:
+        """Make the first read for a stream. If it fails, no stream will close the subscriber, so close it here."""
+        try:
+            return await self._read(subscriber)
+        except BaseException:
+            subscriber.close()
+            raise
 
     async def _read(self, subscriber: Subscriber) -> Sequence[SharedMessage] | Gap:
         try:

@@ -77,3 +77,14 @@ async def test_a_web_socket_needs_a_session_and_ends_with_it(autojump_clock):
         await service.do(commands.WriteInSession(session, commands.EndSession(cid, session)))
         with pytest.raises(SocketClosed, match="session-ended"), trio.fail_after(60):
             await socket.receive_text()
+
+
+@pytest.mark.parametrize("path", ["/v1/socket", "/v1/events", "/v1/sync"])
+async def test_a_refused_subscription_leaves_no_subscriber(path, autojump_clock):
+    """Otherwise the user would stay online, and the node would record changes for nobody."""
+    async with subscription_server() as (service, connect):
+        service.subscriptions.close("stopping")
+        stream = connect()
+        await stream.send_all(request_bytes("GET", path, Telegraft_User=str(service.ann), **HANDSHAKE))
+        assert (await stream.receive_some()).startswith(b"HTTP/1.1 503 ")
+        assert not service.subscriptions.has_subscribers()
