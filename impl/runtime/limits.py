@@ -23,7 +23,7 @@ class Limits:
     """Appends sent and not yet answered, per follower: enough to fill a loopback or LAN link with batches, few enough
     that a slow follower holds little memory."""
     max_in_flight_bytes: int = 8 * 1024 * 1024
-    """The same in payload bytes. A single larger append is still sent, alone."""
+    """The same in payload bytes: no further append is sent once this many are in flight."""
     max_uncommitted_entries: int = 4096
     """Back-pressure: proposals are refused, certainly not done, while this many wait for commitment or for the leader's
     own disk (a quorum may commit without that disk)."""

@@ -57,12 +57,12 @@ def sizes_and_bounds(process: NodeProcess) -> Iterable[tuple[str, int, int]]:
     yield "cached tokens", len(server.authenticator._cache), limits.token_cache_size
     yield "connections of one address", http.address_connections, limits.address_connections_max
     yield "connection slots", http.slots, min(http.open_connections, limits.connections_max + limits.streams_max)
-    if len(cache.pages) > 1:  # a single page, append or message may exceed its limit
+    if len(cache.pages) > 1:  # a single page may exceed the limit
         yield "characters of cached pages", cache._pages_characters, limits.max_cached_page_characters
-    for peer in core.peers.values():
-        yield "appends in flight", peer.in_flight_appends, limits.max_in_flight_appends
-        if peer.in_flight_appends > 1:
-            yield "bytes in flight", peer.in_flight_bytes, limits.max_in_flight_bytes
+    for progress in raft.driver.core.progress.values():
+        sizes = [size for _, size in progress._in_flight]
+        yield "appends in flight", len(sizes), limits.max_in_flight_appends
+        yield "bytes in flight before the last append", sum(sizes[:-1]), limits.max_in_flight_bytes - 1
     for subscriber in dispatcher._subscribers:
         yield "messages queued for a subscriber", len(subscriber._queue), limits.queue_events
 
