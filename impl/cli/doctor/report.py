@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from pathlib import Path
 
 import msgspec
@@ -151,7 +152,7 @@ def main(
     report = examine(directory, compare_state=compare_state, program=loaded.state_machine if loaded else None)
     if loaded is not None:
         files = {file for file in (loaded.peer_certificate, loaded.http_certificate) if file is not None}
-        report.certificates = [CertificateReport(str(file), Expiry(file).days()) for file in sorted(files)]
+        report.certificates = [CertificateReport(str(file), Expiry(file).days(time.time())) for file in sorted(files)]
         report.is_reachable = is_reachable(loaded)
     words = msgspec.json.encode(report).decode() if as_json else "\n".join(format_report(report))
     return print_result(words, EXIT_STATUS[report.verdict])
