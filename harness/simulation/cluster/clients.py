@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from datetime import UTC, datetime
+from functools import partial
 from io import BytesIO
 from pathlib import Path
 
@@ -17,11 +18,12 @@ from harness.recorder import Recorder
 from harness.run.checker_process import check_history
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.params import RunParams
+from harness.simulation.checks.attempts import CheckedClient
+from harness.simulation.cluster.http_transport import new_transport
 from harness.simulation.cluster.machines import START_MS, NodeProcess, SimulatedCluster, client_host
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.runtime.scheduler import Process
-from impl.client.connections import Transport
 from impl.client.credentials import Credentials, user_header
 
 HEALTHY_TIMEOUTS_S = (5.0, 10.0)
@@ -30,16 +32,18 @@ HEALTHY_TIMEOUTS_S = (5.0, 10.0)
 LEADER_POLL_S = 0.05
 
 
-class HostTransport(Transport):
+class HostTransport(httpx2.AsyncBaseTransport):
     """An HTTP transport whose connections come from the host of ``process``."""
 
-    def __init__(self, process: Process) -> None:
-        super().__init__()
-        self._process = process
+    def __init__(self, process: Process, inner: httpx2.AsyncBaseTransport) -> None:
+        self._process, self._inner = process, inner
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         with self._process.entered():
-            return await super().handle_async_request(request)
+            return await self._inner.handle_async_request(request)
+
+    async def aclose(self) -> None:
+        await self._inner.aclose()
 
 
 class Clients:
@@ -81,7 +85,11 @@ class Clients:
             *HEALTHY_TIMEOUTS_S,
             credentials=credentials,
             seed=plan.seed,
-            transports=[HostTransport(Process(clock, client_host(lane))) for lane in range(plan.clients)],
+            new_client=partial(CheckedClient, self._journal),
+            transports=[
+                HostTransport(Process(clock, client_host(lane)), new_transport(plan, self._journal))
+                for lane in range(plan.clients)
+            ],
         )
 
     def _connect(self, nodes: Iterable[int], timeouts_s: tuple[float, float]) -> None:
