@@ -333,6 +333,11 @@ def simulate_command(
 
     validate_bug(bug, {name: each.effect for name, each in BUGS.items()})
     program = str(state_machine.resolve()) if state_machine else ""
+    if program:
+        from harness.simulation.cluster.plugin_clients import program_problem
+
+        if problem := program_problem(Path(program)):
+            raise typer.BadParameter(problem, param_hint="--state-machine")
     status = simulate(
         Campaign(*choose_seeds(seeds, minutes), bug, program, keep_going),
         jobs=jobs,

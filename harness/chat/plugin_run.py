@@ -54,12 +54,11 @@ class KeyValueCaller:
     """A ``harness.run.recorded_calls.Caller`` for the key-value operations of ``docs/examples/kv.py``."""
 
     def __init__(self, service: Service, lane: int) -> None:
-        self._client = service.client(lane)
-        self._through = service.through
+        self._service, self._lane = service, lane
 
     async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float) -> Completion:
         """Run one operation. Ignores ``timeout_s``, which the clients already have."""
-        client = self._client if node is None else self._through[node]
+        client = self._service.client(self._lane) if node is None else self._service.through[node]
         try:
             reply = await _execute(client, f, request["key"], request.get("value"))
         except NotDone as error:
@@ -106,7 +105,9 @@ class Digests:
     def add(self, node: int, digests: Mapping[int, tuple[str, str]]) -> None:
         """Compare a node's new digests with those of the other nodes. ``digests`` maps ascending log indices to
         ``(digest, command)``."""
-        known = self._known[node]
+        known = self._known.setdefault(node, {})
+        for index in [index for index in digests if known.get(index, digests[index]) != digests[index]]:
+            self.note(Comparison(1, index, known[index][1], ((node,),)))  # it applied the entry again after a restart
         known.update(digests)
         common = {other: {i: given[i] for i in digests if i in given} for other, given in self._known.items()}
         self.note(compare(common))

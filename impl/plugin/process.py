@@ -90,6 +90,11 @@ class PluginProcess:
         self._is_aborted = False
         self._lock = threading.Lock()  # serializes ``start`` and ``abort``
 
+    @property
+    def pid(self) -> int:
+        """The id of the process, or 0 if none is running."""
+        return 0 if self._process is None else self._process.pid
+
     def start(self) -> None:
         """Start the process, and wait until it is ready. It is killed when the calling thread exits. Raises
         ``ProcessFailed``."""

@@ -1,4 +1,4 @@
-"""Track a node's outbound links. Has no I/O or clock, so the real and the simulated network share it.
+"""Track a node's outbound links. Has no I/O or clock.
 
 A node keeps a link to:
 

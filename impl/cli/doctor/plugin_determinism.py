@@ -72,4 +72,5 @@ def print_comparison(found: Comparison, *, as_json: bool) -> int:
 def difference(found: Comparison) -> str:
     """Describe which nodes differ at which log entry and command, or return an empty string if all agree."""
     sides = " and ".join(f"node{'s' * (len(nodes) > 1)} {', '.join(map(str, nodes))}" for nodes in found.nodes)
+    sides += " and its earlier run" * (len(found.nodes) == 1)
     return f"At log entry {found.entry} {sides} differ. The command: {found.command}" if found.entry else ""

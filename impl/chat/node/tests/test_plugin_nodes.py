@@ -24,7 +24,7 @@ def command(asked, txn_id):
 
 
 def process_of(node):
-    return served(node.raft.machine).plugin._process.pid
+    return served(node.raft.machine).plugin.pid
 
 
 async def got(node, key):

@@ -1,0 +1,130 @@
+"""Simulates a user's own state machine (``--state-machine``) with the workload of ``harness.chat.plugin_run``.
+
+The program runs in real child processes. A node talks to its child inside a simulated blocking call, during which
+nothing else runs, so the run is repeatable if the program is deterministic.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+from collections.abc import Iterable
+from contextlib import closing
+from functools import partial
+from pathlib import Path
+
+import msgspec
+import trio
+
+from harness.chat.plugin_run import Digests, KeyValueCaller
+from harness.randomness import substream
+from harness.run.keyed_workload import MIXES, KeyedWorkload
+from harness.run.verdict import NOT_DETERMINISTIC
+from harness.simulation.cluster.clients import HEALTHY_TIMEOUTS_S, Clients
+from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from harness.simulation.cluster.outcome import Journal
+from harness.simulation.cluster.plan import Plan
+from impl.chat.rules.plugin import DIGESTS_KEPT
+from impl.chat.state_machine import ChatStateMachine
+from impl.cli.doctor.plugin_determinism import difference
+from impl.client.connections import open_http
+from impl.client.operator import NodeApi
+from impl.plugin.process import PluginProcess, ProcessFailed
+from impl.plugin.rows import Rows
+from impl.raft.messages import Entry
+
+BETWEEN_KILLS_S = (0.5, 5.0)
+
+COVERAGE = ("state machine process killed",)
+
+PROBES = (
+    ("apply", {"put": "k", "value": "a"}),
+    ("apply", {"compare": "k", "with": "a", "set": "b"}),
+    ("query", {"get": "k"}),
+)
+"""One request of each kind that the workload sends."""
+
+
+def program_problem(program: Path) -> str:
+    """Start a state machine and send it one request of each kind. Return why it cannot be simulated, or ""."""
+    with closing(ChatStateMachine.open(":memory:")) as machine, closing(PluginProcess(program)) as plugin:
+        try:
+            for kind, request in PROBES:
+                line = msgspec.json.encode({kind: request, "index": 1, "time_ms": 0, "user": None})
+                if error := plugin.ask(line, Rows(machine.database.conn, may_change=kind == "apply")).error:
+                    refusal = f"the state machine {program} refuses {msgspec.json.encode(request).decode()}: {error}"
+                    return f"{refusal}. It must accept put, compare and get, as docs/examples/kv.py does"
+        except ProcessFailed as failure:
+            return f"the state machine {program} cannot be simulated: its process {failure}. Check the file"
+    return ""
+
+
+class PluginClients(Clients):
+    """Key-value clients of a user's state machine. Also compares the effects of each command, and kills the program."""
+
+    model = "kv"
+    workload: KeyedWorkload
+
+    def __init__(self, plan: Plan, cluster: SimulatedCluster, journal: Journal) -> None:
+        super().__init__(plan, cluster, journal)
+        self.service = self._new_service()
+        self.workload = KeyedWorkload(self._params, self.recorder, partial(KeyValueCaller, self.service), MIXES["kv"])
+        self._digests = Digests(())
+        cluster.options = cluster.options | {"state_machine": Path(plan.state_machine)}
+        self._plugins: dict[NodeProcess, PluginProcess] = {}
+        cluster.on_start.append(self._watch)
+
+    def _watch(self, process: NodeProcess) -> None:
+        machine = process.node.raft.machine
+        assert isinstance(machine, ChatStateMachine)
+        assert machine.plugin is not None
+        self._plugins[process] = machine.plugin
+        # First, so that no other check blames the nodes for the program's different replies.
+        process.node.raft.on_applied.insert(0, lambda entries, _: self._compare(process, machine, entries))
+
+    def _compare(self, process: NodeProcess, machine: ChatStateMachine, entries: Iterable[Entry]) -> None:
+        select = "SELECT digest, command FROM custom_digests WHERE place = ? AND log_index = ?"
+        for entry in () if process.has_ended else entries:
+            for row in machine.database.conn.execute(select, (entry.index % DIGESTS_KEPT, entry.index)).fetchall():
+                self._digests.add(process.node_id, {entry.index: row})
+        self._report(self._digests)
+
+    def _report(self, digests: Digests) -> None:
+        if digests.first.entry:
+            self._journal.fail(NOT_DETERMINISTIC, difference(digests.first))
+
+    async def set_up(self) -> None:
+        await self._wait_for_leader()
+        self._follow_nodes()
+
+    async def run(self) -> None:
+        """Make requests until ``stop`` is called."""
+        self._connect(self.service.urls, (self._plan.attempt_timeout_s, self._plan.operation_timeout_s))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._kill_programs)
+            await self.workload.run()
+            nursery.cancel_scope.cancel()
+
+    def stop(self) -> None:
+        self.workload.stop()
+
+    async def _kill_programs(self) -> None:
+        random = substream(self._plan.seed, "programs")
+        while True:
+            await trio.sleep(random.uniform(*BETWEEN_KILLS_S))
+            if running := [(one.node_id, pid) for one, plugin in self._plugins.items() if (pid := plugin.pid)]:
+                node_id, pid = random.choice(running)
+                os.kill(pid, signal.SIGKILL)
+                self._journal.coverage[COVERAGE[0]] += 1
+                self._journal.note("fault", f"the state machine's process on node {node_id} is killed", node_id)
+
+    async def check_recovery(self) -> None:
+        """After all faults have healed, check that every member serves every key and lists the same digests."""
+        self._connect(self._members(), HEALTHY_TIMEOUTS_S)
+        if missing := await self.workload.wait_for_progress() or await self.workload.read_everything():
+            return self._journal.fail("liveness", missing)
+        listed = Digests(self.service.urls)
+        async with open_http(HEALTHY_TIMEOUTS_S[0]) as http:
+            for node_id, url in self.service.urls.items():
+                await listed.read(node_id, NodeApi(url, http))
+        return self._report(listed)
