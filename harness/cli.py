@@ -327,12 +327,15 @@ def simulate_command(
 
     if scheduler is None:
         FORK_SERVER.start()  # it warms up during the imports below
+    from harness.simulation.cluster.plugin_clients import program_problem
     from harness.simulation.search.campaign import Campaign
     from harness.simulation.search.cli import choose_seeds, simulate
     from model_checks.mutants.node import BUGS
 
     validate_bug(bug, {name: each.effect for name, each in BUGS.items()})
     program = str(state_machine.resolve()) if state_machine else ""
+    if program and (problem := program_problem(Path(program))):
+        raise typer.BadParameter(problem, param_hint="--state-machine")
     if program:
         from harness.simulation.cluster.plugin_clients import program_problem
 

@@ -166,6 +166,12 @@ def test_usage_errors(simulate, line, message):
     assert message in " ".join(result.stderr.split())
 
 
+def test_a_state_machine_is_tried_before_the_first_seed(simulate, tmp_path):
+    (tmp_path / "broken.py").write_text("raise SystemExit(1)")
+    result = simulate(f"--state-machine {tmp_path}/broken.py")
+    assert (result.exit_code, "cannot be simulated" in " ".join(result.stderr.split())) == (2, True)
+
+
 def test_a_scheduler_without_dask_says_how_to_install_it(simulate, monkeypatch):
     monkeypatch.setattr(cli, "find_spec", lambda _: None)
     result = simulate("--scheduler 127.0.0.1:1")
