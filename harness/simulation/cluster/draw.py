@@ -9,51 +9,120 @@ from __future__ import annotations
 from random import Random
 from typing import Any
 
+from msgspec.structs import replace
+
 from harness.chat.workloads.revoked_subscribers import draw_behaviors
 from harness.randomness import substream
 from harness.simulation.cluster.client_mix import draw_clients
 from harness.simulation.cluster.faults import FAULT_KINDS
+from harness.simulation.cluster.moments import MOMENTS
+from harness.simulation.cluster.operators import OPERATOR_ACTIONS
 from harness.simulation.cluster.plan import Fault, Plan
+from harness.simulation.cluster.small_limits import draw_limits
+
+DURATION_S = 8.0
 
 SNAPSHOT_OPTIONS: tuple[dict[str, Any], ...] = (
     {},
+    {"snapshot_entries": 6, "keep_entries": 0},
     {"snapshot_entries": 12, "keep_entries": 0},
     {"snapshot_entries": 30, "keep_entries": 3},
     {"snapshot_bytes": 3000, "keep_entries": 10},
 )
 
+TIMING_OPTIONS: tuple[dict[str, Any], ...] = (
+    {},
+    {"heartbeat_ticks": 10, "lease_ms": 270},
+    {"tick_ms": 50, "heartbeat_ticks": 2, "election_ticks": 7, "lease_ms": 200},
+    {"tick_ms": 25, "heartbeat_ticks": 3, "election_ticks": 10},
+)
+
+RARE_OPTIONS: dict[str, tuple[Any, ...]] = {
+    "priority": (1,),
+    "check_invariants": (True,),
+    "user_writes_per_s": (0, 3),
+    "erase_hours": (0, 1),
+}
+
+CAUSES = {
+    "snapshot-install": ("isolate", "join", "replace-disk"),
+    "membership-change": ("change-role", "replace-disk", "replace-node", "concurrent-changes"),
+    "transfer": ("transfer",),
+    "backlog": ("slow-disk", "slow-link"),
+    "vote": ("transfer",),
+    "new-leader": ("transfer",),
+}
+"""The faults and actions that tend to bring a moment about."""
+
+SLOW_ACTING = ("isolate", "halves", "bridge", "one-way", "one-way-link", "slow-disk", "hung-disk", "full-disk")
+"""The faults that matter only if they outlast a timeout."""
+
+CALM_ACTIONS = tuple(kind for kind in OPERATOR_ACTIONS if kind != "concurrent-changes")
+
 
 def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
     """Return the plan of a seed."""
     random = substream(seed, "plan")
-    voters, duration_s = random.choice((1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 7)), 6.0
-    return Plan(
+    is_calm = random.random() < 1 / 8
+    voters = random.choice((3, 3, 3, 4, 5) if is_calm else (1, 1, 2, 2, *[3] * 10, 4, 4, 5, 5, 6, 7))
+    learners = min(random.choice((0, 0, 0, 0, 1, 1, 2)), 7 - voters)
+    draw_faults = _draw_calm_actions if is_calm else _draw_faults
+    plan = Plan(
         seed=seed,
-        duration_s=duration_s,
+        duration_s=DURATION_S,
+        mode="majority" if random.random() < 0.3 else "faults",
         voters=voters,
-        options=random.choice(SNAPSHOT_OPTIONS),
+        learners=learners,
+        options=_draw_options(random),
+        limits=draw_limits(substream(seed, "limits"), is_calm=is_calm),
         latency_s=random.choice(((0.0002, 0.001), (0.0005, 0.005), (0.001, 0.02))),
         window_bytes=random.choice((256 * 1024, 256 * 1024, 4096)),
         split_rate=random.choice((0.0, 0.0, 0.2)),
         disk_latency_s=random.choice((0.001, 0.001, 0.005, 0.02)),
         subscribers=draw_behaviors(substream(seed, "subscribers")),
-        faults=_draw_faults(substream(seed, "faults"), voters, duration_s),
+        faults=draw_faults(substream(seed, "faults"), voters + learners, DURATION_S),
         bug=bug,
         state_machine=state_machine,
-        **draw_clients(substream(seed, "client mix"), duration_s),
+        **draw_clients(substream(seed, "client mix"), DURATION_S, is_calm=is_calm),
     )
+    if not is_calm:
+        return plan
+    options = plan.options | {"user_writes_per_s": 0}
+    return replace(plan, mode="calm", options=options, operation_timeout_s=10.0)
+
+
+def _draw_options(random: Random) -> dict[str, Any]:
+    options = random.choice(SNAPSHOT_OPTIONS) | random.choice(TIMING_OPTIONS)
+    return options | {name: random.choice(values) for name, values in RARE_OPTIONS.items() if random.random() < 0.2}
 
 
 def _draw_faults(random: Random, nodes: int, duration_s: float) -> tuple[Fault, ...]:
-    kinds = [kind for kind in FAULT_KINDS if random.random() < 0.4] or ["kill"]
-    faults = [
-        Fault(
-            kind=random.choice(kinds),
-            at_s=round(random.uniform(0, duration_s), 3),
-            duration_s=random.choice((0.01, 0.1, 0.4, 1.0, 2.0)),
-            node=random.choice((0, random.randint(1, nodes))),
-            seed=random.getrandbits(16),
-        )
-        for _ in range(random.choice((8, 16, 24)))
-    ]
+    """Return faults of a random subset of the kinds. About half are aimed, mostly with a cause of their moment."""
+    kinds = [kind for kind in FAULT_KINDS if random.random() < 0.3] or ["kill"]
+    actions = [kind for kind in OPERATOR_ACTIONS if random.random() < 0.3]
+    moments = [moment for moment in MOMENTS if random.random() < 0.4] or ["write"]
+    faults: list[Fault] = []
+    for _ in range(random.choice((14, 20, 28))):
+        at_s, is_action = random.uniform(0, duration_s - 0.5), bool(actions) and random.random() < 0.25
+        fault = _draw_fault(random, random.choice(actions if is_action else kinds), at_s, nodes)
+        if random.random() < (0.2 if is_action else 0.65):
+            moment, delay_s = random.choice(moments), random.choice((0.0, 0.0, 0.001, 0.003, 0.01))
+            fault = replace(fault, trigger=moment, node=0, hits_peer=random.random() < 0.3, delay_s=delay_s)
+            if moment in CAUSES and random.random() < 0.6:
+                faults.append(_draw_fault(random, random.choice(CAUSES[moment]), at_s + 0.001, nodes))
+        faults.append(fault)
+        if fault.kind == "crash-in-rare-operation" or (fault.kind.startswith("failed") and random.random() < 0.3):
+            faults.append(replace(_draw_fault(random, "backup", at_s + 0.001, nodes), node=fault.node))
     return tuple(sorted(faults, key=lambda fault: fault.at_s))
+
+
+def _draw_calm_actions(random: Random, nodes: int, duration_s: float) -> tuple[Fault, ...]:
+    times_s = sorted(random.uniform(0, duration_s / 2) for _ in range(12))
+    actions = (_draw_fault(random, random.choice(CALM_ACTIONS), at_s, nodes) for at_s in times_s)
+    return tuple(replace(action, duration_s=min(action.duration_s, 0.2)) for action in actions)
+
+
+def _draw_fault(random: Random, kind: str, at_s: float, nodes: int) -> Fault:
+    durations_s = (0.3, 0.8, 1.5, 2.5) if kind in SLOW_ACTING else (0.005, 0.05, 0.2, 0.2, 0.7, 1.5)
+    node = random.choice((0, random.randint(1, nodes), random.randint(1, nodes)))
+    return Fault(kind, round(at_s, 3), random.choice(durations_s), node, seed=random.getrandbits(16))

@@ -1,83 +1,308 @@
-"""Injects the faults of a plan into a simulated cluster."""
+"""Defines the faults of networks, processes, disks and clocks.
+
+A fault is a coroutine that breaks something, waits, and heals it, also when it is canceled. If it can have no effect,
+for example because its target is already down, it returns without being counted.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import ExitStack
+from dataclasses import dataclass
+from functools import partial
+from itertools import product
+from pathlib import Path
 from random import Random
 
 import trio
 
-from harness.simulation.cluster.machines import Machine, SimulatedCluster
+from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Fault
+from harness.simulation.cluster.supervisor import Supervisor
+from impl.chat.node.data_directory import DATABASE
+
+WRITES, SYNCS = ("write",), ("sync", "sync_directory")
+RARE_OPERATIONS = ("create", "allocate", "rename", "remove", "truncate", "sync_directory")
+
+HOUR_MS = 3_600_000
+CLOCK_ERRORS_MS = (-24 * HOUR_MS, -5000, 5000, HOUR_MS, 3 * HOUR_MS, 25 * HOUR_MS)
 
 
+@dataclass
 class Injection:
-    """One fault in progress."""
+    """One fault or operator action in progress."""
 
-    def __init__(self, fault: Fault, cluster: SimulatedCluster, journal: Journal, target: Machine) -> None:
-        self.fault = fault
-        self.cluster = cluster
-        self.journal = journal
-        self.target = target
-        self.random = Random(fault.seed)
+    fault: Fault
+    cluster: SimulatedCluster
+    supervisor: Supervisor
+    journal: Journal
+    target: Machine
+    random: Random
+    occasion: str = ""
+    """The end of the event's text if the fault is aimed, such as " as node 2 takes a snapshot"."""
 
-    async def last(self, begins: str, ends: str) -> None:
-        """Record that the fault has taken effect, and wait until it is due to heal."""
-        node_id = self.target.node_id
+    @property
+    def name(self) -> str:
+        return f"node {self.target.node_id}"
+
+    def others(self) -> list[Machine]:
+        """Return the machines other than the target, in random order."""
+        others = [machine for machine in self.cluster.machines.values() if machine is not self.target]
+        return self.random.sample(others, len(others))
+
+    def count(self) -> None:
+        """Count the fault as having taken effect."""
         self.journal.faults[self.fault.kind] += 1
         self.journal.coverage[f"fault: {self.fault.kind}"] += 1
-        self.journal.note("fault", f"node {node_id} {begins}", node_id)
-        await trio.sleep(self.fault.duration_s)
-        self.journal.note("heal", f"node {node_id} {ends}", node_id)
+        if self.fault.trigger:
+            self.journal.coverage[f"aimed: {self.fault.trigger}"] += 1
+
+    async def last(self, begins: str, ends: str = "", has_effect: Callable[[], object] = lambda: True) -> None:
+        """Record the fault's beginning, wait for its duration, and record its end unless that is a restart."""
+        self.journal.note("fault", begins + self.occasion, self.target.node_id)
+        try:
+            await trio.sleep(self.fault.duration_s)
+        finally:
+            if has_effect():
+                self.count()
+            if ends:
+                self.journal.note("heal", ends, self.target.node_id)
+
+    async def at_disk_operation(self, names: Iterable[str], action: Callable[[NodeProcess, str], None]) -> str:
+        """Call ``action`` inside one of the target's next few disk operations of these names, and describe that."""
+        left, struck, described = self.random.choice((1, 1, 2, 3, 5)), trio.Event(), list[str]()
+
+        def observe(process: NodeProcess, operation: str, path: Path) -> None:
+            nonlocal left
+            left -= process.machine is self.target and operation in names
+            if not left and not struck.is_set():
+                described.append(f"{operation.replace('_directory', '')} of {path.name.split('-')[0]}")
+                struck.set()
+                action(process, operation)
+
+        self.supervisor.on_disk_operation.append(observe)
+        try:
+            await struck.wait()
+        finally:
+            self.supervisor.on_disk_operation.remove(observe)
+        return described[0]
 
 
-async def _isolate(injection: Injection) -> None:
-    cluster, host = injection.cluster, injection.target.host
-    routes = [(host, other.host) for other in cluster.machines.values() if other.host != host]
-    routes += [(target, source) for source, target in routes]
-    cluster.network.cut(routes)
-    await injection.last("is cut off from the other nodes", "is reconnected")
-    cluster.network.heal(routes)
+# --- networks --------------------------------------------------------------------------------------------------------
 
 
-async def _kill(injection: Injection) -> None:
-    if injection.target.process is not None:
-        injection.target.kill()
-        await injection.last("is killed", "restarts")
-        injection.target.start()
+def _hosts(machines: Iterable[Machine]) -> list[str]:
+    return [machine.host for machine in machines]
 
 
-async def _power_loss(injection: Injection) -> None:
-    if injection.target.process is not None:
-        injection.target.power_off()
-        await injection.last("loses power", "restarts")
-        injection.target.start()
+def _ids(machines: Iterable[Machine]) -> str:
+    return "+".join(str(node_id) for node_id in sorted(machine.node_id for machine in machines))
 
 
-async def _pause(injection: Injection) -> None:
-    if (process := injection.target.process) is not None and not process.is_paused:
+async def _cut(it: Injection, near: list[str], far: list[str], text: str, *, out: bool, back: bool) -> None:
+    """Cut the routes from the ``near`` hosts to the ``far`` ones if ``out``, and the opposite ones if ``back``."""
+    if routes := [*product(near, far if out else ()), *product(far if back else (), near)]:
+        it.cluster.network.cut(routes)
+        try:
+            await it.last(text, f"the cut at {it.name} heals")
+        finally:
+            it.cluster.network.heal(routes)
+
+
+async def _isolate(it: Injection) -> None:
+    text = f"{it.name} is cut off from the other nodes"
+    await _cut(it, [it.target.host], _hosts(it.others()), text, out=True, back=True)
+
+
+async def _split(it: Injection, *, bridges: int) -> None:
+    """Cut the cluster in halves, apart from ``bridges`` nodes that still reach both."""
+    machines = [it.target, *it.others()[bridges:]]
+    near, far = machines[: len(machines) // 2], machines[len(machines) // 2 :]
+    text = f"the network splits between nodes {_ids(near)} and {_ids(far)}"
+    await _cut(it, _hosts(near), _hosts(far), text, out=True, back=True)
+
+
+async def _cut_one_way(it: Injection, *, peers: int | None) -> None:
+    far, out = it.others()[:peers], it.random.random() < 0.5
+    text = f"{it.name} cannot {'send to' if out else 'hear'} node {_ids(far)}"
+    await _cut(it, [it.target.host], _hosts(far), text, out=out, back=not out)
+
+
+async def _cut_clients(it: Injection) -> None:
+    connected = {sock.route[1] for sock in it.cluster.network.connections_of(it.target.host)}
+    far, out = sorted(connected - {*_hosts(it.cluster.machines.values())}), it.random.random() < 0.6
+    text = f"{it.name} cannot {'send to' if out else 'hear'} its clients"
+    await _cut(it, [it.target.host], far, text, out=out, back=not out)
+
+
+async def _reset(it: Injection) -> None:
+    share = it.random.choice((0.4, 1.0))
+    if chosen := [sock for sock in it.cluster.network.connections_of(it.target.host) if it.random.random() < share]:
+        for sock in chosen:
+            sock.reset()
+        await it.last(f"{len(chosen)} connections of {it.name} are reset")
+
+
+async def _slow_link(it: Injection) -> None:
+    latencies_s, host = it.cluster.network.extra_latency_s, it.target.host
+    if host not in latencies_s:
+        latencies_s[host] = extra_s = it.random.choice((0.02, 0.1, 0.25))
+        try:
+            await it.last(f"the links of {it.name} take {extra_s:g} s longer", f"the links of {it.name} are fast again")
+        finally:
+            del latencies_s[host]
+            it.supervisor.allow_delay(it.target, 2 * extra_s)
+
+
+# --- processes -------------------------------------------------------------------------------------------------------
+
+
+async def _stop(it: Injection, stop: Callable[[Machine], None], text: str) -> None:
+    if it.target.process is not None:
+        with it.supervisor.holding(it.target):
+            stop(it.target)
+            await it.last(f"{it.name} {text}")
+
+
+async def _power_loss_everywhere(it: Injection) -> None:
+    with ExitStack() as held:
+        for machine in it.cluster.machines.values():
+            held.enter_context(it.supervisor.holding(machine))
+            machine.power_off()
+        await it.last("all nodes lose power")
+
+
+async def _crash_in_operation(it: Injection, names: tuple[str, ...] = (*WRITES, *SYNCS, *RARE_OPERATIONS)) -> None:
+    """Cut the power inside a disk operation, or only kill the process there, which leaves its unsynced writes."""
+    crash, text = it.random.choice([(Machine.power_off, "loses power")] * 3 + [(Machine.kill, "is killed")])
+    with ExitStack() as held:
+
+        def strike(*_: object) -> None:
+            held.enter_context(it.supervisor.holding(it.target))
+            crash(it.target)
+
+        await it.last(f"{it.name} {text} in a {await it.at_disk_operation(names, strike)}")
+
+
+async def _crash_twice(it: Injection) -> None:
+    """Crash a node, and again in one of the first disk operations of its recovery."""
+    await _crash_in_operation(it)
+    it.occasion = " as it recovers"
+    await _crash_in_operation(it)
+
+
+async def _terminate(it: Injection) -> None:
+    if (process := it.target.process) is not None:
+        with it.supervisor.holding(it.target):
+            it.supervisor.terminate(process)
+            await it.last(f"{it.name} gets SIGTERM")
+        await process.ended.wait()
+
+
+async def _pause(it: Injection) -> None:
+    if (process := it.target.process) is not None and not process.is_paused:
         process.pause()
-        await injection.last("is paused", "resumes")
-        process.resume()
+        it.supervisor.allow_delay(it.target, it.fault.duration_s)
+        try:
+            await it.last(f"{it.name} is paused", f"{it.name} resumes")
+        finally:
+            process.resume()
+
+
+async def _wrong_clock(it: Injection) -> None:
+    """Restart a node with a wrong wall clock, which that process keeps."""
+    it.target.clock_offset_ms = error_ms = it.random.choice(CLOCK_ERRORS_MS)
+    await _stop(it, Machine.kill, f"is killed and its clock set off by {error_ms // 1000:+} s")
+    await trio.sleep(it.fault.duration_s)
+    it.target.clock_offset_ms = 0
+
+
+# --- disks -----------------------------------------------------------------------------------------------------------
+
+
+async def _slow_disk(it: Injection) -> None:
+    machine = it.target
+    if machine.process is not None and not machine.extra_disk_latency_s:
+        machine.extra_disk_latency_s = extra_s = it.random.choice((0.03, 0.15, 0.4))
+        it.supervisor.allow_delay(machine, it.fault.duration_s + extra_s)
+        try:
+            await it.last(f"the disk of {it.name} takes up to {extra_s:g} s", f"the disk of {it.name} is fast again")
+        finally:
+            machine.extra_disk_latency_s = 0.0
+
+
+async def _hung_disk(it: Injection) -> None:
+    """Make the disk hang for the whole duration, even if the fault is canceled."""
+    machine, now_s = it.target, trio.current_time()
+    if machine.process is not None and machine.disk_hangs_until_s <= now_s:
+        machine.disk_hangs_until_s = now_s + it.fault.duration_s
+        it.supervisor.allow_delay(machine, it.fault.duration_s)
+        await it.last(f"the disk of {it.name} hangs for {it.fault.duration_s:g} s")
+
+
+async def _full_disk(it: Injection) -> None:
+    machine, disk, process = it.target, it.target.disk, it.target.process
+    if process is None or process.server is None or disk.capacity_bytes is not None or machine.is_database_full:
+        return
+    files = it.random.choice(("log", "database", "log and database"))
+    machine.is_database_full = "database" in files
+    if "log" in files:  # without copy-on-write, the log first fills its preallocated segment
+        disk.capacity_bytes = disk.used_bytes + it.random.choice((0, 300))
+        disk.copies_on_write = it.random.random() < 0.8
+    try:
+        texts = f"{it.name} has no space for its {files}", f"{it.name} has space again"
+        await it.last(*texts, has_effect=lambda: disk.failures or process.node.raft.applier.is_blocked_by_full_disk)
+    finally:
+        machine.is_database_full, machine.disk.capacity_bytes, machine.disk.copies_on_write = False, None, False
+
+
+async def _disk_error(it: Injection, names: tuple[str, ...]) -> None:
+    def fail(process: NodeProcess, operation: str) -> None:
+        disk = it.target.disk
+        if disk.capacity_bytes is None:  # a write to a full disk would report only that
+            (disk.fail_nth_write if operation in WRITES else disk.fail_nth_sync)(1)
+            it.supervisor.expect_disk_error(process, operation)
+
+    operation = await it.at_disk_operation(names, fail)
+    await it.last(f"a {operation} fails on {it.name}", has_effect=lambda: it.target.disk.capacity_bytes is None)
+
+
+async def _lose_database(it: Injection) -> None:
+    content = it.random.choice((None, b"", it.random.randbytes(4096)))
+
+    def stop(machine: Machine) -> None:
+        machine.kill()
+        for file in sorted(machine.database_dir.glob(f"{DATABASE}*")):
+            file.unlink()
+        if content is not None:
+            (machine.database_dir / DATABASE).write_bytes(content)
+
+    await _stop(it, stop, f"is killed and its {DATABASE} is {'lost' if content is None else 'damaged'}")
 
 
 FAULT_KINDS: dict[str, Callable[[Injection], Awaitable[None]]] = {
     "isolate": _isolate,
-    "kill": _kill,
-    "power-loss": _power_loss,
+    "halves": partial(_split, bridges=0),
+    "bridge": partial(_split, bridges=1),
+    "one-way": partial(_cut_one_way, peers=None),
+    "one-way-link": partial(_cut_one_way, peers=1),
+    "client-cut": _cut_clients,
+    "reset": _reset,
+    "slow-link": _slow_link,
+    "kill": partial(_stop, stop=Machine.kill, text="is killed"),
+    "power-loss": partial(_stop, stop=Machine.power_off, text="loses power"),
+    "power-loss-all": _power_loss_everywhere,
+    "crash-in-write": _crash_in_operation,
+    "crash-in-rare-operation": partial(_crash_in_operation, names=RARE_OPERATIONS),
+    "crash-in-recovery": _crash_twice,
+    "terminate": _terminate,
     "pause": _pause,
+    "wrong-clock": _wrong_clock,
+    "slow-disk": _slow_disk,
+    "hung-disk": _hung_disk,
+    "full-disk": _full_disk,
+    "failed-write": partial(_disk_error, names=WRITES),
+    "failed-sync": partial(_disk_error, names=SYNCS),
+    "lost-database": _lose_database,
 }
-
-
-async def inject_faults(faults: tuple[Fault, ...], cluster: SimulatedCluster, journal: Journal) -> None:
-    """Inject each fault at its time, and return when all have healed."""
-
-    async def inject(fault: Fault) -> None:
-        await trio.sleep(fault.at_s)
-        if (target := cluster.machines.get(fault.node or cluster.leader_id() or 1)) is not None:
-            await FAULT_KINDS[fault.kind](Injection(fault, cluster, journal, target))
-
-    async with trio.open_nursery() as nursery:
-        for fault in faults:
-            nursery.start_soon(inject, fault)

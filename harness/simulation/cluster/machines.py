@@ -92,6 +92,7 @@ class Machine:
         self.process: NodeProcess | None = None
         """The running process, which may be paused."""
         self.extra_disk_latency_s = 0.0
+        self.disk_hangs_until_s = 0.0
         self.is_database_full = False
         """Whether SQLite has no space. It takes effect once a process has started, and is independent of ``disk``."""
         self.clock_offset_ms = 0
@@ -165,7 +166,8 @@ class Machine:
         )
 
     def _disk_latency_s(self) -> float:
-        return self._timing.uniform(0.1, 1.0) * (self.cluster.disk_latency_s + self.extra_disk_latency_s)
+        hang_s = max(self.disk_hangs_until_s - self.cluster.clock.now, 0.0)
+        return hang_s + self._timing.uniform(0.1, 1.0) * (self.cluster.disk_latency_s + self.extra_disk_latency_s)
 
     def start(self) -> None:
         """Power the machine on and start a node process, unless one is running."""

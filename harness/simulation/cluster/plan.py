@@ -24,6 +24,10 @@ class Fault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fiel
     """The target's id; 0 means the leader at that moment."""
     trigger: str = ""
     """The name of a moment to wait for, from ``at_s`` on. The target is then the node on which it occurs."""
+    hits_peer: bool = False
+    """Whether the target is instead that node's leader, its candidate or, on a leader, another node."""
+    delay_s: float = 0.0
+    """The time between the moment and the fault."""
     seed: int = 0
 
 

@@ -19,8 +19,8 @@ from harness.simulation.checks.bounds import Bounds
 from harness.simulation.checks.node_logs import NodeLogs
 from harness.simulation.checks.raft import RaftInvariants
 from harness.simulation.cluster.clients import ChatClients
-from harness.simulation.cluster.faults import inject_faults
-from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from harness.simulation.cluster.machines import SimulatedCluster
+from harness.simulation.cluster.nemesis import Nemesis
 from harness.simulation.cluster.outcome import Journal, Outcome
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.small_limits import limits_of
@@ -85,7 +85,7 @@ class Simulation:
             limits=limits_of(plan.limits),
         )
         cluster.network.on_send.append(self._digest_segment)
-        cluster.on_exit = self._on_exit
+        self.nemesis = Nemesis(plan, cluster, self.journal)
         self._raft = RaftInvariants(cluster, self.journal)
         self._bounds = Bounds(cluster, self.journal)
         self._logs = NodeLogs(self.journal)
@@ -107,22 +107,18 @@ class Simulation:
     async def _main(self) -> None:
         with self.journal.cancel_scope, trio.fail_after(self.plan.duration_s + MAX_OVERTIME_S):
             async with self.cluster.running():
+                await self.nemesis.set_up()
                 await self.clients.set_up()
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(self.clients.run)
-                    nursery.start_soon(inject_faults, self.plan.faults, self.cluster, self.journal)
-                    await trio.sleep(self.plan.duration_s)
-                    self.clients.stop()
+                    await self.nemesis.run(self.clients.stop)
+                await self.nemesis.recover(self.clients.history.getvalue())
                 await self.clients.check_recovery()
                 await self._raft.check_final_states()
                 await self._bounds.check_leaks()
 
     def _digest_segment(self, sock: Socket, data: bytes) -> None:
         self.journal.digest.update(struct.pack("d", self.clock.now) + data)
-
-    def _on_exit(self, process: NodeProcess, error: Exception | None) -> None:
-        if error is not None:
-            self._fail_with(error, "unexpected-exit", f"node {process.node_id} stopped with")
 
     def _fail_with(self, error: Exception, name: str, prefix: str) -> None:
         cause = next(iter(leaf_exceptions(error)))

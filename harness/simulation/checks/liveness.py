@@ -1,0 +1,102 @@
+"""Checks that a cluster recovers within a bound, and that planned operations disturb no client."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+
+import msgspec
+import trio
+
+from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from harness.simulation.cluster.outcome import Journal
+from impl.chat.commands import ListMembers, UseSession
+from impl.chat.store.logical_state import NEVER_AN_ID
+from impl.node.service import NotDone, OutcomeUnknown
+from impl.raft import Core
+from impl.raft.events import Effects, Event, Receive
+from impl.raft.messages import TimeoutNow
+
+RECONNECT_S = 3.0
+"""The time for the transport to notice a dead connection and dial again, and for a full disk to be retried."""
+
+ELECTION_TIMEOUTS = 15
+"""Enough for a leader with a hung disk to step down, and for several split votes."""
+
+POLL_S = 0.05
+
+
+class Liveness:
+    """Waits for nodes to catch up and to serve, and fails the run if that takes longer than ``limit_s``."""
+
+    def __init__(self, cluster: SimulatedCluster, journal: Journal) -> None:
+        self._cluster, self._journal = cluster, journal
+        config = cluster.machines[1].config()
+        self.limit_s = RECONNECT_S + ELECTION_TIMEOUTS * config.election_ticks * config.tick_ms / 1000
+
+    async def wait_until_settled(self, members: Callable[[], list[int]]) -> None:
+        """Wait until a leader has no change in progress, and these nodes follow it and have applied the log that it had
+        when it was first seen. Sends no request, since that could hide a missing wakeup."""
+        last_indexes: dict[int, int] = {}  # by term
+        with trio.move_on_after(self.limit_s):
+            while problem := self._unsettled(members(), last_indexes):  # noqa: ASYNC110 - too many events to wait on
+                await trio.sleep(POLL_S)
+            return
+        self._journal.fail("liveness", f"{self.limit_s:g} s after the last fault or action, {problem}")
+        await trio.lowlevel.checkpoint()
+
+    def _unsettled(self, members: list[int], last_indexes: dict[int, int]) -> str:
+        nodes, leader_id = self._cluster.nodes, self._cluster.leader_id()
+        if not leader_id:
+            return "there is no leader"
+        leader = nodes[leader_id].raft.driver.core
+        index = last_indexes.setdefault(leader.term, leader.log.last_index)
+        is_changing = leader.configuration.joint or leader.configuration_index > leader.commit_index
+        if is_changing or nodes[leader_id].raft.statistics().membership.waiting:
+            return f"node {leader_id} still has a membership change or a transfer in progress"
+        for node_id in members:
+            if node_id not in nodes or nodes[node_id].raft.leadership()[1:3] != (leader.term, leader_id):
+                return f"node {node_id} does not follow the leader, node {leader_id}"
+            if (applied_index := nodes[node_id].raft.applier.applied_index) < index:
+                return f"node {node_id} has applied only {applied_index} of the leader's {index} entries"
+        return ""
+
+    async def check_serving(self, node_ids: list[int], name: str) -> None:
+        """Check that each of these nodes completes a write and a linearizable read in time."""
+        deadline_s = trio.current_time() + self.limit_s
+        for node_id in node_ids:
+            for what, command in (("write", UseSession(NEVER_AN_ID)), ("read", ListMembers(1, 1))):
+                while trio.current_time() < deadline_s:
+                    await trio.sleep(POLL_S)
+                    if (process := self._cluster.machines[node_id].process) and process.server:
+                        with process.entered(), suppress(NotDone, OutcomeUnknown):
+                            await process.node.execute(command, timeout_s=1.0)
+                            break
+                else:
+                    nodes = f"nodes {', '.join(map(str, node_ids))} are healthy"
+                    self._journal.fail(name, f"{nodes}, but node {node_id} serves no {what} in {self.limit_s:g} s")
+
+
+class CalmChecks:
+    """Checks a run in which only planned operations happen."""
+
+    def __init__(self, cluster: SimulatedCluster, journal: Journal) -> None:
+        self._journal = journal
+        self.has_begun = False
+        self.may_hand_over = False
+        """Whether the current action may move leadership."""
+        cluster.on_start.append(lambda process: process.node.raft.driver.on_step.append(partial(self._step, process)))
+
+    def _step(self, process: NodeProcess, core: Core, event: Event, effects: Effects) -> None:
+        stands = self.has_begun and core.role == "candidate" and effects.persist and effects.persist.hard_state
+        if stands and not (self.may_hand_over and type(event) is Receive and type(event.message) is TimeoutNow):
+            detail = f"node {process.node_id} starts an election in term {core.term} that no operation asked for"
+            self._journal.fail("needless-election", detail)
+
+    def check_history(self, history: bytes) -> None:
+        """Check that every client operation got a response."""
+        for record in map(msgspec.json.decode, history.splitlines()):
+            if record["type"] in ("fail", "info") and "error" in record["value"]:
+                detail = f"a {record['f']} fails although there is no fault: {record['value']['detail']}"
+                self._journal.fail("calm-request-failed", detail)

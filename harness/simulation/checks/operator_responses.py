@@ -1,0 +1,171 @@
+"""Checks the response to each HTTP request of an operator against what the nodes really did.
+
+A membership change that is reported as done is committed as requested, and every committed change has a request that
+was not refused. A status or a view of the cluster was true at some moment during its request. A backup holds the
+committed state at its index.
+"""
+
+from __future__ import annotations
+
+from contextlib import closing
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+import httpx2
+import msgspec
+import trio
+
+from harness.simulation.cluster.machines import CLUSTER_NAME, NodeProcess, SimulatedCluster
+from harness.simulation.cluster.outcome import Journal
+from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store.database import IN_MEMORY, Origin
+from impl.chat.store.snapshots import prepare_state
+from impl.client.operator import Json
+from impl.raft import Core
+from impl.raft.configuration import configuration_of, final, initial_configuration
+from impl.raft.messages import Configuration, Entry, Member
+from impl.storage.disk import RealDisk
+from impl.storage.snapshot_file import payload, read_header
+
+_ROLES = {(True, True): "voter", (True, False): "joining", (False, True): "leaving", (False, False): "learner"}
+"""A member's role, by whether it votes after and before the current change."""
+
+
+@dataclass
+class _Change:
+    """One request for a membership change."""
+
+    expected_index: int
+    wanted: Configuration
+    status: int = 0  # 0: no response
+
+    @property
+    def may_commit(self) -> bool:
+        return self.status in (0, 200, 504)
+
+
+def _true_state(process: NodeProcess, core: Core) -> Json:
+    """Return the fields of a node's status and, on a leader, of its view of the cluster, as the API encodes them."""
+    configuration, last_index = core.configuration, core.log.last_index
+    voters, before = configuration.voters, configuration.outgoing or configuration.voters
+    matches = {peer: progress.match for peer, progress in core.progress.items()} | {core.node_id: last_index}
+    members = [
+        {"node_id": node_id, "incarnation": str(member.incarnation), "peer": member.peer}
+        | {"role": _ROLES[node_id in voters, node_id in before]}
+        | {"match_index": matches[node_id], "behind": last_index - matches[node_id]}
+        for node_id, member in ((member.node_id, member) for member in configuration.members if core.leader)
+    ]
+    return {
+        "node_id": core.node_id,
+        "run_id": process.node.raft.run_id,
+        "incarnation": str(process.machine.incarnation),
+        "role": core.role,
+        "term": core.term,
+        "leader_id": core.leader_id,
+        "commit_index": core.commit_index,
+        "last_index": last_index,
+        "configuration_index": core.configuration_index,
+        "changing": configuration.joint or core.configuration_index > core.commit_index,
+        "members": members,
+    }
+
+
+class OperatorResponses(httpx2.AsyncBaseTransport):
+    """The operator's HTTP transport. It follows the committed log, and checks each response that passes through."""
+
+    def __init__(self, cluster: SimulatedCluster, journal: Journal, inner: httpx2.AsyncBaseTransport) -> None:
+        self._cluster, self._journal, self._inner = cluster, journal, inner
+        self._fail = partial(journal.fail, "operator-response")
+        self.configuration = initial_configuration(cluster.initial_members)
+        """The latest committed configuration."""
+        self.download_pause_s = 0.0
+        """The time between the headers of a backup and the first read of its content."""
+        self._configurations = {0: self.configuration}  # the committed ones, by index
+        self._entries: list[Entry] = []  # the committed log
+        self._changes: list[_Change] = []
+        self._committed_changes: dict[int, Configuration] = {}  # the outcome, by the index of the one that it replaces
+        self._watches: dict[httpx2.Request, list[Json]] = {}  # all states of all nodes during each open request
+        cluster.on_start.append(self._observe)
+
+    def _observe(self, process: NodeProcess) -> None:
+        driver = process.node.raft.driver
+        driver.on_step.append(lambda core, *_: self._step(process, core))
+        self._step(process, driver.core)
+
+    def _step(self, process: NodeProcess, core: Core) -> None:
+        for states in self._watches.values():
+            states.append(_true_state(process, core))
+        if core.commit_index > len(self._entries):
+            for entry in core.log.slice(len(self._entries) + 1, core.commit_index):
+                self._entries.append(entry)
+                if (configuration := configuration_of(entry)) is not None:
+                    if not self.configuration.joint:
+                        self._committed_changes[max(self._configurations)] = final(configuration)
+                    self.configuration = self._configurations[entry.index] = configuration
+                    self._check_changes()
+
+    def possible_voters(self) -> list[tuple[int, ...]]:
+        """Return the sets of voters that are in force, or may still come into force through a request already made."""
+        index = max(self._configurations)
+        pending = [one.wanted.voters for one in self._changes if one.may_commit and one.expected_index >= index]
+        return [voters for voters in (self.configuration.voters, self.configuration.outgoing, *pending) if voters]
+
+    async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
+        route, change = request.url.path.rpartition("/")[2], None
+        if route == "changes":
+            body = msgspec.json.decode(request.content)
+            members = (Member(**one | {"incarnation": int(one["incarnation"])}) for one in body["members"])
+            wanted = Configuration(tuple(sorted(members, key=lambda one: one.node_id)), tuple(body["voters"]))
+            self._changes.append(change := _Change(body["expected_index"], wanted))
+        elif route != "snapshot":
+            running = (machine.process for machine in self._cluster.machines.values())
+            self._watches[request] = [_true_state(p, p.node.raft.driver.core) for p in running if p and p.server]
+        try:
+            response = await self._inner.handle_async_request(request)
+        finally:
+            states = self._watches.pop(request, [])
+        if response.status_code in (400, 404, 500):
+            self._fail(f"{request.method} {request.url} returns {response.status_code}")
+        if route == "snapshot" and response.is_success:
+            await trio.sleep(self.download_pause_s)
+            return response
+        answer = msgspec.json.decode(await response.aread())
+        if change is not None:
+            change.status = response.status_code
+            self._check_changes()
+            if response.is_success and self._configurations.get(answer["configuration_index"]) != change.wanted:
+                self._fail(f"a change to the voters {change.wanted.voters} is reported as done, but is not committed")
+        elif response.is_success and route == "transfer":
+            if len({(state["node_id"], state["term"]) for state in states}) == len({s["node_id"] for s in states}):
+                self._fail("a leadership transfer is reported as done, but no node has entered a new term")
+        elif response.is_success:
+            for member in answer.get("members", ()):
+                del member["url"]
+            if not any(all(answer.get(key, value) == value for key, value in state.items()) for state in states):
+                self._fail(f"GET {request.url} returns what was never true during the request: {answer}")
+        return response
+
+    def _check_changes(self) -> None:
+        for index, outcome in self._committed_changes.items():
+            rivals = [change for change in self._changes if change.expected_index == index and change.may_commit]
+            if not any(change.wanted == outcome for change in rivals):
+                self._fail(f"a change to the voters {outcome.voters} is committed, but was refused or never requested")
+            if sum(change.status == 200 for change in rivals) > 1:
+                self._fail(f"two changes of the configuration at entry {index} are both reported as done")
+
+    def check_backup(self, file: Path, index: int, applied_index: int) -> None:
+        """Check that a backup holds the committed state at ``index``, and at least that at ``applied_index``."""
+        if not applied_index <= index <= len(self._entries):
+            self._fail(f"a backup ends at entry {index}, outside of {applied_index} to {len(self._entries)}")
+            return
+        base, last = read_header(RealDisk(), file)[0].base, max(one for one in self._configurations if one <= index)
+        if msgspec.structs.astuple(base) != (index, self._entries[index - 1].term, self._configurations[last], last):
+            self._fail(f"the header of a backup at entry {index} does not match the committed log: {base}")
+        restored = prepare_state(IN_MEMORY, payload(RealDisk(), file), Origin(CLUSTER_NAME, 0, 1))
+        restored.discard()
+        if self._cluster.options.get("state_machine") is None:
+            with closing(ChatStateMachine.open(IN_MEMORY)) as machine:
+                machine.apply(self._entries[:index])
+                if machine.digest() != restored.digest:
+                    self._fail(f"a backup at entry {index} differs from the state that the committed log gives")

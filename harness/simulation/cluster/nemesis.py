@@ -1,0 +1,168 @@
+"""Carries out the faults and operator actions of a plan, and then leads the cluster back to health."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from random import Random
+
+import trio
+
+from harness.chat.workloads.client_calls import PASSWORD
+from harness.chat.workloads.sessions import ADMINISTRATOR
+from harness.randomness import substream
+from harness.simulation.checks.liveness import CalmChecks, Liveness
+from harness.simulation.checks.operator_responses import OperatorResponses
+from harness.simulation.cluster.faults import FAULT_KINDS, Injection
+from harness.simulation.cluster.http_transport import new_transport
+from harness.simulation.cluster.machines import SimulatedCluster
+from harness.simulation.cluster.moments import MOMENTS, Moments
+from harness.simulation.cluster.operators import OPERATOR_ACTIONS, Operator
+from harness.simulation.cluster.outcome import Journal
+from harness.simulation.cluster.plan import Fault, Plan
+from harness.simulation.cluster.supervisor import Supervisor
+from impl.client.client import Client
+from impl.client.connections import open_http
+from impl.client.operator import REQUEST_TIMEOUT_S, OperatorError
+from impl.transport.tcp import RECONNECT_MAX_S
+
+LASTING_FAULTS = ("isolate", "one-way", "kill", "power-loss", "pause", "hung-disk", "full-disk")
+"""The ways in which the minority stays broken while the majority must serve."""
+
+REPAIR_ATTEMPTS = 5
+"""Attempts to add a machine after healing. A delayed request of an earlier action can defeat one."""
+
+COVERAGE = (
+    *(f"fault: {kind}" for kind in (*FAULT_KINDS, *OPERATOR_ACTIONS)),
+    *(f"aimed: {moment}" for moment in MOMENTS),
+    "majority served alone",
+    "calm run",
+)
+
+
+class Nemesis:
+    """Create it before the cluster runs. Call ``set_up``, ``run`` while the clients work, and then ``recover``."""
+
+    def __init__(self, plan: Plan, cluster: SimulatedCluster, journal: Journal) -> None:
+        self._plan, self._cluster, self._journal = plan, cluster, journal
+        for _ in range(plan.learners):
+            cluster.add_machine()
+        self._supervisor = Supervisor(cluster, journal)
+        self._moments = Moments(cluster, self._supervisor)
+        self._liveness = Liveness(cluster, journal)
+        self._calm = CalmChecks(cluster, journal) if plan.mode == "calm" else None
+        responses = OperatorResponses(cluster, journal, new_transport(plan, journal, cluster.tls))
+        self._operator = Operator(cluster, self._supervisor, responses, open_http(REQUEST_TIMEOUT_S, responses))
+
+    def _members(self) -> list[int]:
+        return [node_id for node_id, machine in self._cluster.machines.items() if self._operator.is_member(machine)]
+
+    async def set_up(self) -> None:
+        """Wait for the first leader, and add the plan's learners."""
+        await self._enroll_all()
+
+    async def run(self, stop_clients: Callable[[], None]) -> None:
+        """Inject each fault at its time. At the plan's end, heal them all and call ``stop_clients``."""
+        if self._plan.auth == "required":
+            transport = new_transport(self._plan, self._journal, self._cluster.tls)
+            urls, random = [self._cluster.machines[1].url], substream(self._plan.seed, "operator")
+            async with Client(urls, transport=transport, rng=random) as client:
+                session = await client.log_in(ADMINISTRATOR, PASSWORD)
+            self._operator.http.headers["Authorization"] = f"Bearer {session.token}"
+        if self._calm is not None:
+            await self._run_calmly(self._calm)
+        else:
+            with trio.move_on_after(self._plan.duration_s):
+                async with trio.open_nursery() as nursery:
+                    for fault in self._plan.faults:
+                        nursery.start_soon(self._inject, fault, trio.current_time())
+                    await trio.sleep_forever()
+        stop_clients()
+        if self._plan.mode == "majority":
+            await self._check_majority()
+
+    async def _inject(self, fault: Fault, started_s: float) -> None:
+        await trio.sleep_until(started_s + fault.at_s)
+        cluster, random, occasion = self._cluster, Random(fault.seed), ""
+        node_id = fault.node or cluster.leader_id() or 1
+        if fault.trigger:
+            process = await self._moments.wait_for(fault.trigger)
+            node_id = self._peer_of(process.node_id, random) if fault.hits_peer else process.node_id
+            occasion = f" as node {process.node_id} {MOMENTS[fault.trigger]}"
+            await trio.sleep(fault.delay_s)
+        if node_id not in cluster.machines:
+            return
+        it = Injection(fault, cluster, self._supervisor, self._journal, cluster.machines[node_id], random, occasion)
+        try:
+            await (FAULT_KINDS[fault.kind](it) if fault.kind in FAULT_KINDS else self._act(it))
+        except OperatorError as error:
+            if self._calm is not None:
+                self._journal.fail("calm-request-failed", f"the operator's {fault.kind} fails without a fault: {error}")
+
+    async def _act(self, it: Injection) -> None:
+        await OPERATOR_ACTIONS[it.fault.kind](it, self._operator)
+
+    def _peer_of(self, node_id: int, random: Random) -> int:
+        """Return the node that a node depends on: its leader, the candidate that it voted for, or else any other."""
+        node = self._cluster.nodes.get(node_id)
+        if node is not None:
+            core = node.raft.driver.core
+            peer = core.leader.transferring_to if core.leader else core.leader_id or core.voted_for
+            if peer not in (0, node_id):
+                return peer
+        return random.choice([other for other in self._cluster.machines if other != node_id] or [node_id])
+
+    async def _run_calmly(self, calm: CalmChecks) -> None:
+        """Carry out one action at a time, each once the cluster has absorbed the previous one."""
+
+        async def settle() -> None:
+            await self._liveness.wait_until_settled(self._members)
+            await trio.sleep(RECONNECT_MAX_S)  # until the followers are connected with each other, too
+
+        self._operator.is_calm, self._operator.settle, calm.has_begun = True, settle, True
+        self._journal.coverage["calm run"] += 1
+        started_s = trio.current_time()
+        for fault in self._plan.faults:
+            if trio.current_time() < started_s + self._plan.duration_s:
+                calm.may_hand_over = fault.kind not in ("join", "inspect", "backup")
+                await self._inject(fault, started_s)
+                await settle()
+        await trio.sleep_until(started_s + self._plan.duration_s)
+
+    async def _check_majority(self) -> None:
+        """Break as many nodes as every possible configuration tolerates, and require that the others serve."""
+        random, machines = substream(self._plan.seed, "minority"), [*self._cluster.machines]
+        configurations, broken = self._operator.responses.possible_voters(), set[int]()
+        for node_id in (self._cluster.leader_id(), *random.sample(machines, len(machines)))[random.randrange(2) :]:
+            if node_id and all(2 * len({*voters} - broken - {node_id}) > len(voters) for voters in configurations):
+                broken.add(node_id)
+        healthy = [node_id for node_id in machines if node_id not in broken]
+        await self._supervisor.wait_until_undisturbed(healthy)
+        async with trio.open_nursery() as nursery:
+            for node_id in sorted(broken):
+                kind, seed = random.choice(LASTING_FAULTS), random.getrandbits(16)
+                fault = Fault(kind, 0.0, self._liveness.limit_s, node_id, seed=seed)
+                nursery.start_soon(self._inject, fault, trio.current_time())
+            voters = [node_id for node_id in healthy if all(node_id in voters for voters in configurations)]
+            await self._liveness.check_serving(voters, "majority-liveness")
+            self._journal.coverage["majority served alone"] += bool(broken and voters)
+            nursery.cancel_scope.cancel()
+
+    async def recover(self, history: bytes) -> None:
+        """Check that the cluster settles by itself, and make every machine a member again."""
+        if self._calm is not None:
+            self._calm.check_history(history)
+        await self._supervisor.wait_until_undisturbed([*self._cluster.machines])
+        await self._enroll_all()
+
+    async def _enroll_all(self) -> None:
+        for _ in range(REPAIR_ATTEMPTS):
+            await self._liveness.wait_until_settled(self._members)
+            outside = [machine for machine in self._cluster.machines.values() if not self._operator.is_member(machine)]
+            if not outside:
+                return
+            for machine in outside:
+                self._journal.note("operator", f"the operator adds node {machine.node_id}", machine.node_id)
+                with suppress(OperatorError):
+                    await self._operator.enroll(machine)
+        self._journal.fail("liveness", f"node {outside[0].node_id} cannot be added to a healthy cluster")

@@ -1,0 +1,113 @@
+"""Starts the simulated nodes as a service manager does, and checks that each exits when it must and only then."""
+
+from __future__ import annotations
+
+import traceback
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
+from harness.simulation.cluster.outcome import Journal
+from impl.cli.node_process import hand_over_timeout_s
+from impl.runtime.output import leaf_exceptions
+from impl.storage.errors import DiskFull, StorageFailed
+
+RESTART_DELAY_S = 0.2
+
+DISK_ERROR_EXIT_S = 1.0
+"""The time in which a node must exit after a failed write or sync."""
+
+SHUTDOWN_S = 6.0
+"""The time in which a node must exit after handing over leadership: the HTTP server's grace period and a second."""
+
+
+class Supervisor:
+    """Keeps every machine running unless a fault holds it down. Faults must start nodes only through it."""
+
+    def __init__(self, cluster: SimulatedCluster, journal: Journal) -> None:
+        self._cluster, self._journal = cluster, journal
+        self.on_disk_operation: list[Callable[[NodeProcess, str, Path], None]] = []
+        """Observers of each change to a node's disk, also during recovery. They are called just before it."""
+        self._holds: Counter[int] = Counter()
+        self._delayed_until_s: dict[int, float] = {}
+        self._terminated: list[NodeProcess] = []
+        self._failed: list[NodeProcess] = []
+        cluster.on_exit = self._on_exit
+        for machine in cluster.machines.values():
+            machine.disk.observe = partial(self._observe_disk, machine)
+
+    def _observe_disk(self, machine: Machine, _: int, operation: str, path: Path) -> None:
+        for observe in [*self.on_disk_operation]:
+            if machine.process is not None:
+                observe(machine.process, operation, path)
+
+    def start(self, machine: Machine) -> None:
+        """Start a machine's node unless it is running or held down."""
+        if machine.process is None and not self._holds[machine.node_id] and not self._cluster.is_stopping:
+            self._journal.note("heal", f"node {machine.node_id} starts", machine.node_id)
+            machine.disk.observe = partial(self._observe_disk, machine)
+            machine.start()
+
+    @contextmanager
+    def holding(self, machine: Machine) -> Iterator[None]:
+        """Do not start a machine's node during the block, and start it afterwards."""
+        self._holds[machine.node_id] += 1
+        try:
+            yield
+        finally:
+            self._holds[machine.node_id] -= 1
+            self.start(machine)
+
+    def allow_delay(self, machine: Machine, delay_s: float) -> None:
+        """Record that a fault may delay a node's work for this long. Its time limits begin only afterwards."""
+        until_s = self._cluster.clock.now + delay_s
+        self._delayed_until_s[machine.node_id] = max(until_s, self._delayed_until_s.get(machine.node_id, 0.0))
+
+    async def wait_until_undisturbed(self, node_ids: list[int]) -> None:
+        """Wait until healed faults no longer delay these nodes, and none of them is about to exit."""
+        await trio.sleep_until(max(self._delayed_until_s.get(node_id, 0.0) for node_id in node_ids))
+        for process in (*self._terminated, *self._failed):
+            if process.node_id in node_ids:
+                await process.ended.wait()
+
+    def terminate(self, process: NodeProcess) -> None:
+        """Send SIGTERM, and require that the process exits in time."""
+        self._terminated.append(process)
+        limit_s = hand_over_timeout_s(process.machine.config()) + SHUTDOWN_S
+        self._require_exit(process, limit_s, "slow-shutdown", "SIGTERM")
+        process.machine.terminate()
+
+    def expect_disk_error(self, process: NodeProcess, operation: str) -> None:
+        """Require that a process exits because its current disk operation fails."""
+        self._failed.append(process)
+        self._require_exit(process, DISK_ERROR_EXIT_S, "survived-disk-error", f"a failed {operation}")
+
+    def _require_exit(self, process: NodeProcess, limit_s: float, name: str, cause: str) -> None:
+        clock = self._cluster.clock
+
+        def check() -> None:
+            if process.has_ended:
+                return
+            if (due_s := self._delayed_until_s.get(process.node_id, 0.0) + limit_s) > clock.now:
+                clock.call_at(due_s, check)
+            else:
+                self._journal.fail(name, f"node {process.node_id} still runs {limit_s:g} s after {cause}")
+
+        clock.call_later(limit_s, check)
+
+    def _on_exit(self, process: NodeProcess, error: Exception | None) -> None:
+        machine, name = process.machine, f"node {process.node_id}"
+        self._journal.note("node", f"{name} exits", process.node_id)
+        if error is None and process not in self._terminated:
+            self._journal.fail("unexpected-exit", f"{name} exits without an error or a signal")
+        for cause in () if error is None else leaf_exceptions(error):
+            has_no_room_to_start = isinstance(cause, DiskFull) and process.server is None
+            if not has_no_room_to_start and not (isinstance(cause, StorageFailed) and process in self._failed):
+                trace = "".join(traceback.format_exception(cause))
+                self._journal.fail("unexpected-exit", f"{name} stops with {type(cause).__name__}: {cause}", (), trace)
+        self._cluster.clock.call_later(RESTART_DELAY_S, self.start, machine)
