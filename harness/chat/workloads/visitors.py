@@ -36,6 +36,9 @@ PASSWORDS: Final = (PASSWORD, "another phrase for a visitor")
 WORDS: Final = ("tea", "kettle", "steam")
 TEXTS: Final = ("tea, @ann?", "@bob @eve the kettle is on", "Steam \\ TEA ☕", "@eve: kettle, steam and tea")
 
+MAX_OPEN_VISITS: Final = 4
+"""Bounds the requests that pile up while there is no leader. Each costs CPU time for as long as a node retries it."""
+
 SET_UP_TIMEOUT_S: Final = 10.0
 
 FIRST_PROCESS: Final = 2_000_000
@@ -109,7 +112,8 @@ class Visitors:
                 while True:
                     await trio.sleep(self._rng.expovariate(self._rate))
                     for name in self._rng.choices(names, weights, k=self._rng.choice((1, 1, 1, 3))):
-                        nursery.start_soon(self._visit, name)
+                        if len(nursery.child_tasks) < MAX_OPEN_VISITS:
+                            nursery.start_soon(self._visit, name)
 
     def stop(self) -> None:
         self._calling.cancel()
@@ -191,7 +195,8 @@ class Visitors:
         )
 
     async def _call(self, name: str, visitor: Visitor, client: Client, arguments: Arguments) -> None:
-        """Make a call, and remember what its outcome says about the visitor's chats, session and password."""
+        """Make a call, and remember what its outcome says about the visitor's chats, session and password. Raises
+        ``NotDone`` or ``OutcomeUnknown``."""
         if name in UNRECORDABLE:
             self._before_unrecordable()
         chat = arguments.chat
@@ -203,7 +208,7 @@ class Visitors:
             if rejected.reply.reason in ("not-a-member", "unknown-chat") and chat in visitor.chats:
                 visitor.chats.remove(chat)
             return
-        except CLIENT_ERRORS:
+        except RequestInvalid:
             return
         match result:
             case commands.ChatCreated() | commands.ChatFound():

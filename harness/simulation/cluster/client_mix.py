@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from harness.chat.workloads.api_calls import CALLS, REVOKED, UNRECORDABLE
 from harness.chat.workloads.chat import MIX
+from impl.api.openapi import OPERATIONS, template
 
 ACTIONS: Final = (15, 15, 25, 25, 25, 40, 90)
 """Choices for the number of recorded actions in a run. Requests are most of what a seed costs."""
@@ -14,11 +15,21 @@ ACTIONS: Final = (15, 15, 25, 25, 25, 40, 90)
 VISITS: Final = (0, 8, 12, 12, 25)
 """Choices for the number of times that visitors start calls. Each time costs about three requests."""
 
-TIMEOUTS_S: Final = ((0.05, 0.4), (0.3, 1.0), (0.3, 2.5), (1.0, 2.5), (1.0, 2.5), (5.0, 6.0))
+TIMEOUTS_S: Final = ((0.05, 0.1), (0.3, 0.7), (0.4, 1.5), (1.0, 2.5), (1.0, 2.5), (5.0, 6.0))
 """Choices for the timeouts of an attempt and of an operation. The last lets the nodes' own timeout expire first."""
 
 RARE_CALLS: Final = ("openapi", "openapi_at_root", "metrics")
 """Calls that cost as much as many others."""
+
+
+def route_events(*, has_state_machine: bool) -> tuple[str, ...]:
+    """Return a coverage event for each route that the chat's clients, or those of a user's state machine, must call."""
+    return tuple(
+        f"route: {operation.method} {template(operation.path)}"
+        for operation in OPERATIONS
+        if operation.path.startswith("/v1/cluster")
+        or operation.path.startswith("/v1/state-machine") == has_state_machine
+    )
 
 
 def draw_clients(random: Random, duration_s: float, *, is_calm: bool = False) -> dict[str, Any]:
