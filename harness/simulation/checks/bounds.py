@@ -34,6 +34,10 @@ COVERAGE = (
     "limit reached: appends in flight",
     "limit reached: entries in one applied batch",
     "limit reached: cached memberships",
+    "limit reached: cached sessions",
+    "limit reached: cached tokens",
+    "limit reached: open requests",
+    "subscriber fell behind",
     "request refused as overloaded",
     "write queued for room in the log",
     "log segment rolled over",
@@ -128,6 +132,7 @@ class Bounds:
         assert isinstance(raft.machine, ChatStateMachine)
         log = raft.persistence.statistics().log
         coverage["log segment rolled over"] |= log.segments + log.removed_segments > 1
+        coverage["subscriber fell behind"] |= process.node.subscriptions.statistics().fallen_behind > 0
         coverage["database checkpoint"] |= raft.machine._checkpoints._begun_before > 0
 
     def _sample(self, process: NodeProcess) -> None:

@@ -72,8 +72,8 @@ REFUSING: dict[str, tuple[float, ...]] = {
     "peer_queue_bytes": (200, 2000),
     "snapshot_wal_bytes": (0,),
     "leaderless_s": (0.5,),
-    "connections_max": (4, 8),
-    "address_connections_max": (2, 4),
+    "connections_max": (6, 9),  # more than the subscribers, whose long polls can hold a slot each
+    "address_connections_max": (5,),
     "streams_max": (12,),
     "address_streams_max": (8,),
     "refusals_max": (0, 1),

@@ -11,6 +11,7 @@ import trio
 from harness.cluster.ports import free_ports
 from impl.raft.messages import AppendEntriesResponse
 from impl.runtime import event_loop
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.transport.framing import WIRE_VERSION, Hello, WireMessage, encode
 from impl.transport.peer_tls import PeerSecurity
 from impl.transport.tcp import Identity, TcpNetwork
@@ -61,6 +62,7 @@ class End:
         admit: Callable[[Hello], Awaitable[None]] | None = None,
         introduce: Callable[[int], Hello] | None = None,
         security: PeerSecurity | None = None,
+        limits: Limits = DEFAULT_LIMITS,
     ) -> None:
         self.sink, self.received = trio.open_memory_channel[WireMessage](1000)
         self.lost: list[int] = []
@@ -75,6 +77,7 @@ class End:
             admit,
             introduce,
             security,
+            limits,
         )
 
     async def send_when_up(self, message: WireMessage) -> None:

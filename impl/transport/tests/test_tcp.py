@@ -14,7 +14,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from impl.raft.messages import AppendEntries, Entry
-from impl.runtime.limits import DEFAULT_LIMITS
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.transport import tcp
 from impl.transport.framing import BadFrame, WireMessage, encode
 from impl.transport.tcp import KEEPALIVE_OPTIONS
@@ -126,6 +126,17 @@ async def test_a_queue_that_overflows_drops_and_reports_it() -> None:
         outcomes = [one.network.send(large) for _ in range(3)]  # no checkpoint in between: nothing leaves the queue
         assert outcomes == [True, False, False]
         assert one.lost == [2, 2]
+
+
+async def test_a_message_larger_than_the_queue_is_sent_alone() -> None:
+    """Otherwise it could never be sent, and the peer would stay behind."""
+    ports = {1: free_port(), 2: free_port()}
+    one, two = End(1, ports[1], {2: ports[2]}, limits=Limits(peer_queue_bytes=1)), End(2, ports[2], {1: ports[1]})
+    async with running(one, two):
+        await one.send_when_up(reply(0))
+        assert not one.network.send(reply(1))
+        with trio.fail_after(PATIENCE_S):
+            assert await two.received.receive() == reply(0)
 
 
 async def test_a_new_stream_of_a_node_retires_its_earlier_one() -> None:
