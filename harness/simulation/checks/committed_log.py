@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Sequence
 from functools import cache, partial
+from itertools import chain
 from typing import Any, NamedTuple
 
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
@@ -19,7 +20,9 @@ from impl.raft import Core
 from impl.raft.events import Effects, Event
 from impl.raft.messages import NORMAL, Entry
 from model_checks.conformance.chat_lockstep import LogicalState, implemented_state, specified_state, to_spec
-from spec.chat import account_types, accounts
+from spec import chat
+from spec.chat import accounts
+from spec.chat.account_types import InSession, State
 
 MAX_TEXT_CHARACTERS = 160
 
@@ -57,9 +60,9 @@ def describe_difference(found: Any, wanted: Any, path: str = "") -> str:
     return f"{path[1:]} is {shortened(found)}, but {shortened(wanted)} in the specification"
 
 
-def execute(state: account_types.State, session_id: int, command: Any) -> tuple[account_types.State, Any]:
+def execute(state: State, session_id: int, command: Any) -> tuple[State, Any]:
     """Run a command on the specification. Return the new state, and the reply as the caller sees it."""
-    command = account_types.InSession(session_id, command) if session_id else command
+    command = InSession(session_id, command) if session_id else command
     state, reply = accounts.apply(state, command)
     return state, accounts.visible_reply(state, command, reply)
 
@@ -72,12 +75,13 @@ class CommittedLog:
         self.entries: list[Entry] = []
         self.writes: list[CommittedWrite] = []
         self.states = [accounts.initial()]
-        """The specification's state at each index, from 0."""
+        """The specification's state at each index, from 0, without the stored responses of commands on a chat."""
         self.on_write: list[Callable[[CommittedWrite], None]] = []
         """Observers of each command, when the first node applies it."""
         self._cluster, self._journal = cluster, journal
         self._replies: dict[int, tuple[int, Any]] = {}  # by index: the first node to apply it, and its reply
         self._specified_replies: dict[int, Any] = {}
+        self._responses: dict[object, tuple[chat.StoredResponse, ...]] = {}  # by scope; one at most
         self._proposed_s: dict[tuple[int, int], float] = {}  # by index and term
         self._positions: dict[NodeProcess, tuple[int, int]] = {}  # the last index, and the snapshots restored by then
         cluster.on_start.append(self._observe)
@@ -134,7 +138,7 @@ class CommittedLog:
             batch, proposed_s = writes_of(entry), self._proposed_s[entry.index, entry.term]
             for session_id, plain in map(in_session, batch.commands):
                 command = to_spec(plain)._replace(proposed_id=batch.proposed_id)
-                state, reply = execute(state, session_id, command)
+                state, reply = self._execute(state, session_id, command)
                 writes.append(
                     CommittedWrite(entry.index, len(self.writes) + len(writes), session_id, command, reply, proposed_s)
                 )
@@ -146,14 +150,37 @@ class CommittedLog:
             for observe in self.on_write:
                 observe(write)
 
+    def _execute(self, state: State, session_id: int, command: Any) -> tuple[State, Any]:
+        """Run a write. The specification scans all stored responses, so it gets only the one that can concern it."""
+        if not isinstance(command, chat.WriteOnChat):
+            return execute(state, session_id, command)
+        scope, others = chat.scope_of(command), state.chat.responses
+        state, reply = execute(_with_responses(state, self._responses.get(scope, ())), session_id, command)
+        self._responses[scope] = state.chat.responses
+        return _with_responses(state, others), reply
+
     async def check_final_states(self) -> None:
         """Compare the whole database of each running node with the specification's state at that node's index."""
-        specified = cache(lambda index: specified_state(self.states[index]))
+        specified = cache(self._specified_state)
         for node_id, node in self._cluster.nodes.items() if self.is_specified else ():
             index, found = await node.raft.applier.between_batches(_read_state)
-            if found != specified(index):
-                difference = describe_difference(found, specified(index))
+            found = found._replace(responses=tuple(sorted(found.responses)))
+            wanted = specified(index, self.last_index)
+            if index < self.last_index:  # the responses that were stored by then are not known
+                wanted = wanted._replace(responses=found.responses)
+            if found != wanted:
+                difference = describe_difference(found, wanted)
                 self._journal.fail("specified-state", f"on node {node_id} after entry {index}, {difference}")
+
+    def _specified_state(self, index: int, _last_index: int) -> LogicalState:
+        state = self.states[index]
+        state = _with_responses(state, tuple(chain(state.chat.responses, *self._responses.values())))
+        logical = specified_state(state._replace(chat=chat.advance_time(state.chat, 0)))  # drops expired responses
+        return logical._replace(responses=tuple(sorted(logical.responses)))
+
+
+def _with_responses(state: State, responses: tuple[chat.StoredResponse, ...]) -> State:
+    return state._replace(chat=state.chat._replace(responses=responses))
 
 
 def _read_state(machine: Any) -> tuple[int, LogicalState]:
