@@ -395,9 +395,11 @@ class AttemptChecker:
 
     def count_unknown_outcomes(self) -> None:
         """Count the writes with an unknown outcome by whether they were committed. Call it at the end of a run."""
+        committed = {part for write in self._log.writes for part in self._askers(write)[-1:]}
         for part in (part for parts in self._asked.values() for part in parts if part.outcome == "unknown"):
-            is_own = any(self._askers(write)[-1] is part for write in self._writes_of(part))
-            self._journal.coverage[f"unknown outcome that {'committed' if is_own else 'did not commit'}"] += 1
+            self._journal.coverage[
+                f"unknown outcome that {'committed' if part in committed else 'did not commit'}"
+            ] += 1
 
 
 def _is_specified(endpoint: str) -> bool:

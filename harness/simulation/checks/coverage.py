@@ -5,7 +5,7 @@ A module counts an event in ``Journal.coverage`` under a short phrase, and names
 
 from __future__ import annotations
 
-from harness.simulation.checks import node_logs, raft
+from harness.simulation.checks import attempts, node_logs, raft
 from harness.simulation.cluster.faults import FAULT_KINDS
 
 
@@ -14,5 +14,6 @@ def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
     return (
         *(f"fault: {kind}" for kind in FAULT_KINDS),
         *raft.COVERAGE,
+        *(() if has_state_machine else attempts.COVERAGE),
         *node_logs.COVERAGE,
     )

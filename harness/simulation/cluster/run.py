@@ -15,7 +15,9 @@ from pathlib import Path
 
 import trio
 
+from harness.simulation.checks.attempts import AttemptChecker
 from harness.simulation.checks.bounds import Bounds
+from harness.simulation.checks.committed_log import CommittedLog
 from harness.simulation.checks.node_logs import NodeLogs
 from harness.simulation.checks.raft import RaftInvariants
 from harness.simulation.cluster.clients import ChatClients
@@ -87,6 +89,8 @@ class Simulation:
         cluster.network.on_send.append(self._digest_segment)
         self.nemesis = Nemesis(plan, cluster, self.journal)
         self._raft = RaftInvariants(cluster, self.journal)
+        self.log = CommittedLog(cluster, self.journal, is_specified=not plan.state_machine)
+        self.attempts = AttemptChecker(self.log, cluster, self.journal)
         self._bounds = Bounds(cluster, self.journal)
         self._logs = NodeLogs(self.journal)
         self.clients = ChatClients(plan, cluster, self.journal)
@@ -105,6 +109,7 @@ class Simulation:
             self.clients.check_history(out / "history.jsonl")
 
     async def _main(self) -> None:
+        self.attempts.install()
         with self.journal.cancel_scope, trio.fail_after(self.plan.duration_s + MAX_OVERTIME_S):
             async with self.cluster.running():
                 await self.nemesis.set_up()
@@ -115,6 +120,8 @@ class Simulation:
                 await self.nemesis.recover(self.clients.history.getvalue())
                 await self.clients.check_recovery()
                 await self._raft.check_final_states()
+                await self.log.check_final_states()
+                self.attempts.count_unknown_outcomes()
                 await self._bounds.check_leaks()
 
     def _digest_segment(self, sock: Socket, data: bytes) -> None:

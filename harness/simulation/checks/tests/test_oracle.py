@@ -1,0 +1,202 @@
+"""The checks of the committed log and of each HTTP attempt, with a scripted client and injected bugs."""
+
+from contextlib import suppress
+from dataclasses import replace
+from random import Random
+
+import msgspec
+import pytest
+import trio
+
+from harness.simulation.checks.attempts import AttemptChecker, CheckedClient
+from harness.simulation.checks.committed_log import CommittedLog, describe_difference, shortened
+from harness.simulation.cluster.http_transport import new_transport
+from harness.simulation.cluster.machines import SimulatedCluster
+from harness.simulation.cluster.outcome import Journal
+from harness.simulation.cluster.plan import Plan
+from harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
+from impl.api import error_mapping, schemas
+from impl.api.auth import sessions
+from impl.api.auth.passwords import Passwords
+from impl.api.endpoints import user_views
+from impl.api.fast_path import FastPath
+from impl.chat import commands
+from impl.chat.node.node import ChatNode
+from impl.chat.rules import dispatch
+from impl.chat.state_machine import ChatStateMachine
+from impl.client import outcomes
+from impl.client.connections import open_http
+from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from impl.http import problems
+from impl.node.node import Node
+from impl.runtime.limits import DEFAULT_LIMITS
+from model_checks.mutants import Bug, injected, wrap
+from model_checks.mutants.node import BUGS
+
+PASSWORD = "a password for a run"
+pytestmark = pytest.mark.long
+
+ERRORS = (NotDone, OutcomeUnknown, RequestInvalid, RequestRejected)
+
+
+async def script(client, http, cluster):
+    """Make one request of each shape, on the leader unless stated."""
+    await client.create_user("ann", password=PASSWORD)
+    with suppress(*ERRORS):
+        await client.log_in("ann", "not " + PASSWORD)
+    ann = await client.log_in("ann", PASSWORD)
+    with suppress(*ERRORS):
+        await client.in_session(ann.token[:-4] + "AAAA").me()
+    bob = client.as_user((await client.create_user("bob")).user_id)
+    headers = {"Authorization": f"Bearer {ann.token}"}
+    url = cluster.machines[1].url
+    created = await http.post(f"{url}/v1/chats", json={"name": "a", "is_private": True}, headers=headers)
+    chat = int(created.json()["chat_id"])
+    await ann.send_many([(chat, "one word"), (chat, "two words")])
+    for _ in range(2):
+        await ann.send(chat, "three", txn_id="twice")
+    await ann.edit(chat, 4, "another word")
+    await ann.read(chat, limit=2)
+    await ann.read(chat, before=99, limit=2)
+    await ann.search("word", limit=1)
+    await ann.chat(chat)
+    with suppress(*ERRORS):
+        await bob.read(chat)
+    with suppress(*ERRORS):
+        await bob.leave((await bob.open_direct(ann.user_id)).chat_id)
+    leader = cluster.machines[cluster.leader_id()]
+    leader.extra_disk_latency_s = 3.0 if len(cluster.machines) == 1 else 0.0  # so that the write times out in the log
+    with suppress(*ERRORS):
+        await ann.execute(commands.Send(0, chat, "late", "four"), timeout_s=0.22)
+    leader.extra_disk_latency_s = 0.0
+    await trio.sleep(4)
+    await ann.log_out()
+    with suppress(*ERRORS):
+        await ann.send(chat, "five")
+
+
+async def read_from_a_follower(client, http, cluster):
+    await client.create_user("ann")
+    follower = next(machine for machine in cluster.machines.values() if machine.node_id != cluster.leader_id())
+    await http.get(f"{follower.url}/v1/users?username=ann&consistency=stale")
+    await http.get(f"{follower.url}/v1/users?username=ann")
+    await trio.sleep(1)
+
+
+def run(tmp_path, *replacements, voters=1, script=script, seed=0):
+    clock = VirtualClock()
+    journal, plan = Journal(clock), Plan(seed=seed, duration_s=0)
+    cluster = SimulatedCluster(clock, tmp_path, voters, limits=replace(DEFAULT_LIMITS, request_timeout_s=0.2))
+    log = CommittedLog(cluster, journal)
+    attempts = AttemptChecker(log, cluster, journal)
+
+    async def main():
+        attempts.install()
+        with journal.cancel_scope:
+            async with cluster.running():
+                await trio.sleep(2)
+                urls = [cluster.machines[cluster.leader_id()].url]
+                transport = new_transport(plan, journal)
+                async with CheckedClient(journal, urls, transport=transport, rng=Random(0)) as client:
+                    try:
+                        await script(client, open_http(5, transport), cluster)
+                    except ERRORS:
+                        await trio.lowlevel.checkpoint()  # cancelled if a check has failed
+                        raise
+                await log.check_final_states()
+                attempts.count_unknown_outcomes()
+
+    with injected(Bug("test", "a bug of this test", replacements)):
+        run_deterministically(main, clock, 0)
+    return journal
+
+
+@pytest.mark.parametrize("seed", [0, 5], ids=["small transport", "httpx2"])
+def test_a_correct_node_passes(tmp_path, seed):
+    journal = run(tmp_path, seed=seed)
+    assert journal.failure is None
+    assert journal.coverage["retry answered from a stored response"] == 1
+    assert journal.coverage["unknown outcome that committed"]
+    assert journal.coverage["route: GET /v1/chats/{chat}/messages"] == 3
+
+
+def test_a_stale_read_is_allowed_only_on_request(tmp_path):
+    assert run(tmp_path / "a", voters=3, script=read_from_a_follower).failure is None
+    failure = run(tmp_path / "b", *BUGS["stale-read"].replaces, voters=3, script=read_from_a_follower).failure
+    assert failure.property == "stale-read"
+    write, read = failure.evidence
+    assert write.text == "POST /v1/users -> 201 as_of 1"
+    assert read.text == "GET /v1/users?username=ann -> 200 as_of 0"
+    assert write.end_s <= read.time_s
+
+
+def changed(value, **fields):
+    return value and msgspec.structs.replace(value, **fields)
+
+
+async def reversed_batch(original, self, writes, **options):
+    return (await original(self, writes[::-1], **options))[::-1]
+
+
+async def slow_read(original, self, query, *arguments):
+    await trio.sleep(2 if isinstance(commands.in_session(query)[1], commands.ReadMessages) else 0)
+    return await original(self, query, *arguments)
+
+
+async def always(value):
+    return value
+
+
+BUGS_OF_ONE_NODE = {
+    "apply-order": wrap(Node, "_applied", lambda original, *arguments: [original(*arguments) for _ in range(2)]),
+    "specified-reply": wrap(dispatch, "send_one", lambda original, *arguments: changed(original(*arguments), as_of=0)),
+    "specified-state": wrap(
+        ChatStateMachine, "_save", lambda original, self, now: original(self, changed(now, time_ms=1))
+    ),
+    "query-response: cursor": wrap(
+        schemas, "message_page", lambda original, reply: original(reply).replace(b'"next":2', b'"next":3')
+    ),
+    "query-response: search": wrap(
+        user_views, "search", lambda original, service, query, **options: always(commands.FoundMessages((), 0, 2))
+    ),
+    "write-response": wrap(schemas, "sent", lambda original, reply: original(changed(reply, seq=1))),
+    "uncommitted-write: refusal": wrap(Passwords, "is_right", lambda *_: always(False)),
+    "uncommitted-write: early": BUGS["early-ack"].replaces[0],
+    "unrequested-write: password": wrap(Passwords, "is_right", lambda *_: always(True)),
+    "unrequested-write: text": wrap(FastPath, "_send", lambda original, *given: changed(original(*given), text="x")),
+    "unrequested-write: session": wrap(sessions.SessionService, "_wrap", lambda original, self, command: command),
+    "invalid-request": wrap(sessions, "compare_digest", lambda *_: True),
+    "false-not-done": BUGS["definite-failure-of-a-write-in-the-log"].replaces[0],
+    "batch-order": wrap(ChatNode, "execute_many", reversed_batch),
+    "declared-response": wrap(error_mapping, "rejection", lambda *_: problems.Problem(problems.NO_PASSWORD, "")),
+    "leader-headers": wrap(Node, "leadership", lambda original, self: original(self)._replace(term=9)),
+    "request-timeout": wrap(Node, "query", slow_read),
+    "client-conclusion": wrap(outcomes, "of_problem", lambda original, *given: original(*given).of_query()),
+}
+
+
+@pytest.mark.parametrize("name", BUGS_OF_ONE_NODE)
+def test_a_bug_is_found(tmp_path, name):
+    failure = run(tmp_path, BUGS_OF_ONE_NODE[name]).failure
+    assert failure.property == name.partition(":")[0]
+
+
+@pytest.mark.parametrize(
+    ("name", "change"),
+    [
+        ("equal-replies", lambda entries, replies: (entries, [changed(reply, as_of=7) for reply in replies])),
+        ("state-machine-safety", lambda entries, replies: ([changed(entry, term=9) for entry in entries], replies)),
+    ],
+)
+def test_a_follower_that_differs_is_found(tmp_path, name, change):
+    def applied(original, self, *batch):
+        original(self, *(batch if self.driver.core.role == "leader" else change(*batch)))
+
+    failure = run(tmp_path, wrap(Node, "_applied", applied), voters=3, script=read_from_a_follower).failure
+    assert failure.property == name
+
+
+def test_differences_are_short():
+    assert shortened("chat 269657412345678901, seq 12") == "chat #78901, seq 12"
+    found, wanted = {"items": [{"seq": 1}]}, {"items": [{"seq": 1}, {"seq": 2}]}
+    assert describe_difference(found, wanted) == "items.1 is absent, but {'seq': 2} in the specification"
