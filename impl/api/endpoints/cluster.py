@@ -24,7 +24,7 @@ class ClusterEndpoints(EndpointGroup):
             raise Problem(problems.NOT_FOUND, "This server is not part of a cluster.")
         return self._context.cluster
 
-    @Operation("GET", "/v1/cluster", problems=(problems.NOT_DONE, problems.NOT_FOUND), admin_only=True)
+    @Operation("GET", "/v1/cluster", problems=(problems.CHANGE_REFUSED, problems.NOT_FOUND), admin_only=True)
     async def cluster(self) -> schemas.Cluster:
         """Get the members and their replication progress, as seen by the leader. Works through any node."""
         return schemas.cluster(await self._cluster.cluster(timeout_s=self._request_timeout_s))

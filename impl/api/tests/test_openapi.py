@@ -109,3 +109,4 @@ def test_rare_rejections_are_declared():
     assert problems.NOT_ALLOWED in declared["create_chat"]  # a retry that makes it private
     assert problems.PASSWORD_CHANGED in declared["log_in"]
     assert problems.NOT_A_MEMBER in declared["socket"]
+    assert problems.CHANGE_REFUSED in declared["cluster"]  # on a node that is not a member
