@@ -6,13 +6,13 @@ A module counts an event in ``Journal.coverage`` under a short phrase, and names
 from __future__ import annotations
 
 from harness.simulation.checks import attempts, node_logs, raft
-from harness.simulation.cluster.faults import FAULT_KINDS
+from harness.simulation.cluster import nemesis
 
 
 def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
     """Return the names of the required events, for the chat or for a user's state machine."""
     return (
-        *(f"fault: {kind}" for kind in FAULT_KINDS),
+        *nemesis.COVERAGE,
         *raft.COVERAGE,
         *(() if has_state_machine else attempts.COVERAGE),
         *node_logs.COVERAGE,
