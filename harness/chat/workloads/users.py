@@ -132,6 +132,8 @@ class ChatUsers:
             readers = {int(chat): self.service.client_of(one.lane, one.user_id) for chat, one in owners}
             missing = await self.subscribers.compare(readers)
         self._subscribing.cancel()
+        if self.visitors is not None and not missing:
+            await self.visitors.finish()
         return missing
 
     async def _check_markers(self, members: Iterable[int]) -> str:

@@ -77,6 +77,7 @@ class Visitors:
         self._rng = rng
         self._weights, self._rate = weights, rate
         self._before_unrecordable = before_unrecordable
+        self._unanswered = rng.sample([*weights], len(weights))  # the calls that have not had a response yet
         self._visitors: list[Visitor] = []
         self._lengths: dict[int, int] = {}  # of all chats that they ever had
         self._needs_login = False
@@ -113,10 +114,16 @@ class Visitors:
                     await trio.sleep(self._rng.expovariate(self._rate))
                     for name in self._rng.choices(names, weights, k=self._rng.choice((1, 1, 1, 3))):
                         if len(nursery.child_tasks) < MAX_OPEN_VISITS:
-                            nursery.start_soon(self._visit, name)
+                            is_new = self._unanswered and self._rng.random() < 0.7
+                            nursery.start_soon(self._visit, self._rng.choice(self._unanswered) if is_new else name)
 
     def stop(self) -> None:
         self._calling.cancel()
+
+    async def finish(self) -> None:
+        """After all faults have healed, make each call that has not had a response yet."""
+        for name in [*self._unanswered]:
+            await self._visit(name)
 
     async def _visit(self, name: str) -> None:
         """Make a call as a random visitor, often between two calls on another node that show its effect."""
@@ -126,7 +133,7 @@ class Visitors:
         client, witness = rng.choice((caller.client, caller.random_node(rng)[1])), caller.random_node(rng)[1]
         with suppress(*CLIENT_ERRORS):
             client = await self._own_client(visitor, client)
-            if not visitor.chats:
+            if not visitor.chats and "{chat}" in CALLS[name].route:
                 await self._call(rng.choice(("join", "create_chat")), visitor, client, self._arguments(visitor))
             arguments = self._arguments(visitor)
             token = client.token
@@ -147,7 +154,8 @@ class Visitors:
     async def _own_client(self, visitor: Visitor, client: Client) -> Client:
         """Return ``client`` acting as the visitor, who logs in first if that is required, and otherwise sometimes."""
         if not visitor.session and (self._needs_login or self._rng.random() < 0.3):
-            visitor.session = await self._log_in(visitor, client)
+            with suppress(RequestInvalid):
+                visitor.session = await self._log_in(visitor, client)
         return client.in_session(visitor.session, visitor.user_id)
 
     async def _log_in(self, visitor: Visitor, client: Client) -> str:
@@ -199,7 +207,7 @@ class Visitors:
         ``NotDone`` or ``OutcomeUnknown``."""
         if name in UNRECORDABLE:
             self._before_unrecordable()
-        chat = arguments.chat
+        chat, result = arguments.chat, object()
         try:
             result = await CALLS[name].make(client, arguments)
         except RequestRejected as rejected:
@@ -207,9 +215,9 @@ class Visitors:
                 visitor.session = ""
             if rejected.reply.reason in ("not-a-member", "unknown-chat") and chat in visitor.chats:
                 visitor.chats.remove(chat)
-            return
         except RequestInvalid:
-            return
+            pass
+        self._unanswered = [other for other in self._unanswered if other != name]
         match result:
             case commands.ChatCreated() | commands.ChatFound():
                 self._lengths.setdefault(result.chat_id, 1)
@@ -227,7 +235,7 @@ class Visitors:
         assert client.user_id is not None
         url = self._rng.choice([*self._service.urls.values()]) + path
         headers = {"Authorization": f"Bearer {client.token}"} if client.token else user_header(client.user_id)
-        with suppress(httpx2.RequestError), trio.move_on_after(self._service.http.timeout.read or 0):
+        with suppress(httpx2.RequestError):
             known = "*" if "openapi" in path else '"none"'  # the document is too large to transfer
             for _ in range(2):
                 response = await self._service.http.get(url, headers=headers | {"If-None-Match": known})

@@ -9,17 +9,17 @@ from harness.chat.workloads.api_calls import CALLS, REVOKED, UNRECORDABLE
 from harness.chat.workloads.chat import MIX
 from impl.api.openapi import OPERATIONS, template
 
-ACTIONS: Final = (15, 15, 25, 25, 25, 40, 90)
+ACTIONS: Final = (12, 12, 20, 20, 20, 35, 90)
 """Choices for the number of recorded actions in a run. Requests are most of what a seed costs."""
 
-VISITS: Final = (0, 8, 12, 12, 25)
+VISITS: Final = (8, 12, 12, 16, 25)
 """Choices for the number of times that visitors start calls. Each time costs about three requests."""
 
 TIMEOUTS_S: Final = ((0.05, 0.1), (0.3, 0.7), (0.4, 1.5), (1.0, 2.5), (1.0, 2.5), (5.0, 6.0))
 """Choices for the timeouts of an attempt and of an operation. The last lets the nodes' own timeout expire first."""
 
-RARE_CALLS: Final = ("openapi", "openapi_at_root", "metrics")
-"""Calls that cost as much as many others."""
+CALL_SHARE: Final = 0.3
+"""The share of plans that enable a visitor's call. Each is made at least once, so 50 seeds cover every route."""
 
 
 def route_events(*, has_state_machine: bool) -> tuple[str, ...]:
@@ -37,11 +37,11 @@ def draw_clients(random: Random, duration_s: float, *, is_calm: bool = False) ->
     clients, visits = random.choice((2, 3, 3, 4)), random.choice(VISITS)
     mix = {name: weight * random.choice((1, 1, 4)) for name, weight in MIX.items() if random.random() < 0.6}
     mix |= {"send": random.choice((10, 36)), "send_batch": random.choice((1, 6, 20)), "burst": random.choice((1, 6))}
-    excluded = UNRECORDABLE if random.random() < 0.5 else ()
+    ends_history = random.random() < CALL_SHARE  # these calls are enabled together, so that most histories are complete
     calls = {
-        name: 3 if call.shown_by == REVOKED and name not in UNRECORDABLE else 1
+        name: 8 if call.shown_by == REVOKED and name not in UNRECORDABLE else 1
         for name, call in CALLS.items()
-        if visits and name not in excluded and random.random() < (0.35 if name in RARE_CALLS else 0.5)
+        if (ends_history if name in UNRECORDABLE else random.random() < CALL_SHARE)
     }
     attempt_timeout_s, operation_timeout_s = TIMEOUTS_S[-1] if is_calm else random.choice(TIMEOUTS_S)
     return {
@@ -50,7 +50,7 @@ def draw_clients(random: Random, duration_s: float, *, is_calm: bool = False) ->
         "rate_per_client": round(random.choice(ACTIONS) / clients / duration_s, 2),
         "mix": mix,
         "visits": calls,
-        "visit_rate": round(max(visits, 1) / duration_s, 2),
+        "visit_rate": round(visits / duration_s, 2),
         "attempt_timeout_s": attempt_timeout_s,
         "operation_timeout_s": operation_timeout_s,
     }
