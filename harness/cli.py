@@ -11,7 +11,7 @@ import random
 import sys
 import time
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import redirect_stdout, suppress
 from importlib.util import find_spec
 from pathlib import Path
 from pkgutil import resolve_name
@@ -334,8 +334,9 @@ def simulate_command(
 
     validate_bug(bug, {name: each.effect for name, each in BUGS.items()})
     program = str(state_machine.resolve()) if state_machine else ""
-    if program and (problem := program_problem(Path(program))):
-        raise typer.BadParameter(problem, param_hint="--state-machine")
+    with redirect_stdout(sys.stderr):  # a failing program is logged
+        if program and (problem := program_problem(Path(program))):
+            raise typer.BadParameter(problem, param_hint="--state-machine")
     if program:
         from harness.simulation.cluster.plugin_clients import program_problem
 
