@@ -6,7 +6,7 @@ A module counts an event in ``Journal.coverage`` under a short phrase, and names
 from __future__ import annotations
 
 from harness.simulation.checks import attempts, node_logs, raft
-from harness.simulation.cluster import nemesis
+from harness.simulation.cluster import nemesis, plugin_clients
 
 
 def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
@@ -14,6 +14,6 @@ def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
     return (
         *nemesis.COVERAGE,
         *raft.COVERAGE,
-        *(() if has_state_machine else attempts.COVERAGE),
+        *(plugin_clients.COVERAGE if has_state_machine else attempts.COVERAGE),
         *node_logs.COVERAGE,
     )

@@ -85,6 +85,8 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
         state_machine=state_machine,
         **draw_clients(substream(seed, "client mix"), DURATION_S, is_calm=is_calm),
     )
+    if state_machine:
+        plan = replace(plan, auth="header")  # its clients have no accounts
     if not is_calm:
         return plan
     options = plan.options | {"user_writes_per_s": 0}

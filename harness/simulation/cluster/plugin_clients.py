@@ -84,8 +84,9 @@ class PluginClients(Clients):
 
     def _compare(self, process: NodeProcess, machine: ChatStateMachine, entries: Iterable[Entry]) -> None:
         select = "SELECT digest, command FROM custom_digests WHERE place = ? AND log_index = ?"
+        cursor = machine.database.conn.cursor()  # a full disk fails only the statements of the connection itself
         for entry in () if process.has_ended else entries:
-            for row in machine.database.conn.execute(select, (entry.index % DIGESTS_KEPT, entry.index)).fetchall():
+            for row in cursor.execute(select, (entry.index % DIGESTS_KEPT, entry.index)).fetchall():
                 self._digests.add(process.node_id, {entry.index: row})
         self._report(self._digests)
 
@@ -124,7 +125,7 @@ class PluginClients(Clients):
         if missing := await self.workload.wait_for_progress() or await self.workload.read_everything():
             return self._journal.fail("liveness", missing)
         listed = Digests(self.service.urls)
-        async with open_http(HEALTHY_TIMEOUTS_S[0]) as http:
+        async with open_http(HEALTHY_TIMEOUTS_S[0], tls=self.service.tls) as http:
             for node_id, url in self.service.urls.items():
                 await listed.read(node_id, NodeApi(url, http))
         return self._report(listed)
