@@ -405,7 +405,10 @@ async def test_what_a_server_does_is_counted(autojump_clock):
         """Bounds apart, once nothing goes on: a response arrives before its request has ended."""
         await trio.testing.wait_all_tasks_blocked()
         statistics = server.counters.statistics()
-        return msgspec.structs.replace(statistics, connections_max=0, address_connections=0, address_connections_max=0)
+        assert statistics.slots == statistics.open_connections
+        return msgspec.structs.replace(
+            statistics, connections_max=0, address_connections=0, address_connections_max=0, slots=0
+        )
 
     two = replace(LIMITS, connections_max=2)
     async with serving(FakeService(takes_s=2.0), two) as server, trio.open_nursery() as nursery:
