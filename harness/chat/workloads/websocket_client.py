@@ -2,32 +2,36 @@
 
 It exposes every frame, so that the harness can check flow control, in which a client grants the server credits to send.
 The client library cannot check that: it uses server-sent events, which have no credits.
+Its key and mask are fixed, where wsproto's are random, so that a simulation repeats its bytes.
 """
 
 from __future__ import annotations
 
+import re
 from collections import deque
 from collections.abc import Mapping
 from typing import Any, Final, Protocol
 
 import msgspec
-from wsproto import ConnectionType, WSConnection
-from wsproto.connection import ConnectionState
-from wsproto.events import (
-    AcceptConnection,
-    CloseConnection,
-    Event,
-    Ping,
-    RejectConnection,
-    RejectData,
-    Request,
-    TextMessage,
-)
-from wsproto.frame_protocol import CloseReason
+from wsproto.connection import Connection, ConnectionState, ConnectionType
+from wsproto.events import CloseConnection, Event, Ping, TextMessage
+from wsproto.frame_protocol import CloseReason, XorMaskerSimple
+from wsproto.utilities import RemoteProtocolError
 
 from impl.client.credentials import user_header
 
 READ_BYTES: Final = 64 * 1024
+
+HANDSHAKE_HEADERS: Final = {
+    "Host": "node",
+    "Upgrade": "websocket",
+    "Connection": "Upgrade",
+    "Sec-WebSocket-Key": "dGhlIHNhbXBsZSBub25jZQ==",  # the example of RFC 6455
+    "Sec-WebSocket-Version": "13",
+}
+ACCEPTANCE: Final = (rb"(?i)\nupgrade: websocket", rb"(?i)\nconnection: upgrade", rb": s3pPLMBiTxaQ9kYGzzhZRbK\+xOo=")
+"""Patterns of the headers with which a server accepts that handshake."""
+MASK: Final = b"mask"
 
 
 class SocketClosed(Exception):
@@ -44,25 +48,39 @@ def credential_headers(user_id: int, token: str) -> Mapping[str, str]:
     return {"Authorization": f"Bearer {token}"} if token else user_header(user_id)
 
 
+def _with_fixed_mask(frame: bytes) -> bytes:
+    """Return a client's frame with ``MASK`` in place of its own mask."""
+    start = {126: 4, 127: 10}.get(frame[1] & 0x7F, 2)
+    payload = XorMaskerSimple(bytearray(frame[start : start + 4])).process(bytearray(frame[start + 4 :]))
+    return frame[:start] + MASK + XorMaskerSimple(bytearray(MASK)).process(payload)
+
+
 class Socket:
     """A WebSocket client connection. The caller closes ``stream``."""
 
     def __init__(self, stream: ByteStream) -> None:
         self.status = 0  # of a rejected handshake
         self._stream = stream
-        self._frames = WSConnection(ConnectionType.CLIENT)
+        self._frames = Connection(ConnectionType.CLIENT)
         self._events: deque[Event] = deque()
         self._text = ""  # the incomplete message so far
 
     async def open(self, user_id: int, path: str = "/v1/socket", *, token: str = "") -> None:
         """Perform the handshake, authenticating with ``token`` if given. Raises ``SocketClosed``."""
-        credentials = credential_headers(user_id, token)
-        headers = [(name.encode("ascii"), value.encode("ascii")) for name, value in credentials.items()]
-        await self.send(Request(host="node", target=path, extra_headers=headers))
-        response = await self.next()
-        if not isinstance(response, AcceptConnection):
-            self.status = response.status_code if isinstance(response, RejectConnection) else 0
-            raise SocketClosed(f"no WebSocket was opened: {self.status or 'no response'}")
+        headers = {**HANDSHAKE_HEADERS, **credential_headers(user_id, token)}
+        lines = [f"GET {path} HTTP/1.1", *map(": ".join, headers.items()), "", ""]
+        await self._stream.send_all("\r\n".join(lines).encode("ascii"))
+        data = b""
+        while b"\r\n\r\n" not in data and (more := await self._stream.receive_some(READ_BYTES)):
+            data += more
+        head, is_complete, frames = data.partition(b"\r\n\r\n")
+        status = int(head[9:12]) if is_complete else 0
+        if status != 101:
+            self.status = status
+            raise SocketClosed(f"no WebSocket was opened: {status or 'no response'}")
+        if not all(re.search(pattern, head) for pattern in ACCEPTANCE):
+            raise RemoteProtocolError(f"invalid response to the handshake: {head!r}")
+        self._receive_data(frames)
 
     async def send_json(self, frame: Any) -> None:
         await self.send(TextMessage(msgspec.json.encode(frame).decode("utf-8")))
@@ -71,7 +89,7 @@ class Socket:
         """Send a raw WebSocket event. Once the node's close frame has arrived, only a close frame is sent; others are
         dropped, and ``receive_text`` reports the close after the frames that preceded it."""
         if self._frames.state is not ConnectionState.REMOTE_CLOSING or isinstance(event, CloseConnection):
-            await self._stream.send_all(self._frames.send(event))
+            await self._stream.send_all(_with_fixed_mask(self._frames.send(event)))
 
     async def receive_text(self) -> bytes:
         """Return the next JSON text. Safe to cancel. Raises ``SocketClosed``."""
@@ -93,6 +111,9 @@ class Socket:
             data = bytes(await self._stream.receive_some(READ_BYTES))
             if not data:
                 return CloseConnection(CloseReason.ABNORMAL_CLOSURE)
-            self._frames.receive_data(data)
-            self._events.extend(event for event in self._frames.events() if not isinstance(event, RejectData))
+            self._receive_data(data)
         return self._events.popleft()
+
+    def _receive_data(self, data: bytes) -> None:
+        self._frames.receive_data(data)
+        self._events.extend(self._frames.events())
