@@ -83,11 +83,12 @@ class Clients:
             {node_id: cluster.machines[node_id].url for node_id in cluster.initial_members},
             plan.clients,
             *HEALTHY_TIMEOUTS_S,
+            tls=cluster.tls,
             credentials=credentials,
             seed=plan.seed,
             new_client=partial(CheckedClient, self._journal),
             transports=[
-                HostTransport(Process(clock, client_host(lane)), new_transport(plan, self._journal))
+                HostTransport(Process(clock, client_host(lane)), new_transport(plan, self._journal, cluster.tls))
                 for lane in range(plan.clients)
             ],
         )

@@ -26,6 +26,7 @@ from harness.simulation.cluster.nemesis import Nemesis
 from harness.simulation.cluster.outcome import Journal, Outcome
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.small_limits import limits_of
+from harness.simulation.runtime.guard import forbid_escapes
 from harness.simulation.runtime.network import LinkConditions, Socket
 from harness.simulation.runtime.scheduler import VirtualClock, run_deterministically
 from impl.runtime.output import leaf_exceptions
@@ -85,6 +86,7 @@ class Simulation:
             conditions=LinkConditions(plan.latency_s, plan.window_bytes, plan.split_rate),
             disk_latency_s=plan.disk_latency_s,
             limits=limits_of(plan.limits),
+            tls=plan.tls,
         )
         cluster.network.on_send.append(self._digest_segment)
         self.nemesis = Nemesis(plan, cluster, self.journal)
@@ -110,7 +112,8 @@ class Simulation:
 
     async def _main(self) -> None:
         self.attempts.install()
-        with self.journal.cancel_scope, trio.fail_after(self.plan.duration_s + MAX_OVERTIME_S):
+        guard = forbid_escapes(exempt=["impl.plugin.process"] if self.plan.state_machine else [])
+        with guard, self.journal.cancel_scope, trio.fail_after(self.plan.duration_s + MAX_OVERTIME_S):
             async with self.cluster.running():
                 await self.nemesis.set_up()
                 await self.clients.set_up()
@@ -125,7 +128,8 @@ class Simulation:
                 await self._bounds.check_leaks()
 
     def _digest_segment(self, sock: Socket, data: bytes) -> None:
-        self.journal.digest.update(struct.pack("d", self.clock.now) + data)
+        content = b"" if self.plan.tls else data  # ciphertext does not repeat
+        self.journal.digest.update(struct.pack("dI", self.clock.now, len(data)) + content)
 
     def _fail_with(self, error: Exception, name: str, prefix: str) -> None:
         cause = next(iter(leaf_exceptions(error)))
