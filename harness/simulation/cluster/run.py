@@ -25,6 +25,7 @@ from harness.simulation.cluster.machines import SimulatedCluster
 from harness.simulation.cluster.nemesis import Nemesis
 from harness.simulation.cluster.outcome import Journal, Outcome
 from harness.simulation.cluster.plan import Plan
+from harness.simulation.cluster.plugin_clients import PluginClients
 from harness.simulation.cluster.small_limits import limits_of
 from harness.simulation.runtime.guard import forbid_escapes
 from harness.simulation.runtime.network import LinkConditions, Socket
@@ -95,7 +96,8 @@ class Simulation:
         self.attempts = AttemptChecker(self.log, cluster, self.journal)
         self._bounds = Bounds(cluster, self.journal)
         self._logs = NodeLogs(self.journal)
-        self.clients = ChatClients(plan, cluster, self.journal)
+        self.clients: ChatClients | PluginClients
+        self.clients = (PluginClients if plan.state_machine else ChatClients)(plan, cluster, self.journal)
 
     def run(self, out: Path) -> None:
         """Run the simulation, leaving its results in ``journal``."""
