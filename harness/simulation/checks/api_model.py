@@ -20,8 +20,8 @@ from impl.chat.snowflake import unix_ms
 from impl.http.header_formats import PROBLEM_PREFIX, TXN_HEADER, USER_HEADER, read_token
 from impl.http.limits import PAGE_DEFAULT_ITEMS
 from spec import chat
+from spec.chat import Page, search
 from spec.chat import account_types as account
-from spec.chat import search
 from spec.chat import user_views as views
 from spec.chat.account_types import State
 
@@ -105,9 +105,9 @@ class Question:
         return int(self.query.get("after", 0))
 
     @property
-    def page(self) -> chat.Page | None:
+    def page(self) -> Page | None:
         """The requested page of a list, if any, with one more item that shows whether another page follows."""
-        return chat.Page(self.after, self.limit + 1) if self.query.keys() & {"after", "limit"} else None
+        return Page(self.after, self.limit + 1) if self.query.keys() & {"after", "limit"} else None
 
 
 # --- writes ----------------------------------------------------------------------------------------------------------
@@ -182,9 +182,9 @@ def commands_of(q: Question) -> list[tuple[Any, ...]]:
 def response_to_write(q: Question, write: CommittedWrite) -> Json:
     """Return the keys that the response must have if it reports this committed write."""
     command, reply = write.command, write.reply
+    wanted: Json = {} if isinstance(reply, views.Granted) else to_json(reply)
     if isinstance(reply, chat.Rejected):
-        return to_json(reply)
-    wanted = {} if isinstance(reply, views.Granted) else to_json(reply)
+        return wanted
     match q.operation.endpoint:
         case "create_user":
             wanted["username"] = command.username
@@ -253,6 +253,11 @@ def _paged(q: Question, answer: Json, key: str = "items", id_key: str = "") -> J
     return answer | {key: items, "next": last and (last[id_key] if id_key else last)}
 
 
+def _permission(q: Question, state: State, query: Any) -> Json:
+    """Return the rejection of a query that only authorizes the request, or no keys if there is none."""
+    return answer if "type" in (answer := ask(q, state, query)) else {}
+
+
 def _users(q: Question, state: State) -> Json:
     if "ids" not in q.query:
         return ask(q, state, chat.FindUser(q.query["username"]))
@@ -305,18 +310,18 @@ def _read(q: Question, state: State, earlier: Sequence[State], _found: Json) -> 
 
 def _chat(q: Question, state: State, earlier: Sequence[State], _found: Json) -> Iterator[Json]:
     may_read = views.ListRoles(q.actor, q.chat)
-    if "type" in (refusal := ask(q, state, may_read)):
+    if refusal := _permission(q, state, may_read):
         yield refusal
-    if any("type" not in ask(q, one, may_read) for one in earlier):
-        answer = ask(q, state, views.ListOwnChats(q.actor, chat.Page(q.chat - 1, 1)))
+    if not all(_permission(q, one, may_read) for one in earlier):
+        answer = ask(q, state, views.ListOwnChats(q.actor, Page(q.chat - 1, 1)))
         own = (item for item in answer.get("items", ()) if item["chat_id"] == str(q.chat))
         yield answer if "type" in answer else next(own, problem("unknown-chat"))
 
 
 def _search(q: Question, state: State, earlier: Sequence[State], found: Json) -> Iterator[Json]:
-    if "type" in (refusal := ask(q, state, views.MaySearch(q.actor))):
+    if refusal := _permission(q, state, views.MaySearch(q.actor)):
         yield refusal
-    if any("type" not in ask(q, one, views.MaySearch(q.actor)) for one in earlier):
+    if not all(_permission(q, one, views.MaySearch(q.actor)) for one in earlier):
         end = min(int(found.get("next") or 0), q.before - 1)  # a page may stop early
         hits = [hit for hit in search.search(state.chat, q.actor, q.query["text"]) if end <= hit.message_id < q.before]
         items = []
@@ -336,6 +341,7 @@ QUERIES: dict[str, Callable[[Question, State], Json]] = {
     "sessions": _sessions,
     "members": lambda q, state: _paged(q, ask(q, state, chat.ListMembers(q.actor, q.chat, q.page))),
     "roles": lambda q, state: _paged(q, ask(q, state, views.ListRoles(q.actor, q.chat, q.page)), "moderators"),
+    "type": lambda q, state: _permission(q, state, chat.ListMembers(q.actor, q.chat)),
     "mentions": lambda q, state: ask(q, state, views.ListMentions(q.actor, q.before, q.limit)),
 }
 """The response of each endpoint that reads one state."""
@@ -353,7 +359,9 @@ def responses_to_query(q: Question, states: Sequence[State], found: Json) -> Ite
     name = q.operation.endpoint
     for count in range(len(states), 0, -1):
         state = states[count - 1]
-        if name in QUERIES:
+        if q.operation.admin_only:
+            yield {"type": None} | _permission(q, state, account.MayOperate(q.actor if q.session_id else 0))
+        elif name in QUERIES:
             yield {"type": None} | QUERIES[name](q, state)
         else:
             yield from ({"type": None} | one for one in TWO_STEP_QUERIES[name](q, state, states[:count], found))

@@ -8,7 +8,8 @@ Retries hide a false "not done", so each *attempt* is judged by itself, as it pa
 - Every committed write was asked for by an attempt that began before its proposal and was not told that it failed.
 - The status and problem type are declared, the leader headers were true, and the response comes in time.
 
-Subscriptions, cluster operations and a user's state machine get only the last of these checks here.
+Subscriptions and a user's state machine get only the last of these checks here; operators' requests also that of
+their authorization.
 """
 
 from __future__ import annotations
@@ -235,7 +236,7 @@ class AttemptChecker:
         if attempt.end_s:
             return
         ends = [attempt.socket, attempt.socket and attempt.socket.peer]
-        is_waiting = all(end and end.fileno() >= 0 and not (end._unread_bytes or end.process.is_paused) for end in ends)
+        is_waiting = all(end and end.fileno() >= 0 and not (end.unread_bytes or end.process.is_paused) for end in ends)
         waited_s = waited_s + POLL_S if is_waiting else 0.0
         if waited_s > limit_s + 3 * POLL_S:
             detail = f"node {attempt.node_id} has not responded after {waited_s:.1f} s; its timeout is {limit_s:g} s"
@@ -263,6 +264,8 @@ class AttemptChecker:
             self._fail("declared-response", detail, first)
         elif name == "send_many" and status == 200 and len(found["outcomes"]) != len(attempt.parts):
             self._fail("write-response", f"{len(attempt.parts)} messages get {len(found['outcomes'])} outcomes", first)
+        elif self._log.is_specified and operation.admin_only and status in (200, 401, 403):
+            self._check_query(first)
         elif self._log.is_specified and _is_specified(name) and status != 304:
             positions: dict[int, int] = {}  # of the last message of a batch, by chat
             for part in attempt.parts:
@@ -275,7 +278,8 @@ class AttemptChecker:
         attempt, found, states = part.attempt, part.response, self._log.states
         q, low, high = attempt.question, attempt.begin_index, self._log.last_index
         try:
-            if q.query.get("consistency") == "stale" and not q.session_id:
+            is_operators_read = q.operation.admin_only and q.operation.method == "GET"
+            if (q.query.get("consistency") == "stale" or is_operators_read) and not q.session_id:
                 runs = [run[1:] for run in self._starts[attempt.node_id] if run[0] >= attempt.begin_s]
                 runs += [(attempt.process, attempt.node_index)] if attempt.process else []
                 low = min(index for _, index in runs)

@@ -133,7 +133,7 @@ class CommittedLog:
                 self._journal.fail("specified-reply", f"{detail}; the specification says {shortened(write.reply)}")
 
     def _append(self, entry: Entry) -> None:
-        state, writes = self.states[-1], []
+        state, writes = self.states[-1], list[CommittedWrite]()
         if self.is_specified and entry.kind == NORMAL and entry.payload:
             batch, proposed_s = writes_of(entry), self._proposed_s[entry.index, entry.term]
             for session_id, plain in map(in_session, batch.commands):

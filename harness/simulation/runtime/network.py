@@ -154,7 +154,7 @@ class Socket(trio.socket.SocketType):
         self._backlog: deque[Socket] | None = None  # of a listening socket
         self._received = bytearray()
         self._held: list[Segment] = []
-        self._unread_bytes = 0  # sent, and not yet read by the peer
+        self.unread_bytes = 0  # sent, and not yet read by the peer
         self._last_arrival_s = 0.0
         self._errno = 0
         self._has_fin = self._is_forgotten = self._has_lost_data = self._resets_on_close = False
@@ -239,7 +239,7 @@ class Socket(trio.socket.SocketType):
         if self._received and self.peer is not None:
             data = bytes(self._received[:max_bytes])
             del self._received[:max_bytes]
-            self.peer._unread_bytes -= len(data)
+            self.peer.unread_bytes -= len(data)
             if self.peer._writer is not None:
                 self.peer._wake_writer()
             return data
@@ -254,10 +254,10 @@ class Socket(trio.socket.SocketType):
         if not data:
             return 0
         network = self._network
-        data = bytes(data[: network.conditions.window_bytes - self._unread_bytes])
+        data = bytes(data[: network.conditions.window_bytes - self.unread_bytes])
         if not data:
             raise BlockingIOError
-        self._unread_bytes += len(data)
+        self.unread_bytes += len(data)
         for observe in network.on_send:
             observe(self, data)
         rate, rest = network.conditions.split_rate, data
@@ -297,7 +297,7 @@ class Socket(trio.socket.SocketType):
 
     async def wait_writable(self) -> None:
         await checkpoint()
-        while self._unread_bytes >= self._network.conditions.window_bytes and not (self._errno or self._is_closed):
+        while self.unread_bytes >= self._network.conditions.window_bytes and not (self._errno or self._is_closed):
             self._writer = current_task()
             await wait_task_rescheduled(self._abort_write)
 

@@ -60,6 +60,7 @@ async def script(client, http, cluster):
     await ann.read(chat, before=99, limit=2)
     await ann.search("word", limit=1)
     await ann.chat(chat)
+    await ann.say_typing(chat)
     with suppress(*ERRORS):
         await bob.read(chat)
     with suppress(*ERRORS):
@@ -70,6 +71,8 @@ async def script(client, http, cluster):
         await ann.execute(commands.Send(0, chat, "late", "four"), timeout_s=0.22)
     leader.extra_disk_latency_s = 0.0
     await trio.sleep(4)
+    await ann.set_administrator(ann.user_id)
+    await http.get(f"{url}/v1/cluster")
     await ann.log_out()
     with suppress(*ERRORS):
         await ann.send(chat, "five")
@@ -157,8 +160,9 @@ BUGS_OF_ONE_NODE = {
         schemas, "message_page", lambda original, reply: original(reply).replace(b'"next":2', b'"next":3')
     ),
     "query-response: search": wrap(
-        user_views, "search", lambda original, service, query, **options: always(commands.FoundMessages((), 0, 2))
+        user_views, "search", lambda original, service, query, **options: always(commands.FoundMessages((), 0, 9))
     ),
+    "stale-read: operator": wrap(sessions.Authenticator, "check_operator", lambda *_, **__: always(None)),
     "write-response": wrap(schemas, "sent", lambda original, reply: original(changed(reply, seq=1))),
     "uncommitted-write: refusal": wrap(Passwords, "is_right", lambda *_: always(False)),
     "uncommitted-write: early": BUGS["early-ack"].replaces[0],
