@@ -148,10 +148,10 @@ class AttemptChecker:
         raft, leaderships = process.node.raft, self._leaderships[process.node_id]
 
         def note_leadership(core: Core, *_: object) -> None:
-            if not process.has_ended and (not leaderships or leaderships[-1] != (core.term, core.leader_id)):
+            if not process.has_ended and leaderships[-1] != (core.term, core.leader_id):
                 leaderships.append((core.term, core.leader_id))
 
-        note_leadership(raft.driver.core)
+        leaderships.append((raft.driver.core.term, raft.driver.core.leader_id))
         raft.driver.on_step.append(note_leadership)
         self._starts[process.node_id].append((self._cluster.clock.now, process, raft.machine.applied_index))
 
