@@ -18,10 +18,12 @@ import trio
 
 from harness.mutation.mutants import Mutant
 from harness.mutation.runner import Trial, all_mutants, draw, run_mutants
+from harness.mutation.simulation import BaselineFailed, simulate_mutants
 from impl.runtime.output import crash_guard
 from impl.runtime.shutdown import sigterm_as_interrupt
 
 FOLDERS = ("impl/raft", "impl/node", "impl/storage", "impl/http", "impl/api", "linearizability")
+MAX_SIMULATION_S = 3600
 DEVIATIONS = 3.0
 """Standard deviations by which a kill rate must miss the floor to fail. Chance alone does this once in a thousand runs.
 """
@@ -40,6 +42,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--workers", type=int, default=min(2, os.cpu_count() or 1), help="mutants to test in parallel")
     parser.add_argument("--floor", type=int, default=0, metavar="PERCENT", help="the minimum kill rate of each PATH")
     parser.add_argument("--only", nargs="+", metavar="ID", help="test only these mutants")
+    parser.add_argument(
+        "--simulate", type=float, metavar="CPU_S", help="run the simulation for this long per mutant, and no tests"
+    )
     options = parser.parse_args(arguments)
     root, paths = Path.cwd(), [path.rstrip("/") for path in options.paths]
     if missing := [path for path in paths if not (root / path).exists()]:
@@ -52,8 +57,17 @@ def main(arguments: Sequence[str] | None = None) -> int:
         drawn = draw(root, paths, seed, options.changes)
     if not drawn:
         parser.error("no mutants match the given paths and ids")
+    common = root, drawn, options.minutes, options.workers
     with sigterm_as_interrupt():
-        trials = trio.run(run_mutants, root, drawn, options.minutes, options.workers)
+        if options.simulate is None:
+            trials = trio.run(run_mutants, *common)
+        elif not 1 <= options.simulate <= MAX_SIMULATION_S:
+            parser.error(f"--simulate must be from 1 to {MAX_SIMULATION_S} seconds")
+        else:
+            try:
+                trials = trio.run(simulate_mutants, *common, options.seed or 1, options.simulate)
+            except BaselineFailed as error:
+                parser.error(f"the simulation fails without a mutant: {error}")
     for trial in trials:
         if trial.killed_by is None:
             print(survivor(trial))
@@ -81,9 +95,8 @@ def print_rate(path: str, trials: Sequence[Trial], floor: int) -> bool:
 def survivor(trial: Trial) -> str:
     """Describe a surviving mutant with its diff and the command that retests it."""
     mutant = trial.mutant
-    noticed = f"{trial.tests} tests execute it" if trial.tests else "no test executes it"
     return (
-        f"\n{mutant.path}:{mutant.line} in {mutant.where or 'the module'}: {noticed}\n{diff(mutant)}"
+        f"\n{mutant.path}:{mutant.line} in {mutant.where or 'the module'}: {trial.note}\n{diff(mutant)}"
         f"to retest: python -m harness.mutation --only {mutant.id} {mutant.path}"
     )
 

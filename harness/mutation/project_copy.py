@@ -34,14 +34,18 @@ class ProjectCopy:
         self._written += 1
         os.utime(self.root / path, (self._written, self._written))
 
+    def environment(self) -> dict[str, str]:
+        """Return the environment variables with which a process imports this copy."""
+        environment = os.environ | {"PYTHONPATH": str(self.root), "TMPDIR": str(self._folder / "tmp")}
+        environment.pop("PYTHONDONTWRITEBYTECODE", None)  # recompiling takes longer than most tests
+        return environment
+
     async def run_tests(self, request: dict[str, Any]) -> dict[str, Any]:
         """Send a request to the fork server, starting it if needed, and return the response."""
         if self._server is None:
-            environment = os.environ | {"PYTHONPATH": str(self.root), "TMPDIR": str(self._folder / "tmp")}
-            environment.pop("PYTHONDONTWRITEBYTECODE", None)  # recompiling takes longer than most tests
             command = [sys.executable, "-P", str(SERVER), str(self._folder)]
             self._server = await trio.lowlevel.open_process(
-                command, stdin=-1, stdout=-1, cwd=self.root, env=environment
+                command, stdin=-1, stdout=-1, cwd=self.root, env=self.environment()
             )
         assert self._server.stdio is not None
         await self._server.stdio.send_all(json.dumps(request).encode() + b"\n")

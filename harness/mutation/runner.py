@@ -41,7 +41,7 @@ class Trial:
     folder: str
     mutant: Mutant
     killed_by: str | None  # the failing test, or the exit status of the tests; None if the mutant survived
-    tests: int  # the number of tests that executed a survivor
+    note: str = ""  # what executed a survivor
 
 
 def sources_of(root: Path, path: str) -> list[str]:
@@ -125,14 +125,15 @@ async def _run_mutant(copy: ProjectCopy, folder: str, mutant: Mutant, coverage: 
     copy.write(mutant.path, mutant.applied())
     try:
         for files in (by_file[:2], by_file[2:]):
-            names = [name for tests in files for name in tests]
+            names = [name for group in files for name in group]
             if names:
                 limit_s = STARTUP_S + 4 * sum(coverage.seconds[name] for name in names)
-                request = {"files": [tests[0].partition("::")[0] for tests in files], "tests": names}
+                request = {"files": [group[0].partition("::")[0] for group in files], "tests": names}
                 answer = await copy.run_tests(request | {"limit_s": int(limit_s)})
                 if answer["status"] != 0:
                     killed_by = answer.get("failed", f"the tests exited with status {answer['status']}")
-                    return Trial(folder, mutant, killed_by, 0)
-        return Trial(folder, mutant, None, sum(map(len, by_file)))
+                    return Trial(folder, mutant, killed_by)
+        tests = sum(map(len, by_file))
+        return Trial(folder, mutant, None, f"{tests} tests execute it" if tests else "no test executes it")
     finally:
         copy.write(mutant.path, mutant.source)

@@ -193,6 +193,6 @@ def test_an_equivalent_mutant_is_not_drawn(shop, monkeypatch):
 @pytest.mark.parametrize(("killed", "tried", "below"), [(1, 4, False), (9, 10, False), (10, 30, True), (20, 30, False)])
 def test_a_kill_rate_fails_only_if_significantly_below_the_floor(killed, tried, below, capsys):
     change = mutants_of("m.py", b"A = 1")[0]
-    trials = [runner.Trial("impl", change, "a test" if number < killed else None, 1) for number in range(tried)]
+    trials = [runner.Trial("impl", change, "a test" if number < killed else None) for number in range(tried)]
     assert command.print_rate("impl", trials, 70) is below
     assert f"{killed} of {tried}" in capsys.readouterr().out
