@@ -46,6 +46,9 @@ if TYPE_CHECKING:
 SEEDS = 1_000_000
 """Upper bound of randomly chosen seeds, which keeps them easy to type."""
 
+SHRINK_S = 90
+"""The default time limit for shrinking a simulated failure."""
+
 
 def _reset_report(context: typer.Context, option: typer.CallbackParam, path: Path | None) -> Path | None:
     """Write a placeholder CI report with the verdict ``unknown`` to ``path``, before the other options are parsed.
@@ -91,6 +94,9 @@ NoReport = Annotated[bool, typer.Option("--no-report", help="Do not write report
 StateMachine = Annotated[
     Path | None,
     typer.Option("--state-machine", exists=True, dir_okay=False, help="A program for the nodes to replicate."),
+]
+Jobs = Annotated[
+    int | None, typer.Option("--jobs", min=1, max=512, help="Simulations to run in parallel.", show_default="all cores")
 ]
 RunDir = Annotated[Path, typer.Argument(help="The folder of a run, for example runs/latest.")]
 
@@ -306,9 +312,7 @@ def simulate_command(
         typer.Option("--seeds", metavar="A..B", help="One seed or an inclusive range. Default: 1..60, up to 45 s."),
     ] = None,
     minutes: Annotated[float | None, typer.Option("--minutes", help="Run fresh seeds for this long instead.")] = None,
-    jobs: Annotated[
-        int | None, typer.Option("--jobs", min=1, max=512, help="Seeds to run in parallel.", show_default="all cores")
-    ] = None,
+    jobs: Jobs = None,
     bug: Bug = "",
     state_machine: StateMachine = None,
     scheduler: Annotated[
@@ -337,11 +341,6 @@ def simulate_command(
     with redirect_stdout(sys.stderr):  # a failing program is logged
         if program and (problem := program_problem(Path(program))):
             raise typer.BadParameter(problem, param_hint="--state-machine")
-    if program:
-        from harness.simulation.cluster.plugin_clients import program_problem
-
-        if problem := program_problem(Path(program)):
-            raise typer.BadParameter(problem, param_hint="--state-machine")
     status = simulate(
         Campaign(*choose_seeds(seeds, minutes), bug, program, keep_going),
         jobs=jobs,
@@ -351,7 +350,7 @@ def simulate_command(
         junit=junit,
         markdown=markdown,
         report=not no_report,
-        shrink=not no_shrink,
+        shrink_s=0 if no_shrink else SHRINK_S,
     )
     raise typer.Exit(status)
 
@@ -381,9 +380,13 @@ def new_system_command(
 
 @harness_app.command("replay")
 def replay_command(run_dir: RunDir, json: JsonOption = False, out: Out = RUNS, no_report: NoReport = False) -> None:
-    """Repeat a recorded run with the same seed and fault schedule. Process timing may differ."""
-    from harness.run.run_folder import NotARunFolder, load_params, load_schedule
+    """Repeat a recorded run: a simulated one byte for byte, a real one with the same seed and fault schedule."""
+    from harness.run.run_folder import NotARunFolder, is_simulated, load_params, load_schedule
 
+    if is_simulated(run_dir):
+        from harness.simulation.search.cli import repeat
+
+        raise typer.Exit(repeat(run_dir, out=out, json=json, report=not no_report))
     try:
         params = load_params(run_dir)
         schedule = load_schedule(run_dir, params)
@@ -392,14 +395,35 @@ def replay_command(run_dir: RunDir, json: JsonOption = False, out: Out = RUNS, n
     raise typer.Exit(execute_run(params, out, json=json, report=not no_report, schedule=schedule))
 
 
+@harness_app.command("shrink")
+def shrink_command(
+    run_dir: Annotated[Path, typer.Argument(help="The folder or plan.json of a simulated run that failed.")],
+    seconds: Annotated[int, typer.Option("--seconds", min=1, help="The time limit.")] = SHRINK_S,
+    jobs: Jobs = None,
+    json: JsonOption = False,
+    out: Out = RUNS,
+    no_report: NoReport = False,
+) -> None:
+    """Minimize the plan of a failed simulation while the same property fails, and show the counterexample."""
+    from harness.simulation.search.cli import repeat
+
+    raise typer.Exit(repeat(run_dir, out=out, json=json, report=not no_report, shrink_s=seconds, jobs=jobs))
+
+
 @harness_app.command("report")
 def report_command(run_dir: RunDir, json: JsonOption = False) -> None:
     """Regenerate a run's report.html from its history and verdict."""
     from harness.report import ReportError, write_report
+    from harness.run.run_folder import NotARunFolder, is_simulated
 
     try:
-        path = write_report(run_dir)
-    except (ReportError, OSError) as error:
+        if is_simulated(run_dir):
+            from harness.simulation.search import report
+
+            path = report.write_report(run_dir)
+        else:
+            path = write_report(run_dir)
+    except (ReportError, NotARunFolder, OSError) as error:
         typer.echo(f"telegraft: {error}", err=True)
         raise typer.Exit(EXIT_USAGE) from None
     typer.echo(msgspec.json.encode({"report": str(path)}).decode() if json else str(path))

@@ -5,7 +5,10 @@ makes a campaign ``invalid``. It is ``valid`` only if every seed has a result an
 
     runs/simulate/20260801T120000Z-1/
       verdict.json      the ``Summary``
-      seed-7/plan.json  the plan of each seed that failed or has no result
+      digest.txt        the digest of all seeds
+      seed-7/           the plan and digest of each seed that failed or has no result
+
+``harness.simulation.search.replay`` adds the files of the first failure.
 """
 
 from __future__ import annotations
@@ -26,7 +29,9 @@ from harness.simulation.checks.coverage import required_events
 from harness.simulation.cluster.draw import draw_plan
 from harness.simulation.cluster.outcome import Outcome
 from harness.simulation.cluster.plan import Plan
+from harness.simulation.search.counterexample import Counterexample
 from harness.simulation.search.processes import NoResult, Results, RunnerError
+from linearizability.report.formatting import plural
 from linearizability.verdict import Verdict
 
 MAX_FAILURES_PER_PROPERTY = 100
@@ -37,6 +42,8 @@ MAX_WITHOUT_RESULT = 20
 
 MISSING_EVENTS_NAMED = 8
 
+PLAN_FILE, DIGEST_FILE = "plan.json", "digest.txt"
+
 
 class FailedSeed(msgspec.Struct, frozen=True):
     """A seed that violated a property. ``folder`` holds its plan.json, and the command ``replay`` repeats it."""
@@ -45,6 +52,7 @@ class FailedSeed(msgspec.Struct, frozen=True):
     property: str
     detail: str
     traceback: str
+    digest: str
     folder: str
     replay: str
 
@@ -85,6 +93,8 @@ class Summary(msgspec.Struct, kw_only=True):
     run_dir: str = ""
     replay: str = ""
     """The command that runs the same seeds again."""
+    counterexample: Counterexample | None = None
+    """The first failure, shrunk unless that was turned off."""
 
 
 @dataclass(frozen=True)
@@ -96,11 +106,13 @@ class Campaign:
     bug: str = ""
     state_machine: str = ""
     keep_going: bool = False
+    plan: Plan | None = None
+    """A saved plan to run instead of a drawn one. No coverage is required of it."""
 
     def plans(self) -> Iterator[Plan]:
         deadline = time.monotonic() + self.budget_s
         for seed in self.seeds:
-            yield draw_plan(seed, bug=self.bug, state_machine=self.state_machine)
+            yield self.plan or draw_plan(seed, bug=self.bug, state_machine=self.state_machine)
             if time.monotonic() >= deadline:
                 return
 
@@ -119,11 +131,12 @@ def run_campaign(
     on_progress: Callable[[Summary], None] = lambda _: None,
 ) -> Summary:
     """Run the campaign's plans with ``runner``, and record it in ``folder``. Ctrl-C ends it early, with a summary."""
+    required = () if campaign.plan else required_events(has_state_machine=bool(campaign.state_machine))
     summary = Summary(
         first_seed=campaign.seeds[0],
         bug=campaign.bug,
         state_machine=campaign.state_machine,
-        coverage=dict.fromkeys(required_events(has_state_machine=bool(campaign.state_machine)), 0),
+        coverage=dict.fromkeys(required, 0),
         run_dir=str(folder.path),
     )
     folder.write_json(folder.verdict, summary)  # stays if this process is killed
@@ -138,20 +151,23 @@ def run_campaign(
                 if (summary.failures and not campaign.keep_going) or len(summary.without_result) >= MAX_WITHOUT_RESULT:
                     break
     except KeyboardInterrupt:
-        summary.interrupted, problem = True, f"the campaign was interrupted after {counted(summary.seeds, 'seed')}"
+        summary.interrupted, problem = True, f"the campaign was interrupted after {plural(summary.seeds, 'seed')}"
     except RunnerError as error:
         problem = str(error)
     summary.duration_s, summary.digest = time.monotonic() - started, digest.hexdigest()
-    summary.replay = campaign.command(campaign.seeds[: summary.seeds or 1])
+    summary.replay = (
+        replay_command(folder.path) if campaign.plan else campaign.command(campaign.seeds[: summary.seeds or 1])
+    )
     summary.verdict, summary.reason = _decide(summary, problem)
     folder.write_json(folder.verdict, summary)
+    (folder.path / DIGEST_FILE).write_text(f"{summary.digest}\n")
     return summary
 
 
 def _add(summary: Summary, plan: Plan, result: Outcome | NoResult, folder: RunFolder) -> None:
     summary.seeds += 1
     if isinstance(result, NoResult):
-        summary.without_result.append(SeedWithoutResult(plan.seed, result.reason, _save(plan, folder)[1]))
+        summary.without_result.append(SeedWithoutResult(plan.seed, result.reason, _save(plan, None, folder)[1]))
         return
     summary.faults += sum(result.faults.values())
     summary.operations += result.operations
@@ -164,9 +180,11 @@ def _add(summary: Summary, plan: Plan, result: Outcome | NoResult, folder: RunFo
     if failure := result.failure:
         _increase(summary.failures_by_property, failure.property, 1)
         if summary.failures_by_property[failure.property] <= MAX_FAILURES_PER_PROPERTY:
-            path, replay = _save(plan, folder)
+            path, replay = _save(plan, result, folder)
             summary.failures.append(
-                FailedSeed(plan.seed, failure.property, failure.detail, failure.traceback, str(path), replay)
+                FailedSeed(
+                    plan.seed, failure.property, failure.detail, failure.traceback, result.digest, str(path), replay
+                )
             )
 
 
@@ -174,17 +192,27 @@ def _increase(counts: dict[str, int], name: str, count: int) -> None:
     counts[name] = counts.get(name, 0) + count
 
 
-def _save(plan: Plan, folder: RunFolder) -> tuple[Path, str]:
+def save_plan(plan: Plan, outcome: Outcome | None, folder: RunFolder, path: Path) -> None:
+    """Write a plan and the digest of its run into ``path``, a folder of the campaign."""
+    folder.write_json(path / PLAN_FILE, plan)
+    (path / DIGEST_FILE).write_text(f"{outcome.digest if outcome else ''}\n")
+
+
+def _save(plan: Plan, outcome: Outcome | None, folder: RunFolder) -> tuple[Path, str]:
     """Write the plan into a folder of its own. Return that folder and the command that replays it."""
     path = folder.path / f"seed-{plan.seed}"
     path.mkdir()
-    folder.write_json(path / "plan.json", plan)
-    return path, shlex.join(["telegraft", "harness", "replay", str(path)])
+    save_plan(plan, outcome, folder, path)
+    return path, replay_command(path)
+
+
+def replay_command(path: Path) -> str:
+    return shlex.join(["telegraft", "harness", "replay", str(path)])
 
 
 def _decide(summary: Summary, problem: str) -> tuple[Verdict, str]:
     """Return the verdict and its reason. ``problem`` says why the campaign ended early, if it did."""
-    seeds = counted(summary.seeds, "seed")
+    seeds = plural(summary.seeds, "seed")
     if summary.failures:
         first, failed = summary.failures[0], sum(summary.failures_by_property.values())
         others = f" ({failed:,} of {seeds} failed)" if failed > 1 else ""
@@ -192,19 +220,15 @@ def _decide(summary: Summary, problem: str) -> tuple[Verdict, str]:
     if problem:
         return Verdict.UNKNOWN, problem
     if lost := summary.without_result:
-        others = f", nor {counted(len(lost) - 1, 'other seed')}" if len(lost) > 1 else ""
+        others = f", nor {plural(len(lost) - 1, 'other seed')}" if len(lost) > 1 else ""
         return Verdict.UNKNOWN, f"no result for seed {lost[0].seed}{others}: {lost[0].reason}. Try: {lost[0].replay}"
     passed = f"{seeds} passed" + (f" despite the injected bug {summary.bug}" if summary.bug else "")
     if missing := [event for event, count in summary.coverage.items() if not count]:
         named = "; ".join(missing[:MISSING_EVENTS_NAMED])
         more = f"; and {len(missing) - MISSING_EVENTS_NAMED} more" if len(missing) > MISSING_EVENTS_NAMED else ""
         return Verdict.UNKNOWN, (
-            f"{passed}, but {counted(len(missing), 'required event')} never occurred: {named}{more}. "
+            f"{passed}, but {plural(len(missing), 'required event')} never occurred: {named}{more}. "
             "Run more seeds with --seeds or --minutes"
         )
-    return Verdict.VALID, f"{passed}, and all {len(summary.coverage)} required events occurred"
-
-
-def counted(count: int, noun: str) -> str:
-    """Return a count with its noun, such as "1 seed" or "2,000 seeds"."""
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"
+    covered = f", and all {len(summary.coverage)} required events occurred" if summary.coverage else ""
+    return Verdict.VALID, passed + covered

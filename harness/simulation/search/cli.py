@@ -1,4 +1,4 @@
-"""Implements ``telegraft harness simulate``: its seeds, progress and output. ``harness.cli`` declares the options."""
+"""Implements the commands that simulate, replay and shrink. ``harness.cli`` declares their options."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import os
 import random
 import re
 import sys
+import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -16,13 +17,17 @@ from pathlib import Path
 import msgspec
 import typer
 
-from harness.run.run_folder import mark_latest, new_folder
+from harness.run.run_folder import NotARunFolder, mark_latest, new_folder
 from harness.simulation.cluster.plan import Plan
-from harness.simulation.search.campaign import Campaign, Summary, counted, run_campaign
+from harness.simulation.search import replay
+from harness.simulation.search.campaign import Campaign, Summary, run_campaign
+from harness.simulation.search.counterexample import as_text
 from harness.simulation.search.processes import Results, run_plans
+from harness.simulation.search.report import write_report
 from impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error, print_result
 from impl.runtime.shutdown import sigterm_as_interrupt
 from linearizability.ci_report import CheckResult, write_ci_reports
+from linearizability.report.formatting import plural
 from linearizability.verdict import EXIT_CODES
 from model_checks.cli.common import status_line
 
@@ -86,16 +91,18 @@ def choose_runner(jobs: int, scheduler: str | None, state_machine: str) -> Calla
 def simulate(
     campaign: Campaign,
     *,
-    jobs: int | None,
-    scheduler: str | None,
     out: Path,
     json: bool,
-    junit: Path | None,
-    markdown: Path | None,
     report: bool,
-    shrink: bool,
+    shrink_s: float,
+    jobs: int | None = None,
+    scheduler: str | None = None,
+    junit: Path | None = None,
+    markdown: Path | None = None,
+    expected_digest: str = "",
 ) -> int:
-    """Run a campaign, print its verdict, and return the exit code."""
+    """Run a campaign, shrink its first failure for up to ``shrink_s``, print the verdict, and return the exit code.
+    ``expected_digest`` is that of an earlier run of the campaign's saved plan."""
     jobs = jobs or usable_cores()
     runner = choose_runner(jobs, scheduler, campaign.state_machine)
     seeds, budget_s = campaign.seeds, campaign.budget_s
@@ -104,12 +111,21 @@ def simulate(
     try:
         folder = new_folder(out, "simulate", seeds[0])
         mark_latest(folder)
-        ERROR.write_line(f"simulating seeds {which}{limit}, on {scheduler or counted(jobs, 'job')}")
+        what = f"seeds {which}{limit}, on {scheduler or plural(jobs, 'job')}"
+        ERROR.write_line(f"simulating {'a saved plan' if campaign.plan else what}")
         with sigterm_as_interrupt(), _progress_display() as show:
-            summary = run_campaign(campaign, runner, folder, show)
+            summary = run_campaign(campaign, runner, folder, lambda summary: show(_progress(summary)))
+            if not summary.interrupted and (campaign.plan or summary.failures):
+                plan = campaign.plan or replay.load_plan(Path(summary.failures[0].folder))
+                summary.counterexample = replay.explain(plan, folder, jobs, shrink_s, show)
+                folder.write_json(folder.verdict, summary)
+        if report:
+            write_report(folder.path)
     except OSError as error:
         return print_error(f"the campaign cannot be run or recorded: {error}. Check --out and --jobs")
-    details = "\n".join(_details(summary))
+    details = "\n".join(_details(summary, report=report))
+    if expected_digest:
+        details += f"\n{'run':12}{_compare_digests(summary, expected_digest)}"
     result = CheckResult("simulate", summary.verdict, summary.duration_s, summary.replay, summary.reason, details)
     errors = write_ci_reports("telegraft harness simulate", [result], junit=junit, markdown=markdown)
     for message in errors:
@@ -122,46 +138,70 @@ def simulate(
     return print_result(text, EXIT_USAGE if errors else status)
 
 
+def repeat(path: Path, *, out: Path, json: bool, report: bool, shrink_s: float = 0, jobs: int | None = None) -> int:
+    """Run a saved plan or campaign again, and return the exit code. Raises ``BadParameter``."""
+    try:
+        campaign = replay.load_campaign(path, needs_plan=shrink_s > 0)
+    except NotARunFolder as error:
+        raise typer.BadParameter(str(error), param_hint="RUN_DIR") from None
+    digest = replay.recorded_digest(path)
+    return simulate(campaign, out=out, json=json, report=report, shrink_s=shrink_s, jobs=jobs, expected_digest=digest)
+
+
+def _compare_digests(summary: Summary, expected: str) -> str:
+    found = summary.failures[0].digest if summary.failures else replay.recorded_digest(Path(summary.run_dir))
+    if found == expected:
+        return f"identical to the recorded run ({found})"
+    return f"differs from the recorded run ({found}, was {expected}): the code, the plan or a library has changed"
+
+
 @contextmanager
-def _progress_display() -> Iterator[Callable[[Summary], None]]:
+def _progress_display() -> Iterator[Callable[[str], None]]:
     """Yield a function that rewrites one line on a terminal, and elsewhere prints a line every few seconds."""
+    started = time.monotonic()
     next_line_s = PLAIN_LINE_EVERY_S
 
-    def show(summary: Summary) -> None:
+    def show(text: str) -> None:
         nonlocal next_line_s
-        minutes, seconds = divmod(int(summary.duration_s), 60)
-        text = (
-            f"[{minutes}:{seconds:02}] {counted(summary.seeds, 'seed')}, {sum(summary.failures_by_property.values())} "
-            f"failed, {counted(summary.faults, 'fault')}, {_coverage(summary)}"
-        )
-        rewrite(text)
-        if not sys.stderr.isatty() and summary.duration_s >= next_line_s:
-            next_line_s = summary.duration_s + PLAIN_LINE_EVERY_S
-            ERROR.write_line(text)
+        elapsed_s = time.monotonic() - started
+        minutes, seconds = divmod(int(elapsed_s), 60)
+        rewrite(line := f"[{minutes}:{seconds:02}] {text}")
+        if not sys.stderr.isatty() and elapsed_s >= next_line_s:
+            next_line_s = elapsed_s + PLAIN_LINE_EVERY_S
+            ERROR.write_line(line)
 
     with status_line() as rewrite:
         yield show
+
+
+def _progress(summary: Summary) -> str:
+    failed = sum(summary.failures_by_property.values())
+    return f"{plural(summary.seeds, 'seed')}, {failed} failed, {plural(summary.faults, 'fault')}, {_coverage(summary)}"
 
 
 def _coverage(summary: Summary) -> str:
     return f"{sum(map(bool, summary.coverage.values()))} of {len(summary.coverage)} required events"
 
 
-def _details(summary: Summary) -> Iterator[str]:
-    """Yield the lines below the verdict: the first failure of each property, then the totals."""
-    for name, count in summary.failures_by_property.items():
+def _details(summary: Summary, *, report: bool) -> Iterator[str]:
+    """Yield the lines below the verdict: the counterexample, the first failure of each property, and the totals."""
+    if summary.counterexample:
+        yield as_text(summary.counterexample) + "\n"
+    is_explained = summary.counterexample and len(summary.failures) == 1
+    for name, count in () if is_explained else summary.failures_by_property.items():
         first = next(failure for failure in summary.failures if failure.property == name)
-        yield f"{name}: {counted(count, 'seed')}, first {first.seed}"
+        yield f"{name}: {plural(count, 'seed')}, first {first.seed}"
         yield from (f"  {line}" for line in f"{first.detail}\n{first.traceback}".splitlines())
         yield f"  replay: {first.replay}\n"
     rows = {
         "seeds": f"{summary.seeds:,} from {summary.first_seed}",
-        "faults": f"{summary.faults:,} of {counted(len(summary.faults_by_kind), 'kind')}",
+        "faults": f"{summary.faults:,} of {plural(len(summary.faults_by_kind), 'kind')}",
         "operations": f"{summary.operations:,}",
         "time": f"{summary.simulated_s:,.0f} s simulated in {summary.duration_s:,.1f} s ({summary.cpu_s:,.1f} s CPU)",
-        "coverage": _coverage(summary),
+        "coverage": _coverage(summary) if summary.coverage else "",
         "digest": summary.digest,
         "repeat": summary.replay,
         "run folder": summary.run_dir,
+        "report": f"{summary.run_dir}/report.html" if report else "",
     }
-    yield from (f"{name:12}{text}" for name, text in rows.items())
+    yield from (f"{name:12}{text}" for name, text in rows.items() if text)

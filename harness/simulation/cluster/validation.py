@@ -1,0 +1,48 @@
+"""Validates a plan that was read from a file, so that a mistake in it is not reported as a failure of the cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from pathlib import Path
+
+from harness.run.params import MAX_CLIENTS, MAX_DURATION_S, MAX_NODES
+from harness.simulation.cluster.faults import FAULT_KINDS
+from harness.simulation.cluster.moments import MOMENTS
+from harness.simulation.cluster.operators import OPERATOR_ACTIONS
+from harness.simulation.cluster.plan import Plan
+from harness.simulation.cluster.plugin_clients import program_problem
+from harness.simulation.cluster.small_limits import limits_of
+from impl.runtime.config import NodeConfig
+from model_checks.mutants.node import BUGS
+
+MAX_LATENCY_S = 0.1
+"""Above this, a cluster may never elect a leader."""
+
+
+def check_plan(plan: Plan) -> None:
+    """Raise ``ValueError`` if the plan has an unknown name or a value out of range."""
+    _check_names("fault kind", (fault.kind for fault in plan.faults), (*FAULT_KINDS, *OPERATOR_ACTIONS))
+    _check_names("trigger", (fault.trigger for fault in plan.faults if fault.trigger), MOMENTS)
+    _check_names("bug", filter(None, [plan.bug]), BUGS)
+    limits_of(plan.limits)
+    NodeConfig(cluster="plan", node_id=1, data_dir=Path(), http="127.0.0.1:1", peer="127.0.0.1:2", **plan.options)
+    fault_times_s = [time_s for fault in plan.faults for time_s in (fault.at_s, fault.duration_s, fault.delay_s)]
+    ranges: tuple[tuple[str, Iterable[float], float, float], ...] = (
+        ("seed and timing_seed", (plan.seed, plan.timing_seed), 0, 2**32),
+        ("voters, alone and with the learners,", (plan.voters, plan.voters + plan.learners), 1, MAX_NODES),
+        ("clients", (plan.clients,), 1, MAX_CLIENTS),
+        ("duration_s and the times of faults", (plan.duration_s, *fault_times_s), 0, MAX_DURATION_S),
+        ("latency_s and disk_latency_s", (*plan.latency_s, plan.disk_latency_s), 0.00001, MAX_LATENCY_S),
+        ("rates and timeouts", (plan.rate_per_client, plan.attempt_timeout_s, plan.operation_timeout_s), 0.001, 1000),
+        ("window_bytes", (plan.window_bytes,), 1024, 2**30),
+    )
+    for name, values, least, most in ranges:
+        if wrong := [value for value in values if not least <= value <= most]:
+            raise ValueError(f"{name} must be from {least:g} to {most:g}, not {wrong[0]}")
+    if plan.state_machine and (problem := program_problem(Path(plan.state_machine))):
+        raise ValueError(problem)
+
+
+def _check_names(what: str, names: Iterable[str], known: Collection[str]) -> None:
+    if unknown := [name for name in names if name not in known]:
+        raise ValueError(f"unknown {what} {unknown[0]!r}; expected one of {', '.join(known)}")

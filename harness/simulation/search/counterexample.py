@@ -1,0 +1,122 @@
+"""Presents a failed run as a numbered list of events beside a sequence diagram, as text and as HTML.
+
+The diagram has a lane for each client and node that takes part. A mark shows where an event happens, and an arrow
+shows a client's request.
+"""
+
+from __future__ import annotations
+
+from textwrap import fill
+
+import msgspec
+
+from harness.simulation.cluster.outcome import Event, Failure, Outcome
+from linearizability.report.formatting import escaped, visible
+from linearizability.report.html_document import sentence
+
+MARKS = {"fault": "✕", "heal": "○", "node": "●", "leader": "★", "operator": "◆", "client": "●"}
+LEGEND = "✕ fault   ○ heals   ★ new leader   ◆ operator   ● node or client   ──▶ request"
+
+LANE_COLUMNS = 4
+LANE_PX = 30
+TEXT_COLUMNS = 110
+
+
+class Counterexample(msgspec.Struct, frozen=True):
+    """A failure, the events that lead to it, and the command that replays it."""
+
+    seed: int
+    failure: Failure
+    events: tuple[Event, ...]
+    faults: int
+    """How many faults took effect."""
+    replay: str
+    shrinking: str = ""
+    """What the shrinker achieved, or "" if it did not run."""
+
+
+def counterexample_of(outcome: Outcome, replay: str, shrinking: str = "") -> Counterexample:
+    """Merge the run's events with the failure's evidence. Events after the last piece of evidence are left out."""
+    failure = outcome.failure
+    assert failure is not None
+    end_s = max((max(event.time_s, event.end_s) for event in failure.evidence), default=failure.time_s)
+    events = sorted(
+        (*(event for event in outcome.events if event.time_s <= end_s), *failure.evidence),
+        key=lambda event: event.time_s,
+    )
+    return Counterexample(outcome.seed, failure, tuple(events), sum(outcome.faults.values()), replay, shrinking)
+
+
+class _Diagram:
+    """Assigns the lanes: clients on the left, then nodes."""
+
+    def __init__(self, events: tuple[Event, ...]) -> None:
+        self._clients = sorted({event.client for event in events if event.client})
+        self._nodes = sorted({node for event in events for node in event.nodes})
+        short = [name[0] + "".join(filter(str.isdigit, name))[-2:] for name in self._clients]
+        self.names = short + [f"n{node}" for node in self._nodes]
+
+    def marks(self, event: Event) -> list[int]:
+        """Return the lanes that get the event's mark."""
+        if event.client:
+            return [self._clients.index(event.client)]
+        return [len(self._clients) + self._nodes.index(node) for node in event.nodes]
+
+    def arrow(self, event: Event) -> tuple[int, int] | None:
+        """Return the lanes of the client and the node if the event is a request."""
+        if event.client and event.nodes:
+            return self._clients.index(event.client), len(self._clients) + self._nodes.index(event.nodes[0])
+        return None
+
+    def text_row(self, event: Event) -> str:
+        cells = list("│".ljust(LANE_COLUMNS) * len(self.names))
+        if arrow := self.arrow(event):
+            start, end = (lane * LANE_COLUMNS for lane in arrow)
+            cells[start:end] = "─" * (end - start - 1) + "▶"
+        for lane in self.marks(event):
+            cells[lane * LANE_COLUMNS] = MARKS[event.kind]
+        return "".join(cells)
+
+    def svg_row(self, event: Event | None) -> str:
+        """Return the drawing of one event, or of the lanes' names if ``event`` is None."""
+        centers = [lane * LANE_PX + LANE_PX // 2 for lane in range(len(self.names))]
+        if event is None:
+            parts = [
+                f'<text x="{x}" y="19">{escaped(name)}</text>' for x, name in zip(centers, self.names, strict=True)
+            ]
+        else:
+            parts = [f'<line x1="{x}" x2="{x}" y2="100%"/>' for x in centers]
+            if arrow := self.arrow(event):
+                parts.append(f'<path d="M{centers[arrow[0]]} 15H{centers[arrow[1]]}m-7 -4l7 4l-7 4"/>')
+            parts += [f'<text x="{centers[lane]}" y="20">{MARKS[event.kind]}</text>' for lane in self.marks(event)]
+        return f'<svg width="{len(centers) * LANE_PX}" height="30" aria-hidden="true">{"".join(parts)}</svg>'
+
+
+def _time(event: Event) -> str:
+    return f"{event.time_s:.3f}" + (f"–{event.end_s:.3f}" if event.end_s else "")
+
+
+def as_text(example: Counterexample) -> str:
+    """Return the events, the contradiction and the replay command as plain text."""
+    diagram, failure = _Diagram(example.events), example.failure
+    width = max(map(len, ("time (s)", *map(_time, example.events))))
+    lines = [f"     {'time (s)':{width}}  {''.join(name.ljust(LANE_COLUMNS) for name in diagram.names)}".rstrip()]
+    for number, event in enumerate(example.events, 1):
+        lines.append(f"{number:3}. {_time(event):{width}}  {diagram.text_row(event)}{visible(event.text)}")
+    contradiction = fill(f"{failure.property}: {visible(failure.detail)}", TEXT_COLUMNS, break_on_hyphens=False)
+    paragraphs = (example.shrinking, "\n".join(lines) if example.events else "", contradiction, failure.traceback)
+    return "\n\n".join(part.rstrip() for part in (*paragraphs, f"replay: {example.replay}") if part)
+
+
+def as_html(example: Counterexample) -> str:
+    """Return the events and the contradiction as HTML."""
+    diagram, failure = _Diagram(example.events), example.failure
+    rows = [f'<li class="lanes"><b></b>{diagram.svg_row(None)}</li>'] if example.events else []
+    rows += [
+        f'<li class="{event.kind}"><b>{number}</b>{diagram.svg_row(event)}'
+        f"<p><time>{_time(event)} s</time> {escaped(event.text)}</p></li>"
+        for number, event in enumerate(example.events, 1)
+    ]
+    contradiction = f'<p class="reason"><b>{escaped(failure.property)}:</b> {escaped(sentence(failure.detail))}</p>'
+    legend = f'<p class="note">{escaped(LEGEND)}</p>' if rows else ""
+    return f'<div class="core-scroll"><ol class="sequence">{"".join(rows)}</ol>{contradiction}</div>{legend}'

@@ -1,0 +1,105 @@
+"""Loads saved plans, and records a plan's run in a folder from which it can be replayed.
+
+plan.json           the plan, shrunk if it failed
+digest.txt          the digest of its run
+history.jsonl       the clients' operations
+nodes.log           the log lines of all nodes, in virtual time
+counterexample.txt  the events that lead to the failure
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+import msgspec
+
+from harness.run.run_folder import NotARunFolder, RunFolder
+from harness.simulation.cluster.outcome import Outcome
+from harness.simulation.cluster.plan import Plan
+from harness.simulation.cluster.run import run_plan
+from harness.simulation.cluster.validation import check_plan
+from harness.simulation.search.campaign import DIGEST_FILE, PLAN_FILE, Campaign, Summary, replay_command, save_plan
+from harness.simulation.search.counterexample import Counterexample, as_text, counterexample_of
+from harness.simulation.search.processes import Sandbox, run_plans
+from harness.simulation.search.shrink import Shrinker
+from linearizability.report.formatting import plural
+
+MAX_PLAN_BYTES = 1024 * 1024
+
+
+def load_plan(path: Path) -> Plan:
+    """Load a plan from a file, or from a folder's plan.json. Raises ``NotARunFolder``."""
+    file = path / PLAN_FILE if path.is_dir() else path
+    try:
+        with file.open("rb") as stream:
+            content = stream.read(MAX_PLAN_BYTES + 1)
+        if len(content) > MAX_PLAN_BYTES:
+            raise ValueError(f"it has more than {MAX_PLAN_BYTES:,} bytes")
+        plan = msgspec.convert(json.loads(content), Plan)  # ``json`` accepts byte order marks and UTF-16
+        check_plan(plan)
+    except FileNotFoundError:
+        raise NotARunFolder(f"{file} does not exist: expected the folder or the plan of a failed simulation") from None
+    except (OSError, ValueError, RecursionError) as error:
+        raise NotARunFolder(f"{file} is not a usable plan: {error}") from None
+    return plan
+
+
+def load_summary(folder: Path) -> Summary:
+    """Load a campaign's verdict.json. Raises ``NotARunFolder``."""
+    file = RunFolder(folder, folder).verdict
+    try:
+        return msgspec.convert(json.loads(file.read_bytes()), Summary)
+    except (OSError, ValueError, RecursionError) as error:
+        raise NotARunFolder(f"{file} cannot be read: {error}") from None
+
+
+def load_campaign(path: Path, *, needs_plan: bool = False) -> Campaign:
+    """Return the campaign that repeats a saved plan or, if the folder has none, its seeds. Raises ``NotARunFolder``."""
+    if not needs_plan and path.is_dir() and not (path / PLAN_FILE).exists():
+        summary = load_summary(path)
+        seeds = range(summary.first_seed, summary.first_seed + max(summary.seeds, 1))
+        return Campaign(seeds, bug=summary.bug, state_machine=summary.state_machine)
+    plan = load_plan(path)
+    return Campaign(range(plan.seed, plan.seed + 1), bug=plan.bug, state_machine=plan.state_machine, plan=plan)
+
+
+def recorded_digest(path: Path) -> str:
+    """Return the digest that was saved with a plan, or ""."""
+    with suppress(OSError):
+        return (path / DIGEST_FILE).read_text(errors="replace").strip()
+    return ""
+
+
+def record(plan: Plan, folder: RunFolder) -> Outcome | None:
+    """Run a plan and write its files into the folder. Return None if its process gave no result."""
+    ((_, result),) = run_plans([plan], 1, Sandbox(partial(run_plan, out=folder.path.absolute())))
+    outcome = result if isinstance(result, Outcome) else None
+    save_plan(plan, outcome, folder, folder.path)
+    return outcome
+
+
+def explain(
+    plan: Plan, folder: RunFolder, jobs: int, budget_s: float, show: Callable[[str], None]
+) -> Counterexample | None:
+    """Record a plan's run. If it fails, shrink it for up to ``budget_s`` and return the counterexample."""
+    outcome, shrinking = record(plan, folder), ""
+    if outcome is None or outcome.failure is None:
+        return None
+    if budget_s > 0:
+        shrinker = Shrinker(plan, outcome, partial(run_plans, jobs=jobs))
+        with suppress(KeyboardInterrupt):  # keep the smallest plan so far
+            shrinker.run(budget_s, lambda: show(f"shrinking: {_size(shrinker.plan)} after {shrinker.trials} runs"))
+        shrinking = f"Seed {plan.seed} shrunk from {_size(plan)} to {_size(shrinker.plan)}."
+        record(shrinker.plan, folder)
+        outcome = shrinker.outcome
+    example = counterexample_of(outcome, replay_command(folder.path), shrinking)
+    (folder.path / "counterexample.txt").write_text(as_text(example) + "\n", encoding="utf-8")
+    return example
+
+
+def _size(plan: Plan) -> str:
+    return f"{plural(len(plan.faults), 'fault')} in {plan.duration_s:g} s"
