@@ -62,6 +62,8 @@ class MarkerLog:
             while items := (await client.as_user(user_id).own_chats(after=after, limit=PAGE)).items:
                 for own in items:
                     self.note(user_id, own.chat_id, before.get((user_id, own.chat_id), 0), own.read)
+                if len(items) < PAGE:
+                    break
                 after = items[-1].chat_id
 
 

@@ -100,10 +100,10 @@ class Visitors:
         with suppress(*CLIENT_ERRORS):  # visitors make do with whatever exists
             if needs_login:
                 await (await caller.client.log_in(ADMINISTRATOR, PASSWORD)).set_administrator(self._visitors[0].user_id)
-            for visitor, first in zip(self._visitors, ("create_chat", "join", "join"), strict=True):
+            for number, name in ((0, "create_chat"), (1, "join"), (2, "join"), (1, "send")):
+                visitor = self._visitors[number]
                 client = await self._own_client(visitor, caller.client)
-                for name in (first, "send"):
-                    await self._call(name, visitor, client, replace(self._arguments(visitor), txn={}))
+                await self._call(name, visitor, client, replace(self._arguments(visitor), txn={}))
 
     async def run(self) -> None:
         """Start calls until ``stop`` is called, and then wait for them to end."""

@@ -7,12 +7,14 @@ from __future__ import annotations
 
 from harness.simulation.checks import attempts, node_logs, raft
 from harness.simulation.cluster import nemesis, plugin_clients
+from harness.simulation.cluster.client_mix import route_events
 
 
 def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
     """Return the names of the required events, for the chat or for a user's state machine."""
     return (
         *nemesis.COVERAGE,
+        *route_events(has_state_machine=has_state_machine),
         *raft.COVERAGE,
         *(plugin_clients.COVERAGE if has_state_machine else attempts.COVERAGE),
         *node_logs.COVERAGE,
