@@ -1,0 +1,36 @@
+"""The client side of drawn plans, and the routes that its runs cover."""
+
+from __future__ import annotations
+
+from random import Random
+
+import pytest
+
+from harness.chat.workloads.api_calls import CALLS, UNRECORDABLE
+from harness.chat.workloads.chat import MIX
+from harness.simulation.checks.coverage import required_events
+from harness.simulation.cluster.client_mix import draw_clients
+from harness.simulation.cluster.plan import Plan
+from harness.simulation.cluster.run import run_plan
+from impl.api.openapi import OPERATIONS, template
+
+
+def test_fifty_plans_enable_every_action_call_and_mode():
+    drawn = [draw_clients(Random(seed), 6.0) for seed in range(50)]
+    assert {name for fields in drawn for name in fields["mix"]} == MIX.keys()
+    assert {name for fields in drawn for name in fields["visits"]} == CALLS.keys()
+    assert {fields["auth"] for fields in drawn} == {"header", "sessions", "required"}
+
+
+def test_every_route_is_required_of_the_chat_or_of_a_state_machine():
+    required = {*required_events(), *required_events(has_state_machine=True)}
+    assert {f"route: {operation.method} {template(operation.path)}" for operation in OPERATIONS} <= required
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("auth", ["header", "required"])
+def test_each_enabled_call_is_made_even_in_a_short_run(auth):
+    names = [name for name in CALLS if name not in UNRECORDABLE and "password" not in name] + ["close_registration"]
+    outcome = run_plan(Plan(seed=1, duration_s=0.5, voters=1, auth=auth, visits=dict.fromkeys(names, 1)))
+    assert outcome.failure is None
+    assert {f"route: {template(CALLS[name].route)}" for name in names} <= outcome.coverage.keys()
