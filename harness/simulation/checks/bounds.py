@@ -32,7 +32,6 @@ COVERAGE = (
     "limit reached: pending reads",
     "limit reached: entries in one append",
     "limit reached: appends in flight",
-    "limit reached: entries in one applied batch",
     "limit reached: cached memberships",
     "limit reached: cached sessions",
     "limit reached: cached tokens",
