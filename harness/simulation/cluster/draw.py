@@ -81,6 +81,7 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
         disk_latency_s=random.choice((0.001, 0.001, 0.005, 0.02)),
         subscribers=draw_behaviors(substream(seed, "subscribers")),
         faults=draw_faults(substream(seed, "faults"), voters + learners, DURATION_S),
+        tls=substream(seed, "tls").random() < 1 / 12,
         bug=bug,
         state_machine=state_machine,
         **draw_clients(substream(seed, "client mix"), DURATION_S, is_calm=is_calm),
