@@ -1,0 +1,66 @@
+"""A user's state machine in a simulation: a correct one passes, and a wrong one fails with the right property."""
+
+import os
+
+import pytest
+from msgspec.structs import replace
+
+from harness.simulation.cluster.plan import Fault, Plan
+from harness.simulation.cluster.plugin_clients import COVERAGE, program_problem
+from harness.simulation.cluster.run import Simulation, run_plan
+from impl.chat.tests.custom import KV
+from impl.runtime.supervisor import children_of
+
+PLAN = Plan(seed=1, duration_s=2.0, rate_per_client=20.0, state_machine=str(KV))
+
+RANDOM = "__import__('os').urandom(8).hex()"
+PUT = "            state[key] = value\n            return True\n"
+
+
+@pytest.fixture(autouse=True)
+def _no_child_outlives_a_test():
+    before = set(children_of(os.getpid()))
+    yield
+    assert set(children_of(os.getpid())) <= before
+
+
+def changed(folder, right, wrong):
+    assert right in KV.read_text()
+    (folder / "kv.py").write_text(KV.read_text().replace(right, wrong, 1))
+    return folder / "kv.py"
+
+
+@pytest.mark.long
+def test_the_example_passes_under_faults_through_all_routes_and_repeats(tmp_path):
+    faults = (Fault("kill", 0.5, 0.2), Fault("power-loss", 1.5, 1.0), Fault("isolate", 3.0, 1.0))
+    options = {"snapshot_entries": 12, "keep_entries": 0}
+    plan = replace(PLAN, duration_s=5.1, rate_per_client=8.0, faults=faults, options=options)
+    simulation, sent = Simulation(plan, tmp_path), bytearray()
+    simulation.cluster.network.on_send.append(lambda _, data: sent.extend(data))
+    simulation.run(tmp_path)
+    assert simulation.journal.failure is None
+    assert all(simulation.journal.coverage[event] for event in COVERAGE)
+    assert all(b" /v1/state-machine/" + route in sent for route in (b"commands", b"queries", b"digests"))
+    assert run_plan(plan).digest == simulation.journal.digest.hexdigest()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("right", "wrong", "voters", "name"),
+    [
+        (PUT, f"            state['noise'] = {RANDOM}\n{PUT}", 3, "not-deterministic"),
+        (PUT, PUT.replace("True", RANDOM), 3, "not-deterministic"),
+        ("if state.get(key) != expected:", "if False:", 1, "linearizability"),
+    ],
+    ids=["random row", "random reply", "compare-and-set that does not compare"],
+)
+def test_a_wrong_program_fails(right, wrong, voters, name, tmp_path):
+    program = changed(tmp_path, right, wrong)
+    assert program_problem(program) == ""
+    assert run_plan(replace(PLAN, voters=voters, clients=4, state_machine=str(program))).failure.property == name
+
+
+def test_a_program_that_cannot_be_simulated_is_named(tmp_path):
+    assert "none cannot be simulated: its process cannot be run: No such file" in program_problem(tmp_path / "none")
+    assert "its process exited with status 3" in program_problem(changed(tmp_path, "run(apply, query)", "exit(3)"))
+    assert 'refuses {"get":"k"}' in program_problem(changed(tmp_path, '{"get":', '{"read":'))

@@ -1,0 +1,53 @@
+"""Small hand-written plans catch injected bugs of the node and its log, and pass without them."""
+
+import re
+
+import pytest
+from msgspec.structs import replace
+
+from harness.simulation.cluster.plan import Fault, Plan
+from harness.simulation.cluster.run import run_plan
+from harness.simulation.core.seed_search import first_found, seeds_from
+from model_checks.mutants import injected
+from model_checks.mutants.node import BUGS
+from model_checks.mutants.storage import NEVER_SYNCED
+
+ISOLATED_LEADERS = Plan(
+    seed=0,
+    duration_s=3.0,
+    clients=4,
+    rate_per_client=15.0,
+    attempt_timeout_s=0.3,
+    faults=(Fault("isolate", 0.2, 1.2), Fault("isolate", 1.6, 1.2)),
+)
+SLOW_LOG = Plan(seed=0, duration_s=2.0, clients=4, rate_per_client=15.0, disk_latency_s=0.08, attempt_timeout_s=0.1)
+HUNG_DISK = Plan(
+    seed=0,
+    duration_s=1.0,
+    voters=1,
+    rate_per_client=15.0,
+    limits={"request_timeout_s": 0.6},
+    faults=(Fault("hung-disk", 0.3, 1.5),),
+)
+POWER_LOSS = Plan(seed=0, duration_s=1.0, voters=1, rate_per_client=15.0, faults=(Fault("power-loss", 0.8, 0.1),))
+
+CAUGHT = (
+    (BUGS["stale-read"], ISOLATED_LEADERS, "stale-read|linearizability"),
+    (BUGS["early-ack"], ISOLATED_LEADERS, "uncommitted-write|write-response|linearizability"),
+    (BUGS["no-dedupe"], SLOW_LOG, "specified-reply|linearizability"),
+    (BUGS["definite-failure-of-a-write-in-the-log"], HUNG_DISK, "false-not-done|client-conclusion"),
+    (NEVER_SYNCED, POWER_LOSS, "unexpected-exit|log-durability|linearizability"),
+)
+"""Each bug, a plan that exposes it, and the properties that may reveal it."""
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("bug", "plan", "properties"), CAUGHT, ids=[bug.name for bug, *_ in CAUGHT])
+def test_an_injected_bug_is_found(bug, plan, properties):
+    def failing(seed):
+        failure = run_plan(replace(plan, seed=seed)).failure
+        return replace(plan, seed=seed) if failure and re.fullmatch(properties, failure.property) else None
+
+    with injected(bug):
+        found = first_found(seeds_from(0), failing)
+    assert run_plan(found).failure is None
