@@ -9,6 +9,7 @@ import structlog.testing
 import trio
 from msgspec import structs
 
+from harness.simulation.runtime.network import LinkConditions
 from impl.node.membership import client_urls, configured_addresses, peer_addresses
 from impl.node.node import MEMBERSHIP_LOST_MESSAGES
 from impl.node.service import NotDone, OutcomeUnknown
@@ -38,6 +39,8 @@ async def test_a_cluster_grows_by_two_that_know_nobody_and_shrinks_by_two_initia
         for node_id in (4, 5):
             assert (await cluster.join(node_id)).status().membership == "voter"
             sent += await chat.send_many(await cluster.leader(), f"with {node_id}: ", 30)
+        # With unequal latencies, the next election could overtake the response of a leader that removes itself.
+        cluster.network.conditions = LinkConditions(latency_s=(0.0005, 0.0005))
         for node_id in (1, 2):
             await cluster.change(remove=[node_id], through=cluster.nodes[5])
             await until_removed(cluster.nodes[node_id])
