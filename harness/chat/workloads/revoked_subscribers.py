@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, Literal
 
+import msgspec
 import trio
 
 from harness.chat.workloads.chat import ClientState
@@ -27,6 +28,7 @@ from harness.chat.workloads.subscribers import (
     describe_delivery,
 )
 from harness.chat.workloads.subscription import Observer
+from harness.chat.workloads.visitors import Visitor
 from harness.chat.workloads.websocket_client import SocketClosed
 from harness.randomness import substream
 from impl.client.client import Client
@@ -139,6 +141,17 @@ class SessionSubscriber(Subscriber):
             await trio.sleep(self.rng.uniform(POLL_PAUSE_S, AFTER_END_S / 2))
 
 
+@dataclass
+class VisitorSubscriber(Subscriber):
+    """A subscriber that shares the current session of a visitor. Only a simulation can check what it receives."""
+
+    visitor: Visitor = field(kw_only=True)
+
+    @property
+    def reader(self) -> Client:
+        return self.client.in_session(self.visitor.session, self.visitor.user_id)
+
+
 def draw_behaviors(rng: random.Random) -> tuple[Behavior, ...]:
     """Return the behaviors of a random number of subscribers, some of which may share a user."""
     return tuple(_draw_behavior(rng) for _ in range(rng.choice((0, 1, 2, 3, 3, 4))))
@@ -154,13 +167,15 @@ def _draw_behavior(rng: random.Random) -> Behavior:
         start=start,
         one_chat=start != "last" and rng.random() < 0.6,
         stall_s=rng.choice((0.0, 0.0, 0.5, 2.0)),
-        presence=rng.random() < 0.25,
+        presence=rng.random() < 0.2,
         token=rng.random() < 0.35,
+        visitor=rng.random() < 0.4,
     )
 
 
 def subscribers_of(
     people: Sequence[ClientState],
+    visitors: Sequence[Visitor],
     behaviors: Sequence[Behavior],
     service: Service,
     seed: int,
@@ -173,9 +188,12 @@ def subscribers_of(
     urls, connect = [*service.urls.values()], partial(connect_to, tls=service.tls)
     for number, behavior in enumerate(behaviors):
         person, rng = people[behavior.lane % len(people)], substream(seed, "listener", number)
-        client = service.client_of(person.lane, person.user_id)
-        common = client, rng, urls, connect, number, behavior, observe
-        if in_sessions or behavior.token:
+        visitor = visitors[behavior.lane % len(visitors)] if behavior.visitor and visitors else None
+        client = service.client_of(person.lane, str((visitor or person).user_id))
+        common = client, rng, urls, connect, number, msgspec.structs.replace(behavior, visitor=bool(visitor)), observe
+        if visitor:
+            subscribers.append(VisitorSubscriber(*common, visitor=visitor))
+        elif in_sessions or behavior.token:
             sessions = Sessions(client, f"user-{person.lane}", list(service.through.values()), rng, behavior.token)
             subscribers.append(SessionSubscriber(*common, sessions=sessions))
         else:

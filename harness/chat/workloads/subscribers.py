@@ -29,7 +29,7 @@ from harness.chat.workloads.subscription import Notice, Observer, Page, Subscrip
 from harness.chat.workloads.websocket_client import SocketClosed
 from impl.chat.commands import Event, Message
 from impl.client.client import Client
-from impl.client.errors import NotDone
+from impl.client.errors import NotDone, RequestInvalid
 from impl.http.limits import PAGE_MAX_ITEMS
 from impl.http.server import parse_bind
 from impl.runtime.supervisor import TimeLimit
@@ -87,6 +87,8 @@ class Behavior(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_f
     """Whether it asks who is online, and reports that it is typing."""
     token: bool = False
     """Whether it uses API tokens, which it sometimes revokes."""
+    visitor: bool = False
+    """Whether it subscribes as a visitor, if the run has any. Their chats and sessions change in every way."""
 
 
 @dataclass
@@ -126,8 +128,8 @@ class Subscriber:
             try:
                 seconds = self.rng.uniform(MIN_CONNECTION_S, self.behavior.connection_s)
                 await self.subscribe_for(transport, seconds, move_on_after)
-            except CONNECTION_ERRORS:
-                await trio.sleep(POLL_PAUSE_S)
+            except (*CONNECTION_ERRORS, RequestInvalid):  # the checks judge refusals
+                await trio.sleep(self.rng.uniform(POLL_PAUSE_S, 4 * POLL_PAUSE_S))
 
     def choose_chat(self) -> None:
         """Choose the chat to follow next, if any, giving rarely used chats the same chance as busy ones."""
@@ -169,7 +171,7 @@ class Subscriber:
 
     async def _type(self, chat_id: int) -> None:
         with suppress(*CLIENT_ERRORS):
-            await self.client.say_typing(chat_id)
+            await self.reader.say_typing(chat_id)
 
     def _record(self, subscription: Subscription, notice: Notice) -> None:
         self.observe(subscription, notice)
@@ -203,6 +205,7 @@ class Subscribers:
 
     def __init__(self, subscribers: Sequence[Subscriber], move_on_after: TimeLimit = trio.move_on_after) -> None:
         self._subscribers = subscribers
+        self._compared = [one for one in subscribers if not one.behavior.visitor]  # visitors delete their chats
         self._move_on_after = move_on_after
         self.violation = ""
         """Describes the first delivery violation; empty if there is none."""
@@ -235,15 +238,15 @@ class Subscribers:
         missing = "the logs of all chats were not read"
         with self._move_on_after(CATCH_UP_S):
             readers = dict(members)
-            for subscriber in self._subscribers:  # finds chats whose creation had an unknown outcome
+            for subscriber in self._compared:  # finds chats whose creation had an unknown outcome
                 readers |= {chat.chat_id: subscriber.client for chat in (await subscriber.client.chats()).items}
             logs = {chat_id: await log_of(chat_id, client) for chat_id, client in readers.items()}
             missing = ""
-            for subscriber in [one for one in self._subscribers if one.behavior.start == "last"]:
+            for subscriber in [one for one in self._compared if one.behavior.start == "last"]:
                 while missing := missing_delivery(subscriber.received, subscriber.user_id, logs):  # noqa: ASYNC110 - no event to wait on
                     await trio.sleep(POLL_PAUSE_S)
         if logs:
-            self.violation = next(filter(None, (one.first_error(logs) for one in self._subscribers)), "")
+            self.violation = next(filter(None, (one.first_error(logs) for one in self._compared)), "")
         return f"{missing} within {CATCH_UP_S:g} s after all faults healed" if missing else ""
 
     def write(self, path: Path) -> None:

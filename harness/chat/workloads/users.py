@@ -108,8 +108,8 @@ class ChatUsers:
 
     def subscribe(self, nursery: trio.Nursery, behaviors: Sequence[Behavior], observe: Observer = ignore) -> None:
         """Start a subscriber for each behavior. They run until the end of ``check_recovery``."""
-        people, params = self.workload.people, self._params
-        created = subscribers_of(people, behaviors, self.service, params.seed, observe, in_sessions=params.sessions)
+        people, params = (self.workload.people, self.visitors.people if self.visitors else ()), self._params
+        created = subscribers_of(*people, behaviors, self.service, params.seed, observe, in_sessions=params.sessions)
         self.subscribers = Subscribers(created, self._move_on_after)
 
         async def run() -> None:

@@ -8,7 +8,7 @@ module checks only the plain requests, for which there is none.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from random import Random
@@ -85,6 +85,10 @@ class Visitors:
         self._calling = trio.CancelScope()
         self.violation = ""
         """Describes the first wrong response to a plain request; empty if there is none."""
+
+    @property
+    def people(self) -> Sequence[Visitor]:
+        return self._visitors
 
     async def set_up(self, recorder: Recorder, *, needs_login: bool) -> None:
         """Register the visitors, as operations of the history, and give them a chat. Raises ``SetUpFailed``."""

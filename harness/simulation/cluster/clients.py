@@ -13,6 +13,7 @@ import trio
 
 from harness.chat.workloads.chat import ChatWorkload
 from harness.chat.workloads.client_calls import Service
+from harness.chat.workloads.subscription import Observer, ignore
 from harness.chat.workloads.users import ChatUsers
 from harness.recorder import Recorder
 from harness.run.checker_process import check_history
@@ -132,9 +133,11 @@ class ChatClients(Clients):
     """The chat's users and subscribers."""
 
     model = "chat"
+    observe_subscription: Observer
 
     def __init__(self, plan: Plan, cluster: SimulatedCluster, journal: Journal) -> None:
         super().__init__(plan, cluster, journal)
+        self.observe_subscription = ignore
         self.users = ChatUsers(self._params, self.recorder)
         self.service = self._new_service(self.users.credentials)
 
@@ -151,7 +154,7 @@ class ChatClients(Clients):
             await self.users.add_visitors(self._plan.visits, self._plan.visit_rate, self._end_history)
         self.workload = self.users.workload
         self._follow_nodes()
-        self.users.subscribe(self._cluster.nursery, self._plan.subscribers)
+        self.users.subscribe(self._cluster.nursery, self._plan.subscribers, self.observe_subscription)
 
     async def run(self) -> None:
         """Make requests until ``stop`` is called."""

@@ -20,6 +20,7 @@ from harness.simulation.checks.bounds import Bounds
 from harness.simulation.checks.committed_log import CommittedLog
 from harness.simulation.checks.node_logs import NodeLogs
 from harness.simulation.checks.raft import RaftInvariants
+from harness.simulation.checks.subscriptions import SubscriptionChecks
 from harness.simulation.cluster.clients import ChatClients
 from harness.simulation.cluster.machines import SimulatedCluster
 from harness.simulation.cluster.nemesis import Nemesis
@@ -98,6 +99,9 @@ class Simulation:
         self._logs = NodeLogs(self.journal)
         self.clients: ChatClients | PluginClients
         self.clients = (PluginClients if plan.state_machine else ChatClients)(plan, cluster, self.journal)
+        self._subscriptions = SubscriptionChecks(cluster, self.log, self.journal)
+        if isinstance(self.clients, ChatClients):
+            self.clients.observe_subscription = self._subscriptions.observe
 
     def run(self, out: Path) -> None:
         """Run the simulation, leaving its results in ``journal``."""
@@ -124,6 +128,8 @@ class Simulation:
                     await self.nemesis.run(self.clients.stop)
                 await self.nemesis.recover(self.clients.history.getvalue())
                 await self.clients.check_recovery()
+                if isinstance(self.clients, ChatClients):
+                    await self._subscriptions.check_recovery(self.clients.users)
                 await self._raft.check_final_states()
                 await self.log.check_final_states()
                 self.attempts.count_unknown_outcomes()

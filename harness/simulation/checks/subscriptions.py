@@ -1,0 +1,388 @@
+"""Checks every subscription against the committed log while it runs.
+
+*Safety.* Whatever a node sends must be what ``spec.chat.subscriptions`` gives in some committed state in which the
+subscriber has access. These states begin with the last one before the request, and never go back.
+
+*Timeliness.* A node *owes* a subscriber the messages that it has applied, the end of a stream that may not continue,
+and keep-alives. It must send something within ``PATIENCE_S`` and a few latencies, unless it is paused, waits for a read
+of its state or cannot reach the client, or the client is not reading.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Final
+
+import msgspec
+import trio
+
+from harness.chat.workloads.client_calls import CLIENT_ERRORS
+from harness.chat.workloads.subscribers import CONNECTION_ERRORS, TRANSPORTS, connect_to
+from harness.chat.workloads.subscription import End, Notice, Page, Subscription
+from harness.chat.workloads.users import ChatUsers
+from harness.randomness import substream
+from harness.simulation.checks.committed_log import CommittedLog, shortened
+from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster, client_host
+from harness.simulation.cluster.outcome import Event, Journal
+from harness.simulation.runtime.network import Socket
+from impl.chat.subscriptions import presence
+from impl.chat.subscriptions.dispatcher import IDLE_CHECK_S
+from impl.chat.subscriptions.subscriber import ChatPresence, Gap
+from impl.client.credentials import session_of
+from spec.chat import Message, affected_members, chat_of, user_exists
+from spec.chat import subscriptions as spec
+from spec.chat.account_types import State
+
+TICK_S: Final = 0.04
+"""The interval at which the timeliness of open subscriptions is checked."""
+
+PATIENCE_S: Final = 0.05
+
+RELEASE_S: Final = 30.0
+"""The time in which a node must notice that a subscriber has gone: two keep-alives or the longest poll."""
+
+COVERAGE = (
+    *(f"message delivered by /v1/{transport}" for transport in TRANSPORTS),
+    "message delivered by the client library",
+    "subscriber fell behind",
+    "subscription ended: session-ended",
+    "presence confirmed",
+)
+
+
+@dataclass(eq=False)
+class _Watch:
+    """What is known about one open subscription."""
+
+    subscription: Subscription
+    machine: Machine | None  # None for the client library, which changes nodes
+    process: NodeProcess | None
+    first_index: int  # of the last entry that was applied anywhere before the request
+    position: int
+    requested_s: float
+    index: int = 0  # of the earliest state that explains everything received so far
+    settled_index: int = 0  # of an entry that the node had applied before it read the next message
+    expected: deque[spec.Event] = field(default_factory=deque)  # in the state at ``index``
+    has_position: bool = False
+    has_begun: bool = False  # the node's first, linearizable read is over
+    owed_since_s: float | None = None
+    led_at_s: float = 0.0  # when the node last may have known a leader
+    restores: int = 0
+    evidence: deque[Event] = field(default_factory=lambda: deque(maxlen=2))
+
+    def has_access(self, state: State) -> bool:
+        if not (token := self.subscription.client.token):
+            return not state.needs_sessions
+        return session_of(token) in (session.session_id for session in state.sessions)
+
+    def events_after(self, state: State, position: int) -> tuple[spec.Event, ...]:
+        return spec.events_after(state.chat, self.user_id, position, self.subscription.only_chat or None)
+
+    @property
+    def user_id(self) -> int:
+        return self.subscription.client.user_id or 0
+
+
+class SubscriptionChecks:
+    """The observer of all subscriptions of a run."""
+
+    def __init__(self, cluster: SimulatedCluster, log: CommittedLog, journal: Journal) -> None:
+        self._cluster, self._log, self._journal = cluster, log, journal
+        self._watches: dict[Subscription, _Watch] = {}
+        self._applied: dict[NodeProcess, int] = {}
+        self._slow_until_s = 0.0  # when the last segment on a slow link will have arrived
+        cluster.network.on_send.append(self._observe_segment)
+        cluster.on_start.append(self._observe_node)
+
+    def _observe_node(self, process: NodeProcess) -> None:
+        self._applied[process] = 0
+        process.node.raft.on_applied.append(lambda entries, _: self._applied.update({process: entries[-1].index}))
+
+    def _observe_segment(self, sock: Socket, _: bytes) -> None:
+        if (extra_s := self._cluster.network.extra_latency_s) and client_host(0) in sock.route:
+            arrival_s = self._cluster.clock.now + sum(extra_s.get(host, 0.0) for host in sock.route)
+            self._slow_until_s = max(self._slow_until_s, arrival_s)
+
+    def _note(self, watch: _Watch, text: str) -> Event:
+        nodes = () if watch.machine is None else (watch.machine.node_id,)
+        users = self._log.states[watch.first_index].chat.users
+        name = next((user.username for user in users if user.user_id == watch.user_id), "a user")
+        return Event(self._cluster.clock.now, "client", f"{name} {text}", nodes, name, self._cluster.clock.now)
+
+    def _fail(self, watch: _Watch, name: str, text: str) -> None:
+        subscription, last = watch.subscription, self._note(watch, text)
+        start = "from now" if subscription.since is None else f"after position {shortened(subscription.since)}"
+        request = self._note(watch, f"subscribes to /v1/{subscription.transport} {start}")
+        request = msgspec.structs.replace(request, time_s=watch.requested_s, end_s=watch.requested_s)
+        self._journal.fail(name, last.text, (request, *watch.evidence, last))
+
+    # --- safety ------------------------------------------------------------------------------------------------------
+
+    def observe(self, subscription: Subscription, notice: Notice) -> None:
+        """Check one step of a subscription."""
+        if notice == "requested":
+            self._begin(subscription)
+            return
+        watch = self._watches[subscription]
+        if notice == "closed":
+            del self._watches[subscription]
+        elif notice == "accepted":
+            self._journal.coverage[f"route: GET /v1/{subscription.transport}"] += 1
+            if not watch.has_access(self._log.states[watch.first_index]) and subscription.transport != "socket":
+                self._fail(watch, "wrong-delivery", "can subscribe although its session has ended")
+            if not watch.has_position:  # it starts here at the latest
+                watch.position = self._log.states[-1].chat.last_id
+        elif isinstance(notice, Page):
+            self._check_page(watch, notice)
+        elif isinstance(notice, Gap):
+            self._journal.coverage["subscriber got a gap"] += 1
+            if notice.after < watch.position or notice.position < notice.after:
+                self._fail(watch, "wrong-delivery", f"is told of {notice} at position {watch.position}")
+            self._check_page(watch, Page((), notice.after))
+        elif isinstance(notice, ChatPresence):
+            self._check_presence(watch, notice)
+        elif isinstance(notice, End):
+            self._check_end(watch, notice.reason)
+
+    def _begin(self, subscription: Subscription) -> None:
+        machine = next((one for one in self._cluster.machines.values() if one.url == subscription.url), None)
+        process, index, now = machine.process if machine else None, self._log.last_index, self._cluster.clock.now
+        watch = _Watch(subscription, machine, process, index, subscription.since or 0, now, led_at_s=now)
+        watch.has_position = subscription.since is not None
+        if process is not None and process.server is not None:
+            watch.restores = process.node.raft.applier.statistics().restored
+        self._watches[subscription] = watch
+        self._move_to(watch, index)
+        self._cluster.clock.call_later(TICK_S, self._tick, watch)
+
+    def _move_to(self, watch: _Watch, index: int) -> None:
+        state = self._log.states[index]
+        if index == watch.first_index or state.chat.chats is not self._log.states[watch.index].chat.chats:
+            watch.expected = deque(watch.events_after(state, watch.position))
+        watch.index = index
+
+    def _advance(self, watch: _Watch, explains: Callable[[spec.Event | None, State], bool]) -> bool:
+        """Move to the earliest state for which ``explains`` holds, given the next message in it. Return False if there
+        is none before the log or the subscriber's access ends."""
+        while watch.has_access(state := self._log.states[watch.index]):
+            if explains(watch.expected[0] if watch.expected else None, state):
+                return True
+            if watch.index == self._log.last_index:
+                break
+            self._move_to(watch, watch.index + 1)
+        return False
+
+    def _check_page(self, watch: _Watch, page: Page) -> None:
+        subscription, watch.has_begun = watch.subscription, True
+        if not watch.has_position:
+            start = page.events[0].message.message_id - 1 if page.events else page.position
+            if subscription.transport == "socket":
+                start = min(start, watch.position)
+            watch.has_position = True
+            watch.position = max(start, self._log.states[watch.first_index].chat.last_id)
+            self._move_to(watch, watch.first_index)
+        for event in page.events:
+            self._check_message(watch, spec.Event(event.chat_id, Message(*msgspec.structs.astuple(event.message))))
+
+        def is_complete(following: spec.Event | None, state: State) -> bool:
+            is_skipped = following is not None and (page.is_all or following.message.message_id <= page.position)
+            return not is_skipped and watch.position <= page.position <= state.chat.last_id
+
+        if (page.is_all or page.position != watch.position) and not self._advance(watch, is_complete):
+            claim = f"is told that nothing is left {'after' if page.is_all else 'up to'} {shortened(page.position)}"
+            self._fail(watch, "wrong-delivery", f"{claim}, which is wrong at {shortened(watch.position)}")
+        watch.position = page.position
+        waited_s = self._cluster.clock.now - watch.requested_s
+        if not page.events and subscription.since is not None and waited_s < subscription.wait_s:
+            self._fail(watch, "wrong-delivery", f"gets an empty response before its wait of {subscription.wait_s} s")
+
+    def _check_message(self, watch: _Watch, event: spec.Event) -> None:
+        message, due = event.message, watch.expected[0] if watch.expected else None
+        received = f"receives {_describe(event)}"
+
+        def is_next(following: spec.Event | None, _: State) -> bool:
+            return following is not None and following.message.message_id == message.message_id
+
+        def is_in(state: State) -> bool:
+            return message in chat_of(state.chat, event.chat_id).messages[message.seq - 1 : message.seq]
+
+        settled, problem = self._log.states[watch.settled_index].chat, ""
+        if message.message_id <= watch.position:
+            problem = "twice or out of order"
+        elif not self._advance(watch, is_next):
+            due = due or next(iter(watch.expected), None)
+            problem = "although it is not a member, or the message is not committed"
+            if due is not None and due.message.message_id < message.message_id:
+                problem = f"without {_describe(due)}"
+            elif not watch.has_access(self._log.states[watch.index]):
+                problem = "which was posted after its session had ended"
+        elif watch.expected.popleft() != event and not any(map(is_in, self._log.states[watch.first_index :])):
+            problem = f"with the text {message.text[:30]!r}, which was erased before it subscribed or never posted"
+        elif message.message_id <= settled.last_id and not affected_members(message):
+            visible = spec.visible(chat_of(settled, event.chat_id), watch.user_id)
+            if message.seq not in (one.seq for one in visible):
+                problem = "although the node had applied its departure from that chat before"
+        if not problem and watch.subscription.credits < 0:
+            problem = "in a frame with more messages than it had credits for"
+        if problem:
+            self._fail(watch, "wrong-delivery", f"{received} {problem}")
+        watch.position = message.message_id
+        watch.evidence.append(self._note(watch, received))
+        source = f"/v1/{watch.subscription.transport}" if watch.machine else "the client library"
+        self._journal.coverage[f"message delivered by {source}"] += 1
+
+    def _check_presence(self, watch: _Watch, update: ChatPresence) -> None:
+        subscription, named = watch.subscription, {*update.here, *update.typing}
+        states = [state for state in self._log.states[watch.first_index :] if watch.has_access(state)]
+        memberships = [chat_of(state.chat, update.chat_id).members for state in states]
+        if named:
+            is_true = watch.user_id in update.here and any(named <= members for members in memberships)
+        else:
+            is_true = any(watch.user_id not in members for members in memberships)
+        if not is_true or not subscription.wants_presence or subscription.only_chat not in (0, update.chat_id):
+            self._fail(watch, "wrong-presence", f"receives {shortened(update)}, which contradicts the members")
+
+    def _check_end(self, watch: _Watch, reason: str) -> None:
+        self._journal.coverage[f"subscription ended: {reason}"] += 1
+        states, chat_id = self._log.states[watch.first_index :], watch.subscription.only_chat
+        if reason in ("session-ended", "session-needed", "unknown-user"):
+            is_true = not watch.has_access(states[-1]) or not user_exists(states[-1].chat, watch.user_id)
+        elif reason == "not-a-member":
+            is_true = chat_id > 0 and any(watch.user_id not in chat_of(one.chat, chat_id).members for one in states)
+        else:
+            is_true = not reason.startswith("status 4") or reason == "status 429"
+        if not is_true:
+            self._fail(watch, "wrong-refusal", f"loses its subscription with the reason {reason!r}, which is false")
+
+    # --- timeliness --------------------------------------------------------------------------------------------------
+
+    def _tick(self, watch: _Watch) -> None:
+        """Check a subscription while it is open. All tasks are waiting, so the node has dispatched its changes."""
+        if watch.subscription in self._watches and (process := watch.process) is not None and not process.has_ended:
+            self._cluster.clock.call_later(TICK_S, self._tick, watch)
+            if process.server is not None:
+                self._check_timeliness(watch, process)
+
+    def _check_timeliness(self, watch: _Watch, process: NodeProcess) -> None:
+        subscription, raft, network = watch.subscription, process.node.raft, self._cluster.network
+        now, route, applier = self._cluster.clock.now, (process.host, client_host(0)), raft.applier.statistics()
+        if process.is_paused or raft.driver.core.leader_id or not watch.has_begun:
+            watch.led_at_s = now
+        if subscription.credits == 0 and not process.is_paused:
+            watch.settled_index = self._applied[process]
+        if applier.restored > watch.restores and watch.has_begun:
+            watch.restores = applier.restored
+            self._journal.coverage["subscriber served across a snapshot"] += 1
+        is_excused = (
+            process.is_paused
+            or network.is_cut(route)
+            or network.is_cut(route[::-1])
+            or now <= self._slow_until_s
+            or subscription.reading_since > now
+            or applier.waiting_queries
+            or (not watch.has_begun and (raft.requests.open or not process.node.subscriptions.has_subscribers()))
+        )
+        if is_excused or not (owed := self._owed(watch, process)):
+            watch.owed_since_s = None
+        elif watch.owed_since_s is None or watch.owed_since_s < subscription.reading_since:
+            watch.owed_since_s = now
+        elif now - watch.owed_since_s > PATIENCE_S + 4 * network.conditions.latency_s[1]:
+            self._fail(watch, "late-delivery", f"is still waiting for {owed}")
+
+    def _owed(self, watch: _Watch, process: NodeProcess) -> str:
+        """Describe what the node should send now, or return an empty string."""
+        subscription, dispatcher, now = watch.subscription, process.node.subscriptions, self._cluster.clock.now
+        index, node = self._applied[process], f"node {process.node_id}"
+        state = self._log.states[index]
+        if index > watch.first_index and not watch.has_access(state):
+            return f"the end of its stream, although {node} has applied the end of its session"
+        if dispatcher.close_reason and watch.has_begun:
+            return f"the end of its stream, although {node} is stopping"
+        if now - watch.led_at_s > dispatcher.limits.leaderless_s + IDLE_CHECK_S:
+            return f"the end of its stream, although {node} has had no leader for {now - watch.led_at_s:.1f} s"
+        if watch.has_begun and now - subscription.reading_since > dispatcher.limits.stream_keep_alive_s + IDLE_CHECK_S:
+            return f"a keep-alive from {node}"
+        may_receive = subscription.credits > 0 and (watch.has_position or watch.position)
+        if may_receive and index >= watch.first_index and state.chat.last_id > watch.position:
+            for event in watch.events_after(state, watch.position)[:1]:
+                return f"{_describe(event)}, which {node} has applied"
+        return ""
+
+    # --- after the faults --------------------------------------------------------------------------------------------
+
+    async def check_recovery(self, users: ChatUsers) -> None:
+        """After the subscribers have stopped, check that presence becomes true and that no node keeps a subscriber."""
+        if users.subscribers.wants_presence:
+            await self._check_eventual_presence(users)
+
+        def holders() -> list[int]:
+            return [node_id for node_id, node in self._cluster.nodes.items() if node.subscriptions.has_subscribers()]
+
+        if not await _becomes_true(lambda: not holders(), RELEASE_S):
+            self._journal.fail("leaked-subscriber", f"node {holders()[0]} keeps a subscriber whose client has gone")
+        for process in self._applied:
+            if fallen_behind := process.node.subscriptions.statistics().fallen_behind:
+                self._journal.coverage["subscriber fell behind"] += fallen_behind
+
+    async def _check_eventual_presence(self, users: ChatUsers) -> None:
+        """Let one user watch another come online and type and, in some runs, stop typing and go offline."""
+        service, rng, people = users.service, substream(self._cluster.seed, "presence"), users.workload.people[:2]
+        chat_id, tokens = int(people[0].homes[0]), users.accounts.tokens if users.accounts else {}
+        ids = [int(person.user_id) for person in people]
+        if len(chat_of(self._log.states[-1].chat, chat_id).members & {*ids}) < 2:
+            return
+        clients = [service.client(0).in_session(tokens.get(user_id, ""), user_id) for user_id in ids]
+        seen: list[ChatPresence] = [ChatPresence(chat_id, (), ())]
+
+        def observe(subscription: Subscription, notice: Notice) -> None:
+            self.observe(subscription, notice)
+            if isinstance(notice, ChatPresence):
+                seen.append(notice)
+
+        async def stay_online(number: int) -> None:
+            while True:
+                url, transport = rng.choice([*service.urls.values()]), rng.choice(("events", "socket"))
+                subscription = Subscription(clients[number], transport, url, None, rng, observe, chat_id, not number)
+                with suppress(*CONNECTION_ERRORS):
+                    async with await connect_to(url, service.tls) as stream:
+                        await subscription.run(stream)
+                await trio.sleep(presence.ROUND_S)
+
+        async def keep_typing() -> None:
+            while True:
+                with suppress(*CLIENT_ERRORS):
+                    await clients[1].say_typing(chat_id)
+                await trio.sleep(presence.TYPING_S / 2)
+
+        async def expect(what: str, is_active: bool, timeout_s: float) -> None:
+            def is_shown() -> bool:
+                return (ids[1] in seen[-1].here) == (ids[1] in seen[-1].typing) == is_active
+
+            if not await _becomes_true(is_shown, timeout_s):
+                self._journal.fail("wrong-presence", f"after {timeout_s:g} s, a member is not shown as {what}")
+
+        async with trio.open_nursery() as watching:
+            watching.start_soon(stay_online, 0)
+            async with trio.open_nursery() as active:
+                active.start_soon(stay_online, 1)
+                active.start_soon(keep_typing)
+                await expect("online and typing", True, 2 * presence.REPEAT_S + 5 * presence.ROUND_S)
+                active.cancel_scope.cancel()
+            if rng.random() < 0.2:  # idle seconds cost heartbeats
+                await expect("offline and no longer typing", False, RELEASE_S + presence.REPORT_EXPIRY_S)
+            watching.cancel_scope.cancel()
+        self._journal.coverage["presence confirmed"] += 1
+
+
+async def _becomes_true(condition: Callable[[], bool], timeout_s: float) -> bool:
+    with trio.move_on_after(timeout_s):
+        while not condition():  # noqa: ASYNC110 - no event to wait on
+            await trio.sleep(TICK_S)
+    return condition()
+
+
+def _describe(event: spec.Event) -> str:
+    return f"message {event.message.seq} ({event.message.kind}) of chat {shortened(event.chat_id)}"

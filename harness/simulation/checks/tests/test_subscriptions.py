@@ -1,0 +1,105 @@
+"""The checks of subscriptions, on correct nodes and on nodes with an injected bug."""
+
+import msgspec
+import pytest
+
+from harness.chat.workloads.subscribers import Behavior
+from harness.simulation.cluster.plan import Fault, Plan
+from harness.simulation.cluster.run import run_plan
+from impl.api import schemas
+from impl.chat.subscriptions.dispatcher import Dispatcher
+from impl.chat.subscriptions.presence import Presence
+from impl.chat.subscriptions.subscriber import ChatPresence, Ended, Subscriber
+from model_checks.mutants import Bug, injected, wrap
+from model_checks.mutants.node import SUBSCRIPTION_BUGS
+
+pytestmark = pytest.mark.long
+
+STREAM = Behavior(transport="events", connection_s=8.0)
+PRESENCE = Behavior(transport="events", connection_s=8.0, presence=True)
+
+
+def outcome_with(behaviors, replacements=(), **fields):
+    plan = Plan(**{"seed": 1, "duration_s": 2.0, "voters": 1, "subscribers": tuple(behaviors)} | fields)
+    with injected(Bug("test", "a bug of this test", tuple(replacements))):
+        return run_plan(plan)
+
+
+def nothing(*_):
+    pass
+
+
+async def with_other_texts(original, self, limit):
+    events = await original(self, limit)
+    for event in events:
+        event.message = msgspec.structs.replace(event.message, text="other")
+    return events
+
+
+def with_a_future_position(original, items, position, has_more):
+    return original(items, position + 2**40, has_more)
+
+
+async def refusing(original, self, limit):
+    raise Ended("session-ended")
+
+
+def showing_a_stranger(original, self, subscriber, chat_id):
+    subscriber.presence_updates[chat_id] = ChatPresence(chat_id, (1, subscriber.user_id), ())
+
+
+def test_correct_nodes_serve_every_kind_of_subscriber():
+    transports = [Behavior(transport=name) for name in ("sync", "socket")]
+    others = [Behavior(transport="events", uses_library=True), Behavior(start="now", one_chat=True, connection_s=0.3)]
+    outcome = outcome_with([PRESENCE, *transports, *others])
+    assert outcome.failure is None
+    for source in ("/v1/events", "/v1/sync", "/v1/socket", "the client library"):
+        assert outcome.coverage[f"message delivered by {source}"]
+    assert outcome.coverage["presence confirmed"]
+
+
+@pytest.mark.parametrize(
+    ("behavior", "replacements", "name", "detail"),
+    [
+        (Behavior(transport="sync"), SUBSCRIPTION_BUGS["lost-at-reconnect"].replaces, "wrong-delivery", ""),
+        (Behavior(transport="socket"), SUBSCRIPTION_BUGS["credits-ignored"].replaces, "wrong-delivery", "credits"),
+        (STREAM, [wrap(Subscriber, "_catch_up", with_other_texts)], "wrong-delivery", "with the text 'other'"),
+        (
+            Behavior(transport="sync"),
+            [wrap(schemas, "event_page", with_a_future_position)],
+            "wrong-delivery",
+            "is left",
+        ),
+        (STREAM, [wrap(Subscriber, "_catch_up", refusing)], "wrong-refusal", "session-ended"),
+        (STREAM, [wrap(Dispatcher, "dispatch", lambda original, self: original(self) and ())], "late-delivery", "has"),
+        (STREAM, [wrap(Dispatcher, "remove", nothing)], "leaked-subscriber", "node 1"),
+        (PRESENCE, [wrap(Presence, "on_follow", showing_a_stranger)], "wrong-presence", "contradicts the members"),
+        (PRESENCE, [wrap(Presence, "set_typing", nothing)], "wrong-presence", "online and typing"),
+    ],
+    ids=["lost", "credits", "text", "position", "refusal", "wakeup", "leak", "stranger", "typing"],
+)
+def test_an_injected_bug_is_found(behavior, replacements, name, detail):
+    failure = outcome_with([behavior], replacements, rate_per_client=30.0).failure
+    assert failure.property == name
+    assert detail in failure.detail
+
+
+def test_a_stream_that_outlives_its_session_is_found():
+    behaviors = [Behavior(transport="events", token=True, connection_s=0.3)] * 3
+    failure = outcome_with(behaviors, SUBSCRIPTION_BUGS["heard-after-log-out"].replaces).failure
+    assert "session" in failure.detail
+    assert "subscribes to /v1/events" in failure.evidence[0].text
+
+
+def test_an_idle_stream_without_keep_alives_is_found():
+    quiet = {"rate_per_client": 0.1, "limits": {"stream_keep_alive_s": 0.5}, "duration_s": 5.0}
+
+    async def idle(*_):
+        pass
+
+    assert "keep-alive" in outcome_with([STREAM] * 3, [wrap(Dispatcher, "keep_alive", idle)], **quiet).failure.detail
+
+
+def test_a_stream_that_stays_on_a_node_without_a_leader_is_found():
+    cut = {"voters": 2, "faults": (Fault("isolate", 0.2, 4.0),), "limits": {"leaderless_s": 0.5}, "duration_s": 4.5}
+    assert "no leader" in outcome_with([STREAM] * 3, [wrap(Dispatcher, "end_all", nothing)], **cut).failure.detail
