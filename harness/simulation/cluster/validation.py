@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 from pathlib import Path
+from typing import Any
 
+from harness.chat.workloads.chat import MIX
 from harness.run.params import MAX_CLIENTS, MAX_DURATION_S, MAX_NODES
 from harness.simulation.cluster.faults import FAULT_KINDS
 from harness.simulation.cluster.moments import MOMENTS
@@ -18,6 +20,20 @@ from model_checks.mutants.node import BUGS
 MAX_LATENCY_S = 0.1
 """Above this, a cluster may never elect a leader."""
 
+FIXED_OPTIONS: dict[str, Any] = {
+    "cluster": "plan",
+    "node_id": 1,
+    "data_dir": Path(),
+    "http": "127.0.0.1:1",
+    "peer": "127.0.0.1:2",
+    "peers": {},
+    "peer_urls": {},
+    "state_machine": None,
+    "trace_file": None,
+    "chat_process": "none",
+}
+"""The options that a plan cannot set, with valid values."""
+
 
 def check_plan(plan: Plan) -> None:
     """Raise ``ValueError`` if the plan has an unknown name or a value out of range."""
@@ -25,7 +41,9 @@ def check_plan(plan: Plan) -> None:
     _check_names("trigger", (fault.trigger for fault in plan.faults if fault.trigger), MOMENTS)
     _check_names("bug", filter(None, [plan.bug]), BUGS)
     limits_of(plan.limits)
-    NodeConfig(cluster="plan", node_id=1, data_dir=Path(), http="127.0.0.1:1", peer="127.0.0.1:2", **plan.options)
+    _check_names("action", plan.mix, MIX)
+    _check_names("option", plan.options, [name for name in NodeConfig.model_fields if name not in FIXED_OPTIONS])
+    NodeConfig.model_validate(FIXED_OPTIONS | plan.options)
     fault_times_s = [time_s for fault in plan.faults for time_s in (fault.at_s, fault.duration_s, fault.delay_s)]
     ranges: tuple[tuple[str, Iterable[float], float, float], ...] = (
         ("seed and timing_seed", (plan.seed, plan.timing_seed), 0, 2**32),

@@ -36,6 +36,9 @@ FIXED = frozenset({"seed", "timing_seed", "duration_s", "faults", "mode", "bug",
 FIXED_IF_CALM = frozenset({"voters", "learners", "attempt_timeout_s", "operation_timeout_s"})
 """In a calm plan, a correct cluster could fail requests if these were smaller."""
 
+COUNTS = frozenset({"voters", "clients", "rate_per_client"})
+"""Fields whose values below the default are simpler still."""
+
 
 def _shorter_runs(plan: Plan) -> Iterator[Plan]:
     """Yield the plan without its end, and without its beginning."""
@@ -55,8 +58,9 @@ def _simpler_fields(plan: Plan) -> Iterator[Plan]:
     for field in fields(Plan):
         if field.name not in FIXED and not (plan.mode == "calm" and field.name in FIXED_IF_CALM):
             default = field.default_factory() if field.default is NODEFAULT else field.default
-            for value in _simpler_values(getattr(plan, field.name), default):
-                yield replace(plan, **{field.name: value})
+            value = getattr(plan, field.name)
+            simplest = min(value, default) if field.name in COUNTS else default
+            yield from (replace(plan, **{field.name: simpler}) for simpler in _simpler_values(value, simplest))
 
 
 def _simpler_values(value: Any, default: Any) -> Iterator[Any]:
@@ -65,8 +69,6 @@ def _simpler_values(value: Any, default: Any) -> Iterator[Any]:
         yield from map(dict, _without_chunks(tuple(value.items())))
     elif isinstance(value, tuple) and not default:
         yield from _without_chunks(value)
-    elif type(value) is int and value < default:
-        return  # such as a cluster of one node
     elif value != default:
         yield default
 

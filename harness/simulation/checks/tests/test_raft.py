@@ -1,0 +1,86 @@
+"""The checks of Raft's invariants, the nodes' logs and their final states, each with a bug that it must catch."""
+
+import pytest
+import structlog
+from msgspec.structs import replace
+
+from harness.simulation.cluster.plan import Fault, Plan
+from harness.simulation.cluster.run import run_plan
+from impl.api.fast_path import FastPath
+from impl.chat.state_machine import ChatStateMachine
+from impl.node.node import Node
+from impl.raft import Core
+from impl.raft.log import RaftLog
+from impl.raft.messages import RequestVoteResponse
+from impl.storage.wal import Wal
+from model_checks.mutants import Bug, injected, wrap
+
+pytestmark = pytest.mark.long
+
+log = structlog.get_logger()
+
+
+def failure(*faults, bugs=(), seeds=1, **fields):
+    """Return the property of the first failure in a few seeds, or ""."""
+    with injected(Bug("test", "", bugs)):
+        for seed in range(seeds):
+            plan = Plan(seed=seed, duration_s=2.0 if faults else 0.3, faults=faults, **fields)
+            if found := run_plan(plan).failure:
+                return found.property
+    return ""
+
+
+def test_a_forgotten_vote():
+    assert failure(Fault("kill", 0.0, 0.1), bug="lost-vote") == "vote-durability"
+
+
+def test_a_forgotten_entry():
+    def without_entries(original, self, hard_state, entries, base=None):
+        original(self, hard_state, [], base)
+
+    bugs = [wrap(Wal, "append", without_entries), wrap(ChatStateMachine, "commit", lambda *_: None)]
+    faults = (Fault("kill", 0.0, 0.1, node) for node in (1, 2, 3))
+    assert failure(*faults, bugs=bugs) == "log-durability"
+
+
+def test_a_second_vote():
+    def voting_twice(original, self, event):
+        effects = original(self, event)
+        votes = [message for message in effects.send if isinstance(message, RequestVoteResponse)]
+        effects.send += [replace(vote, target=vote.target % 3 + 1) for vote in votes if not vote.pre_vote]
+        return effects
+
+    assert failure(bugs=[wrap(Core, "step", voting_twice)]) == "one-vote-per-term"
+
+
+def test_two_leaders():
+    def unopposed(original, self):
+        self.term, self.voted_for = 1, self.settings.node_id
+        self._become_leader()
+
+    bugs = [wrap(Core, "_stand", unopposed), wrap(Core, "_receive", lambda *_: None)]
+    assert failure(bugs=bugs) == "election-safety"
+
+
+def test_a_leader_without_a_committed_entry():
+    bugs = [wrap(RaftLog, "is_up_to_date", lambda *_: True)]
+    faults = Fault("isolate", 0.0, 0.8, 1), Fault("kill", 0.8, 1.0)
+    assert failure(*faults, bugs=bugs, seeds=12, rate_per_client=10) == "leader-completeness"
+
+
+def test_states_that_differ():
+    bugs = [wrap(ChatStateMachine, "digest", lambda original, self: original(self) + str(self.path))]
+    assert failure(bugs=bugs) == "equal-states"
+
+
+def test_an_exception_in_a_request():
+    assert failure(bugs=[wrap(FastPath, "_send", lambda *_: 1 / 0)], voters=1) == "exception"
+
+
+@pytest.mark.parametrize(("message", "expected"), [("something broke", "logged-error"), ("this node was removed", "")])
+def test_an_error_in_the_log(message, expected):
+    def logging(original, self):
+        log.error(message)
+        original(self)
+
+    assert failure(bugs=[wrap(Node, "_leadership_changed", logging)], voters=1) == expected

@@ -1,0 +1,55 @@
+"""The text and the HTML of a counterexample, and the report of a campaign."""
+
+from harness.simulation.cluster.outcome import Event, Failure, Outcome
+from harness.simulation.search.campaign import FailedSeed, Summary
+from harness.simulation.search.counterexample import as_text, counterexample_of
+from harness.simulation.search.report import render
+from linearizability.verdict import Verdict
+
+EVENTS = (
+    Event(0.3, "leader", "node 1 becomes leader", (1,)),
+    Event(0.5, "fault", "node 3 is cut off", (3,)),
+    Event(2.0, "heal", "node 3 is reconnected", (3,)),
+)
+
+
+def example(text="reads nothing"):
+    evidence = (Event(0.6, "client", "sends", (1,), "client 0", 0.7), Event(0.8, "client", text, (3,), "client 1", 0.9))
+    failure = Failure("stale", f"the client {text}", 3.0, evidence)
+    return counterexample_of(Outcome(7, failure, "", {"isolate": 1}, {}, 2, 3.0, 0.1, EVENTS), "again", "Shrunk.")
+
+
+def test_events_up_to_the_contradiction_are_numbered_beside_their_lanes():
+    assert as_text(example()).splitlines() == [
+        "Shrunk.",
+        "",
+        "     time (s)     c0  c1  n1  n3",
+        "  1. 0.300        │   │   ★   │   node 1 becomes leader",
+        "  2. 0.500        │   │   │   ✕   node 3 is cut off",
+        "  3. 0.600–0.700  ●──────▶│   │   sends",
+        "  4. 0.800–0.900  │   ●──────▶│   reads nothing",
+        "",
+        "stale: the client reads nothing",
+        "",
+        "replay: again",
+    ]
+
+
+def test_text_from_a_run_stays_text():
+    hostile = "<script>\x1b[2J"
+    assert "\x1b" not in as_text(example(hostile))
+    failed = FailedSeed(7, hostile, hostile, "", "", "", hostile)
+    summary = Summary(first_seed=7, reason=hostile, failures=[failed], failures_by_property={hostile: 1}, bug=hostile)
+    summary.counterexample, summary.verdict, summary.coverage = example(hostile), Verdict.INVALID, {hostile: 0}
+    assert render(summary).count("<script>") == 1
+
+
+def test_the_report_groups_failures_and_shows_missing_coverage():
+    failures = [FailedSeed(seed, name, "wrong", "", "", "", "") for seed, name in enumerate(("a", "b", "a"))]
+    summary = Summary(first_seed=0, failures=failures, failures_by_property={"a": 2, "b": 1})
+    summary.coverage = {"common": 3, "rare": 0}
+    page = render(summary)
+    positions = [page.index(text) for text in ("a: 2 seeds", "Seed 0:", "Seed 2:", "b: 1 seed", "Seed 1:")]
+    assert positions == sorted(positions)
+    assert "1 of 2 required events occurred" in page
+    assert page.index("rare</th>") < page.index("✗ never") < page.index("common</th>")

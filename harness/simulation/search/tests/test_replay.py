@@ -1,0 +1,90 @@
+"""``telegraft harness replay``, ``shrink`` and ``report`` on simulated runs."""
+
+import json
+from pathlib import Path
+
+import msgspec
+import pytest
+import typer
+from typer.testing import CliRunner
+
+from harness.cli import register
+from harness.simulation.cluster.draw import draw_plan
+from harness.simulation.cluster.validation import check_plan
+from harness.simulation.search.replay import load_plan
+
+app = typer.Typer(rich_markup_mode=None)
+register(app)
+
+PLAN = {"seed": 1, "duration_s": 0.3, "clients": 1}
+FAULTS = [{"kind": "pause", "at_s": 0.0, "duration_s": 0.01}, {"kind": "kill", "at_s": 0.1, "duration_s": 0.01}]
+
+
+def harness(*words):
+    return CliRunner().invoke(app, ["harness", *map(str, words)], catch_exceptions=False)
+
+
+def saved(folder, **changes):
+    (folder / "mine.json").write_text(json.dumps(PLAN | changes))
+    return folder / "mine.json"
+
+
+@pytest.mark.long
+def test_a_failure_is_shrunk_replayed_byte_for_byte_and_reported_again(tmp_path):
+    shrunk = harness("shrink", saved(tmp_path, faults=FAULTS, bug="lost-vote"), "--out", tmp_path, "--json")
+    summary = json.loads(shrunk.stdout)
+    first = Path(summary["run_dir"])
+    assert (shrunk.exit_code, summary["counterexample"]["failure"]["property"]) == (1, "vote-durability")
+    assert [fault.kind for fault in load_plan(first).faults] == ["kill"]
+
+    replayed = harness("replay", tmp_path / "latest", "--out", tmp_path)
+    assert replayed.exit_code == 1
+    assert "identical to the recorded run" in replayed.stdout
+    assert (tmp_path / "latest").resolve() != first
+    for name in ("plan.json", "digest.txt", "history.jsonl", "nodes.log"):
+        assert (tmp_path / "latest" / name).read_bytes() == (first / name).read_bytes() != b""
+
+    page = (first / "report.html").read_bytes()
+    (first / "report.html").unlink()
+    assert harness("report", first).exit_code == 0
+    assert (first / "report.html").read_bytes() == page
+
+    (first / "plan.json").write_bytes(msgspec.json.encode(msgspec.structs.replace(load_plan(first), bug="")))
+    fixed = harness("replay", first, "--out", tmp_path)
+    assert fixed.exit_code == 0
+    assert "differs from the recorded run" in fixed.stdout
+
+
+@pytest.mark.parametrize(
+    ("changes", "words"),
+    [
+        ({"faults": [{"kind": "flood", "at_s": 0}]}, "unknown fault kind 'flood'"),
+        ({"faults": [{"kind": "kill", "at_s": 0, "trigger": "dawn"}]}, "unknown trigger 'dawn'"),
+        ({"faults": [{"kind": "kill", "at_s": -1}]}, "times of faults must be from 0"),
+        ({"bug": "none"}, "unknown bug 'none'"),
+        ({"voters": 0}, "voters"),
+        ({"duration_s": float("nan")}, "duration_s"),
+        ({"limits": {"size": 1}}, "size"),
+        ({"options": {"tick_ms": 0}}, "tick_ms"),
+        ({"options": {"node_id": 2}}, "node_id"),
+        ({"mix": {"juggle": 1}}, "unknown action 'juggle'"),
+        ({"votes": 3}, "unknown field `votes`"),
+    ],
+)
+def test_a_mistake_in_a_plan_is_a_usage_error(tmp_path, changes, words):
+    result = harness("replay", saved(tmp_path, **changes), "--out", tmp_path)
+    assert result.exit_code == 2
+    assert words in " ".join(result.stderr.split())
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_plan_may_be_saved_by_any_editor(tmp_path, encoding):
+    (tmp_path / "plan.json").write_text(json.dumps(PLAN, indent=1), encoding=encoding, newline="\r\n")
+    assert load_plan(tmp_path) == load_plan(saved(tmp_path))
+
+
+def test_drawn_plans_are_valid_and_survive_saving(tmp_path):
+    for seed in range(40):
+        check_plan(plan := draw_plan(seed))
+        (tmp_path / "plan.json").write_bytes(msgspec.json.encode(plan))
+        assert repr(load_plan(tmp_path)) == repr(plan)
