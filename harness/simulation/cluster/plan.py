@@ -47,7 +47,7 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     learners: int = 0
     options: dict[str, Any] = {}
     """Keys of ``NodeConfig``, for all nodes."""
-    limits: dict[str, float] = {}
+    limits: dict[str, int | float] = {}
     """Internal limits that differ from their defaults."""
     auth: Literal["header", "sessions", "required"] = "header"
     """header: clients name their user in a header. sessions: they log in. required: the nodes accept only tokens."""

@@ -100,6 +100,5 @@ def limits_of(changed: Mapping[str, float]) -> Limits:
         raise ValueError(
             f"the plan sets unknown limits: {', '.join(unknown)}. Use fields of {Limits.__module__}.Limits"
         )
-    # A plan that was read from JSON has only floats.
     values: dict[str, Any] = {name: type(getattr(SIMULATED_LIMITS, name))(value) for name, value in changed.items()}
     return replace(SIMULATED_LIMITS, **values)

@@ -55,10 +55,10 @@ def test_a_second_vote():
 
 def test_two_leaders():
     def unopposed(original, self):
-        self.term, self.voted_for = 1, self.settings.node_id
+        self._become_candidate(transfer=False)
         self._become_leader()
 
-    bugs = [wrap(Core, "_stand", unopposed), wrap(Core, "_receive", lambda *_: None)]
+    bugs = [wrap(Core, "_become_pre_candidate", unopposed), wrap(Core, "_receive", lambda *_: None)]
     assert failure(bugs=bugs) == "election-safety"
 
 
