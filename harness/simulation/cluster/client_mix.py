@@ -9,10 +9,10 @@ from harness.chat.workloads.api_calls import CALLS, REVOKED, UNRECORDABLE
 from harness.chat.workloads.chat import MIX
 from impl.api.openapi import OPERATIONS, template
 
-ACTIONS: Final = (12, 12, 20, 20, 20, 35, 90)
+ACTIONS: Final = (10, 10, 16, 16, 20, 30, 80)
 """Choices for the number of recorded actions in a run. Requests are most of what a seed costs."""
 
-VISITS: Final = (8, 12, 12, 16, 25)
+VISITS: Final = (6, 8, 8, 12, 20)
 """Choices for the number of times that visitors start calls. Each time costs about three requests."""
 
 TIMEOUTS_S: Final = ((0.05, 0.1), (0.3, 0.7), (0.4, 1.5), (1.0, 2.5), (1.0, 2.5), (5.0, 6.0))

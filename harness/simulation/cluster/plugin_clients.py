@@ -27,7 +27,6 @@ from harness.simulation.cluster.plan import Plan
 from impl.chat.rules.plugin import DIGESTS_KEPT
 from impl.chat.state_machine import ChatStateMachine
 from impl.cli.doctor.plugin_determinism import difference
-from impl.client.connections import open_http
 from impl.client.operator import NodeApi
 from impl.plugin.process import PluginProcess, ProcessFailed
 from impl.plugin.rows import Rows
@@ -125,7 +124,6 @@ class PluginClients(Clients):
         if missing := await self.workload.wait_for_progress() or await self.workload.read_everything():
             return self._journal.fail("liveness", missing)
         listed = Digests(self.service.urls)
-        async with open_http(HEALTHY_TIMEOUTS_S[0], tls=self.service.tls) as http:
-            for node_id, url in self.service.urls.items():
-                await listed.read(node_id, NodeApi(url, http))
+        for node_id, url in self.service.urls.items():
+            await listed.read(node_id, NodeApi(url, self.service.http))
         return self._report(listed)
