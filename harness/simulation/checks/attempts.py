@@ -126,7 +126,6 @@ class AttemptChecker:
         self._log, self._cluster, self._journal = log, cluster, journal
         self._asked: defaultdict[tuple[type, object], list[_Part]] = defaultdict(list)
         self._committed: defaultdict[tuple[type, object], list[CommittedWrite]] = defaultdict(list)
-        self._sent_otherwise: set[tuple[int, int, str, str]] = set()
         self._sessions: dict[int, account.Session] = {}  # including those that have ended
         self._usernames: dict[int, str] = {}
         self._passwords: dict[str, set[str]] = {}  # for each hash, the passwords that it may be the hash of
@@ -139,10 +138,6 @@ class AttemptChecker:
     def install(self) -> None:
         """Judge the requests of the current task and of all that it starts from now on."""
         INTERCEPTOR.set(self._intercept)
-
-    def allow_send(self, actor: int, chat_id: int, txn_id: str, text: str) -> None:
-        """Announce a message that is about to be sent without an HTTP request, such as through a WebSocket."""
-        self._sent_otherwise.add((actor, chat_id, txn_id, text))
 
     def _observe(self, process: NodeProcess) -> None:
         raft, leaderships = process.node.raft, self._leaderships[process.node_id]
@@ -387,7 +382,7 @@ class AttemptChecker:
 
     def _check_explained(self, write: CommittedWrite) -> None:
         command = write.command
-        if isinstance(command, account.UseSession | account.AskForSessions) or command[:-1] in self._sent_otherwise:
+        if isinstance(command, account.UseSession | account.AskForSessions):  # nodes propose these
             return
         askers = self._askers(write)
         if not any(_allows(part, write) for part in askers):
