@@ -77,7 +77,7 @@ class Injection:
             nonlocal left
             left -= process.machine is self.target and operation in names
             if not left and not struck.is_set():
-                described.append(f"{operation.replace('_directory', '')} of {path.name.split('-')[0]}")
+                described.append(f"{operation.replace('sync_directory', 'directory sync')} ({path.name.split('-')[0]})")
                 struck.set()
                 action(process, operation)
 
@@ -182,7 +182,7 @@ async def _crash_in_operation(it: Injection, names: tuple[str, ...] = (*WRITES, 
             held.enter_context(it.supervisor.holding(it.target))
             crash(it.target)
 
-        await it.last(f"{it.name} {text} in a {await it.at_disk_operation(names, strike)}")
+        await it.last(f"{it.name} {text} in its {await it.at_disk_operation(names, strike)}")
 
 
 async def _crash_twice(it: Injection) -> None:
@@ -260,12 +260,11 @@ async def _full_disk(it: Injection) -> None:
 async def _disk_error(it: Injection, names: tuple[str, ...]) -> None:
     def fail(process: NodeProcess, operation: str) -> None:
         disk = it.target.disk
-        if disk.capacity_bytes is None:  # a write to a full disk would report only that
-            (disk.fail_nth_write if operation in WRITES else disk.fail_nth_sync)(1)
-            it.supervisor.expect_disk_error(process, operation)
+        disk.capacity_bytes = None  # a write to a full disk would report only that
+        (disk.fail_nth_write if operation in WRITES else disk.fail_nth_sync)(1)
+        it.supervisor.expect_disk_error(process, operation)
 
-    operation = await it.at_disk_operation(names, fail)
-    await it.last(f"a {operation} fails on {it.name}", has_effect=lambda: it.target.disk.capacity_bytes is None)
+    await it.last(f"{it.name} fails its {await it.at_disk_operation(names, fail)}")
 
 
 async def _lose_database(it: Injection) -> None:

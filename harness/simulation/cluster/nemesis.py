@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import suppress
 from random import Random
 
 import trio
@@ -156,6 +155,7 @@ class Nemesis:
         await self._enroll_all()
 
     async def _enroll_all(self) -> None:
+        problem = ""
         for _ in range(REPAIR_ATTEMPTS):
             await self._liveness.wait_until_settled(self._members)
             outside = [machine for machine in self._cluster.machines.values() if not self._operator.is_member(machine)]
@@ -163,6 +163,8 @@ class Nemesis:
                 return
             for machine in outside:
                 self._journal.note("operator", f"the operator adds node {machine.node_id}", machine.node_id)
-                with suppress(OperatorError):
+                try:
                     await self._operator.enroll(machine)
-        self._journal.fail("liveness", f"node {outside[0].node_id} cannot be added to a healthy cluster")
+                except OperatorError as error:
+                    problem = f": {error}"
+        self._journal.fail("liveness", f"node {outside[0].node_id} cannot be added to a healthy cluster{problem}")

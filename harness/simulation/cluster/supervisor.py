@@ -19,11 +19,8 @@ from impl.storage.errors import DiskFull, StorageFailed
 
 RESTART_DELAY_S = 0.2
 
-DISK_ERROR_EXIT_S = 1.0
-"""The time in which a node must exit after a failed write or sync."""
-
-SHUTDOWN_S = 6.0
-"""The time in which a node must exit after handing over leadership: the HTTP server's grace period and a second."""
+EXIT_S = 1.0
+"""The time in which a node must exit after a failed write or sync, or after the grace periods of a shutdown."""
 
 
 class Supervisor:
@@ -78,14 +75,14 @@ class Supervisor:
     def terminate(self, process: NodeProcess) -> None:
         """Send SIGTERM, and require that the process exits in time."""
         self._terminated.append(process)
-        limit_s = hand_over_timeout_s(process.machine.config()) + SHUTDOWN_S
+        limit_s = hand_over_timeout_s(process.machine.config()) + self._cluster.limits.graceful_timeout_s + EXIT_S
         self._require_exit(process, limit_s, "slow-shutdown", "SIGTERM")
         process.machine.terminate()
 
     def expect_disk_error(self, process: NodeProcess, operation: str) -> None:
         """Require that a process exits because its current disk operation fails."""
         self._failed.append(process)
-        self._require_exit(process, DISK_ERROR_EXIT_S, "survived-disk-error", f"a failed {operation}")
+        self._require_exit(process, EXIT_S, "survived-disk-error", f"a failed {operation}")
 
     def _require_exit(self, process: NodeProcess, limit_s: float, name: str, cause: str) -> None:
         clock = self._cluster.clock
