@@ -91,7 +91,10 @@ SMALL_VALUES = HARMLESS | REFUSING
 def draw_limits(random: Random, *, is_calm: bool) -> dict[str, float]:
     """Return small values for none, a quarter or half of the limits. Those of a calm plan make no request fail."""
     share, table = random.choice((0.0, 0.25, 0.5)), HARMLESS if is_calm else SMALL_VALUES
-    return {name: random.choice(values) for name, values in table.items() if random.random() < share}
+    limits = {name: random.choice(values) for name, values in table.items() if random.random() < share}
+    if "peer_queue_bytes" in limits:  # if a window overflows the queue, each response makes the leader resend it all
+        limits["max_in_flight_appends"] = 1
+    return limits
 
 
 def limits_of(changed: Mapping[str, float]) -> Limits:
