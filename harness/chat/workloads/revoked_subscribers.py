@@ -42,6 +42,9 @@ ENDED_ONE_IN: Final = 2
 END_TIMEOUT_S: Final = 1.0
 """Timeout for revoking a session on one node, which may be down."""
 
+MEMBERSHIP_S: Final = 0.8
+"""The maximum time for which a visitor's subscriber stays in a chat, or out of it."""
+
 AFTER_END_S: Final = 1.5
 """How long a revoked session stays in use: long enough for clients to post some messages."""
 
@@ -146,10 +149,24 @@ class VisitorSubscriber(Subscriber):
     """A subscriber that shares the current session of a visitor. Only a simulation can check what it receives."""
 
     visitor: Visitor = field(kw_only=True)
+    neighbor: Visitor = field(kw_only=True)
 
     @property
     def reader(self) -> Client:
         return self.client.in_session(self.visitor.session, self.visitor.user_id)
+
+    async def act(self) -> None:
+        """Leave and rejoin a chat in which another visitor posts, so that membership changes race with deliveries."""
+        await super().act()
+        while self.neighbor.chats and self.is_acting:
+            chat_id, is_member = self.rng.choice(self.neighbor.chats), True
+            for _ in range(4):
+                await trio.sleep(self.rng.uniform(0, MEMBERSHIP_S))
+                neighbor = self.client.in_session(self.neighbor.session, self.neighbor.user_id)
+                with suppress(*CLIENT_ERRORS):
+                    await neighbor.send_many([(chat_id, "tea")] * self.rng.choice((1, 3)))
+                    await (self.reader.leave if is_member else self.reader.join)(chat_id)
+                is_member = not is_member
 
 
 def draw_behaviors(rng: random.Random) -> tuple[Behavior, ...]:
@@ -192,7 +209,8 @@ def subscribers_of(
         client = service.client_of(person.lane, str((visitor or person).user_id))
         common = client, rng, urls, connect, number, msgspec.structs.replace(behavior, visitor=bool(visitor)), observe
         if visitor:
-            subscribers.append(VisitorSubscriber(*common, visitor=visitor))
+            neighbor = visitors[(behavior.lane + 1) % len(visitors)]
+            subscribers.append(VisitorSubscriber(*common, visitor=visitor, neighbor=neighbor))
         elif in_sessions or behavior.token:
             sessions = Sessions(client, f"user-{person.lane}", list(service.through.values()), rng, behavior.token)
             subscribers.append(SessionSubscriber(*common, sessions=sessions))

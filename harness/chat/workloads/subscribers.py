@@ -109,6 +109,7 @@ class Subscriber:
     sessions_ended: int = 0  # during a subscription
     position: int = 0  # the last one that a node reported
     only_chat: int = 0
+    is_acting: bool = True
 
     @property
     def user_id(self) -> int:
@@ -149,8 +150,7 @@ class Subscriber:
             since = rng.choice(self.received[-REWIND_EVENTS:]).message.message_id - rng.randrange(2)
         url = "" if behavior.uses_library and transport == "events" else rng.choice(self.urls)
         async with trio.open_nursery() as nursery:
-            if behavior.presence and self.received and rng.randrange(2):
-                nursery.start_soon(self._type, self.received[-1].chat_id)
+            nursery.start_soon(self.act)
             try:
                 while True:  # only polls return
                     await self._connect(transport, url, since)
@@ -169,9 +169,11 @@ class Subscriber:
             )
             await self.subscriptions[-1].run(stream)
 
-    async def _type(self, chat_id: int) -> None:
-        with suppress(*CLIENT_ERRORS):
-            await self.reader.say_typing(chat_id)
+    async def act(self) -> None:
+        """Make the user's own requests during a connection."""
+        if self.behavior.presence and self.received and self.rng.randrange(2):
+            with suppress(*CLIENT_ERRORS):
+                await self.reader.say_typing(self.received[-1].chat_id)
 
     def _record(self, subscription: Subscription, notice: Notice) -> None:
         self.observe(subscription, notice)
@@ -182,7 +184,9 @@ class Subscriber:
             if subscription.credits < 0 and not self.violation:
                 self.violation = f"{describe_delivery(self.user_id, notice.events[-1])} without a credit for it"
 
-    def stop_stalling(self) -> None:
+    def settle(self) -> None:
+        """Stop stalling and changing chats, for the final checks."""
+        self.is_acting = False
         self.behavior = msgspec.structs.replace(self.behavior, stall_s=0.0)
         for subscription in self.subscriptions[-1:]:
             subscription.stall_s = 0.0
@@ -234,7 +238,7 @@ class Subscribers:
         Return an error message on timeout, or an empty string."""
         logs = {}
         for subscriber in self._subscribers:
-            subscriber.stop_stalling()
+            subscriber.settle()
         missing = "the logs of all chats were not read"
         with self._move_on_after(CATCH_UP_S):
             readers = dict(members)
