@@ -152,10 +152,7 @@ class Subscriber:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.act)
             try:
-                while True:  # only polls return
-                    await self._connect(transport, url, since)
-                    since = self.position
-                    await trio.sleep(rng.uniform(0, POLL_PAUSE_S))
+                await self._connect(transport, url, since)
             except (*CONNECTION_ERRORS, *CLIENT_ERRORS) as error:
                 lost = error  # raised below, outside of an exception group
             nursery.cancel_scope.cancel()
@@ -164,10 +161,12 @@ class Subscriber:
     async def _connect(self, transport: str, url: str, since: int | None) -> None:
         options = self.only_chat, self.behavior.presence, self.behavior.stall_s
         async with await self.connect(url) if url else nullcontext() as stream:
-            self.subscriptions.append(
-                Subscription(self.reader, transport, url, since, self.rng, self._record, *options)
-            )
-            await self.subscriptions[-1].run(stream)
+            while True:  # only polls return, and they share the connection
+                subscription = Subscription(self.reader, transport, url, since, self.rng, self._record, *options)
+                self.subscriptions.append(subscription)
+                await subscription.run(stream)
+                since = self.position
+                await trio.sleep(self.rng.uniform(0, POLL_PAUSE_S))
 
     async def act(self) -> None:
         """Make the user's own requests during a connection."""

@@ -101,7 +101,7 @@ class Subscription:
         return self.rng.uniform(0, self.stall_s) if self.rng.random() < STALL_RATE else 0.0
 
     async def run(self, stream: trio.abc.Stream | None) -> None:
-        """Subscribe over a new connection, or through the client library if there is none. A poll returns."""
+        """Subscribe over a connection, or through the client library if there is none. A poll returns."""
         self._notify("requested")
         try:
             if stream is None:
