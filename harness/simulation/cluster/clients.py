@@ -20,12 +20,16 @@ from harness.run.checker_process import check_history
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.params import RunParams
 from harness.simulation.checks.attempts import CheckedClient
+from harness.simulation.checks.committed_log import shortened
 from harness.simulation.cluster.http_transport import new_transport
 from harness.simulation.cluster.machines import START_MS, NodeProcess, SimulatedCluster, client_host
-from harness.simulation.cluster.outcome import Journal
+from harness.simulation.cluster.outcome import Event, Journal
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.runtime.scheduler import Process
 from impl.client.credentials import Credentials, user_header
+from linearizability.formats import jsonl
+from linearizability.history import Operation
+from linearizability.report.history_view import HistoryView
 
 HEALTHY_TIMEOUTS_S = (5.0, 10.0)
 """The attempt and operation timeouts before and after the faults, because a plan's may be too short to succeed."""
@@ -126,7 +130,15 @@ class Clients:
         file.write_bytes(self.history.getvalue()[: self._history_bytes])
         result = check_history(file, 60.0, self.model)
         if result.verdict != "valid":
-            self._journal.fail("linearizability", result.reason)
+            view = HistoryView(jsonl.read(file))
+            core = (_event_of(one, view) for one in view.operations if one.index in result.core)
+            self._journal.fail("linearizability", result.reason, tuple(core))
+
+
+def _event_of(operation: Operation, view: HistoryView) -> Event:
+    """Describe an operation of the history as evidence of a failure."""
+    text = f"#{operation.index} {shortened(view.request_text(operation))} -> {shortened(view.response_text(operation))}"
+    return Event(operation.call / 1e9, "client", text, (), f"process {operation.process}", (operation.ret or 0) / 1e9)
 
 
 class ChatClients(Clients):

@@ -93,7 +93,7 @@ class _Diagram:
 
 
 def _time(event: Event) -> str:
-    return f"{event.time_s:.3f}" + (f"–{event.end_s:.3f}" if event.end_s else "")
+    return f"{event.time_s:.3f}" + (f"–{event.end_s:.3f}" if event.end_s > event.time_s else "")
 
 
 def as_text(example: Counterexample) -> str:

@@ -57,7 +57,9 @@ def test_the_example_passes_under_faults_through_all_routes_and_repeats(tmp_path
 def test_a_wrong_program_fails(right, wrong, voters, name, tmp_path):
     program = changed(tmp_path, right, wrong)
     assert program_problem(program) == ""
-    assert run_plan(replace(PLAN, voters=voters, clients=4, state_machine=str(program))).failure.property == name
+    failure = run_plan(replace(PLAN, voters=voters, clients=4, state_machine=str(program))).failure
+    assert failure.property == name
+    assert any(" cas " in event.text for event in failure.evidence) == (name == "linearizability")
 
 
 def test_a_program_that_cannot_be_simulated_is_named(tmp_path):
