@@ -12,10 +12,9 @@ import msgspec
 
 from harness.simulation.cluster.outcome import Event, Failure, Outcome
 from linearizability.report.formatting import escaped, visible
-from linearizability.report.html_document import sentence
 
 MARKS = {"fault": "✕", "heal": "○", "node": "●", "leader": "★", "operator": "◆", "client": "●"}
-LEGEND = "✕ fault   ○ heals   ★ new leader   ◆ operator   ● node or client   ──▶ request"
+LEGEND = "✕ fault, ○ recovery, ★ new leader, ◆ operator, ● node or client, → request"
 
 LANE_COLUMNS = 4
 LANE_PX = 30
@@ -117,6 +116,6 @@ def as_html(example: Counterexample) -> str:
         f"<p><time>{_time(event)} s</time> {escaped(event.text)}</p></li>"
         for number, event in enumerate(example.events, 1)
     ]
-    contradiction = f'<p class="reason"><b>{escaped(failure.property)}:</b> {escaped(sentence(failure.detail))}</p>'
+    contradiction = f'<p class="reason"><b>{escaped(failure.property)}:</b> {escaped(failure.detail)}</p>'
     legend = f'<p class="note">{escaped(LEGEND)}</p>' if rows else ""
     return f'<div class="core-scroll"><ol class="sequence">{"".join(rows)}</ol>{contradiction}</div>{legend}'

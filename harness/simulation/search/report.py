@@ -91,11 +91,9 @@ def _coverage(summary: Summary) -> str:
     missing = [event for event, times in summary.coverage.items() if not times]
     html = ""
     if summary.coverage:
-        cut_short = " The campaign stopped at a failure." if missing and summary.failures else ""
-        html = note(
-            f"{len(summary.coverage) - len(missing)} of {len(summary.coverage)} required events occurred.{cut_short}"
-        )
-        html += _counts("required event, rarest first", summary.coverage)
+        heading = f"{len(summary.coverage) - len(missing)} of {len(summary.coverage)} required events occurred"
+        state = " open" if missing and not summary.failures else ""  # a failure ends a campaign early
+        html = f"<details{state}><summary>{heading}</summary>{_counts('rarest first', summary.coverage)}</details>"
     if summary.other_events:
         html += f"<details><summary>Other events</summary>{_counts('event', summary.other_events)}</details>"
     return html and section("coverage", "Coverage", html)
@@ -105,4 +103,4 @@ def _counts(heading: str, counts: Mapping[str, int]) -> str:
     """Return a table of counts in ascending order, or "" if there are none."""
     ascending = sorted(counts.items(), key=lambda item: (item[1], item[0]))
     rows = [[name, count(times) if times else "✗ never"] for name, times in ascending]
-    return table([Column(heading, "words"), Column("count", "n")], rows) if rows else ""
+    return table([Column(heading, "words"), Column("count", "n nowrap")], rows) if rows else ""
