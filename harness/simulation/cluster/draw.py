@@ -1,7 +1,7 @@
 """Draws the plan of a seed.
 
 Each seed enables only a subset of the fault kinds (swarm testing): with all kinds at once, some would mask the others.
-Load costs CPU time and waiting does not, so most plans have few operations and many faults.
+Requests, nodes and heartbeats cost CPU time, so most plans are short and small, with few operations and many faults.
 """
 
 from __future__ import annotations
@@ -20,7 +20,8 @@ from harness.simulation.cluster.operators import OPERATOR_ACTIONS
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.small_limits import draw_limits
 
-DURATION_S = 8.0
+DURATIONS_S = (3.0, 3.0, 3.0, 4.0, 4.0, 4.0, 4.0, 7.0)
+VOTERS = (1, 1, 1, 2, 2, 2, *[3] * 20, 4, 4, 5, 5, 7)
 
 SNAPSHOT_OPTIONS: tuple[dict[str, Any], ...] = (
     {},
@@ -33,8 +34,8 @@ SNAPSHOT_OPTIONS: tuple[dict[str, Any], ...] = (
 TIMING_OPTIONS: tuple[dict[str, Any], ...] = (
     {},
     {"heartbeat_ticks": 10, "lease_ms": 270},
-    {"tick_ms": 50, "heartbeat_ticks": 2, "election_ticks": 7, "lease_ms": 200},
-    {"tick_ms": 25, "heartbeat_ticks": 3, "election_ticks": 10},
+    *[{"tick_ms": 50, "heartbeat_ticks": 3, "election_ticks": 7, "lease_ms": 200}] * 4,
+    *[{"tick_ms": 40, "heartbeat_ticks": 3, "election_ticks": 6}] * 4,
 )
 
 RARE_OPTIONS: dict[str, tuple[Any, ...]] = {
@@ -63,13 +64,14 @@ CALM_ACTIONS = tuple(kind for kind in OPERATOR_ACTIONS if kind != "concurrent-ch
 def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
     """Return the plan of a seed."""
     random = substream(seed, "plan")
-    is_calm = random.random() < 1 / 8
-    voters = random.choice((3, 3, 3, 4, 5) if is_calm else (1, 1, 2, 2, *[3] * 10, 4, 4, 5, 5, 6, 7))
-    learners = min(random.choice((0, 0, 0, 0, 1, 1, 2)), 7 - voters)
+    is_calm, tls = random.random() < 1 / 10, random.random() < 1 / 16
+    voters = random.choice((2, 3) if tls else (3, 3, 3, 3, 4, 5) if is_calm else VOTERS)
+    learners = 0 if tls else min(random.choice((0, 0, 0, 0, 0, 0, 1, 1, 2)), 7 - voters)
+    duration_s = 2.0 if tls else 3.0 if voters + learners > 4 else random.choice(DURATIONS_S)
     draw_faults = _draw_calm_actions if is_calm else _draw_faults
     plan = Plan(
         seed=seed,
-        duration_s=DURATION_S,
+        duration_s=duration_s,
         mode="majority" if random.random() < 0.3 else "faults",
         voters=voters,
         learners=learners,
@@ -80,11 +82,11 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
         split_rate=random.choice((0.0, 0.0, 0.2)),
         disk_latency_s=random.choice((0.001, 0.001, 0.005, 0.02)),
         subscribers=draw_behaviors(substream(seed, "subscribers")),
-        faults=draw_faults(substream(seed, "faults"), voters + learners, DURATION_S),
-        tls=substream(seed, "tls").random() < 1 / 12,
+        faults=draw_faults(substream(seed, "faults"), voters + learners, duration_s),
+        tls=tls,
         bug=bug,
         state_machine=state_machine,
-        **draw_clients(substream(seed, "client mix"), DURATION_S, is_calm=is_calm),
+        **draw_clients(substream(seed, "client mix"), duration_s, is_calm=is_calm),
     )
     if state_machine:
         plan = replace(plan, auth="header")  # its clients have no accounts
@@ -105,8 +107,8 @@ def _draw_faults(random: Random, nodes: int, duration_s: float) -> tuple[Fault, 
     actions = [kind for kind in OPERATOR_ACTIONS if random.random() < 0.3]
     moments = [moment for moment in MOMENTS if random.random() < 0.4] or ["write"]
     faults: list[Fault] = []
-    for _ in range(random.choice((14, 20, 28))):
-        at_s, is_action = random.uniform(0, duration_s - 0.5), bool(actions) and random.random() < 0.25
+    for _ in range(min(int(duration_s * random.choice((4, 5, 7))), 24)):
+        at_s, is_action = random.uniform(0, duration_s - 0.3), bool(actions) and random.random() < 0.25
         fault = _draw_fault(random, random.choice(actions if is_action else kinds), at_s, nodes)
         if random.random() < (0.2 if is_action else 0.65):
             moment, delay_s = random.choice(moments), random.choice((0.0, 0.0, 0.001, 0.003, 0.01))
@@ -126,6 +128,6 @@ def _draw_calm_actions(random: Random, nodes: int, duration_s: float) -> tuple[F
 
 
 def _draw_fault(random: Random, kind: str, at_s: float, nodes: int) -> Fault:
-    durations_s = (0.3, 0.8, 1.5, 2.5) if kind in SLOW_ACTING else (0.005, 0.05, 0.2, 0.2, 0.7, 1.5)
+    durations_s = (0.2, 0.5, 0.5, 0.8, 0.8, 2.0) if kind in SLOW_ACTING else (0.005, 0.02, 0.05, 0.05, 0.2, 0.2, 1.0)
     node = random.choice((0, random.randint(1, nodes), random.randint(1, nodes)))
     return Fault(kind, round(at_s, 3), random.choice(durations_s), node, seed=random.getrandbits(16))

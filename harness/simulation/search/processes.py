@@ -37,7 +37,8 @@ from impl.runtime.shutdown import end_with_parent
 LOOKAHEAD = 16
 """Plans per job that may start before an earlier one is yielded, so that one slow plan does not idle the other jobs."""
 
-WARM_UP = Plan(seed=0, duration_s=0.2, voters=2, clients=1, subscribers=(Behavior(),))
+WARM_UP = Plan(seed=5, duration_s=0.2, voters=2, auth="sessions", clients=1, subscribers=(Behavior(),))
+"""Imports what most plans need. With this seed, that includes the transport of httpx2."""
 
 
 class NoResult(msgspec.Struct, frozen=True):
