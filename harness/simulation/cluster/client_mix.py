@@ -9,17 +9,17 @@ from harness.chat.workloads.api_calls import CALLS, REVOKED, UNRECORDABLE
 from harness.chat.workloads.chat import MIX
 from impl.api.openapi import OPERATIONS, template
 
-ACTIONS: Final = (10, 10, 16, 16, 20, 30, 80)
+ACTIONS: Final = (50, 24, 16, 16, 12, 12, 8, 8)
 """Choices for the number of recorded actions in a run. Requests are most of what a seed costs."""
 
-VISITS: Final = (6, 8, 8, 12, 20)
+VISITS: Final = (4, 6, 6, 8, 14)
 """Choices for the number of times that visitors start calls. Each time costs about three requests."""
 
 TIMEOUTS_S: Final = ((0.05, 0.1), (0.3, 0.7), (0.4, 1.5), (1.0, 2.5), (1.0, 2.5), (5.0, 6.0))
 """Choices for the timeouts of an attempt and of an operation. The last lets the nodes' own timeout expire first."""
 
 CALL_SHARE: Final = 0.3
-"""The share of plans that enable a visitor's call. Each is made at least once, so 50 seeds cover every route."""
+"""The share of plans with visitors that enable a call. Each is made at least once, so 60 seeds cover every route."""
 
 
 def route_events(*, has_state_machine: bool) -> tuple[str, ...]:
@@ -32,9 +32,10 @@ def route_events(*, has_state_machine: bool) -> tuple[str, ...]:
     )
 
 
-def draw_clients(random: Random, duration_s: float, *, is_calm: bool = False) -> dict[str, Any]:
-    """Return the fields of a plan that describe its clients. In a calm plan, no timeout is short enough to expire."""
-    clients, visits = random.choice((2, 3, 3, 4)), random.choice(VISITS)
+def draw_clients(random: Random, duration_s: float, *, is_calm: bool = False, is_light: bool = False) -> dict[str, Any]:
+    """Return the fields of a plan that describe its clients. In a calm plan, no timeout is short enough to expire.
+    A light load is for a cluster in which each request is expensive."""
+    clients, visits = random.choice((2, 2, 3, 3, 4)), random.choice(VISITS)
     mix = {name: weight * random.choice((1, 1, 4)) for name, weight in MIX.items() if random.random() < 0.6}
     mix |= {"send": random.choice((10, 36)), "send_batch": random.choice((1, 6, 20)), "burst": random.choice((1, 6))}
     ends_history = random.random() < CALL_SHARE  # these calls are enabled together, so that most histories are complete
@@ -45,11 +46,11 @@ def draw_clients(random: Random, duration_s: float, *, is_calm: bool = False) ->
     }
     attempt_timeout_s, operation_timeout_s = TIMEOUTS_S[-1] if is_calm else random.choice(TIMEOUTS_S)
     return {
-        "auth": random.choice(("header", "header", "sessions", "required", "required")),
+        "auth": random.choice((*["header"] * (7 if is_light else 3), "sessions", "required", "required")),
         "clients": clients,
-        "rate_per_client": round(random.choice(ACTIONS) / clients / duration_s, 2),
+        "rate_per_client": round(random.choice(ACTIONS[2:] if is_light else ACTIONS) / clients / duration_s, 2),
         "mix": mix,
-        "visits": calls,
+        "visits": calls if random.random() < (0.1 if is_light else 0.6) else {},
         "visit_rate": round(visits / duration_s, 2),
         "attempt_timeout_s": attempt_timeout_s,
         "operation_timeout_s": operation_timeout_s,

@@ -67,6 +67,7 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
     is_calm, tls = random.random() < 1 / 10, random.random() < 1 / 16
     voters = random.choice((2, 3) if tls else (3, 3, 3, 3, 4, 5) if is_calm else VOTERS)
     learners = 0 if tls else min(random.choice((0, 0, 0, 0, 0, 0, 1, 1, 2)), 7 - voters)
+    is_light = tls or voters + learners > 3
     duration_s = 2.0 if tls else 3.0 if voters + learners > 4 else random.choice(DURATIONS_S)
     draw_faults = _draw_calm_actions if is_calm else _draw_faults
     plan = Plan(
@@ -81,12 +82,12 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
         window_bytes=random.choice((256 * 1024, 256 * 1024, 4096)),
         split_rate=random.choice((0.0, 0.0, 0.2)),
         disk_latency_s=random.choice((0.001, 0.001, 0.005, 0.02)),
-        subscribers=draw_behaviors(substream(seed, "subscribers")),
+        subscribers=draw_behaviors(substream(seed, "subscribers"))[: 1 if is_light else None],
         faults=draw_faults(substream(seed, "faults"), voters + learners, duration_s),
         tls=tls,
         bug=bug,
         state_machine=state_machine,
-        **draw_clients(substream(seed, "client mix"), duration_s, is_calm=is_calm),
+        **draw_clients(substream(seed, "client mix"), duration_s, is_calm=is_calm, is_light=is_light),
     )
     if state_machine:
         plan = replace(plan, auth="header")  # its clients have no accounts
