@@ -60,7 +60,7 @@ class Limits:
     """Payload limit per proposal and per group commit: enough to share an fsync, well below the log's frame limit."""
     max_inbox: int = 4096
     """Queued peer messages before backpressure applies; more than all replication windows of a small cluster."""
-    peer_queue_bytes: int = 8 * 1024 * 1024
+    peer_queue_bytes: int = 12 * 1024 * 1024
     """The send queue limit per peer: more than a full window of appends. Beyond this, dropping a message is better than
     delaying it. A single larger message is still queued, alone."""
 

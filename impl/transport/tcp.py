@@ -6,9 +6,9 @@ about to request votes. Host names are resolved on every connect. A lookup canno
 runs at most one, in its own thread.
 
 *Sending.* ``send`` never blocks: it queues the message, or drops it if the queue is full or the link is down. When a
-stream breaks or a queue overflows, ``on_loss`` makes Raft return to probing. A silent peer is detected by the kernel's
-acknowledgment timeout (packets are dropped), by keepalive (the stream is idle), or by ``SEND_TIMEOUT_S`` (the process
-has stopped reading and the buffers are full).
+stream breaks or a queue overflows, ``on_loss`` makes Raft return to probing (but see ``OVERFLOW_REPORT_INTERVAL_S``).
+A silent peer is detected by the kernel's acknowledgment timeout (packets are dropped), by keepalive (the stream is
+idle), or by ``SEND_TIMEOUT_S`` (the process has stopped reading and the buffers are full).
 
 *Receiving.* ``admit`` runs first, so a rejected node cannot disturb the stream or link of the node whose id it claims.
 Reading waits for ``deliver``, which applies backpressure. A new stream from a peer replaces its previous one. Streams
@@ -24,6 +24,7 @@ from __future__ import annotations
 
 import errno
 import ipaddress
+import math
 import socket
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -83,6 +84,11 @@ RECONNECT_MAX_S = 0.5
 
 REFUSAL_TIMEOUT_S = 1.0
 """Time for a refused node to read the reason, and to close its stream."""
+
+OVERFLOW_REPORT_INTERVAL_S = 1.0
+"""The shortest time between two reports that a link's queue has overflowed. After a report, the next response makes a
+leader resend its whole window, while the messages that did fit are still answered. If every overflow were reported,
+each of those responses would cause another window. Raft finds an unreported loss when a later append is rejected."""
 
 RECEIVE_BYTES = 64 * 1024
 
@@ -156,6 +162,7 @@ class _Link:
         self._wake = Wakeup()
         self._idle: DirectSocket | None = None  # the connected socket, while no send is in progress
         self._up = False
+        self._next_overflow_report_s = -math.inf
         self._lookup = trio.CapacityLimiter(1)
         self._peer_dialed_in = trio.Event()  # since the last attempt to connect began
         self._connections = self._sent = self._sent_bytes = self._dropped = 0
@@ -175,7 +182,9 @@ class _Link:
         frame = encode(message)
         if self._queued_bytes and self._queued_bytes + len(frame) > self._limits.peer_queue_bytes:
             self._dropped += 1
-            self._on_loss(self._peer)
+            if trio.current_time() >= self._next_overflow_report_s:
+                self._next_overflow_report_s = trio.current_time() + OVERFLOW_REPORT_INTERVAL_S
+                self._on_loss(self._peer)
             return False
         self._frames.append(frame)
         self._queued_bytes += len(frame)

@@ -125,7 +125,7 @@ async def test_a_queue_that_overflows_drops_and_reports_it() -> None:
         large = AppendEntries(0, 1, 2, 1, 0, 0, (Entry(1, 1, bytes(DEFAULT_LIMITS.peer_queue_bytes // 2)),), 0, 1)
         outcomes = [one.network.send(large) for _ in range(3)]  # no checkpoint in between: nothing leaves the queue
         assert outcomes == [True, False, False]
-        assert one.lost == [2, 2]
+        assert one.lost == [2]  # each further report would make a leader resend its window
 
 
 async def test_a_message_larger_than_the_queue_is_sent_alone() -> None:
