@@ -283,7 +283,7 @@ class SubscriptionChecks:
             or now <= self._slow_until_s
             or subscription.reading_since > now
             or applier.waiting_queries
-            or (not watch.has_begun and (raft.requests.open or not process.node.subscriptions.has_subscribers()))
+            or (not watch.has_begun and self._may_not_have_begun(process))
         )
         if is_excused or not (owed := self._owed(watch, process)):
             watch.owed_since_s = None
@@ -291,6 +291,13 @@ class SubscriptionChecks:
             watch.owed_since_s = now
         elif now - watch.owed_since_s > PATIENCE_S + 4 * network.conditions.latency_s[1]:
             self._fail(watch, "late-delivery", f"is still waiting for {owed}")
+
+    def _may_not_have_begun(self, process: NodeProcess) -> bool:
+        """Return whether a request to subscribe may still be waiting, for the leader or for a connection slot."""
+        if process.node.raft.requests.open or not process.node.subscriptions.has_subscribers():
+            return True
+        connections = self._cluster.network.connections_of(client_host(0))
+        return any(sock.unread_bytes and sock.route[1] == process.host for sock in connections)
 
     def _owed(self, watch: _Watch, process: NodeProcess) -> str:
         """Describe what the node should send now, or return an empty string."""
