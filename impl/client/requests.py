@@ -39,6 +39,7 @@ class Request(NamedTuple):
     actor: int | None  # the acting user
     is_write: bool
     decode: Decode
+    has_txn_id: bool = False  # so the server recognizes a retry
 
 
 class Response(NamedTuple):
@@ -79,7 +80,9 @@ def build_request(
     method, path = route.template.format_map(_Placeholders(fields)).split(" ", 1)
     path = path if "?" in path else path.replace("&", "?", 1)
     is_write = "proposed_id" in kind.__annotations__
-    return Request(method, path, body, headers, actor, is_write, decode or decoder_for(declared.replies))
+    return Request(
+        method, path, body, headers, actor, is_write, decode or decoder_for(declared.replies), "txn_id" in fields
+    )
 
 
 class _Placeholders:
@@ -130,7 +133,9 @@ def requests_of_many(sends: Sequence[commands.Send]) -> Iterator[tuple[Sequence[
 
 def _batch_request(messages: list[bytes], actor: int) -> Request:
     body, headers = _BATCH_BODY % b",".join(messages), {"Content-Type": "application/json"}
-    return Request("POST", "/v1/messages", body, headers, actor, True, partial(_responses, len(messages)))
+    return Request(
+        "POST", "/v1/messages", body, headers, actor, True, partial(_responses, len(messages)), has_txn_id=True
+    )
 
 
 def plugin_body(**value: Any) -> bytes:

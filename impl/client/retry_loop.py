@@ -8,7 +8,8 @@ with one of:
 * the state machine's reply. ``execute`` and ``call`` return a ``Rejected``; named operations such as ``send`` raise
   ``RequestRejected``;
 * ``NotDone``: the deadline passed and no attempt had an effect. A failed query always ends this way;
-* ``OutcomeUnknown``: the deadline passed and an attempt of a write may have had an effect, or may still have one;
+* ``OutcomeUnknown``: the deadline passed and an attempt of a write may have had an effect, or may still have one. Also
+  if a retry is rejected in a way that does not show whether such an attempt had one (see ``hides_outcome``);
 * ``RequestInvalid``: the server refused the request as invalid, for example because a text is too long.
 
 *Rate limits.* After a 429 the client waits for ``Retry-After`` and retries the same node, or fails at once if that
@@ -37,7 +38,7 @@ import httpx2
 import trio
 
 from impl.chat.commands import ChatCommand, Command, Posted, Rejected, Reply, Send
-from impl.chat.commands.replies import masks_stored_response
+from impl.chat.commands.replies import hides_outcome, masks_stored_response
 from impl.client import outcomes
 from impl.client.connections import open_http
 from impl.client.credentials import Credentials, user_header
@@ -248,7 +249,7 @@ class RetryingClient:
             self._calls.attempts += 1
             attempt, leader = await self._attempt(request, target, deadline - trio.current_time())
             node = self._nodes.id_of(target)
-            if maybe_applied and masks_stored_response(attempt.value):
+            if maybe_applied and hides_outcome(attempt.value, has_txn_id=request.has_txn_id):
                 break
             if attempt.outcome is AttemptOutcome.REPLY:
                 if only is None:

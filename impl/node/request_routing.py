@@ -64,7 +64,7 @@ class RequestKind(msgspec.Struct, Generic[Q, A], frozen=True):
     """Optional batch form of ``execute``: takes (request, deadline) pairs, returns a response or exception each."""
     count: Callable[[Q], int] | None = None
     """The number of client requests that one request stands for; None: always one."""
-    hides_outcome: Callable[[A], bool] | None = None
+    hides_outcome: Callable[[Q, A], bool] | None = None
     """See ``Application.hides_outcome``."""
 
 
@@ -111,7 +111,7 @@ class RequestRouter:
         self.max_open = self._limits.max_open_requests
 
     def register(self, kind: RequestKind[Any, Any]) -> None:
-        """Accept forwarded requests of an application-defined kind. Kind numbers 0 to 3 are reserved."""
+        """Accept forwarded requests of an application-defined kind. Kinds 0 to 3, 101 and 102 are reserved."""
         self._kinds[kind.number] = kind
 
     # --- client requests ---------------------------------------------------------------------------------------------
@@ -123,8 +123,9 @@ class RequestRouter:
         error of a first attempt that the caller already made."""
         attempt = partial(self.ask, kind, request, deadline)
         count = kind.count(request) if kind.count else 1
+        hides = partial(kind.hides_outcome, request) if kind.hides_outcome else None
         return self.retry(
-            attempt, deadline, has_effect=kind.has_effect, count=count, failed=failed, hides_outcome=kind.hides_outcome
+            attempt, deadline, has_effect=kind.has_effect, count=count, failed=failed, hides_outcome=hides
         )
 
     async def retry(
@@ -238,7 +239,11 @@ class RequestRouter:
         """Send a one-way message to all other members. A member that does not know its kind rejects it harmlessly."""
         for member in self._driver.core.configuration.members:
             if member.node_id != self._node_id:
-                self._send(self._message(member.node_id, kind, 0, body, 0))
+                self.notify(member.node_id, kind, body)
+
+    def notify(self, target: NodeId, kind: int, body: bytes) -> None:
+        """Send a one-way message to one node, which handles it like a broadcast."""
+        self._send(self._message(target, kind, 0, body, 0))
 
     def _message(self, target: NodeId, kind: int, token: Token, body: bytes, timeout_ms: int) -> Forward:
         return Forward(self._group, self._node_id, target, self._run_id, token, kind, body, timeout_ms)

@@ -97,8 +97,8 @@ class Application:
     """Deserialize a forwarded command. Raises ``NotDone``, ``ValueError`` or ``msgspec.MsgspecError``."""
     encode_response: Callable[[Any], bytes]
     decode_response: Callable[[bytes], Any]
-    hides_outcome: Callable[[Any], bool] | None = None
-    """Return whether a response rejects a retried command without revealing if an earlier attempt was applied."""
+    hides_outcome: Callable[[Any, Any], bool] | None = None
+    """Given a retried command and its response, return whether that leaves open if an earlier attempt was applied."""
 
     may_block: bool = False
     """The state machine may wait for another process, so it always runs on a worker thread."""

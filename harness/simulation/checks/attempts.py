@@ -26,7 +26,7 @@ from typing import Any, Literal
 import httpx2
 
 from harness.simulation.checks import api_model
-from harness.simulation.checks.api_model import ANY, SESSION_REASONS, Json, Question, ask, problem
+from harness.simulation.checks.api_model import ANY, Json, Question, ask, problem
 from harness.simulation.checks.committed_log import CommittedLog, CommittedWrite, describe_difference, shortened
 from harness.simulation.cluster.http_transport import INTERCEPTOR, Send
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
@@ -35,7 +35,7 @@ from harness.simulation.runtime.network import Socket
 from harness.simulation.runtime.scheduler import CURRENT_PROCESS
 from impl.api.routing import Operation
 from impl.chat import commands
-from impl.chat.commands.replies import masks_stored_response
+from impl.chat.commands.replies import hides_outcome
 from impl.chat.secrets import digest_of
 from impl.client import outcomes
 from impl.client.client import Client
@@ -411,9 +411,7 @@ def _allows(part: _Part, write: CommittedWrite) -> bool:
         return True
     if part.outcome == "not done":
         return False
-    # A command without a transaction id is proposed again after a leader change, and its own effect may reject it then.
-    is_repeated = not hasattr(write.command, "txn_id") and part.response.get("reason") not in (None, *SESSION_REASONS)
-    return isinstance(write.reply, chat.Rejected) or is_repeated or len(part.commands) > 1
+    return isinstance(write.reply, chat.Rejected) or len(part.commands) > 1
 
 
 class CheckedClient(Client):
@@ -443,8 +441,9 @@ class CheckedClient(Client):
         return results
 
     def _check_conclusion(self, result: object, parts: Iterable[_Part]) -> None:
-        has_failed = isinstance(result, NotDone | RequestInvalid) or masks_stored_response(result)
-        if has_failed and (part := next((part for part in parts if part.outcome in ("done", "unknown")), None)):
+        part = next((part for part in parts if part.outcome in ("done", "unknown")), None)
+        has_txn_id = part is None or all(hasattr(command, "txn_id") for command in part.commands)
+        if part and (isinstance(result, NotDone | RequestInvalid) or hides_outcome(result, has_txn_id=has_txn_id)):
             detail = f"the client reports {shortened(repr(result))}, but an attempt may have had an effect"
             self._journal.fail("client-conclusion", detail, (part.event,))
 

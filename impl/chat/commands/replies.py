@@ -115,6 +115,12 @@ def masks_stored_response(reply: object) -> bool:
     return isinstance(reply, Rejected) and reply.reason in ("session-ended", "session-needed")
 
 
+def hides_outcome(reply: object, *, has_txn_id: bool) -> bool:
+    """Return whether the reply to a retry leaves open if an earlier attempt was applied. A write without a transaction
+    id is executed again, so any rejection does: the cause may be its own effect, or a later write."""
+    return masks_stored_response(reply) or (isinstance(reply, Rejected) and not has_txn_id)
+
+
 class Users(msgspec.Struct, frozen=True, array_like=True, tag=9):
     """The users that a lookup found. Unknown ids and names are omitted."""
 

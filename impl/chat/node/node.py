@@ -21,6 +21,7 @@ from impl.chat.commands import (
     Reply,
     UnknownSchema,
     Write,
+    WriteInSession,
     batch_entry,
     decode_command,
     decode_reply,
@@ -30,7 +31,7 @@ from impl.chat.commands import (
     stamped,
 )
 from impl.chat.commands.batch_entry import BATCH_SCHEMA, BatchEntry, can_batch, decode_batch, encode_batch
-from impl.chat.commands.replies import masks_stored_response
+from impl.chat.commands.replies import hides_outcome, masks_stored_response
 from impl.chat.node.auth_bootstrap import AuthBootstrap
 from impl.chat.node.data_directory import DATABASE, is_disk_full, open_configured
 from impl.chat.node.maintenance import LogEraser, advance_log_time, run_checkpoints
@@ -97,7 +98,7 @@ class ChatNode:
             decode_command=self._decode_forwarded,
             encode_response=encode_reply,
             decode_response=decode_reply,
-            hides_outcome=masks_stored_response,
+            hides_outcome=_hides_outcome,
             may_block=machine.plugin is not None,
             is_short=partial(is_short, limits=limits),
             storage_errors=(sqlite3.Error,),
@@ -126,7 +127,7 @@ class ChatNode:
             batch_entry.encode_replies,
             batch_entry.decode_replies,
             count=lambda batch: len(batch.commands),
-            hides_outcome=masks_stored_response,
+            hides_outcome=lambda _, replies: masks_stored_response(replies),
         )
         raft.requests.register(self._batches)
         raft.on_broadcast[PRESENCE_KIND] = self.subscriptions.presence.receive_report
@@ -256,6 +257,11 @@ class ChatNode:
             timeout_s=self.raft.limits.request_timeout_s,
             consistency="linearizable" if is_linearizable else "stale",
         )
+
+
+def _hides_outcome(write: Write, reply: Reply) -> bool:
+    command = write.command if isinstance(write, WriteInSession) else write
+    return hides_outcome(reply, has_txn_id=hasattr(command, "txn_id"))
 
 
 class SearchWorker:

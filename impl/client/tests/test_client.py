@@ -74,6 +74,8 @@ CALLS = [
     ("lost, then invalid", [LOST, INVALID], SEND, UNKNOWN, 2),
     ("without a session", [ENDED], SEND, OK, 1),
     ("lost, then without a session", [LOST, ENDED], SEND, UNKNOWN, 2),
+    ("rejected without a transaction id", [not_done(), REJECTED], commands.DeleteChat(7, 9), OK, 2),
+    ("lost, then rejected without a transaction id", [LOST, REJECTED], commands.DeleteChat(7, 9), UNKNOWN, 2),
     ("not done, then invalid", [not_done(), INVALID], SEND, REFUSAL, 2),
     ("an answer that does not parse", [answers(201, b"{")], SEND, UNKNOWN, None),
     ("query at once", [answers(200, {"items": [], "as_of": 5})], READ, OK, 1),

@@ -282,7 +282,7 @@ _APPLICATION = Application(
     decode_command=msgpack.Decoder(_Request).decode,
     encode_response=msgpack.encode,
     decode_response=msgpack.Decoder(_Response).decode,
-    hides_outcome=lambda response: response.status == "expired",
+    hides_outcome=lambda _, response: response.status == "expired",
 )
 
 

@@ -177,7 +177,7 @@ def test_a_delayed_copy_of_a_request_is_not_applied_after_its_response_was_evict
     assert [apply(first, "a", 0).status, apply(first, "b", 1).status] == ["ok", "ok"]
     second = embedded._Replica(journal, [first.open_snapshot().data])
     assert second.digest() == first.digest()
-    assert embedded._APPLICATION.hides_outcome(apply(second, "a", 0))
+    assert embedded._APPLICATION.hides_outcome(None, apply(second, "a", 0))
     assert journal.items == ["a", "b"]
 
 

@@ -33,7 +33,13 @@ class Place:
         if leader_id != NOBODY:
             self.driver.leader_known.set()
         self.alone = RequestKind(
-            4, self.carry_out, str.encode, self.decode, str.encode, bytes.decode, hides_outcome=masks_stored_response
+            4,
+            self.carry_out,
+            str.encode,
+            self.decode,
+            str.encode,
+            bytes.decode,
+            hides_outcome=lambda _, reply: masks_stored_response(reply),
         )
         self.asking = RequestKind(
             5, self.carry_out, str.encode, self.decode, str.encode, bytes.decode, has_effect=False
