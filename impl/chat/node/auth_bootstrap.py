@@ -129,8 +129,9 @@ class AuthBootstrap:
 
     async def run(self) -> None:
         """Background task: make login mandatory if this node leads a new cluster, then log whether it is required."""
-        while self._is_new:
-            if self._node.driver.core.role == "leader":
+        core, recovered_index = self._node.driver.core, self._node.driver.core.log.last_index
+        while self._is_new or not self._has_applied(recovered_index):  # a crash rolls the database back
+            if self._is_new and core.role == "leader" and self._has_applied(core.log.last_index):
                 await self._require_login()
             await trio.sleep(POLL_S)
         machine = self._machine
@@ -144,6 +145,10 @@ class AuthBootstrap:
             log.error(EXPOSED_PROBLEM, do=EXPOSED_REMEDY)
         elif not machine.needs_sessions:
             log.info("login is not required: user ids in requests are trusted", do="telegraft auth require USERNAME")
+
+    def _has_applied(self, index: int) -> bool:
+        """Return whether the log is applied up to this index, or to its end if it has been truncated."""
+        return self._node.applier.applied_index >= min(index, self._node.driver.core.log.last_index)
 
     async def _require_login(self) -> None:
         secret = await self._node.run_blocking(self._ensure_secret)

@@ -19,7 +19,7 @@ from impl.chat.node import auth_bootstrap
 from impl.chat.node.auth_bootstrap import CLAIM_FILE
 from impl.chat.secrets import digest_of
 from impl.node.node import Node
-from impl.node.service import NotDone
+from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.scripted_cluster import ScriptedCluster, ask
 from impl.runtime.config import is_loopback
 
@@ -84,13 +84,45 @@ async def test_the_first_leader_logs_the_secrets_path_at_each_start_until_it_is_
 
         leader, named = await named_at_start(cluster.crash)
         (steps,) = named
+        leader, named = await named_at_start(cluster.stop)  # the database is synced now
+        assert named == [steps]
         assert steps.endswith(f"telegraft auth claim {leader.config.data_dir / CLAIM_FILE}")
         ann = (await ask(leader, Register("t", "ann", "hash"))).user_id
         session = (await ask(leader, LogIn(ann, "hash", "secret", ""))).session_id
         claim = cluster.machines[1].disk.read_file(leader.config.data_dir / CLAIM_FILE).decode().strip()
         assert await ask(leader, WriteInSession(session, ClaimAdministration(ann, digest_of(claim)))) == Done()
-        _, named = await named_at_start(cluster.stop)  # after a crash, its state may be from before the claim
+        _, named = await named_at_start(cluster.crash)  # its database may be from before the claim
         assert named == []
+        _, named = await named_at_start(cluster.stop)
+        assert named == []
+
+
+async def test_a_node_whose_database_is_behind_its_log_creates_no_secret(tmp_path, virtual_clock):
+    async with Reachable(tmp_path, 1, seed=1).running() as cluster:
+        await ask(await cluster.leader(), Register("t", "ann", "hash"))
+        machine, file = cluster.machines[1], cluster.config(1).data_dir / CLAIM_FILE
+        await cluster.stop(1)
+        machine.disk.remove(file)
+        machine.database.unlink()
+        machine.disk_delay_s = 0.3
+        await cluster.start(1)
+        await trio.sleep(5)
+        with pytest.raises(FileNotFoundError):
+            machine.disk.read_file(file)
+
+
+async def test_a_claim_that_is_proposed_again_is_not_reported_as_rejected(tmp_path, virtual_clock):
+    async with Reachable(tmp_path, 3, seed=1).running() as cluster:
+        leader = await cluster.leader()
+        ann = (await ask(leader, Register("t", "ann", "hash"))).user_id
+        session = (await ask(leader, LogIn(ann, "hash", "secret", ""))).session_id
+        claim = WriteInSession(session, ClaimAdministration(ann, leader.raft.machine.claim))
+        # The connection to the leader breaks before the response arrives.
+        leader.raft.on_applied.append(lambda *_: cluster.nodes[3].raft.on_loss(leader.config.node_id))
+        leader.raft.on_applied.append(lambda *_: leader.raft.on_applied.clear())
+        with pytest.raises(OutcomeUnknown):
+            await ask(cluster.nodes[3], claim)
+        assert not leader.raft.machine.claim
 
 
 async def test_a_development_cluster_trusts_user_ids(tmp_path, virtual_clock):
