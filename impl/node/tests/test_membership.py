@@ -10,6 +10,7 @@ import trio
 from msgspec import structs
 
 from harness.simulation.runtime.network import LinkConditions
+from impl.node.address_book import QUESTION_KIND
 from impl.node.membership import client_urls, configured_addresses, peer_addresses
 from impl.node.node import MEMBERSHIP_LOST_MESSAGES
 from impl.node.service import NotDone, OutcomeUnknown
@@ -50,7 +51,7 @@ async def test_a_cluster_grows_by_two_that_know_nobody_and_shrinks_by_two_initia
         assert await chat.texts(cluster.nodes[5]) == sent
         assert len(set(cluster.digests().values())) == 1
         # Where 3, a founder, is reached, its own streams tell the others.
-        assert {node_id: cluster.peers_of(node_id) for node_id in (3, 4, 5)} == {3: {4, 5}, 4: {5}, 5: {4}}
+        assert {node_id: cluster.peers_of(node_id) for node_id in (3, 4, 5)} == {3: {4, 5}, 4: {3, 5}, 5: {3, 4}}
 
 
 @pytest.mark.parametrize("linger_s", [LINGER_S, 0.0])
@@ -174,6 +175,33 @@ async def test_a_change_names_the_term_of_the_one_before(tmp_path, virtual_clock
             await leader.reconfigure(
                 view.configuration_index, view.configuration_term + 1, members, (1, 2, 3), timeout_s=3
             )
+
+
+async def test_a_snapshot_between_a_view_and_a_change_is_no_conflict(tmp_path, virtual_clock):
+    async with chatting(tmp_path, **OFTEN) as chat:
+        leader, members = chat.leader, tuple(map(chat.cluster.member, (1, 2, 3)))
+        await chat.cluster.change()
+        view = await leader.cluster(timeout_s=3)
+        await chat.send_many(leader, "a", 100)
+        assert view.configuration_term
+        assert not (await leader.cluster(timeout_s=3)).configuration_term
+        await leader.reconfigure(view.configuration_index, view.configuration_term, members, (1, 2, 3), timeout_s=3)
+
+
+async def test_a_joined_leader_asks_for_the_address_of_a_member_that_missed_the_join(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        cluster, stale, questions = chat.cluster, min(chat.followers), []
+        cluster.observe_send = lambda _, sent: getattr(sent, "kind", 0) == QUESTION_KIND and questions.append(sent)
+        await cluster.stop(stale)
+        await cluster.join(4)
+        await chat.leader.transfer(4, timeout_s=3)
+        await cluster.leader(among={4})
+        await cluster.start(stale)
+        await cluster.settled()
+        assert {question.source for question in questions} == {4}
+        questions.clear()
+        await trio.sleep(2)
+        assert not questions
 
 
 async def test_a_change_of_the_cluster_that_takes_too_long_is_unknown(tmp_path, virtual_clock):

@@ -1,0 +1,83 @@
+"""Finds the addresses of members that neither the log nor this node's configuration file has.
+
+A node that joined without ``peers`` has no address for an initial member. Usually that member dials it and announces
+one. A member that was down during the join does not know the new node, however, and if the new node leads, nobody tells
+it. So a node asks the other members for each address that it lacks. The answers are the last resort, because an address
+may be valid only on the node that gives it, and they are not stored. Earlier releases reject the question harmlessly.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+
+import msgspec
+import trio
+
+from impl.node.membership import Address, peer_addresses
+from impl.node.request_routing import RequestRouter
+from impl.raft.messages import Configuration, NodeId
+from impl.runtime.config import NodeConfig, parse_address
+from impl.runtime.event_loop import Wakeup
+
+QUESTION_KIND = 101
+ANSWER_KIND = 102
+"""Kinds of messages between nodes. The numbers are part of the wire format."""
+
+ASK_INTERVAL_S = 0.5
+
+
+class AddressBook:
+    """Resolves members to addresses. ``on_change`` is called when ``resolve`` may give a new result."""
+
+    def __init__(self, config: NodeConfig, requests: RequestRouter, on_change: Callable[[], None]) -> None:
+        self._config, self._requests, self._on_change = config, requests, on_change
+        self._learned: dict[NodeId, str] = {}
+        self._unlisted: list[NodeId] = []  # the members without an address in the log or the configuration file
+        self._wake = Wakeup()
+
+    def resolve(self, configurations: Sequence[Configuration]) -> dict[NodeId, Address]:
+        """Return the known addresses of the other members of these configurations, and start asking for the rest."""
+        peers: dict[NodeId, Address] = {}
+        for configuration in configurations:
+            peers |= peer_addresses(configuration, self._config)
+        members = {member.node_id for configuration in configurations for member in configuration.members}
+        self._unlisted = sorted(members - peers.keys() - {self._config.node_id})
+        if self._lacking():
+            self._wake.notify()
+        return peers | {peer: parse_address(self._learned[peer]) for peer in self._unlisted if peer in self._learned}
+
+    def _lacking(self) -> list[NodeId]:
+        return [peer for peer in self._unlisted if peer not in self._learned]
+
+    def learn(self, peer: NodeId, address: str) -> None:
+        """Record a node's host:port in place of any that was learned earlier. Ignore an invalid one."""
+        try:
+            parse_address(address)
+        except ValueError:
+            return
+        is_new, self._learned[peer] = self._learned.get(peer) != address, address
+        if is_new and peer in self._unlisted:
+            self._on_change()
+
+    async def ask(self) -> None:
+        """Background task: ask the other members for addresses for as long as any is lacking."""
+        while True:
+            await self._wake.wait()
+            while lacking := self._lacking():
+                self._requests.broadcast(QUESTION_KIND, msgspec.msgpack.encode(lacking))
+                await trio.sleep(ASK_INTERVAL_S)
+
+    def receive_question(self, source: NodeId, body: bytes) -> None:
+        """Answer with the addresses known here. Those in ``dial`` are left out, since they are for this node alone."""
+        known = {**self._config.peers, **self._learned}
+        with suppress(msgspec.MsgspecError):
+            if found := {peer: known[peer] for peer in msgspec.msgpack.decode(body, type=list[int]) if peer in known}:
+                self._requests.notify(source, ANSWER_KIND, msgspec.msgpack.encode(found))
+
+    def receive_answer(self, _source: NodeId, body: bytes) -> None:
+        """Take the addresses that are still lacking from another member's answer."""
+        with suppress(msgspec.MsgspecError):
+            found = msgspec.msgpack.decode(body, type=dict[int, str])
+            for peer in self._lacking():
+                self.learn(peer, found.get(peer, ""))
