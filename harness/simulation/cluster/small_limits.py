@@ -50,7 +50,7 @@ HARMLESS: dict[str, tuple[float, ...]] = {
     "recent_bytes": (1, 1500, 6000),
     "dispatch_batch": (1, 2),
     "wake_batch": (1,),
-    "session_recheck_s": (0.5,),
+    "session_recheck_s": (1.5,),  # a subscriber that is checked in every round of presence may miss them all
     "queue_events": (0, 1, 3),
     "read_events": (2, 5),
     "skip_events": (4, 10),
@@ -69,7 +69,7 @@ REFUSING: dict[str, tuple[float, ...]] = {
     "max_open_requests": (4, 12),
     "long_wait_s": (0.005, 0.2),
     "max_wait_s": (0.03, 0.3),
-    "peer_queue_bytes": (200, 2000),
+    "peer_queue_bytes": (200, 400, 2000),
     "snapshot_wal_bytes": (0,),
     "leaderless_s": (0.5,),
     "connections_max": (6, 9),  # more than the subscribers, whose long polls can hold a slot each
@@ -91,10 +91,7 @@ SMALL_VALUES = HARMLESS | REFUSING
 def draw_limits(random: Random, *, is_calm: bool) -> dict[str, float]:
     """Return small values for none, a quarter or half of the limits. Those of a calm plan make no request fail."""
     share, table = random.choice((0.0, 0.25, 0.5)), HARMLESS if is_calm else SMALL_VALUES
-    limits = {name: random.choice(values) for name, values in table.items() if random.random() < share}
-    if "peer_queue_bytes" in limits:  # if a window overflows the queue, each response makes the leader resend it all
-        limits["max_in_flight_appends"] = 1
-    return limits
+    return {name: random.choice(values) for name, values in table.items() if random.random() < share}
 
 
 def limits_of(changed: Mapping[str, float]) -> Limits:
