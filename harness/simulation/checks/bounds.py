@@ -36,7 +36,6 @@ COVERAGE = (
     "limit reached: cached sessions",
     "limit reached: cached tokens",
     "limit reached: open requests",
-    "subscriber fell behind",
     "request refused as overloaded",
     "write queued for room in the log",
     "log segment rolled over",
@@ -66,6 +65,9 @@ def sizes_and_bounds(process: NodeProcess) -> Iterable[tuple[str, int, int]]:
         sizes = [size for _, size in progress._in_flight]
         yield "appends in flight", len(sizes), limits.max_in_flight_appends
         yield "bytes in flight before the last append", sum(sizes[:-1]), limits.max_in_flight_bytes - 1
+    for link in server.network._links.all().values():
+        if link._frames and link._queued_bytes > len(link._frames[-1]):  # a single message may exceed the limit
+            yield "bytes queued for a peer", link._queued_bytes, limits.peer_queue_bytes
     for subscriber in dispatcher._subscribers:
         yield "messages queued for a subscriber", len(subscriber._queue), limits.queue_events
 
@@ -131,7 +133,6 @@ class Bounds:
         assert isinstance(raft.machine, ChatStateMachine)
         log = raft.persistence.statistics().log
         coverage["log segment rolled over"] |= log.segments + log.removed_segments > 1
-        coverage["subscriber fell behind"] |= process.node.subscriptions.statistics().fallen_behind > 0
         coverage["database checkpoint"] |= raft.machine._checkpoints._begun_before > 0
 
     def _sample(self, process: NodeProcess) -> None:

@@ -2,13 +2,15 @@
 
 import pytest
 
-from harness.simulation.cluster.plan import Plan
+from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.cluster.small_limits import HARMLESS
 from impl.chat.store.cache import TableCache
 from impl.http.connection_limiter import ConnectionLimiter
 from impl.node.driver import Driver
 from impl.node.futures import Future
+from impl.runtime.limits import DEFAULT_LIMITS
+from impl.transport.tcp import _Link
 from model_checks.mutants import Bug, injected, wrap
 
 pytestmark = pytest.mark.long
@@ -56,3 +58,16 @@ def test_an_injected_bug_is_found(limits, replacement, name, detail):
     failure = outcome_with(limits, replacement).failure
     assert failure.property == name
     assert detail in failure.detail
+
+
+def test_a_peer_queue_that_ignores_its_limit_is_found():
+    def queue(original, self, message):
+        self._limits = DEFAULT_LIMITS
+        return original(self, message)
+
+    pause = Fault("pause", 0.0, 1.5, trigger="write", hits_peer=True)  # of a follower
+    limits = {"peer_queue_bytes": 200}
+    plan = Plan(seed=1, duration_s=1.5, rate_per_client=40.0, window_bytes=1024, limits=limits, faults=(pause,))
+    with injected(Bug("test", "a bug of this test", (wrap(_Link, "queue", queue),))):
+        assert "bytes queued for a peer" in run_plan(plan).failure.detail
+    assert run_plan(plan).failure is None
