@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import product
 from pathlib import Path
 from random import Random
 
+import msgspec
 import trio
 
 from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
@@ -186,8 +187,8 @@ async def _crash_in_operation(it: Injection, names: tuple[str, ...] = (*WRITES, 
 
 
 async def _crash_twice(it: Injection) -> None:
-    """Crash a node, and again in one of the first disk operations of its recovery."""
-    await _crash_in_operation(it)
+    """Crash a node, and again in one of the first disk operations of its recovery. Only that counts as this kind."""
+    await _crash_in_operation(replace(it, fault=msgspec.structs.replace(it.fault, kind="crash-in-write")))
     it.occasion = " as it recovers"
     await _crash_in_operation(it)
 

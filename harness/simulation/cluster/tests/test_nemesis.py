@@ -160,6 +160,13 @@ def test_every_kind_of_fault_takes_effect_and_heals():
 
 
 @pytest.mark.long
+def test_a_crash_in_recovery_is_not_counted_before_the_node_recovers():
+    outcome = run_plan(plan_of(Fault("crash-in-recovery", 0.0, 60.0, 1)))
+    assert outcome.failure is None
+    assert outcome.faults == {"crash-in-write": 1}
+
+
+@pytest.mark.long
 def test_an_aimed_fault_strikes_at_its_moment():
     outcome = run_plan(plan_of(Fault("power-loss", 0.0, 0.1, trigger="vote"), TRANSFER))
     assert outcome.failure is None
