@@ -50,8 +50,6 @@ from impl.storage.record_validation import LogEnd
 from impl.storage.recovery import segment_header
 from impl.storage.segments import DRAFT_NAME, create_draft, remove_draft, sync_directory
 
-#: Small enough that creating a segment stalls the log for only milliseconds and space is freed in small steps; large
-#: enough that its two extra syncs are negligible.
 FIRST_SEQUENCE = 1
 
 STATE_FILE = "chat.db"
