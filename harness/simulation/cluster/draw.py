@@ -25,10 +25,10 @@ VOTERS = (1, 1, 1, 2, 2, 2, *[3] * 20, 4, 4, 5, 5, 7)
 
 SNAPSHOT_OPTIONS: tuple[dict[str, Any], ...] = (
     {},
-    {"snapshot_entries": 6, "keep_entries": 0},
-    {"snapshot_entries": 12, "keep_entries": 0},
-    {"snapshot_entries": 30, "keep_entries": 3},
-    {"snapshot_bytes": 3000, "keep_entries": 10},
+    {"snapshot_entries": 5, "keep_entries": 0},
+    {"snapshot_entries": 9, "keep_entries": 0},
+    {"snapshot_entries": 20, "keep_entries": 3},
+    {"snapshot_bytes": 2000, "keep_entries": 5},
 )
 
 TIMING_OPTIONS: tuple[dict[str, Any], ...] = (
@@ -44,6 +44,9 @@ RARE_OPTIONS: dict[str, tuple[Any, ...]] = {
     "user_writes_per_s": (0, 3),
     "erase_hours": (0, 1),
 }
+
+FAULT_RATES = ((9, 0.0), (7, 0.1), (6, 0.25), (4, 0.5))
+"""Choices for the faults per second and the share of operator actions, which seldom succeed amid many faults."""
 
 CAUSES = {
     "snapshot-install": ("isolate", "join", "replace-disk"),
@@ -78,7 +81,7 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
         learners=learners,
         options=_draw_options(random),
         limits=draw_limits(substream(seed, "limits"), is_calm=is_calm),
-        latency_s=random.choice(((0.0002, 0.001), (0.0005, 0.005), (0.001, 0.02))),
+        latency_s=random.choice(((0.0002, 0.001), (0.0002, 0.001), (0.0005, 0.005), (0.001, 0.02))),
         window_bytes=random.choice((256 * 1024, 256 * 1024, 4096)),
         split_rate=random.choice((0.0, 0.0, 0.2)),
         disk_latency_s=random.choice((0.001, 0.001, 0.005, 0.02)),
@@ -105,11 +108,12 @@ def _draw_options(random: Random) -> dict[str, Any]:
 def _draw_faults(random: Random, nodes: int, duration_s: float) -> tuple[Fault, ...]:
     """Return faults of a random subset of the kinds. About half are aimed, mostly with a cause of their moment."""
     kinds = [kind for kind in FAULT_KINDS if random.random() < 0.3] or ["kill"]
-    actions = [kind for kind in OPERATOR_ACTIONS if random.random() < 0.3]
+    actions = [kind for kind in OPERATOR_ACTIONS if random.random() < 0.4]
     moments = [moment for moment in MOMENTS if random.random() < 0.4] or ["write"]
     faults: list[Fault] = []
-    for _ in range(min(int(duration_s * random.choice((4, 5, 7))), 24)):
-        at_s, is_action = random.uniform(0, duration_s - 0.3), bool(actions) and random.random() < 0.25
+    rate, action_share = random.choice(FAULT_RATES)
+    for _ in range(int(rate * min(duration_s, 4.0))):
+        at_s, is_action = random.uniform(0, duration_s - 0.4), bool(actions) and random.random() < action_share
         fault = _draw_fault(random, random.choice(actions if is_action else kinds), at_s, nodes)
         if random.random() < (0.2 if is_action else 0.65):
             moment, delay_s = random.choice(moments), random.choice((0.0, 0.0, 0.001, 0.003, 0.01))
@@ -129,6 +133,8 @@ def _draw_calm_actions(random: Random, nodes: int, duration_s: float) -> tuple[F
 
 
 def _draw_fault(random: Random, kind: str, at_s: float, nodes: int) -> Fault:
-    durations_s = (0.2, 0.5, 0.5, 0.8, 0.8, 2.0) if kind in SLOW_ACTING else (0.005, 0.02, 0.05, 0.05, 0.2, 0.2, 1.0)
+    durations_s = (
+        (0.2, 0.5, 0.5, 0.8, 0.8, 2.0) if kind in SLOW_ACTING else (0.005, 0.005, 0.02, 0.05, 0.05, 0.2, 0.2, 0.8)
+    )
     node = random.choice((0, random.randint(1, nodes), random.randint(1, nodes)))
     return Fault(kind, round(at_s, 3), random.choice(durations_s), node, seed=random.getrandbits(16))
