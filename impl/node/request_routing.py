@@ -38,9 +38,6 @@ LEADER_WAIT_S = 1.5
 RETRIED = frozenset({"no-leader", "not-leader", "lost-leadership", "transferring", "read-timeout", "not-ready"})
 """Reasons in ``NotDone`` after which another attempt may succeed, at the next leader or at the same one."""
 
-RETRY_PAUSE_S = 0.02
-"""Time between attempts: within two ticks a node may learn of a new leader."""
-
 T = TypeVar("T")
 Q = TypeVar("Q")
 A = TypeVar("A")
@@ -171,12 +168,12 @@ class RequestRouter:
                             "an earlier attempt may have succeeded; the retry's response does not show whether it did"
                         )
                     return answer
-                if problem.reason not in RETRIED or current_time() + RETRY_PAUSE_S >= deadline:
+                if problem.reason not in RETRIED or current_time() + self._limits.retry_pause_s >= deadline:
                     if maybe_done:
                         raise OutcomeUnknown(f"an earlier attempt may have succeeded; the last: {problem.detail}")
                     raise problem
                 failed = None
-                await trio.sleep(RETRY_PAUSE_S)
+                await trio.sleep(self._limits.retry_pause_s)
                 self._counters.repeated += count
         except (NotDone, OutcomeUnknown):
             self._counters.failed += count

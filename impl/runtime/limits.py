@@ -40,6 +40,8 @@ class Limits:
     request_timeout_s: float = 4.0
     """The timeout for one command. It spans several elections, so a request survives a leader change, and is below the
     5 s timeout of common HTTP clients, so they see the response."""
+    retry_pause_s: float = 0.02
+    """Time between the attempts of a request: within two ticks a node may learn of a new leader."""
     max_open_requests: int = 8192
     """Limit on concurrent requests per node, counting each message of a batch; enough for 64 clients with 100 each. A
     request holds a few hundred bytes and at most one task. Excess requests are rejected."""

@@ -38,6 +38,9 @@ TIMING_OPTIONS: tuple[dict[str, Any], ...] = (
     *[{"tick_ms": 40, "heartbeat_ticks": 3, "election_ticks": 6}] * 4,
 )
 
+SLOW_RETRIES = {"retry_pause_s": 0.12}
+"""At the default pace, the retries of requests that wait for a leader are a sixth of a run's cost."""
+
 RARE_OPTIONS: dict[str, tuple[Any, ...]] = {
     "priority": (1,),
     "check_invariants": (True,),
@@ -80,7 +83,8 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
         voters=voters,
         learners=learners,
         options=_draw_options(random),
-        limits=draw_limits(substream(seed, "limits"), is_calm=is_calm),
+        limits=draw_limits(substream(seed, "limits"), is_calm=is_calm)
+        | (SLOW_RETRIES if random.random() < 0.9 else {}),
         latency_s=random.choice(((0.0002, 0.001), (0.0002, 0.001), (0.0005, 0.005), (0.001, 0.02))),
         window_bytes=random.choice((256 * 1024, 256 * 1024, 4096)),
         split_rate=random.choice((0.0, 0.0, 0.2)),

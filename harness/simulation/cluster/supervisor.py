@@ -15,12 +15,16 @@ from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedC
 from harness.simulation.cluster.outcome import Journal
 from impl.cli.node_process import hand_over_timeout_s
 from impl.runtime.output import leaf_exceptions
-from impl.storage.errors import DiskFull, StorageFailed
+from impl.storage.errors import DiskFull, StorageFailed, is_out_of_space
 
 RESTART_DELAY_S = 0.2
 
 EXIT_S = 1.0
 """The time in which a node must exit after a failed write or sync, or after the grace periods of a shutdown."""
+
+
+def _is_disk_full(error: BaseException) -> bool:
+    return isinstance(error, DiskFull) or (isinstance(error.__cause__, OSError) and is_out_of_space(error.__cause__))
 
 
 class Supervisor:
@@ -103,7 +107,7 @@ class Supervisor:
         if error is None and process not in self._terminated:
             self._journal.fail("unexpected-exit", f"{name} exits without an error or a signal")
         for cause in () if error is None else leaf_exceptions(error):
-            has_no_room_to_start = isinstance(cause, DiskFull) and process.server is None
+            has_no_room_to_start = process.server is None and _is_disk_full(cause)
             if not has_no_room_to_start and not (isinstance(cause, StorageFailed) and process in self._failed):
                 trace = "".join(traceback.format_exception(cause))
                 self._journal.fail("unexpected-exit", f"{name} stops with {type(cause).__name__}: {cause}", (), trace)

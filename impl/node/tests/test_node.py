@@ -16,7 +16,7 @@ from impl.node.service import NotDone, OutcomeUnknown
 from impl.node.tests.chatting import chatting
 from impl.node.tests.scripted_cluster import ScriptedCluster, ask
 from impl.raft.messages import RequestVote, RequestVoteResponse
-from impl.runtime.limits import Limits
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.errors import StorageFailed
 from model_checks.mutants import injected
 from model_checks.mutants.node import BUGS
@@ -163,7 +163,7 @@ async def test_a_leader_that_hears_nobody_cannot_know_the_outcome_of_a_write(tim
 
 
 @pytest.mark.parametrize(
-    "lost_s", [None, 0.2 - request_routing.RETRY_PAUSE_S / 2], ids=["no answer", "link lost at the end"]
+    "lost_s", [None, 0.2 - DEFAULT_LIMITS.retry_pause_s / 2], ids=["no answer", "link lost at the end"]
 )
 async def test_a_forwarded_write_without_an_answer_is_unknown_when_its_time_is_up(lost_s, tmp_path, virtual_clock):
     """And not later; nor is another attempt begun that could not be finished."""

@@ -12,12 +12,14 @@ import trio.testing
 from impl.chat.commands import Posted, Rejected
 from impl.chat.commands.replies import masks_stored_response
 from impl.node.futures import LeaderChanged, Tokens
-from impl.node.request_routing import LEADER_WAIT_S, RETRY_PAUSE_S, RequestKind, RequestRouter
+from impl.node.request_routing import LEADER_WAIT_S, RequestKind, RequestRouter
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.raft.messages import NOBODY
+from impl.runtime.limits import DEFAULT_LIMITS
 from impl.transport.framing import Forward, ForwardReply
 
 FOLLOWER, LEADER, GROUP = 1, 2, 7
+RETRY_PAUSE_S = DEFAULT_LIMITS.retry_pause_s
 
 
 class Place:
