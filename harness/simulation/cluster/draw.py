@@ -99,9 +99,24 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
     if state_machine:
         plan = replace(plan, auth="header")  # its clients have no accounts
     if not is_calm:
-        return plan
+        return _with_late_writes(plan, substream(seed, "late writes"))
     options = plan.options | {"user_writes_per_s": 0}
     return replace(plan, mode="calm", options=options, operation_timeout_s=10.0)
+
+
+def _with_late_writes(plan: Plan, random: Random) -> Plan:
+    """In some plans, stall the leader at writes for longer than its request timeout, with clients that wait for it."""
+    if random.random() >= 0.3:
+        return plan
+    times_s = [round(random.uniform(0, plan.duration_s / 2), 3) for _ in range(3)]
+    stalls = [Fault(random.choice(("pause", "hung-disk")), at_s, 0.7, trigger="write") for at_s in times_s]
+    return replace(
+        plan,
+        limits=plan.limits | {"request_timeout_s": 0.6},
+        attempt_timeout_s=max(plan.attempt_timeout_s, 1.0),
+        operation_timeout_s=max(plan.operation_timeout_s, 1.5),
+        faults=tuple(sorted((*plan.faults, *stalls), key=lambda fault: fault.at_s)),
+    )
 
 
 def _draw_options(random: Random) -> dict[str, Any]:
