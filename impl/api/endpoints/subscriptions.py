@@ -41,7 +41,9 @@ class SubscriptionEndpoints(EndpointGroup):
         headers = {"Content-Type": MEDIA_TYPE, "X-Accel-Buffering": "no"}
         return _Stream(subscriber, EventStream(subscriber, first, position).run, 200, headers)
 
-    @Operation("GET", "/v1/socket", status=101, problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND))
+    @Operation(
+        "GET", "/v1/socket", status=101, problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND, problems.FOREIGN_PAGE)
+    )
     async def socket(
         self, actor: Caller, position: Position, only_chat: ChatFilter, wants_presence: WantsPresence, key: SocketKey
     ) -> Response:

@@ -8,6 +8,7 @@ from harness.tools.api_reference import DOCUMENT as REFERENCE
 from harness.tools.api_reference import reference
 from impl.api import openapi
 from impl.api.app import create_app
+from impl.api.cross_site import UNSAFE_GET_PATHS
 from impl.api.openapi import OPERATIONS
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import STATUS, FakeService
@@ -110,3 +111,8 @@ def test_rare_rejections_are_declared():
     assert problems.PASSWORD_CHANGED in declared["log_in"]
     assert problems.NOT_A_MEMBER in declared["socket"]
     assert problems.CHANGE_REFUSED in declared["cluster"]  # on a node that is not a member
+
+
+def test_every_get_that_rejects_foreign_pages_says_so():
+    declaring = {one.path for one in OPERATIONS if one.method == "GET" and problems.FOREIGN_PAGE in one.problems}
+    assert declaring == UNSAFE_GET_PATHS
