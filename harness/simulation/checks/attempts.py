@@ -6,7 +6,7 @@ Retries hide a false "not done", so each *attempt* is judged by itself, as it pa
   that the node had reached.
 - A write that is answered is a committed entry with the requested fields and that reply.
 - Every committed write was asked for by an attempt that began before its proposal and was not told that it failed.
-- The status and problem type are declared, the leader headers were true, and the response comes in time.
+- The response is as described, does not call a valid request invalid, has true leader headers, and comes in time.
 
 Subscriptions and a user's state machine get only the last of these checks here; operators' requests also that of
 their authorization.
@@ -26,6 +26,7 @@ from typing import Any, Literal
 import httpx2
 
 from harness.simulation.checks import api_model
+from harness.simulation.checks.api_contract import contract_error
 from harness.simulation.checks.api_model import ANY, Json, Question, ask, problem
 from harness.simulation.checks.committed_log import CommittedLog, CommittedWrite, describe_difference, shortened
 from harness.simulation.cluster.http_transport import INTERCEPTOR, Send
@@ -182,7 +183,7 @@ class AttemptChecker:
             part.outcome = "unknown" if status == 504 else part.outcome
         self._end(attempt)
         self._check_headers(attempt, response)
-        self._check_response(attempt, found)
+        self._check_response(attempt, response, found)
         return response
 
     def _begin(self, request: httpx2.Request, q: Question) -> _Attempt:
@@ -249,7 +250,7 @@ class AttemptChecker:
             detail = f"node {attempt.node_id} responds as node {node_id} with leader {leader_id} ({url}) in term {term}"
             self._fail("leader-headers", f"{detail}, but its terms and leaders were {known}", attempt.parts[0])
 
-    def _check_response(self, attempt: _Attempt, found: Json) -> None:
+    def _check_response(self, attempt: _Attempt, response: httpx2.Response, found: Json) -> None:
         operation, first = attempt.question.operation, attempt.parts[0]
         name, status = operation.endpoint, found["status"]
         declared = {(kind.status, kind.type) for kind in operation.problems if kind is not problems.INTERNAL}
@@ -257,6 +258,12 @@ class AttemptChecker:
         if is_unknown_query or (status not in (operation.status, 304) and (status, found.get("type")) not in declared):
             detail = f"{name} must not respond with {status} {found.get('type')}: {shortened(found.get('detail'))}"
             self._fail("declared-response", detail, first)
+        elif header_formats.NODE_HEADER in response.headers and (error := contract_error(operation, response)):
+            self._fail("declared-response", f"the {status} response of {name} {error}", first)
+        elif attempt.request.extensions.get("is_invalid"):  # its sender knows which status it must get
+            pass
+        elif status in (400, 413, 422) and name != "change_cluster":  # an operator may try to demote the only voter
+            self._fail("valid-request", f"a valid request is rejected: {shortened(found.get('detail'))}", first)
         elif name == "send_many" and status == 200 and len(found["outcomes"]) != len(attempt.parts):
             self._fail("write-response", f"{len(attempt.parts)} messages get {len(found['outcomes'])} outcomes", first)
         elif self._log.is_specified and operation.admin_only and status in (200, 401, 403):

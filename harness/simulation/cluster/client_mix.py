@@ -52,6 +52,7 @@ def draw_clients(random: Random, duration_s: float, *, is_calm: bool = False, is
         "mix": mix,
         "visits": calls if random.random() < (0.1 if is_light else 0.6) else {},
         "visit_rate": round(visits / duration_s, 2),
+        "probes": 12,
         "attempt_timeout_s": attempt_timeout_s,
         "operation_timeout_s": operation_timeout_s,
     }

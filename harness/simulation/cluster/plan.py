@@ -66,6 +66,8 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     visits: dict[str, int] = {}
     """The weights of the visitors' calls, which ``harness.chat.workloads.api_calls`` lists; empty for no visitors."""
     visit_rate: float = 2.0
+    probes: int = 0
+    """The number of requests at the end that probe the API's validation."""
     attempt_timeout_s: float = 1.0
     operation_timeout_s: float = 2.5
 

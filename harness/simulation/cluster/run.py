@@ -27,6 +27,7 @@ from harness.simulation.cluster.nemesis import Nemesis
 from harness.simulation.cluster.outcome import Journal, Outcome
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.plugin_clients import PluginClients
+from harness.simulation.cluster.probes import send_probes
 from harness.simulation.cluster.small_limits import limits_of
 from harness.simulation.runtime.guard import forbid_escapes
 from harness.simulation.runtime.network import LinkConditions, Socket
@@ -130,6 +131,7 @@ class Simulation:
                 await self.clients.check_recovery()
                 if isinstance(self.clients, ChatClients):
                     await self._subscriptions.check_recovery(self.clients.users)
+                    await send_probes(self.plan, self.clients.service, self.log.states[-1], self.journal)
                 await self._raft.check_final_states()
                 await self.log.check_final_states()
                 self.attempts.count_unknown_outcomes()

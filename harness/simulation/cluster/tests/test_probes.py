@@ -1,0 +1,64 @@
+"""The probes of the API's validation, and the check of responses against the OpenAPI description."""
+
+from __future__ import annotations
+
+import pytest
+
+from harness.simulation.checks.api_contract import conforms
+from harness.simulation.cluster.plan import Plan
+from harness.simulation.cluster.probes import RULES, all_probes
+from harness.simulation.cluster.run import run_plan
+from impl.api import app, parameters, request_body
+from impl.api.common_headers import CommonHeaders
+from impl.api.openapi import OPERATIONS
+from impl.http.problems import Problem
+from model_checks.mutants import Bug, injected, wrap
+
+
+def run_probes(*replacements, auth="header", seed=0):
+    plan = Plan(seed=seed, duration_s=0.1, voters=1, auth=auth, probes=len(all_probes()))
+    with injected(Bug("test", "a bug of this test", replacements)):
+        return run_plan(plan).failure
+
+
+def test_rules_name_endpoints():
+    assert RULES.keys() <= {operation.endpoint for operation in OPERATIONS}
+
+
+@pytest.mark.parametrize(
+    ("value", "is_valid"),
+    [
+        ({"label": "a", "chat_id": None, "lasts_s": 1}, True),
+        ({"label": "a" * 100, "chat_id": "7", "scope": "write"}, True),
+        ({}, False),
+        ({"label": ""}, False),
+        ({"label": "a", "other": 1}, False),
+        ({"label": "a", "lasts_s": True}, False),
+        ({"label": "a", "lasts_s": 0}, False),
+        ({"label": "a", "chat_id": "7\n"}, False),
+        ({"label": "a", "scope": "all"}, False),
+    ],
+)
+def test_values_are_compared_with_schemas(value, is_valid):
+    assert conforms(value, {"$ref": "#/components/schemas/NewToken"}) == is_valid
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("auth", "seed"), [("header", 0), ("required", 1)])
+def test_a_correct_node_passes_every_probe(auth, seed):
+    assert run_probes(auth=auth, seed=seed) is None
+
+
+BUGS = {
+    "invalid-request: parameter": wrap(app, "check_query_names", lambda *_: None),
+    "invalid-request: duplicate key": wrap(request_body, "_reject_duplicate_keys", lambda *_: None),
+    "valid-request": wrap(parameters, "words_in", lambda original, text: original(text + " more")),
+    "declared-response: header": wrap(CommonHeaders, "extend", lambda original, *given: original(*given)[:-2]),
+    "declared-response: body": wrap(Problem, "body", lambda original, self: original(self).replace(b"title", b"name")),
+}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", BUGS)
+def test_a_bug_is_found(name):
+    assert run_probes(BUGS[name]).property == name.partition(":")[0]
