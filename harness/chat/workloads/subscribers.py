@@ -232,12 +232,15 @@ class Subscribers:
             for subscriber in self._subscribers:
                 nursery.start_soon(subscriber.run, self._move_on_after)
 
+    def settle(self) -> None:
+        for subscriber in self._subscribers:
+            subscriber.settle()
+
     async def compare(self, members: Mapping[int, Client]) -> str:
         """Wait for the subscribers to catch up, and set ``violation`` if their messages differ from the chats' logs.
         Return an error message on timeout, or an empty string."""
         logs = {}
-        for subscriber in self._subscribers:
-            subscriber.settle()
+        self.settle()
         missing = "the logs of all chats were not read"
         with self._move_on_after(CATCH_UP_S):
             readers = dict(members)

@@ -94,6 +94,7 @@ class ChatUsers:
 
     def stop(self) -> None:
         self.workload.stop()
+        self.subscribers.settle()
         if self.visitors is not None:
             self.visitors.stop()
 

@@ -74,8 +74,9 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
     voters = random.choice((2, 3) if tls else (3, 3, 3, 3, 4, 5) if is_calm else VOTERS)
     learners = 0 if tls else min(random.choice((0, 0, 0, 0, 0, 0, 1, 1, 2)), 7 - voters)
     is_light = tls or voters + learners > 3
-    duration_s = 2.0 if tls else 3.0 if voters + learners > 4 else random.choice(DURATIONS_S)
+    duration_s = 2.0 if tls else 3.0 if is_light else random.choice(DURATIONS_S)
     draw_faults = _draw_calm_actions if is_calm else _draw_faults
+    limits = draw_limits(substream(seed, "limits"), is_calm=is_calm)
     plan = Plan(
         seed=seed,
         duration_s=duration_s,
@@ -83,13 +84,14 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
         voters=voters,
         learners=learners,
         options=_draw_options(random),
-        limits=draw_limits(substream(seed, "limits"), is_calm=is_calm)
-        | (SLOW_RETRIES if random.random() < 0.9 else {}),
+        limits=limits | SLOW_RETRIES if random.random() < 0.9 else limits,
         latency_s=random.choice(((0.0002, 0.001), (0.0002, 0.001), (0.0005, 0.005), (0.001, 0.02))),
         window_bytes=random.choice((256 * 1024, 256 * 1024, 4096)),
         split_rate=random.choice((0.0, 0.0, 0.2)),
         disk_latency_s=random.choice((0.001, 0.001, 0.005, 0.02)),
-        subscribers=draw_behaviors(substream(seed, "subscribers"))[: 1 if is_light else None],
+        subscribers=draw_behaviors(substream(seed, "subscribers"))[
+            : 1 if is_light or is_calm else random.choice((2, 2, 4))
+        ],
         faults=draw_faults(substream(seed, "faults"), voters + learners, duration_s),
         tls=tls,
         bug=bug,
@@ -132,7 +134,8 @@ def _draw_faults(random: Random, nodes: int, duration_s: float) -> tuple[Fault, 
     faults: list[Fault] = []
     rate, action_share = random.choice(FAULT_RATES)
     for _ in range(int(rate * min(duration_s, 4.0))):
-        at_s, is_action = random.uniform(0, duration_s - 0.4), bool(actions) and random.random() < action_share
+        is_action = bool(actions) and random.random() < action_share
+        at_s = random.uniform(0, duration_s * (0.6 if is_action else 0.85))  # the plan's end interrupts an action
         fault = _draw_fault(random, random.choice(actions if is_action else kinds), at_s, nodes)
         if random.random() < (0.2 if is_action else 0.65):
             moment, delay_s = random.choice(moments), random.choice((0.0, 0.0, 0.001, 0.003, 0.01))
