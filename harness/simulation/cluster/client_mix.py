@@ -18,7 +18,7 @@ VISITS: Final = (4, 6, 6, 8, 14)
 TIMEOUTS_S: Final = ((0.05, 0.1), (0.3, 0.7), (0.4, 1.5), (1.0, 2.5), (1.0, 2.5), (5.0, 6.0))
 """Choices for the timeouts of an attempt and of an operation. The last lets the nodes' own timeout expire first."""
 
-CALL_SHARE: Final = 0.3
+CALL_SHARE: Final = 0.4
 """The share of plans with visitors that enable a call. Each is made at least once, so 60 seeds cover every route."""
 
 
