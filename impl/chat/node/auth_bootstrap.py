@@ -21,16 +21,18 @@ import math
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+import msgspec
 import structlog
 import trio
 
-from impl.chat.commands import AskForSessions, Write
+from impl.chat.commands import AskForSessions, SetAdministrator, UnknownSchema, Write, WriteInSession, decode_command
 from impl.chat.commands.batch_entry import BatchEntry
 from impl.chat.secrets import digest_of, new_secret
 from impl.node.environment import Environment
 from impl.node.node import Node
 from impl.node.reads import ANY_INDEX
 from impl.node.service import EARLIER_RELEASE, NotDone, OutcomeUnknown
+from impl.raft.messages import Entry
 from impl.runtime.config import is_reachable
 from impl.storage.checksummed_file import replace_file
 from impl.storage.errors import disk_operation
@@ -64,6 +66,15 @@ EXPOSED_REMEDY: Final = (
 log = structlog.get_logger()
 
 
+def _may_require_login(entry: Entry) -> bool:
+    try:
+        command = decode_command(entry.payload)
+    except (UnknownSchema, ValueError, msgspec.MsgspecError):  # such as a batch or a configuration
+        return False
+    write = command.command if isinstance(command, WriteInSession) else command
+    return isinstance(write, SetAdministrator | AskForSessions)
+
+
 class AuthBootstrap:
     """Makes login mandatory in a new cluster that other hosts can reach, and refuses users if such a cluster does not
     require login."""
@@ -76,6 +87,12 @@ class AuthBootstrap:
         self._snapshots = snapshots
         self.is_reachable: Final = is_reachable(node.config)
         self._may_be_new = self.is_reachable
+        log_tail = node.driver.core.log.slice(node.driver.core.commit_index + 1, node.driver.core.log.last_index)
+        self.confirms_trust = self.is_reachable or (
+            not self._machine.needs_sessions and any(map(_may_require_login, log_tail))
+        )
+        """Whether stale reads without a session must use ``stale_index``. On loopback that is only until the log is
+        replayed, if a crash may have rolled the database back to before login became mandatory."""
         self._recent = ANY_INDEX, -math.inf  # a read index, and when it was requested
 
     @property
@@ -134,6 +151,7 @@ class AuthBootstrap:
             if self._is_new and core.role == "leader" and self._has_applied(core.log.last_index):
                 await self._require_login()
             await trio.sleep(POLL_S)
+        self.confirms_trust = self.is_reachable
         machine = self._machine
         if machine.claim and digest_of(await self._node.run_blocking(self._read_secret)) == machine.claim:
             log.warning(

@@ -183,7 +183,7 @@ class ChatNode:
         deadline = current_time() + timeout_s
         if is_write(command):
             return self.raft.execute(command, deadline)
-        if consistency == "stale" and self._auth.is_reachable and not isinstance(command, QueryInSession):
+        if consistency == "stale" and self._auth.confirms_trust and not isinstance(command, QueryInSession):
             return self.raft.query(command, consistency, deadline, self._auth.stale_index)
         return self.raft.query(command, consistency, deadline)
 

@@ -1,5 +1,7 @@
 """What a new cluster trusts, and which commands a cluster of two releases applies."""
 
+from contextlib import nullcontext
+
 import pytest
 import trio
 from msgspec.structs import replace
@@ -9,9 +11,11 @@ from impl.chat.commands import (
     ClaimAdministration,
     CreateUser,
     Done,
+    ListMembers,
     LogIn,
     Register,
     Rejected,
+    SetAdministrator,
     UserCreated,
     WriteInSession,
 )
@@ -123,6 +127,22 @@ async def test_a_claim_that_is_proposed_again_is_not_reported_as_rejected(tmp_pa
         with pytest.raises(OutcomeUnknown):
             await ask(cluster.nodes[3], claim)
         assert not leader.raft.machine.claim
+
+
+@pytest.mark.parametrize("requires_login", [True, False])
+async def test_a_lost_database_does_not_make_a_node_trust_user_ids_again(requires_login, tmp_path, virtual_clock):
+    async with ScriptedCluster(tmp_path, 3, seed=1).running() as cluster:
+        leader = await cluster.leader()
+        ann = (await ask(leader, Register("t", "ann", "hash"))).user_id
+        if requires_login:
+            assert await ask(leader, SetAdministrator(ann, ann, True)) == Done()
+        await cluster.settled()
+        for node_id in (1, 2, 3):
+            await cluster.stop(node_id)
+        cluster.machines[1].database.unlink()
+        node = await cluster.start(1)
+        with pytest.raises(NotDone, match="login is still not required") if requires_login else nullcontext():
+            await node.execute(ListMembers(ann, 1), timeout_s=1.0, consistency="stale")
 
 
 async def test_a_development_cluster_trusts_user_ids(tmp_path, virtual_clock):
