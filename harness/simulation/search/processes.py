@@ -60,6 +60,7 @@ class Sandbox(msgspec.Struct, frozen=True):
     """A plan that needs more has failed with a busy loop. Unlike elapsed time, this does not depend on the load."""
     timeout_s: float = 300.0
     memory_bytes: int = 4 << 30
+    """Of writable memory, not of address space: a user's state machine inherits it, and a JVM reserves far more."""
 
 
 DEFAULT_SANDBOX = Sandbox()
@@ -203,7 +204,7 @@ def _run_in_child(plan: Plan, sandbox: Sandbox, *callers: Connection) -> Outcome
             faulthandler.register(signal.SIGPROF, stack.open("w"), chain=True)
             signal.setitimer(signal.ITIMER_PROF, sandbox.cpu_limit_s)
             with suppress(ValueError):  # the limit is already lower, or the system does not support it
-                resource.setrlimit(resource.RLIMIT_AS, (sandbox.memory_bytes, sandbox.memory_bytes))
+                resource.setrlimit(resource.RLIMIT_DATA, (sandbox.memory_bytes, sandbox.memory_bytes))
             try:
                 writer.send((sandbox.run or run_plan)(plan, scratch=Path(scratch)))
             except Exception as error:
