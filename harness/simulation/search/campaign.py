@@ -16,6 +16,7 @@ from __future__ import annotations
 import math
 import shlex
 import time
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing
 from dataclasses import dataclass
@@ -74,19 +75,19 @@ class Summary(msgspec.Struct, kw_only=True):
     bug: str = ""
     state_machine: str = ""
     failures: list[FailedSeed] = []
-    failures_by_property: dict[str, int] = {}
+    failures_by_property: dict[str, int] = msgspec.field(default_factory=Counter)
     """Counts all failures, including those that ``failures`` omits."""
     without_result: list[SeedWithoutResult] = []
     interrupted: bool = False
     faults: int = 0
-    faults_by_kind: dict[str, int] = {}
+    faults_by_kind: dict[str, int] = msgspec.field(default_factory=Counter)
     operations: int = 0
     simulated_s: float = 0.0
     cpu_s: float = 0.0
     duration_s: float = 0.0
     coverage: dict[str, int] = {}
     """How often each required event occurred."""
-    other_events: dict[str, int] = {}
+    other_events: dict[str, int] = msgspec.field(default_factory=Counter)
     """How often each event occurred that is counted but not required."""
     digest: str = ""
     """Covers the digests of all seeds, in order."""
@@ -174,11 +175,11 @@ def _add(summary: Summary, plan: Plan, result: Outcome | NoResult, folder: RunFo
     summary.simulated_s += result.simulated_s
     summary.cpu_s += result.cpu_s
     for kind, count in result.faults.items():
-        _increase(summary.faults_by_kind, kind, count)
+        summary.faults_by_kind[kind] += count
     for event, count in result.coverage.items():
-        _increase(summary.coverage if event in summary.coverage else summary.other_events, event, count)
+        (summary.coverage if event in summary.coverage else summary.other_events)[event] += count
     if failure := result.failure:
-        _increase(summary.failures_by_property, failure.property, 1)
+        summary.failures_by_property[failure.property] += 1
         if summary.failures_by_property[failure.property] <= MAX_FAILURES_PER_PROPERTY:
             path, replay = _save(plan, result, folder)
             summary.failures.append(
@@ -186,10 +187,6 @@ def _add(summary: Summary, plan: Plan, result: Outcome | NoResult, folder: RunFo
                     plan.seed, failure.property, failure.detail, failure.traceback, result.digest, str(path), replay
                 )
             )
-
-
-def _increase(counts: dict[str, int], name: str, count: int) -> None:
-    counts[name] = counts.get(name, 0) + count
 
 
 def save_plan(plan: Plan, outcome: Outcome | None, folder: RunFolder, path: Path) -> None:
