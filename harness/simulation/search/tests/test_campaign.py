@@ -14,7 +14,7 @@ from typer.testing import CliRunner
 from harness.cli import register
 from harness.simulation.cluster.draw import draw_plan
 from harness.simulation.cluster.plan import Plan
-from harness.simulation.search import campaign, cli
+from harness.simulation.search import campaign, cli, replay
 from harness.simulation.search.processes import FORK_SERVER, NoResult, RunnerError
 from harness.simulation.search.tests.stand_ins import outcome_of
 from harness.verify import checks
@@ -39,6 +39,7 @@ def simulate(monkeypatch, tmp_path):
 
     def invoke(line, run=passing):
         monkeypatch.setattr(cli, "run_plans", lambda plans, jobs: ((plan, run(plan)) for plan in plans))
+        monkeypatch.setattr(replay, "run_plans", lambda plans, *_: ((plan, run(plan)) for plan in plans))
         options = ["--out", str(tmp_path), "--no-shrink", "--no-report", "--json", *line.split()]
         result = CliRunner().invoke(app, ["harness", "simulate", *options], catch_exceptions=False)
         result.record = json.loads(result.stdout or "null")
