@@ -113,6 +113,17 @@ CALLS: Final[dict[str, Call]] = {
     "openapi_at_root": Call("GET /openapi.json", lambda c, a: a.get(c, "/openapi.json")),
 }
 
+ADMINISTRATIVE: Final = (
+    "close_registration",
+    "open_registration",
+    "promote",
+    "demote",
+    "reset_password",
+    "forget",
+    "close_account_of",
+)
+"""The calls that only an administrator may make, in an order in which all can succeed."""
+
 UNRECORDABLE: Final = ("register", "close_account", "close_account_of", "close_registration")
 """The calls that a history cannot account for. They change the number of users, which its responses include, or make
 the nodes reject new users."""

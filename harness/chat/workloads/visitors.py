@@ -17,7 +17,7 @@ from typing import Final
 import httpx2
 import trio
 
-from harness.chat.workloads.api_calls import CALLS, REVOKED, UNRECORDABLE, Arguments
+from harness.chat.workloads.api_calls import ADMINISTRATIVE, CALLS, REVOKED, UNRECORDABLE, Arguments
 from harness.chat.workloads.chat import NO_SUCH_USER
 from harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, Service
 from harness.chat.workloads.sessions import ADMINISTRATOR
@@ -35,6 +35,10 @@ NAMES: Final = ("ann", "bob", "eve")
 PASSWORDS: Final = (PASSWORD, "another phrase for a visitor")
 WORDS: Final = ("tea", "kettle", "steam")
 TEXTS: Final = ("tea, @ann?", "@bob @eve the kettle is on", "Steam \\ TEA ☕", "@eve: kettle, steam and tea")
+
+FIRST_CHAT: Final = ((0, "create_chat"), (1, "join"), (2, "join"), (1, "send"))
+END_OF_CHAT: Final = ((1, "delete"), (1, "leave"), (0, "give_role"), (0, "remove"), (0, "delete_chat"))
+"""Visitors' numbers and their calls. With random arguments, the latter calls seldom succeed."""
 
 MAX_OPEN_VISITS: Final = 4
 """Bounds the requests that pile up while there is no leader. Each costs CPU time for as long as a node retries it."""
@@ -104,10 +108,16 @@ class Visitors:
         with suppress(*CLIENT_ERRORS):  # visitors make do with whatever exists
             if needs_login:
                 await (await caller.client.log_in(ADMINISTRATOR, PASSWORD)).set_administrator(self._visitors[0].user_id)
-            for number, name in ((0, "create_chat"), (1, "join"), (2, "join"), (1, "send")):
-                visitor = self._visitors[number]
-                client = await self._own_client(visitor, caller.client)
-                await self._call(name, visitor, client, replace(self._arguments(visitor), txn={}))
+            await self._follow(FIRST_CHAT)
+
+    async def _follow(self, script: Sequence[tuple[int, str]]) -> None:
+        """Make these calls in order, each about the newest chat, its last message and the last visitor."""
+        for number, name in script:
+            visitor, chat = self._visitors[number], next(reversed(self._lengths), 1)
+            client = await self._own_client(visitor, self._service.client(0))
+            arguments = replace(self._arguments(visitor), chat=chat, seq=self._lengths.get(chat, 1), txn={})
+            arguments = replace(arguments, user=self._visitors[-1].user_id, role="moderator")
+            await self._call(name, visitor, client, arguments)
 
     async def run(self) -> None:
         """Start calls until ``stop`` is called, and then wait for them to end."""
@@ -125,9 +135,17 @@ class Visitors:
         self._calling.cancel()
 
     async def finish(self) -> None:
-        """After all faults have healed, make each call that has not had a response yet."""
+        """After all faults have healed, make the calls that lack a response, and those that need a privilege."""
+        if "delete_chat" in self._weights:
+            with suppress(*CLIENT_ERRORS):
+                await self._follow(FIRST_CHAT + END_OF_CHAT)
         for name in [*self._unanswered]:
             await self._visit(name)
+        if self._needs_login:
+            with suppress(*CLIENT_ERRORS):
+                client, visitor = await self._service.client(0).log_in(ADMINISTRATOR, PASSWORD), self._visitors[-1]
+                for name in ADMINISTRATIVE:
+                    await self._call(name, visitor, client, self._arguments(visitor))
 
     async def _visit(self, name: str) -> None:
         """Make a call as a random visitor, often between two calls on another node that show its effect."""

@@ -28,6 +28,7 @@ from harness.simulation.checks.committed_log import CommittedLog, shortened
 from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster, client_host
 from harness.simulation.cluster.outcome import Event, Journal
 from harness.simulation.runtime.network import Socket
+from harness.simulation.runtime.scheduler import wait_out
 from impl.chat.subscriptions import presence
 from impl.chat.subscriptions.dispatcher import IDLE_CHECK_S
 from impl.chat.subscriptions.subscriber import ChatPresence, Gap
@@ -325,11 +326,11 @@ class SubscriptionChecks:
         if users.subscribers.wants_presence:
             await self._check_eventual_presence(users)
 
-        def holders() -> list[int]:
-            return [node_id for node_id, node in self._cluster.nodes.items() if node.subscriptions.has_subscribers()]
+        def holder() -> int:
+            return next((key for key, node in self._cluster.nodes.items() if node.subscriptions.has_subscribers()), 0)
 
-        if not await _becomes_true(lambda: not holders(), RELEASE_S):
-            self._journal.fail("leaked-subscriber", f"node {holders()[0]} keeps a subscriber whose client has gone")
+        if node_id := await wait_out(holder, RELEASE_S):
+            self._journal.fail("leaked-subscriber", f"node {node_id} keeps a subscriber whose client has gone")
         for process in self._applied:
             if fallen_behind := process.node.subscriptions.statistics().fallen_behind:
                 self._journal.coverage["subscriber fell behind"] += fallen_behind
@@ -368,7 +369,7 @@ class SubscriptionChecks:
             def is_shown() -> bool:
                 return (ids[1] in seen[-1].here) == (ids[1] in seen[-1].typing) == is_active
 
-            if not await _becomes_true(is_shown, timeout_s):
+            if await wait_out(lambda: not is_shown(), timeout_s):
                 self._journal.fail("wrong-presence", f"after {timeout_s:g} s, a member is not shown as {what}")
 
         async with trio.open_nursery() as watching:
@@ -382,13 +383,6 @@ class SubscriptionChecks:
                 await expect("offline and no longer typing", False, RELEASE_S + presence.REPORT_EXPIRY_S)
             watching.cancel_scope.cancel()
         self._journal.coverage["presence confirmed"] += 1
-
-
-async def _becomes_true(condition: Callable[[], bool], timeout_s: float) -> bool:
-    with trio.move_on_after(timeout_s):
-        while not condition():  # noqa: ASYNC110 - no event to wait on
-            await trio.sleep(TICK_S)
-    return condition()
 
 
 def _describe(event: spec.Event) -> str:

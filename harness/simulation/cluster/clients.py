@@ -8,9 +8,6 @@ from functools import partial
 from io import BytesIO
 from pathlib import Path
 
-import httpx2
-import trio
-
 from harness.chat.workloads.chat import ChatWorkload
 from harness.chat.workloads.client_calls import Service
 from harness.chat.workloads.subscription import Observer, ignore
@@ -25,7 +22,7 @@ from harness.simulation.cluster.http_transport import new_transport
 from harness.simulation.cluster.machines import START_MS, NodeProcess, SimulatedCluster, client_host
 from harness.simulation.cluster.outcome import Event, Journal
 from harness.simulation.cluster.plan import Plan
-from harness.simulation.runtime.scheduler import Process
+from harness.simulation.runtime.scheduler import Process, wait_out
 from impl.client.credentials import Credentials, user_header
 from linearizability.formats import jsonl
 from linearizability.history import Operation
@@ -33,22 +30,6 @@ from linearizability.report.history_view import HistoryView
 
 HEALTHY_TIMEOUTS_S = (5.0, 10.0)
 """The attempt and operation timeouts before and after the faults, because a plan's may be too short to succeed."""
-
-LEADER_POLL_S = 0.05
-
-
-class HostTransport(httpx2.AsyncBaseTransport):
-    """An HTTP transport whose connections come from the host of ``process``."""
-
-    def __init__(self, process: Process, inner: httpx2.AsyncBaseTransport) -> None:
-        self._process, self._inner = process, inner
-
-    async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
-        with self._process.entered():
-            return await self._inner.handle_async_request(request)
-
-    async def aclose(self) -> None:
-        await self._inner.aclose()
 
 
 class Clients:
@@ -93,7 +74,7 @@ class Clients:
             seed=plan.seed,
             new_client=partial(CheckedClient, self._journal),
             transports=[
-                HostTransport(Process(clock, client_host(lane)), new_transport(plan, self._journal, cluster.tls))
+                new_transport(plan, self._journal, cluster.tls, Process(clock, client_host(lane)))
                 for lane in range(plan.clients)
             ],
         )
@@ -116,9 +97,8 @@ class Clients:
         return [member.node_id for member in max(cores, key=lambda core: core.commit_index).configuration.members]
 
     async def _wait_for_leader(self) -> None:
-        with trio.move_on_after(HEALTHY_TIMEOUTS_S[1]):  # requests before the first election would only cost CPU time
-            while not self._cluster.leader_id():  # noqa: ASYNC110 - no event to wait on
-                await trio.sleep(LEADER_POLL_S)
+        """Wait for the first election, before which requests would only cost CPU time."""
+        await wait_out(lambda: not self._cluster.leader_id(), HEALTHY_TIMEOUTS_S[1])
 
     def _follow_nodes(self) -> None:
         """Make the clients call the running nodes, and every node that starts later."""

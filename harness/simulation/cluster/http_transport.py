@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from contextvars import ContextVar
 from functools import cache
 from typing import TypeAlias
@@ -20,6 +20,7 @@ from starlette.routing import compile_path
 
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Plan
+from harness.simulation.runtime.scheduler import Process
 from impl.api.openapi import OPERATIONS, template
 from impl.api.routing import Operation
 from impl.client.connections import LIMITS
@@ -38,16 +39,19 @@ _NO_TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # httpx2 would load the syste
 _compile_path = cache(compile_path)
 
 
-def new_transport(plan: Plan, journal: Journal, tls: ssl.SSLContext | None = None) -> httpx2.AsyncBaseTransport:
-    """Return a transport with its own connections, for ``Client(transport=...)`` or ``open_http``."""
+def new_transport(
+    plan: Plan, journal: Journal, tls: ssl.SSLContext | None = None, process: Process | None = None
+) -> httpx2.AsyncBaseTransport:
+    """Return a transport with its own connections, which belong to ``process`` or else to the caller's."""
     if plan.seed % HTTPX_SEED_PERIOD != HTTPX_SEED_PERIOD - 1:
-        return _ObservedTransport(SmallTransport(tls), journal)
+        return _ObservedTransport(SmallTransport(tls), journal, process)
     limits = httpx2.Limits(
         max_connections=LIMITS.max_connections,
         max_keepalive_connections=LIMITS.max_keepalive_connections,
         keepalive_expiry=None,
     )
-    return _ObservedTransport(httpx2.AsyncHTTPTransport(verify=tls or _NO_TLS, limits=limits, trust_env=False), journal)
+    inner = httpx2.AsyncHTTPTransport(verify=tls or _NO_TLS, limits=limits, trust_env=False)
+    return _ObservedTransport(inner, journal, process)
 
 
 def find_operation(method: str, path: str) -> tuple[Operation | None, dict[str, str]]:
@@ -59,16 +63,17 @@ def find_operation(method: str, path: str) -> tuple[Operation | None, dict[str, 
 
 
 class _ObservedTransport(httpx2.AsyncBaseTransport):
-    """Passes requests to the interceptor, and counts the responses by route."""
+    """Passes requests to the interceptor, and counts the successful responses by route."""
 
-    def __init__(self, inner: httpx2.AsyncBaseTransport, journal: Journal) -> None:
-        self._inner, self._journal = inner, journal
+    def __init__(self, inner: httpx2.AsyncBaseTransport, journal: Journal, process: Process | None) -> None:
+        self._inner, self._journal, self._process = inner, journal, process
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         send, intercept = self._inner.handle_async_request, INTERCEPTOR.get()
         operation, path = find_operation(request.method, request.url.path)
-        response = await (intercept(request, operation, path, send) if operation and intercept else send(request))
-        if operation is not None:
+        with self._process.entered() if self._process else nullcontext():
+            response = await (intercept(request, operation, path, send) if operation and intercept else send(request))
+        if operation is not None and not response.is_error:
             self._journal.coverage[f"route: {operation.method} {template(operation.path)}"] += 1
         return response
 

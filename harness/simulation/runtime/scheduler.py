@@ -30,6 +30,8 @@ T = TypeVar("T")
 CURRENT_PROCESS: ContextVar[Process] = ContextVar("process")
 """The process of the running task or blocking call. Child tasks inherit it."""
 
+POLL_S = 0.05
+
 
 class VirtualClock(trio.abc.Clock):
     """A clock that jumps from event to event. Events of the same time run in the order in which they were added."""
@@ -194,6 +196,14 @@ def observing_threads(observe: Callable[[], object]) -> Iterator[None]:
         yield
     finally:
         THREAD_CACHE._idle_workers = dict(THREAD_CACHE._idle_workers)
+
+
+async def wait_out(problem: Callable[[], T], timeout_s: float) -> T:
+    """Poll ``problem`` until its result is false or ``timeout_s`` has passed, and return the last result."""
+    deadline_s = trio.current_time() + timeout_s
+    while (found := problem()) and trio.current_time() < deadline_s:  # noqa: ASYNC110 - too many events to wait on
+        await trio.sleep(POLL_S)
+    return found
 
 
 def run_deterministically(main: Callable[[], Awaitable[T]], clock: VirtualClock, seed: int) -> T:

@@ -6,8 +6,9 @@ from random import Random
 
 import pytest
 
-from harness.chat.workloads.api_calls import CALLS, UNRECORDABLE
+from harness.chat.workloads.api_calls import ADMINISTRATIVE, CALLS, UNRECORDABLE
 from harness.chat.workloads.chat import MIX
+from harness.chat.workloads.visitors import Visitors
 from harness.simulation.checks.coverage import required_events
 from harness.simulation.cluster.client_mix import draw_clients
 from harness.simulation.cluster.plan import Plan
@@ -24,13 +25,32 @@ def test_fifty_plans_enable_every_action_call_and_mode():
 
 def test_every_route_is_required_of_the_chat_or_of_a_state_machine():
     required = {*required_events(), *required_events(has_state_machine=True)}
-    assert {f"route: {operation.method} {template(operation.path)}" for operation in OPERATIONS} <= required
+    assert {f"route: {operation.method} {template(operation.path)}" for operation in OPERATIONS} - required == {
+        "route: POST /v1/administrators"
+    }
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("auth", ["header", "required"])
-def test_each_enabled_call_is_made_even_in_a_short_run(auth):
+def test_each_enabled_call_is_made_even_in_a_short_run(auth, monkeypatch):
+    made, call = [], Visitors._call
+
+    async def noting(self, name, *arguments):
+        await call(self, name, *arguments)  # raises unless there is a response
+        made.append(name)
+
+    monkeypatch.setattr(Visitors, "_call", noting)
     names = [name for name in CALLS if name not in UNRECORDABLE and "password" not in name] + ["close_registration"]
     outcome = run_plan(Plan(seed=1, duration_s=0.5, voters=1, auth=auth, visits=dict.fromkeys(names, 1)))
     assert outcome.failure is None
-    assert {f"route: {template(CALLS[name].route)}" for name in names} <= outcome.coverage.keys()
+    assert set(names) <= set(made)
+    privileged = [
+        "delete",
+        "leave",
+        "give_role",
+        "remove",
+        "delete_chat",
+        *(ADMINISTRATIVE if auth == "required" else ()),
+    ]
+    assert {f"route: {template(CALLS[name].route)}" for name in privileged} <= outcome.coverage.keys()
+    assert "route: POST /v1/administrators" not in outcome.coverage  # it is only ever refused
