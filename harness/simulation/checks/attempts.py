@@ -228,12 +228,13 @@ class AttemptChecker:
             attempt.socket = sock
 
     def _check_in_time(self, attempt: _Attempt, limit_s: float, waited_s: float) -> None:
-        """Count the time for which the node has had the whole request, has been running, and has sent nothing."""
+        """Count the time for which the node has had the whole request, has been serving, and has sent nothing."""
         if attempt.end_s:
             return
         ends = [attempt.socket, attempt.socket and attempt.socket.peer]
         is_waiting = all(end and end.fileno() >= 0 and not (end.unread_bytes or end.process.is_paused) for end in ends)
-        waited_s = waited_s + POLL_S if is_waiting else 0.0
+        process = self._cluster.machines[attempt.node_id].process
+        waited_s = waited_s + POLL_S if is_waiting and process and process.has_application else 0.0
         if waited_s > limit_s + 3 * POLL_S:
             detail = f"node {attempt.node_id} has not responded after {waited_s:.1f} s; its timeout is {limit_s:g} s"
             self._fail("request-timeout", detail, attempt.parts[0])

@@ -72,6 +72,8 @@ class NodeProcess(Process):
         self.node_id = machine.node_id
         self.server: NodeServer | None = None
         """None until the data directory is recovered."""
+        self.has_application = False
+        """Whether all routes are built. Requests for them wait until then."""
         self.signals = SimulatedSignals()
         self.ended = trio.Event()
 
@@ -189,6 +191,7 @@ class Machine:
                 async with trio.open_nursery() as nursery:
                     await nursery.start(server.run)
                     await server.build_application()
+                    process.has_application = True
         except* Exception as error:  # at the end of a run, the group also holds ``Cancelled``
             failure = error
         if not process.has_ended and not self.cluster.is_stopping:
