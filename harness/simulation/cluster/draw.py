@@ -23,6 +23,9 @@ from harness.simulation.cluster.small_limits import draw_limits
 DURATIONS_S = (3.0, 3.0, 3.0, 4.0, 4.0, 4.0, 4.0, 7.0)
 VOTERS = (1, 1, 1, 2, 2, 2, *[3] * 20, 4, 4, 5, 5, 7)
 
+STALL_S = 1.2
+"""About the longest time for which a leader waits for its disk before it steps down."""
+
 SNAPSHOT_OPTIONS: tuple[dict[str, Any], ...] = (
     {},
     {"snapshot_entries": 5, "keep_entries": 0},
@@ -107,17 +110,17 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
 
 
 def _with_late_writes(plan: Plan, random: Random) -> Plan:
-    """In some plans, stall the leader at writes for longer than its request timeout, with clients that wait for it."""
+    """In some plans, first make all disks hang for longer than the request timeout, with clients that wait for it."""
     if random.random() >= 0.3:
         return plan
-    times_s = [round(random.uniform(0, plan.duration_s / 2), 3) for _ in range(3)]
-    stalls = [Fault(random.choice(("pause", "hung-disk")), at_s, 0.7, trigger="write") for at_s in times_s]
+    stalls = (Fault("hung-disk", 0.0, STALL_S, node + 1) for node in range(plan.voters))
     return replace(
         plan,
-        limits=plan.limits | {"request_timeout_s": 0.6},
+        duration_s=plan.duration_s + STALL_S,
+        limits=plan.limits | {"request_timeout_s": 0.4},
         attempt_timeout_s=max(plan.attempt_timeout_s, 1.0),
         operation_timeout_s=max(plan.operation_timeout_s, 1.5),
-        faults=tuple(sorted((*plan.faults, *stalls), key=lambda fault: fault.at_s)),
+        faults=(*stalls, *(replace(fault, at_s=round(fault.at_s + STALL_S, 3)) for fault in plan.faults)),
     )
 
 
