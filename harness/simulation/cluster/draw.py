@@ -51,7 +51,7 @@ RARE_OPTIONS: dict[str, tuple[Any, ...]] = {
     "erase_hours": (0, 1),
 }
 
-FAULT_RATES = ((9, 0.0), (7, 0.1), (6, 0.25), (4, 0.5))
+FAULT_RATES = ((9, 0.0), (7, 0.1), (6, 0.25), (3, 0.7))
 """Choices for the faults per second and the share of operator actions, which seldom succeed amid many faults."""
 
 CAUSES = {
@@ -101,6 +101,8 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
         state_machine=state_machine,
         **draw_clients(substream(seed, "client mix"), duration_s, is_calm=is_calm, is_light=is_light),
     )
+    if any(fault.trigger == "snapshot-install" for fault in plan.faults):
+        plan = replace(plan, options=plan.options | SNAPSHOT_OPTIONS[1])  # or no node would fall far enough behind
     if state_machine:
         plan = replace(plan, auth="header")  # its clients have no accounts
     if not is_calm:
