@@ -6,6 +6,7 @@ to a command: those that do belong to the rules (``impl.chat.rules``), and those
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
 
 
@@ -92,6 +93,8 @@ class Limits:
     """The size of a new log segment."""
     snapshot_pause_s: float = 10.0
     """Time before the next attempt after a snapshot could not be taken."""
+    max_erase_s: float = math.inf
+    """Upper bound on the time that the option ``erase_hours`` allows."""
     max_queued_chunks: int = 8
     """Limit on received chunks that wait for the disk. The leader sends one at a time and resends only after an
     election timeout."""

@@ -35,6 +35,7 @@ HARMLESS: dict[str, tuple[float, ...]] = {
     "max_scanned_in_place": (0,),
     "segment_bytes": (1024, 4096),
     "snapshot_pause_s": (0.05, 0.3),
+    "max_erase_s": (4.0,),
     "max_queued_chunks": (1,),
     "transfer_active_s": (0.1, 0.5),
     "transfer_stalled_s": (0.2, 1.0),

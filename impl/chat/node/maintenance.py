@@ -71,15 +71,15 @@ class LogEraser:
 
     def __init__(self, node: Node[AnyMachine], clock_ms: Callable[[], int]) -> None:
         self._node = node
-        self._hours = node.config.erase_hours  # 0: no limit
+        self._limit_s = min(node.config.erase_hours * HOUR_MS / 1000, node.limits.max_erase_s)  # 0: no limit
         self._clock_ms = clock_ms
-        self.age_ms: Final = self._hours * HOUR_MS * 6 // 16
+        self.age_ms: Final = int(self._limit_s * 1000) * 6 // 16
         """Twice this age plus four check intervals is within the limit."""
 
     async def run(self) -> None:
         """Background task: periodically erase old entries. Raises ``StorageError``."""
-        while self._hours:
-            await trio.sleep(min(self._hours / 16, 1) * HOUR_MS / 1000)
+        while self._limit_s:
+            await trio.sleep(min(self._limit_s / 16, HOUR_MS / 1000))
             await self.erase_once()
 
     async def erase_once(self) -> None:
