@@ -100,9 +100,12 @@ class LogEraser:
         return applied.start - 1 + bisect_left(applied, oldest_kept, key=lambda index: self._stamp(index, applied))
 
     def _stamp(self, index: int, applied: range) -> int:
-        """Return the time-based id of the command at ``index``, or else of the nearest earlier (then later) command."""
+        """Return the time-based id of the command at ``index``, or else of the nearest earlier (then later) command.
+
+        A log without commands counts as expired if it spans segments, since the first may hold compacted commands."""
         for near in chain(range(index, applied.start - 1, -1), range(index + 1, applied.stop)):
             (entry,) = self._node.driver.core.log.slice(near, near)
             if entry.payload and entry.kind == NORMAL:
                 return writes_of(entry).proposed_id
-        return self._clock_ms() - EPOCH_MS << TIME_SHIFT
+        spans_segments = self._node.persistence.statistics().log.segments > 1
+        return 0 if spans_segments else self._clock_ms() - EPOCH_MS << TIME_SHIFT

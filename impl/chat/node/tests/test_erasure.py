@@ -103,3 +103,14 @@ async def test_a_log_that_is_empty_already_does_not_keep_the_file(tmp_path, virt
         await chat.leader.raft.snapshotter.take()
         await pass_time(chat.cluster, 2)
         assert kept(chat.cluster, b"a secret") == []
+
+
+async def test_an_election_after_the_compaction_does_not_keep_the_file(tmp_path, virtual_clock):
+    async with chatting(tmp_path, erase_hours=LIMIT_H) as chat:
+        await deleted(chat, "a secret")
+        await pass_time(chat.cluster, LIMIT_H * 6 // 16)
+        assert not any(node.raft.driver.core.log.bytes_between(1, 10**6) for node in chat.cluster.nodes.values())
+        await chat.leader.raft.transfer(0, timeout_s=5.0)  # the new leader's no-op joins the text in its segment
+        await chat.cluster.settled()
+        await pass_time(chat.cluster, LIMIT_H - LIMIT_H * 6 // 16)
+        assert kept(chat.cluster, b"a secret") == []
