@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 
 import msgspec
@@ -25,6 +27,11 @@ ELECTION_TIMEOUTS = 15
 """Enough for a leader with a hung disk to step down, and for several split votes."""
 
 POLL_S = 0.05
+
+FAST_S, PROMPT_S = 0.00001, 0.0009
+"""A latency of networks and disks, and a time for a request that allows many such round trips but no timer."""
+
+PROBES = (("write", UseSession(NEVER_AN_ID)), ("read", ListMembers(1, 1)))
 
 
 class Liveness:
@@ -66,7 +73,7 @@ class Liveness:
         """Check that each of these nodes completes a write and a linearizable read in time."""
         deadline_s = trio.current_time() + self.limit_s
         for node_id in node_ids:
-            for what, command in (("write", UseSession(NEVER_AN_ID)), ("read", ListMembers(1, 1))):
+            for what, command in PROBES:
                 while trio.current_time() < deadline_s:
                     await trio.sleep(POLL_S)
                     if (process := self._cluster.machines[node_id].process) and process.server:
@@ -76,6 +83,27 @@ class Liveness:
                 else:
                     nodes = f"nodes {', '.join(map(str, node_ids))} are healthy"
                     self._journal.fail(name, f"{nodes}, but node {node_id} serves no {what} in {self.limit_s:g} s")
+
+
+async def check_latency(cluster: SimulatedCluster, journal: Journal) -> None:
+    """Check that requests to a healthy leader and follower wait for no timer, which would hide a lost wakeup."""
+    cluster.network.conditions = replace(cluster.network.conditions, latency_s=(FAST_S, FAST_S))
+    cluster.disk_latency_s = FAST_S
+    await trio.sleep(POLL_S)  # for the slower messages and disk operations that have begun
+    leader = cluster.nodes.get(cluster.leader_id())
+    for node_id in [leader.raft.config.node_id, *leader.raft.driver.core.progress][:2] if leader else ():
+        process, best_s = cluster.machines[node_id].process, math.inf
+        assert process is not None
+        for _ in range(3):  # other work can delay one attempt
+            started_s = trio.current_time()
+            with process.entered(), suppress(NotDone, OutcomeUnknown):
+                for _, command in PROBES:
+                    await process.node.execute(command, timeout_s=1.0)
+                if (best_s := min(best_s, trio.current_time() - started_s)) <= PROMPT_S:
+                    break
+        else:
+            detail = f"a write and a read on node {node_id} take {best_s * 1000:.1f} ms"
+            journal.fail("latency", f"{detail}, although networks and disks take only {FAST_S * 1000:g} ms")
 
 
 class CalmChecks:

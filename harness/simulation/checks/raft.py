@@ -11,11 +11,11 @@ from functools import partial
 
 import trio
 
-from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from impl.raft import Core
 from impl.raft.events import Effects, Event
-from impl.raft.messages import AppendEntriesResponse, RequestVote, RequestVoteResponse
+from impl.raft.messages import AppendEntriesResponse, HardState, RequestVote, RequestVoteResponse
 
 CONVERGENCE_S = 10.0
 """The time in which all members must apply the whole log once nothing disturbs the cluster."""
@@ -51,13 +51,18 @@ class RaftInvariants:
         core, name = raft.driver.core, f"node {process.node_id}"
         promises = self._promises.setdefault((process.node_id, raft.identity.incarnation), _Promises())
         raft.driver.on_step.append(partial(self._check_step, process, promises))
-        last_index, (index, term) = core.log.last_index, promises.entry
-        is_same_term = core.term == promises.term and promises.index > 0  # so no other leader has written since
-        if core.term < promises.term:
-            detail = f"{name} restarts in term {core.term}, but it had voted or acknowledged in term {promises.term}"
+        self.check_promises(process.machine, name, HardState(core.term, core.voted_for), core.log.last_index)
+
+    def check_promises(self, machine: Machine, name: str, state: HardState, last_index: int) -> None:
+        """Check that the term, vote and log recovered from a machine's disk hold all that it has promised."""
+        promises = self._promises.get((machine.node_id, machine.incarnation), _Promises())
+        index, term = promises.entry
+        is_same_term = state.term == promises.term and promises.index > 0  # so no other leader has written since
+        if state.term < promises.term:
+            detail = f"{name} restarts in term {state.term}, but it had voted or acknowledged in term {promises.term}"
             self._journal.fail("vote-durability", detail)
-        elif promises.votes.get(core.term, core.voted_for) != core.voted_for:
-            detail = f"{name} restarts without its vote for node {promises.votes[core.term]} in term {core.term}"
+        elif promises.votes.get(state.term, state.voted_for) != state.voted_for:
+            detail = f"{name} restarts without its vote for node {promises.votes[state.term]} in term {state.term}"
             self._journal.fail("vote-durability", detail)
         elif last_index < index and (is_same_term or self._committed.get(index) == term):
             detail = f"{name} restarts with a log that ends at entry {last_index}, but it had acknowledged {index}"

@@ -46,12 +46,12 @@ class Nemesis:
         self._plan, self._cluster, self._journal = plan, cluster, journal
         for _ in range(plan.learners):
             cluster.add_machine()
-        self._supervisor = Supervisor(cluster, journal)
-        self._moments = Moments(cluster, self._supervisor)
+        self.supervisor = Supervisor(cluster, journal)
+        self._moments = Moments(cluster, self.supervisor)
         self._liveness = Liveness(cluster, journal)
         self._calm = CalmChecks(cluster, journal) if plan.mode == "calm" else None
         responses = OperatorResponses(cluster, journal, new_transport(plan, journal, cluster.tls))
-        self._operator = Operator(cluster, self._supervisor, responses, open_http(REQUEST_TIMEOUT_S, responses))
+        self._operator = Operator(cluster, self.supervisor, responses, open_http(REQUEST_TIMEOUT_S, responses))
 
     def _members(self) -> list[int]:
         return [node_id for node_id, machine in self._cluster.machines.items() if self._operator.is_member(machine)]
@@ -91,7 +91,7 @@ class Nemesis:
             await trio.sleep(fault.delay_s)
         if node_id not in cluster.machines:
             return
-        it = Injection(fault, cluster, self._supervisor, self._journal, cluster.machines[node_id], random, occasion)
+        it = Injection(fault, cluster, self.supervisor, self._journal, cluster.machines[node_id], random, occasion)
         try:
             await (FAULT_KINDS[fault.kind](it) if fault.kind in FAULT_KINDS else self._act(it))
         except OperatorError as error:
@@ -136,7 +136,7 @@ class Nemesis:
             if node_id and all(2 * len({*voters} - broken - {node_id}) > len(voters) for voters in configurations):
                 broken.add(node_id)
         healthy = [node_id for node_id in machines if node_id not in broken]
-        await self._supervisor.wait_until_undisturbed(healthy)
+        await self.supervisor.wait_until_undisturbed(healthy)
         async with trio.open_nursery() as nursery:
             for node_id in sorted(broken):
                 kind, seed = random.choice(LASTING_FAULTS), random.getrandbits(16)
@@ -151,7 +151,7 @@ class Nemesis:
         """Check that the cluster settles by itself, and make every machine a member again."""
         if self._calm is not None:
             self._calm.check_history(history)
-        await self._supervisor.wait_until_undisturbed([*self._cluster.machines])
+        await self.supervisor.wait_until_undisturbed([*self._cluster.machines])
         await self._enroll_all()
 
     async def _enroll_all(self) -> None:

@@ -18,8 +18,10 @@ import trio
 from harness.simulation.checks.attempts import AttemptChecker
 from harness.simulation.checks.bounds import Bounds
 from harness.simulation.checks.committed_log import CommittedLog
+from harness.simulation.checks.liveness import check_latency
 from harness.simulation.checks.node_logs import NodeLogs
 from harness.simulation.checks.raft import RaftInvariants
+from harness.simulation.checks.recovery import RecoveryTrials
 from harness.simulation.checks.subscriptions import SubscriptionChecks
 from harness.simulation.cluster.clients import ChatClients
 from harness.simulation.cluster.machines import SimulatedCluster
@@ -96,7 +98,8 @@ class Simulation:
         self._raft = RaftInvariants(cluster, self.journal)
         self.log = CommittedLog(cluster, self.journal, is_specified=not plan.state_machine)
         self.attempts = AttemptChecker(self.log, cluster, self.journal)
-        self._bounds = Bounds(cluster, self.journal)
+        self._bounds = Bounds(plan, cluster, self.journal)
+        RecoveryTrials(cluster, self.nemesis.supervisor, self._raft, self.journal)
         self._logs = NodeLogs(self.journal)
         self.clients: ChatClients | PluginClients
         self.clients = (PluginClients if plan.state_machine else ChatClients)(plan, cluster, self.journal)
@@ -135,7 +138,8 @@ class Simulation:
                 await self._raft.check_final_states()
                 await self.log.check_final_states()
                 self.attempts.count_unknown_outcomes()
-                await self._bounds.check_leaks()
+                await self._bounds.check_idle(self.log.entries)
+                await check_latency(self.cluster, self.journal)
 
     def _digest_segment(self, sock: Socket, data: bytes) -> None:
         content = b"" if self.plan.tls else data  # ciphertext does not repeat

@@ -1,0 +1,103 @@
+"""Recovers copies of the nodes' disks with the production code, without disturbing the run.
+
+A missing sync shows only if the power fails soon after it, so there are many more of these trials than power losses.
+Each recovered copy is then damaged: a node must refuse such a directory, or else recover the same content from it.
+"""
+
+from __future__ import annotations
+
+from contextlib import closing
+from contextvars import Context
+from functools import partial
+from io import BytesIO
+from typing import Any
+
+from harness.randomness import substream
+from harness.simulation.checks.raft import RaftInvariants
+from harness.simulation.cluster.faults import RARE_OPERATIONS
+from harness.simulation.cluster.machines import DATA_DIR, NodeProcess, SimulatedCluster
+from harness.simulation.cluster.outcome import Journal
+from harness.simulation.cluster.supervisor import Supervisor
+from harness.simulation.disk import SimulatedDisk
+from impl.node.data_directory import OpenDirectory, last_index, open_directory
+from impl.raft import Core
+from impl.raft.events import Effects, Event, Persisted
+from impl.storage.codec import first_sequence_of
+from impl.storage.errors import LogDamaged, SnapshotDamaged, SnapshotNeeded, StorageError
+from impl.storage.identity import IDENTITY_FILE
+from impl.storage.peer_pins import PINS_FILE
+
+TRIAL_RATE = 1 / 25
+"""The share of the log's syncs and of the rare disk operations at which a copy is recovered."""
+
+COVERAGE = ("damaged directory refused",)
+
+
+def _open(process: NodeProcess, disk: SimulatedDisk, applied_index: int = 0) -> OpenDirectory[Any]:
+    """Open a data directory. In place of a state machine, it gets the payload of its newest snapshot."""
+    read_snapshot: Any = lambda _identity, _base, _entries, read: BytesIO(b"".join(read() or ()))  # noqa: E731
+    config, limits = process.machine.config(), process.machine.cluster.limits
+    return open_directory(disk, config, read_snapshot, lambda _: applied_index, limits)
+
+
+def _content(opened: OpenDirectory[Any]) -> tuple[object, ...]:
+    log = opened.hard_state, opened.base, opened.entries
+    return opened.identity, opened.directory_id, opened.pins.all, log, opened.newest, opened.machine.getvalue()
+
+
+class RecoveryTrials:
+    """Checks at random moments that a power loss would break no promise, and that damage would not go unnoticed."""
+
+    def __init__(
+        self, cluster: SimulatedCluster, supervisor: Supervisor, raft: RaftInvariants, journal: Journal
+    ) -> None:
+        self._raft, self._journal = raft, journal
+        self._random = substream(cluster.seed, "recovery trials")
+        cluster.on_start.append(lambda process: process.node.raft.driver.on_step.append(partial(self._step, process)))
+        supervisor.on_disk_operation.append(lambda process, name, _: self._draw(process, name in RARE_OPERATIONS))
+
+    def _step(self, process: NodeProcess, _core: Core, event: Event, _effects: Effects) -> None:
+        self._draw(process, type(event) is Persisted)
+
+    def _draw(self, process: NodeProcess, is_eligible: bool) -> None:
+        if is_eligible and not process.has_ended and self._random.random() < TRIAL_RATE:
+            Context().run(self._try, process)  # outside of the process, whose log it must not enter
+
+    def _try(self, process: NodeProcess) -> None:
+        name, disk = f"after a power loss now, node {process.node_id}", process.machine.disk.crash(self._random)
+        node, disk.capacity_bytes = process.server.node.raft if process.server else None, None
+        try:
+            with closing(_open(process, disk, node.machine.applied_index if node else 0)) as opened:
+                opened.wal.append(opened.hard_state, ())  # damage to the last frame counts as a torn write
+                content = _content(opened)
+        except StorageError as error:
+            self._journal.fail("log-durability", f"{name} cannot start: {error}")
+            return
+        self._raft.check_promises(process.machine, name, opened.hard_state, last_index(opened.base, opened.entries))
+        if node and (lost := sorted({*node.peer_verifier._pins.all} - {*opened.pins.all})):
+            self._journal.fail("pin-durability", f"{name} forgets the data directory of node {lost[0][0]}")
+        damage = self._damage(disk, opened)
+        try:
+            with closing(_open(process, disk)) as damaged:
+                if _content(damaged) != content:
+                    self._journal.fail("unnoticed-damage", f"{name} starts with other content if {damage}")
+        except (LogDamaged, SnapshotDamaged, SnapshotNeeded):
+            self._journal.coverage["damaged directory refused"] += 1
+
+    def _damage(self, disk: SimulatedDisk, opened: OpenDirectory[Any]) -> str:
+        """Damage one file in a way that a node can notice, and describe that."""
+        random, names = self._random, disk.list_directory(DATA_DIR)
+        segments = [DATA_DIR / name for name in names if first_sequence_of(name) is not None]
+        others = [DATA_DIR / name for name in (IDENTITY_FILE, PINS_FILE) if name in names]
+        snapshots = [opened.newest.path] if opened.newest else segments
+        path = random.choice(random.choice((segments, segments, others, snapshots)))
+        size_bytes = len(disk.read_file(path).rstrip(b"\0"))
+        offset, draw = random.randrange(random.choice((size_bytes, size_bytes, min(size_bytes, 32)))), random.random()
+        if draw < 0.3 and path in segments[:-1]:
+            disk.remove(path)
+            return f"{path.name} is missing"
+        if draw > 0.8:
+            disk.open_file(path).truncate(offset)
+            return f"{path.name} is cut off at byte {offset}"
+        disk.flip_bit(path, offset, random.randrange(8))
+        return f"byte {offset} of {path.name} has a flipped bit"

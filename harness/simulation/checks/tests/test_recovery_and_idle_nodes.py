@@ -1,0 +1,71 @@
+"""The checks of recovery, of idle nodes and of latency, on nodes with an injected bug."""
+
+import pytest
+
+from harness.simulation.cluster.plan import Plan
+from harness.simulation.cluster.run import run_plan
+from impl.node.applier import Applier
+from impl.node.group_commit import LogWriter
+from impl.node.snapshots import Snapshotter
+from impl.storage.recovery import Recovery
+from impl.storage.segments import Segments
+from impl.storage.snapshots import SnapshotStore
+from model_checks.mutants import Bug, injected, wrap
+from model_checks.mutants.storage import NEVER_SYNCED
+
+pytestmark = pytest.mark.long
+
+
+def outcome_with(*replacements, duration_s=0.5, **limits):
+    options = {"snapshot_entries": 12, "keep_entries": 3}
+    limits = {"segment_bytes": 1024} | limits
+    plan = Plan(seed=1, duration_s=duration_s, voters=1, rate_per_client=30.0, options=options, limits=limits)
+    with injected(Bug("test", "a bug of this test", replacements)):
+        return run_plan(plan)
+
+
+def skipped(owner, name, result=None):
+    return wrap(owner, name, lambda *_, **__: result)
+
+
+def test_a_correct_node_refuses_damaged_files():
+    outcome = outcome_with()
+    assert outcome.failure is None
+    assert outcome.coverage["damaged directory refused"]
+
+
+def test_a_missing_sync_is_found_without_a_power_loss():
+    with injected(NEVER_SYNCED):
+        assert outcome_with().failure.property == "log-durability"
+
+
+def test_a_log_that_is_cut_at_a_damaged_frame_is_found():
+    failure = outcome_with(skipped(Recovery, "_check_torn"), duration_s=3.0, segment_bytes=16 * 1024).failure
+    assert failure.property == "unnoticed-damage"
+
+
+def test_a_lost_wakeup_that_a_timer_hides_is_found():
+    late = wrap(Applier, "take", lambda original, self, entries, may_delay: original(self, entries, may_delay=True))
+    assert outcome_with(late).failure.property == "latency"
+
+
+@pytest.mark.parametrize(
+    ("replacement", "figure"),
+    [
+        (skipped(LogWriter, "_count"), "count of syncs"),
+        (skipped(SnapshotStore, "retain"), "count of snapshot files"),
+        (skipped(Segments, "removable", 0), "last index of the oldest segment"),
+        (skipped(Snapshotter, "_is_due", False), "count of entries that await a snapshot"),
+        (skipped(Snapshotter, "_compaction_limit", 0), "count of entries that the log keeps"),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_a_wrong_figure_of_an_idle_node_is_found(replacement, figure):
+    failure = outcome_with(replacement).failure
+    assert failure.property == "idle-node"
+    assert figure in failure.detail
+
+
+def test_entries_that_outlast_the_time_for_erasure_are_found():
+    assert outcome_with(max_erase_s=4.0).failure is None
+    assert "expired entries" in outcome_with(skipped(LogWriter, "begin_file"), max_erase_s=4.0).failure.detail
