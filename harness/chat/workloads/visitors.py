@@ -37,6 +37,7 @@ WORDS: Final = ("tea", "kettle", "steam")
 TEXTS: Final = ("tea, @ann?", "@bob @eve the kettle is on", "Steam \\ TEA ☕", "@eve: kettle, steam and tea")
 
 FIRST_CHAT: Final = ((0, "create_chat"), (1, "join"), (2, "join"), (1, "send"))
+PRIVATE_CHAT: Final = ((1, "create_chat"), (1, "make_private"), (2, "join"))
 END_OF_CHAT: Final = ((1, "delete"), (1, "leave"), (0, "give_role"), (0, "remove"), (0, "delete_chat"))
 """Visitors' numbers and their calls. With random arguments, the latter calls seldom succeed."""
 
@@ -95,7 +96,7 @@ class Visitors:
         return self._visitors
 
     async def set_up(self, recorder: Recorder, *, needs_login: bool) -> None:
-        """Register the visitors, as operations of the history, and give them a chat. Raises ``SetUpFailed``."""
+        """Register the visitors, as operations of the history, and give them two chats. Raises ``SetUpFailed``."""
         self._needs_login, caller = needs_login, self._service.caller_of(0)
         for number, name in enumerate(NAMES):
             request, process = {"username": name, "txn_id": name}, (FIRST_PROCESS + number) * recorder.lanes
@@ -108,7 +109,7 @@ class Visitors:
         with suppress(*CLIENT_ERRORS):  # visitors make do with whatever exists
             if needs_login:
                 await (await caller.client.log_in(ADMINISTRATOR, PASSWORD)).set_administrator(self._visitors[0].user_id)
-            await self._follow(FIRST_CHAT)
+            await self._follow(FIRST_CHAT + PRIVATE_CHAT)
 
     async def _follow(self, script: Sequence[tuple[int, str]]) -> None:
         """Make these calls in order, each about the newest chat, its last message and the last visitor."""
