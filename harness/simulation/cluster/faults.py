@@ -53,9 +53,10 @@ class Injection:
         return self.random.sample(others, len(others))
 
     def count(self) -> None:
-        """Count the fault as having taken effect."""
-        self.journal.faults[self.fault.kind] += 1
-        self.journal.coverage[f"fault: {self.fault.kind}"] += 1
+        """Count the fault or action as having taken effect."""
+        if (kind := self.fault.kind) in FAULT_KINDS:
+            self.journal.faults[kind] += 1
+        self.journal.coverage[f"{'fault' if kind in FAULT_KINDS else 'operator'}: {kind}"] += 1
         if self.fault.trigger:
             self.journal.coverage[f"aimed: {self.fault.trigger}"] += 1
 

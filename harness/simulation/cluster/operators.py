@@ -13,6 +13,7 @@ from functools import partial
 
 import httpx2
 import trio
+from msgspec import structs
 
 from harness.simulation.checks.operator_responses import OperatorResponses
 from harness.simulation.cluster.faults import FAULT_KINDS, Injection
@@ -168,7 +169,8 @@ async def _back_up(it: Injection, operator: Operator) -> None:
 async def _restart(it: Injection, operator: Operator, *, rolling: bool) -> None:
     """Restart the target gracefully and, if ``rolling``, then each other node."""
     for machine in [it.target, *(it.others() if rolling else ())]:
-        await FAULT_KINDS["terminate"](replace(it, target=machine))
+        await FAULT_KINDS["terminate"](replace(it, target=machine, fault=structs.replace(it.fault, kind="terminate")))
+        it.count()
         it.occasion = ""
         await trio.sleep(it.fault.duration_s)
         await operator.settle()

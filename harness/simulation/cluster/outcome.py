@@ -48,7 +48,7 @@ class Outcome(msgspec.Struct, frozen=True):
     digest: str
     """Covers every TCP segment with its time, the history and the final state."""
     faults: dict[str, int]
-    """The number of faults that took effect, by kind."""
+    """The number of faults that took effect, by kind. Operators' actions count only as coverage."""
     coverage: dict[str, int]
     operations: int
     simulated_s: float

@@ -182,3 +182,10 @@ def test_plans_use_every_kind_moment_mode_and_cluster_size():
     assert {fault.trigger for fault in faults} == {"", *MOMENTS}
     assert {plan.mode for plan in plans} == {"faults", "majority", "calm"}
     assert {plan.voters + plan.learners for plan in plans} == {*range(1, MAX_MACHINES + 1)}
+
+
+@pytest.mark.long
+def test_of_an_operators_actions_only_the_signal_of_a_restart_is_a_fault():
+    outcome = run_plan(plan_of(Fault("inspect", 0.0), Fault("restart", 0.1), voters=1))
+    assert outcome.faults == {"terminate": 1}
+    assert outcome.coverage["operator: inspect"] == outcome.coverage["operator: restart"] == 1
