@@ -64,6 +64,11 @@ class ConnectionLimiter:
         """The largest number of connections, not counting streams, that any one client address has open."""
         return max(self._addresses.values(), default=0)
 
+    @property
+    def max_streams_per_address(self) -> int:
+        """The largest number of streams that any one client address has open."""
+        return max(self._stream_addresses.values(), default=0)
+
     def refusal_reason(self, address: str) -> str:
         """Return which limit forbids another connection from this address, or an empty string if none does."""
         if self._is_at_limit(address):

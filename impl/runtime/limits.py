@@ -90,7 +90,8 @@ class Limits:
     # --- the log and snapshots ----------------------------------------------------------------------------------------
 
     segment_bytes: int = 16 * 1024 * 1024
-    """The size of a new log segment."""
+    """The size of a new log segment. Small enough that creating one stalls the log for only milliseconds and space is
+    freed in small steps; large enough that its two extra syncs are negligible."""
     snapshot_pause_s: float = 10.0
     """Time before the next attempt after a snapshot could not be taken."""
     max_erase_s: float = math.inf

@@ -27,7 +27,7 @@ from impl.api.parameters import CONSISTENCIES
 from impl.chat import commands
 from impl.client.client import Client
 from impl.client.credentials import session_of, user_header
-from impl.client.errors import RequestInvalid, RequestRejected
+from impl.client.errors import NotDone, RequestInvalid, RequestRejected
 
 NAMES: Final = ("ann", "bob", "eve")
 """The first owns the first chat and, if the cluster requires a login, is an administrator."""
@@ -88,6 +88,8 @@ class Visitors:
         self._needs_login = False
         self._bodies: dict[str, bytes] = {}  # by ETag
         self._calling = trio.CancelScope()
+        self.not_done = ""
+        """Describes the first call that no node carried out, although its client could choose among several."""
         self.violation = ""
         """Describes the first wrong response to a plain request; empty if there is none."""
 
@@ -240,6 +242,10 @@ class Visitors:
                 visitor.chats.remove(chat)
         except RequestInvalid:
             pass
+        except NotDone as error:
+            if len(client._nodes.urls) > 1 and error.reason != "overloaded":  # as at a rate limit
+                self.not_done = self.not_done or f"a visitor's {name} fails although there is no fault: {error}"
+            raise
         self._unanswered = [other for other in self._unanswered if other != name]
         match result:
             case commands.ChatCreated() | commands.ChatFound():

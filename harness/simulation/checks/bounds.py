@@ -12,15 +12,14 @@ from functools import partial
 from itertools import count
 from typing import Any
 
-import trio
-
 from harness.simulation.cluster.machines import DATA_DIR, HTTP_PORT, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.runtime.network import Socket
+from harness.simulation.runtime.scheduler import wait_out
 from impl.chat.state_machine import ChatStateMachine
 from impl.raft import Core
-from impl.raft.events import ChunkStored, Compact, Effects, Event, Persisted, Propose, Read
+from impl.raft.events import ChunkStored, Compact, Effects, Event, Persisted, Propose, Read, Receive
 from impl.raft.messages import NORMAL, AppendEntries, Entry
 from impl.storage.codec import decode_segment_header, first_sequence_of
 from impl.storage.initialization import SNAPSHOTS_FOLDER
@@ -30,7 +29,8 @@ STEPS_PER_SAMPLE = 16
 IDLE_TIMEOUT_S = 15.0
 """The time in which an idle cluster must release everything: longer than any request that was abandoned can last."""
 
-POLL_S = 0.1
+RELEASE_S = 30.0
+"""The time in which a node must notice that a subscriber has gone: two keep-alives or the longest poll."""
 
 COVERAGE = (
     "limit reached: unapplied entries",
@@ -60,9 +60,13 @@ def sizes_and_bounds(process: NodeProcess) -> Iterable[tuple[str, int, int]]:
     yield "cached memberships", len(cache._members) + len(cache._lengths), limits.max_cached_members + 1
     yield "cached sessions", len(cache.sessions), limits.max_cached_sessions
     yield "buffered responses", len(cache._new_responses), limits.max_buffered_responses - 1
+    yield "buffered bytes", cache._buffered_bytes, limits.max_buffered_bytes - 1
+    yield "queued peer messages", sum(type(event) is Receive for event in raft.driver._inbox), limits.max_inbox
     yield "bytes of recent messages", sum(size for _, size in dispatcher._recent), limits.recent_bytes
     yield "cached tokens", len(server.authenticator._cache), limits.token_cache_size
     yield "connections of one address", http.address_connections, limits.address_connections_max
+    yield "streams of one address", http.address_streams, limits.address_streams_max
+    yield "connections that wait for a slot", http.waiting_connections, limits.refusals_max
     yield "connection slots", http.slots, min(http.open_connections, limits.connections_max + limits.streams_max)
     if len(cache.pages) > 1:  # a single page may exceed the limit
         yield "characters of cached pages", cache._pages_characters, limits.max_cached_page_characters
@@ -96,8 +100,13 @@ def held_for_requests(process: NodeProcess) -> dict[str, int]:
         "undispatched changes": len(process.node.subscriptions._pending),
         "closed connections": max(http.open_connections - connected, 0),
         "requests without a connection": max(http.open_requests - connected, 0),
-        "subscribers without a request": max(now.subscriptions.subscribers - http.open_requests, 0),
+        "subscribers": now.subscriptions.subscribers,
     }
+
+
+def _batch_bytes(entries: Sequence[Entry]) -> int:
+    """Return the size of the entries' payloads, or 0 for a single entry, which may exceed any limit."""
+    return sum(len(entry.payload) for entry in entries) if len(entries) > 1 else 0
 
 
 class Bounds:
@@ -134,10 +143,17 @@ class Bounds:
             unapplied, uncommitted = last_index - raft.applier.applied_index, last_index - core.commit_index
             self._check(process, "unapplied entries", unapplied, raft.limits.max_unapplied_entries)
             self._check(process, "uncommitted entries", uncommitted, raft.limits.max_uncommitted_entries)
+            last = effects.accepted[-1].index
+            before_last = core.log.bytes_between(raft.applier.applied_index + 1, last - 1)
+            self._check(process, "unapplied bytes before the last entry", before_last, raft.limits.max_unapplied_bytes)
+            if core.log.bytes_between(core.commit_index + 1, last - 1):  # a single entry may exceed the limit
+                size_bytes = core.log.bytes_between(core.commit_index + 1, last)
+                self._check(process, "uncommitted bytes", size_bytes, raft.limits.max_uncommitted_bytes)
             self._journal.coverage["write queued for room in the log"] += bool(raft.driver.write_queue)
         for message in effects.send:
             if type(message) is AppendEntries and message.entries:
                 self._check(process, "entries in one append", len(message.entries), raft.limits.max_entries_per_append)
+                self._check(process, "bytes in one append", _batch_bytes(message.entries), raft.limits.max_append_bytes)
         if not next(self._steps) % STEPS_PER_SAMPLE:
             self._sample(process)
 
@@ -145,6 +161,8 @@ class Bounds:
         raft, coverage = process.node.raft, self._journal.coverage
         most = max(raft.limits.max_apply_entries, raft.limits.max_inline_entries)
         self._check(process, "entries in one applied batch", len(entries), most)
+        if len(entries) > raft.limits.max_inline_entries:
+            self._check(process, "bytes in one applied batch", _batch_bytes(entries), raft.limits.max_apply_bytes)
         self._sample(process)
         assert isinstance(raft.machine, ChatStateMachine)
         log = raft.persistence.statistics().log
@@ -220,13 +238,13 @@ class Bounds:
         """Once the clients have stopped and all faults have healed, check that each member comes to rest."""
         must_erase = self._erases and not self._faults["wrong-clock"]
         expired = [entry for entry in committed if must_erase and entry.kind == NORMAL and entry.payload]
-        deadline = trio.current_time() + IDLE_TIMEOUT_S
+        for node_id, node in self._cluster.nodes.items():
+            if await wait_out(node.subscriptions.has_subscribers, RELEASE_S):
+                self._journal.fail("leaked-subscriber", f"node {node_id} keeps a subscriber whose client has gone")
+        deadline = self._cluster.clock.now + IDLE_TIMEOUT_S
         leader = self._cluster.nodes.get(self._cluster.leader_id())
         for member in leader.raft.driver.core.configuration.members if leader else ():
-            process = self._cluster.machines[member.node_id].process
-            while process and (violation := self._idle_violation(process, expired)):
-                if trio.current_time() >= deadline:
-                    detail = f"{IDLE_TIMEOUT_S:g} s after the last request, node {member.node_id}"
-                    self._journal.fail(violation[0], f"{detail} {violation[1]}")
-                    return
-                await trio.sleep(POLL_S)
+            process, left_s = self._cluster.machines[member.node_id].process, deadline - self._cluster.clock.now
+            if process and (violation := await wait_out(partial(self._idle_violation, process, expired), left_s)):
+                detail = f"{IDLE_TIMEOUT_S:g} s after the last request, node {member.node_id}"
+                self._journal.fail(violation[0], f"{detail} {violation[1]}")

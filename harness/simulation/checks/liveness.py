@@ -13,6 +13,7 @@ import trio
 
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
+from harness.simulation.runtime.scheduler import POLL_S, wait_out
 from impl.chat.commands import ListMembers, UseSession
 from impl.chat.store.logical_state import NEVER_AN_ID
 from impl.node.service import NotDone, OutcomeUnknown
@@ -26,7 +27,25 @@ RECONNECT_S = 3.0
 ELECTION_TIMEOUTS = 15
 """Enough for a leader with a hung disk to step down, and for several split votes."""
 
-POLL_S = 0.05
+
+def unsettled(cluster: SimulatedCluster, members: list[int], last_indexes: dict[int, int]) -> str:
+    """Describe why these nodes have not caught up with a leader at rest, or return "". ``last_indexes`` has the entry
+    that they must reach, by term; a term that it lacks gets the leader's last entry."""
+    nodes, leader_id = cluster.nodes, cluster.leader_id()
+    if not leader_id:
+        return "there is no leader"
+    leader = nodes[leader_id].raft.driver.core
+    index = last_indexes.setdefault(leader.term, leader.log.last_index)
+    is_changing = leader.configuration.joint or leader.configuration_index > leader.commit_index
+    if is_changing or nodes[leader_id].raft.statistics().membership.waiting:
+        return f"node {leader_id} still has a membership change or a transfer in progress"
+    for node_id in members:
+        if node_id not in nodes or nodes[node_id].raft.leadership()[1:3] != (leader.term, leader_id):
+            return f"node {node_id} does not follow the leader, node {leader_id}"
+        if (applied_index := nodes[node_id].raft.applier.applied_index) < index:
+            return f"node {node_id} has applied only {applied_index} of the leader's {index} entries"
+    return ""
+
 
 FAST_S, PROMPT_S = 0.00001, 0.0009
 """A latency of networks and disks, and a time for a request that allows many such round trips but no timer."""
@@ -46,28 +65,9 @@ class Liveness:
         """Wait until a leader has no change in progress, and these nodes follow it and have applied the log that it had
         when it was first seen. Sends no request, since that could hide a missing wakeup."""
         last_indexes: dict[int, int] = {}  # by term
-        with trio.move_on_after(self.limit_s):
-            while problem := self._unsettled(members(), last_indexes):  # noqa: ASYNC110 - too many events to wait on
-                await trio.sleep(POLL_S)
-            return
-        self._journal.fail("liveness", f"{self.limit_s:g} s after the last fault or action, {problem}")
-        await trio.lowlevel.checkpoint()
-
-    def _unsettled(self, members: list[int], last_indexes: dict[int, int]) -> str:
-        nodes, leader_id = self._cluster.nodes, self._cluster.leader_id()
-        if not leader_id:
-            return "there is no leader"
-        leader = nodes[leader_id].raft.driver.core
-        index = last_indexes.setdefault(leader.term, leader.log.last_index)
-        is_changing = leader.configuration.joint or leader.configuration_index > leader.commit_index
-        if is_changing or nodes[leader_id].raft.statistics().membership.waiting:
-            return f"node {leader_id} still has a membership change or a transfer in progress"
-        for node_id in members:
-            if node_id not in nodes or nodes[node_id].raft.leadership()[1:3] != (leader.term, leader_id):
-                return f"node {node_id} does not follow the leader, node {leader_id}"
-            if (applied_index := nodes[node_id].raft.applier.applied_index) < index:
-                return f"node {node_id} has applied only {applied_index} of the leader's {index} entries"
-        return ""
+        if problem := await wait_out(lambda: unsettled(self._cluster, members(), last_indexes), self.limit_s):
+            self._journal.fail("liveness", f"{self.limit_s:g} s after the last fault or action, {problem}")
+            await trio.lowlevel.checkpoint()
 
     async def check_serving(self, node_ids: list[int], name: str) -> None:
         """Check that each of these nodes completes a write and a linearizable read in time."""

@@ -9,18 +9,16 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from functools import partial
 
-import trio
-
+from harness.simulation.checks.liveness import unsettled
 from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
+from harness.simulation.runtime.scheduler import wait_out
 from impl.raft import Core
 from impl.raft.events import Effects, Event
 from impl.raft.messages import AppendEntriesResponse, HardState, RequestVote, RequestVoteResponse
 
 CONVERGENCE_S = 10.0
 """The time in which all members must apply the whole log once nothing disturbs the cluster."""
-
-POLL_S = 0.05
 
 COVERAGE = ("leader change",)
 
@@ -116,24 +114,15 @@ class RaftInvariants:
 
     async def check_final_states(self) -> None:
         """Wait until all members have applied the leader's whole log, and check that their states are equal."""
-        with trio.move_on_after(CONVERGENCE_S):
-            while not (members := self._converged_members()):  # noqa: ASYNC110 - no event to wait on
-                await trio.sleep(POLL_S)
-            digests = {node_id: self._cluster.nodes[node_id].raft.machine.digest() for node_id in members}
-            self._journal.digest.update(digests[members[0]].encode())
-            if other := next((node_id for node_id in members if digests[node_id] != digests[members[0]]), 0):
-                self._journal.fail("equal-states", f"nodes {members[0]} and {other} end with different states")
+        if problem := await wait_out(lambda: unsettled(self._cluster, self._members(), {}), CONVERGENCE_S):
+            self._journal.fail("liveness", f"{CONVERGENCE_S:g} s after the last request, {problem}")
             return
-        applied = {node_id: node.raft.applier.applied_index for node_id, node in self._cluster.nodes.items()}
-        detail = f"{CONVERGENCE_S:g} s after the last request, the members have applied different entries: {applied}"
-        self._journal.fail("liveness", detail)
+        members = self._members()
+        digests = {node_id: self._cluster.nodes[node_id].raft.machine.digest() for node_id in members}
+        self._journal.digest.update(digests[members[0]].encode())
+        if other := next((node_id for node_id in members if digests[node_id] != digests[members[0]]), 0):
+            self._journal.fail("equal-states", f"nodes {members[0]} and {other} end with different states")
 
-    def _converged_members(self) -> list[int]:
-        """Return the ids of the members if each has applied the leader's last entry, and otherwise an empty list."""
-        nodes = self._cluster.nodes
-        if (leader := nodes.get(self._cluster.leader_id())) is None:
-            return []
-        core = leader.raft.driver.core
-        members = [member.node_id for member in core.configuration.members]
-        applied = {nodes[node_id].raft.applier.applied_index if node_id in nodes else -1 for node_id in members}
-        return members if applied == {core.log.last_index} else []
+    def _members(self) -> list[int]:
+        leader = self._cluster.nodes.get(self._cluster.leader_id())
+        return [member.node_id for member in leader.raft.driver.core.configuration.members] if leader else []

@@ -24,15 +24,18 @@ from harness.chat.workloads.subscribers import CONNECTION_ERRORS, TRANSPORTS, co
 from harness.chat.workloads.subscription import End, Notice, Page, Subscription
 from harness.chat.workloads.users import ChatUsers
 from harness.randomness import substream
+from harness.simulation.checks.bounds import RELEASE_S
 from harness.simulation.checks.committed_log import CommittedLog, shortened
 from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster, client_host
 from harness.simulation.cluster.outcome import Event, Journal
 from harness.simulation.runtime.network import Socket
 from harness.simulation.runtime.scheduler import wait_out
+from impl.api.error_mapping import REJECTIONS
 from impl.chat.subscriptions import presence
 from impl.chat.subscriptions.dispatcher import IDLE_CHECK_S
 from impl.chat.subscriptions.subscriber import ChatPresence, Gap
 from impl.client.credentials import session_of
+from impl.raft import Core
 from spec.chat import Message, affected_members, chat_of, user_exists
 from spec.chat import subscriptions as spec
 from spec.chat.account_types import State
@@ -42,8 +45,8 @@ TICK_S: Final = 0.04
 
 PATIENCE_S: Final = 0.05
 
-RELEASE_S: Final = 30.0
-"""The time in which a node must notice that a subscriber has gone: two keep-alives or the longest poll."""
+STEP_GAP_S: Final = 0.3
+"""More than the time between two steps of a node that is not paused."""
 
 COVERAGE = (
     *(f"message delivered by /v1/{transport}" for transport in TRANSPORTS),
@@ -87,11 +90,36 @@ class _Watch:
         return self.subscription.client.user_id or 0
 
 
+class _Leaderless:
+    """Follows when a node may end its streams for lack of a leader. It looks for one only every ``IDLE_CHECK_S``."""
+
+    def __init__(self, process: NodeProcess) -> None:
+        self._clock, self._limit_s = process.clock, process.node.raft.limits.leaderless_s
+        self._stepped_s = self._led_since_s = self._seen_s = self._clock.now  # seen: it has found a leader since then
+        self._leader_id, self._due_s = 0, -1.0
+        process.node.raft.driver.on_step.append(self._step)
+
+    def _step(self, core: Core | None = None, *_: object) -> None:
+        now = self._clock.now
+        if not self._leader_id and now - self._seen_s >= self._limit_s:
+            self._due_s = now
+        if not self._leader_id or now - self._stepped_s > STEP_GAP_S:
+            self._led_since_s = now
+        elif now - self._led_since_s > IDLE_CHECK_S + STEP_GAP_S:
+            self._seen_s = now - IDLE_CHECK_S - STEP_GAP_S
+        self._leader_id, self._stepped_s = core.leader_id if core else self._leader_id, now
+
+    def was_due_since(self, time_s: float) -> bool:
+        self._step()
+        return self._due_s >= time_s
+
+
 class SubscriptionChecks:
     """The observer of all subscriptions of a run."""
 
-    def __init__(self, cluster: SimulatedCluster, log: CommittedLog, journal: Journal) -> None:
-        self._cluster, self._log, self._journal = cluster, log, journal
+    def __init__(self, cluster: SimulatedCluster, log: CommittedLog, journal: Journal, *, is_calm: bool) -> None:
+        self._cluster, self._log, self._journal, self._is_calm = cluster, log, journal, is_calm
+        self._leaderless: dict[NodeProcess, _Leaderless] = {}
         self._watches: dict[Subscription, _Watch] = {}
         self._applied: dict[NodeProcess, int] = {}
         self._slow_until_s = 0.0  # when the last segment on a slow link will have arrived
@@ -99,7 +127,7 @@ class SubscriptionChecks:
         cluster.on_start.append(self._observe_node)
 
     def _observe_node(self, process: NodeProcess) -> None:
-        self._applied[process] = 0
+        self._applied[process], self._leaderless[process] = 0, _Leaderless(process)
         process.node.raft.on_applied.append(lambda entries, _: self._applied.update({process: entries[-1].index}))
 
     def _observe_segment(self, sock: Socket, _: bytes) -> None:
@@ -253,10 +281,25 @@ class SubscriptionChecks:
             is_true = not watch.has_access(states[-1]) or not user_exists(states[-1].chat, watch.user_id)
         elif reason == "not-a-member":
             is_true = chat_id > 0 and any(watch.user_id not in chat_of(one.chat, chat_id).members for one in states)
+        elif reason == "no-leader" and watch.process and watch.has_begun and not watch.subscription.client.token:
+            # A read that needs the leader can fail with this reason, too: the first one, or one in a session.
+            is_true = self._leaderless[watch.process].was_due_since(watch.requested_s)
+        elif reason == "stopping" and watch.process is not None:
+            is_true = watch.process.signals.has_delivered
         else:
             is_true = not reason.startswith("status 4") or reason == "status 429"
         if not is_true:
             self._fail(watch, "wrong-refusal", f"loses its subscription with the reason {reason!r}, which is false")
+        elif self._is_calm and reason not in REJECTIONS and not reason.startswith("status") and self._stays(watch):
+            self._fail(watch, "calm-request-failed", f"loses its stream on a healthy member: {reason}")
+
+    def _stays(self, watch: _Watch) -> bool:
+        """Return whether a subscription's node is a member that has not been told to stop."""
+        process, leader = watch.process, self._cluster.nodes.get(self._cluster.leader_id())
+        if process is None or leader is None or process.has_ended or process.signals.has_delivered:
+            return False
+        member = leader.raft.driver.core.configuration.member(process.node_id)
+        return member is not None and member.incarnation == process.machine.incarnation
 
     # --- timeliness --------------------------------------------------------------------------------------------------
 
@@ -322,15 +365,10 @@ class SubscriptionChecks:
     # --- after the faults --------------------------------------------------------------------------------------------
 
     async def check_recovery(self, users: ChatUsers) -> None:
-        """After the subscribers have stopped, check that presence becomes true and that no node keeps a subscriber."""
+        """After the subscribers have stopped, check that presence becomes true."""
         if users.subscribers.wants_presence:
             await self._check_eventual_presence(users)
 
-        def holder() -> int:
-            return next((key for key, node in self._cluster.nodes.items() if node.subscriptions.has_subscribers()), 0)
-
-        if node_id := await wait_out(holder, RELEASE_S):
-            self._journal.fail("leaked-subscriber", f"node {node_id} keeps a subscriber whose client has gone")
         for process in self._applied:
             if fallen_behind := process.node.subscriptions.statistics().fallen_behind:
                 self._journal.coverage["subscriber fell behind"] += fallen_behind

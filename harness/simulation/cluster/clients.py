@@ -10,18 +10,19 @@ from pathlib import Path
 
 from harness.chat.workloads.chat import ChatWorkload
 from harness.chat.workloads.client_calls import Service
-from harness.chat.workloads.subscription import Observer, ignore
 from harness.chat.workloads.users import ChatUsers
 from harness.recorder import Recorder
 from harness.run.checker_process import check_history
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.params import RunParams
 from harness.simulation.checks.attempts import CheckedClient
-from harness.simulation.checks.committed_log import shortened
+from harness.simulation.checks.committed_log import CommittedLog, shortened
+from harness.simulation.checks.subscriptions import SubscriptionChecks
 from harness.simulation.cluster.http_transport import new_transport
 from harness.simulation.cluster.machines import START_MS, NodeProcess, SimulatedCluster, client_host
 from harness.simulation.cluster.outcome import Event, Journal
 from harness.simulation.cluster.plan import Plan
+from harness.simulation.cluster.probes import send_probes
 from harness.simulation.runtime.scheduler import Process, wait_out
 from impl.client.credentials import Credentials, user_header
 from linearizability.formats import jsonl
@@ -125,11 +126,11 @@ class ChatClients(Clients):
     """The chat's users and subscribers."""
 
     model = "chat"
-    observe_subscription: Observer
 
-    def __init__(self, plan: Plan, cluster: SimulatedCluster, journal: Journal) -> None:
+    def __init__(self, plan: Plan, cluster: SimulatedCluster, journal: Journal, log: CommittedLog) -> None:
         super().__init__(plan, cluster, journal)
-        self.observe_subscription = ignore
+        self._log = log
+        self._subscriptions = SubscriptionChecks(cluster, log, journal, is_calm=plan.mode == "calm")
         self.users = ChatUsers(self._params, self.recorder)
         self.service = self._new_service(self.users.credentials)
 
@@ -146,7 +147,7 @@ class ChatClients(Clients):
             await self.users.add_visitors(self._plan.visits, self._plan.visit_rate, self._end_history)
         self.workload = self.users.workload
         self._follow_nodes()
-        self.users.subscribe(self._cluster.nursery, self._plan.subscribers, self.observe_subscription)
+        self.users.subscribe(self._cluster.nursery, self._plan.subscribers, self._subscriptions.observe)
 
     async def run(self) -> None:
         """Make requests until ``stop`` is called."""
@@ -168,6 +169,10 @@ class ChatClients(Clients):
         self._report_violations()
         if missing:
             self._journal.fail("liveness", missing)
+        if self._plan.mode == "calm" and self.users.visitors and self.users.visitors.not_done:
+            self._journal.fail("calm-request-failed", self.users.visitors.not_done)
+        await self._subscriptions.check_recovery(self.users)
+        await send_probes(self._plan, self.service, self._log.states[-1], self._journal)
 
     def _report_violations(self) -> None:
         for name, violation in self.users.violations().items():

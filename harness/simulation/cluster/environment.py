@@ -70,6 +70,7 @@ class SimulatedSignals:
 
     def __init__(self) -> None:
         self._receivers: dict[int, trio.MemorySendChannel[int]] = {}
+        self.has_delivered = False
 
     @contextmanager
     def receiver(self, *numbers: int) -> Iterator[AsyncIterator[int]]:
@@ -85,4 +86,5 @@ class SimulatedSignals:
         """Deliver a signal. Return False if the process has no handler for it."""
         if number in self._receivers:
             self._receivers[number].send_nowait(number)
+            self.has_delivered = True
         return number in self._receivers

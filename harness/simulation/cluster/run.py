@@ -22,14 +22,12 @@ from harness.simulation.checks.liveness import check_latency
 from harness.simulation.checks.node_logs import NodeLogs
 from harness.simulation.checks.raft import RaftInvariants
 from harness.simulation.checks.recovery import RecoveryTrials
-from harness.simulation.checks.subscriptions import SubscriptionChecks
 from harness.simulation.cluster.clients import ChatClients
 from harness.simulation.cluster.machines import SimulatedCluster
 from harness.simulation.cluster.nemesis import Nemesis
 from harness.simulation.cluster.outcome import Journal, Outcome
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.plugin_clients import PluginClients
-from harness.simulation.cluster.probes import send_probes
 from harness.simulation.cluster.small_limits import limits_of
 from harness.simulation.runtime.guard import forbid_escapes
 from harness.simulation.runtime.network import LinkConditions, Socket
@@ -100,12 +98,12 @@ class Simulation:
         self.attempts = AttemptChecker(self.log, cluster, self.journal)
         self._bounds = Bounds(plan, cluster, self.journal)
         RecoveryTrials(cluster, self.nemesis.supervisor, self._raft, self.journal)
-        self._logs = NodeLogs(self.journal)
-        self.clients: ChatClients | PluginClients
-        self.clients = (PluginClients if plan.state_machine else ChatClients)(plan, cluster, self.journal)
-        self._subscriptions = SubscriptionChecks(cluster, self.log, self.journal)
-        if isinstance(self.clients, ChatClients):
-            self.clients.observe_subscription = self._subscriptions.observe
+        self._logs = NodeLogs(cluster, self.journal)
+        self.clients: ChatClients | PluginClients = (
+            PluginClients(plan, cluster, self.journal)
+            if plan.state_machine
+            else ChatClients(plan, cluster, self.journal, self.log)
+        )
 
     def run(self, out: Path) -> None:
         """Run the simulation, leaving its results in ``journal``."""
@@ -132,9 +130,6 @@ class Simulation:
                     await self.nemesis.run(self.clients.stop)
                 await self.nemesis.recover(self.clients.history.getvalue())
                 await self.clients.check_recovery()
-                if isinstance(self.clients, ChatClients):
-                    await self._subscriptions.check_recovery(self.clients.users)
-                    await send_probes(self.plan, self.clients.service, self.log.states[-1], self.journal)
                 await self._raft.check_final_states()
                 await self.log.check_final_states()
                 self.attempts.count_unknown_outcomes()

@@ -427,7 +427,7 @@ async def test_what_a_server_does_is_counted(autojump_clock):
         nursery.start_soon(client.ask, SEND)
         await trio.testing.wait_all_tasks_blocked()
         assert (await server.connect().ask(STATUS)).status == 503
-        assert await counted() == HttpCounters(2, 2, 1, 0, 0, 2, {200: 2, 201: 1, 404: 1})
+        assert await counted() == HttpCounters(2, 2, 1, 0, 0, 2, {200: 2, 201: 1, 404: 1}, waiting_connections=1)
         await trio.sleep(LIMITS.send_timeout_s + 0.1)
         assert await counted() == HttpCounters(1, 2, 1, 1, 0, 0, {200: 2, 201: 2, 404: 1})
 

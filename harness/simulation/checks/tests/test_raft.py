@@ -77,10 +77,16 @@ def test_an_exception_in_a_request():
     assert failure(bugs=[wrap(FastPath, "_send", lambda *_: 1 / 0)], voters=1) == "exception"
 
 
-@pytest.mark.parametrize(("message", "expected"), [("something broke", "logged-error"), ("this node was removed", "")])
-def test_an_error_in_the_log(message, expected):
+@pytest.mark.parametrize("message", ["something broke", "this node was removed", "a peer is refused"])
+def test_an_error_in_the_log(message):
     def logging(original, self):
         log.error(message)
         original(self)
 
-    assert failure(bugs=[wrap(Node, "_leadership_changed", logging)], voters=1) == expected
+    assert failure(bugs=[wrap(Node, "_leadership_changed", logging)], voters=1) == "logged-error"
+
+
+def test_a_node_that_was_removed_may_say_so(tmp_path):
+    plan = Plan(seed=1, duration_s=3.0, faults=(Fault("replace-disk", 0.0, 2.0, 3), Fault("kill", 1.0, 0.1, 3)))
+    assert run_plan(plan, tmp_path).failure is None
+    assert "this node was removed" in (tmp_path / "nodes.log").read_text()

@@ -2,6 +2,7 @@
 
 import msgspec
 import pytest
+import trio
 
 from harness.chat.workloads.subscribers import Behavior
 from harness.simulation.cluster.plan import Fault, Plan
@@ -10,6 +11,7 @@ from impl.api import schemas
 from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.chat.subscriptions.presence import Presence
 from impl.chat.subscriptions.subscriber import ChatPresence, Ended, Subscriber
+from impl.node.service import NotDone
 from model_checks.mutants import Bug, injected, wrap
 from model_checks.mutants.node import SUBSCRIPTION_BUGS
 
@@ -44,6 +46,15 @@ async def refusing(original, self, limit):
     raise Ended("session-ended")
 
 
+def ending(reason):
+    async def keep_alive(original, self, has_leader):
+        while True:
+            await trio.sleep(0.5)
+            self.end_all(reason)
+
+    return keep_alive
+
+
 def showing_a_stranger(original, self, subscriber, chat_id):
     subscriber.presence_updates[chat_id] = ChatPresence(chat_id, (1, subscriber.user_id), ())
 
@@ -71,12 +82,26 @@ def test_correct_nodes_serve_every_kind_of_subscriber():
             "is left",
         ),
         (STREAM, [wrap(Subscriber, "_catch_up", refusing)], "wrong-refusal", "session-ended"),
+        (STREAM, [wrap(Dispatcher, "keep_alive", ending("no-leader"))], "wrong-refusal", "no-leader"),
+        (STREAM, [wrap(Dispatcher, "keep_alive", ending("stopping"))], "wrong-refusal", "stopping"),
         (STREAM, [wrap(Dispatcher, "dispatch", lambda original, self: original(self) and ())], "late-delivery", "has"),
         (STREAM, [wrap(Dispatcher, "remove", nothing)], "leaked-subscriber", "node 1"),
         (PRESENCE, [wrap(Presence, "on_follow", showing_a_stranger)], "wrong-presence", "contradicts the members"),
         (PRESENCE, [wrap(Presence, "set_typing", nothing)], "wrong-presence", "online and typing"),
     ],
-    ids=["lost", "credits", "text", "position", "refusal", "wakeup", "leak", "stranger", "typing"],
+    ids=[
+        "lost",
+        "credits",
+        "text",
+        "position",
+        "refusal",
+        "no leader",
+        "stopping",
+        "wakeup",
+        "leak",
+        "stranger",
+        "typing",
+    ],
 )
 def test_an_injected_bug_is_found(behavior, replacements, name, detail):
     failure = outcome_with([behavior], replacements, rate_per_client=30.0).failure
@@ -103,3 +128,33 @@ def test_an_idle_stream_without_keep_alives_is_found():
 def test_a_stream_that_stays_on_a_node_without_a_leader_is_found():
     cut = {"voters": 2, "faults": (Fault("isolate", 0.2, 4.0),), "limits": {"leaderless_s": 0.5}, "duration_s": 4.5}
     assert "no leader" in outcome_with([STREAM] * 3, [wrap(Dispatcher, "end_all", nothing)], **cut).failure.detail
+
+
+def test_a_stream_may_end_without_a_leader_but_not_early():
+    cut = {"voters": 2, "faults": (Fault("isolate", 0.2, 2.5),), "duration_s": 3.0}
+    outcome = outcome_with([STREAM] * 3, limits={"leaderless_s": 0.5}, **cut)
+    assert (outcome.failure, outcome.coverage["subscription ended: no-leader"] > 0) == (None, True)
+
+    async def impatient(original, self, has_leader):
+        await trio.sleep(2.0)
+        while has_leader():
+            await trio.sleep(0.05)
+        self.end_all("no-leader")
+
+    cut = {"voters": 2, "faults": (Fault("isolate", 2.0, 2.5),), "duration_s": 4.5}
+    assert (
+        outcome_with([STREAM] * 3, [wrap(Dispatcher, "keep_alive", impatient)], **cut).failure.property
+        == "wrong-refusal"
+    )
+
+
+def test_a_calm_run_fails_if_a_stream_or_a_visitors_call_does():
+    failure = outcome_with([STREAM], [wrap(Dispatcher, "keep_alive", ending("overloaded"))], mode="calm").failure
+    assert (failure.property, "overloaded" in failure.detail) == ("calm-request-failed", True)
+
+    def refusing_to_type(*_):
+        raise NotDone("no-leader", "injected")
+
+    bugs = [wrap(Presence, "set_typing", refusing_to_type)]
+    failure = outcome_with([], bugs, mode="calm", voters=2, visits={"say_typing": 1}, visit_rate=10.0).failure
+    assert (failure.property, "say_typing" in failure.detail) == ("calm-request-failed", True)
