@@ -18,6 +18,7 @@ from harness.simulation.cluster.plan import Plan
 from harness.simulation.runtime.network import Socket
 from harness.simulation.runtime.scheduler import wait_out
 from impl.chat.state_machine import ChatStateMachine
+from impl.node.snapshots import MAX_WRITE_AMPLIFICATION
 from impl.raft import Core
 from impl.raft.events import ChunkStored, Compact, Effects, Event, Persisted, Propose, Read, Receive
 from impl.raft.messages import NORMAL, AppendEntries, Entry
@@ -214,9 +215,10 @@ class Bounds:
         if raft.limits.commit_period_s < 1:  # a longer one is not worth waiting for
             yield "count of uncommitted writes", raft.machine.uncommitted, 0, 0
         if not snapshots.failed and raft._transfers.sends_until_s() < process.clock.now:
-            yield "count of entries that await a snapshot", snapshots.entries_since, 0, config.snapshot_entries - 1
             waiting_bytes = 0 if seen["restores"] else seen["applied bytes"] - seen["covered bytes"]
             yield "count of bytes that await a snapshot", waiting_bytes, 0, config.snapshot_bytes - 1
+            if snapshots.newest_bytes <= max(config.snapshot_bytes, waiting_bytes * MAX_WRITE_AMPLIFICATION):
+                yield "count of entries that await a snapshot", snapshots.entries_since, 0, config.snapshot_entries - 1
         extra = 1 + self._faults["backup"] + seen[ChunkStored]
         if snapshots.taken or now.applier.restored:
             yield "count of snapshot files", len(sizes), 1, extra
