@@ -30,7 +30,7 @@ TEXTS = {path.relative_to(ROOT).as_posix(): path.read_text(encoding="utf-8") for
 
 OF_CLIENTS = {TOKEN_VARIABLE, URL_VARIABLE, CA_VARIABLE, CERTIFICATE_VARIABLE}
 
-OTHER_PROGRAMS = re.compile(r"\b(python|pytest|make|chrome|chromium|curl|java|elle-cli)\b.*")
+OTHER_PROGRAMS = re.compile(r"\b(python|pytest|make|chrome|chromium|curl|java|elle-cli|dask)\b.*")
 """What stands behind one of them in a line are flags of that program."""
 
 

@@ -97,7 +97,7 @@ LISTED = {
     "telegraft.harness.cli:register": {
         "demo": "Run a chat workload on a local cluster under random faults, and check its history.",
         "verify": "Check that the code conforms to the specification. Exit code: 0 valid, 1 invalid, 3 unknown.",
-        "harness": "Run fault-injection tests on real clusters.",
+        "harness": "Run fault-injection tests on real or simulated clusters.",
     },
     "telegraft.harness.bench.cli:register": {
         "bench": "Run benchmarks and compare the results with their targets.",

@@ -133,8 +133,8 @@ class Simulation:
                 await self._raft.check_final_states()
                 await self.log.check_final_states()
                 self.attempts.count_unknown_outcomes()
-                await self._bounds.check_idle(self.log.entries)
                 await check_latency(self.cluster, self.journal)
+                await self._bounds.check_idle(self.log.entries)
 
     def _digest_segment(self, sock: Socket, data: bytes) -> None:
         content = b"" if self.plan.tls else data  # ciphertext does not repeat

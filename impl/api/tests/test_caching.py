@@ -110,8 +110,8 @@ TABLE = [
 
 @pytest.fixture
 def app(monkeypatch):
-    monkeypatch.setattr(passwords, "_hash", lambda password: "a hash")
-    monkeypatch.setattr(passwords, "_verify", lambda password, hashed: True)
+    monkeypatch.setattr(passwords, "_hash", lambda *_: "a hash")
+    monkeypatch.setattr(passwords, "_verify", lambda *_: True)
     return create_app(FakeService(), cluster=FakeCluster(), metrics=lambda: b"")
 
 

@@ -32,7 +32,7 @@ def test_an_outcome_depends_on_neither_the_hash_seed_nor_earlier_runs(first):
         children = [
             stack.enter_context(
                 subprocess.Popen(
-                    [sys.executable, "-m", __name__, *order],
+                    [sys.executable, "-P", "-m", __name__, *order],
                     env=os.environ | {"PYTHONHASHSEED": hash_seed},
                     stdout=subprocess.PIPE,
                     text=True,

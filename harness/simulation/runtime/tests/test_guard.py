@@ -17,7 +17,7 @@ def open_socket():
 
 
 def start_child():
-    subprocess.run([sys.executable, "-S", "-c", ""], check=True)
+    subprocess.run([sys.executable, "-P", "-S", "-c", ""], check=True)
 
 
 @pytest.mark.parametrize(("create", "resource"), [(open_socket, "socket"), (start_child, "child process")])

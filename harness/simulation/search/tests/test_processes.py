@@ -86,7 +86,7 @@ from harness.simulation.search.processes import *
 from harness.simulation.search.tests.stand_ins import act
 list(run_plans([Plan(seed=1, duration_s=200, state_machine={str(note)!r})], 1, Sandbox(act)))
 """
-    with subprocess.Popen([sys.executable, "-c", program]) as caller:
+    with subprocess.Popen([sys.executable, "-P", "-c", program]) as caller:
         try:
             wait_until(note.exists)
         finally:
