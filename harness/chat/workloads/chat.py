@@ -339,7 +339,7 @@ class ChatWorkload:
             await self._post(person, person.homes[0])
         chat, seq = person.posted or (person.homes[0], 1)
         if not is_first and person.rng.random() < 0.4:
-            seq = person.rng.randint(max(seq - READ_LIMIT, 0), seq + 1)
+            seq = person.rng.randint(max(seq - READ_LIMIT, 1), seq + 1)
         txn_id = person.next_txn()
         kind = person.rng.choice(ABOUT)
         remark = "" if kind == "delete" else f"remark {txn_id}"
