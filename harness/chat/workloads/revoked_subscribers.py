@@ -155,6 +155,10 @@ class VisitorSubscriber(Subscriber):
     def reader(self) -> Client:
         return self.client.in_session(self.visitor.session, self.visitor.user_id)
 
+    def choose_chat(self) -> None:
+        if self.behavior.one_chat:
+            self.only_chat = self.rng.choice(self.visitor.chats or [0])
+
     async def act(self) -> None:
         """Leave and rejoin a chat in which another visitor posts, so that membership changes race with deliveries."""
         await super().act()
@@ -164,17 +168,18 @@ class VisitorSubscriber(Subscriber):
                 await trio.sleep(self.rng.uniform(0, MEMBERSHIP_S))
                 neighbor = self.client.in_session(self.neighbor.session, self.neighbor.user_id)
                 with suppress(*CLIENT_ERRORS):
-                    await neighbor.send_many([(chat_id, "tea")] * self.rng.choice((1, 3)))
+                    await neighbor.send_many([(chat_id, "tea")] * self.rng.choice((1, 3, 8)))
                     await (self.reader.leave if is_member else self.reader.join)(chat_id)
                 is_member = not is_member
 
 
 def draw_behaviors(rng: random.Random) -> tuple[Behavior, ...]:
     """Return the behaviors of a random number of subscribers, some of which may share a user."""
-    return tuple(_draw_behavior(rng) for _ in range(rng.choice((0, 1, 2, 3, 3, 4))))
+    return tuple(draw_behavior(rng) for _ in range(rng.choice((0, 1, 2, 3, 3, 4))))
 
 
-def _draw_behavior(rng: random.Random) -> Behavior:
+def draw_behavior(rng: random.Random) -> Behavior:
+    """Return the behavior of one random subscriber."""
     start: Literal["last", "earlier", "now"] = rng.choice(("last", "last", "last", "earlier", "earlier", "now"))
     return Behavior(
         lane=rng.randrange(3),

@@ -89,6 +89,8 @@ class Behavior(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_f
     """Whether it uses API tokens, which it sometimes revokes."""
     visitor: bool = False
     """Whether it subscribes as a visitor, if the run has any. Their chats and sessions change in every way."""
+    node: int = 0
+    """The only node that it connects to until the faults end; 0 for any."""
 
 
 @dataclass
@@ -148,7 +150,8 @@ class Subscriber:
         since = None if behavior.start == "now" else self.position
         if behavior.start == "earlier" and self.received:
             since = rng.choice(self.received[-REWIND_EVENTS:]).message.message_id - rng.randrange(2)
-        url = "" if behavior.uses_library and transport == "events" else rng.choice(self.urls)
+        urls = self.urls[behavior.node - 1 : behavior.node] or self.urls
+        url = "" if behavior.uses_library and transport == "events" else rng.choice(urls)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.act)
             try:
@@ -186,7 +189,7 @@ class Subscriber:
     def settle(self) -> None:
         """Stop stalling and changing chats, for the final checks."""
         self.is_acting = False
-        self.behavior = msgspec.structs.replace(self.behavior, stall_s=0.0)
+        self.behavior = msgspec.structs.replace(self.behavior, stall_s=0.0, node=0)
         for subscription in self.subscriptions[-1:]:
             subscription.stall_s = 0.0
 

@@ -41,6 +41,18 @@ PRIVATE_CHAT: Final = ((1, "create_chat"), (1, "make_private"), (2, "join"))
 END_OF_CHAT: Final = ((1, "delete"), (1, "leave"), (0, "give_role"), (0, "remove"), (0, "delete_chat"))
 """Visitors' numbers and their calls. With random arguments, the latter calls seldom succeed."""
 
+BURST: Final = {
+    "send": 3,
+    "send_many": 4,
+    "read": 4,
+    "leave": 1,
+    "join": 1,
+    "delete": 1,
+    "end_session": 1,
+    "create_chat": 1,
+}
+"""The weights of the calls in a burst."""
+
 MAX_OPEN_VISITS: Final = 4
 """Bounds the requests that pile up while there is no leader. Each costs CPU time for as long as a node retries it."""
 
@@ -136,6 +148,30 @@ class Visitors:
 
     def stop(self) -> None:
         self._calling.cancel()
+
+    async def burst(self, calls: int, duration_s: float, node: int, rng: Random) -> None:
+        """Make overlapping calls about one chat, most with one new token. Reads and some writes go to ``node``."""
+        visitor, chat, token = rng.choice(self._visitors), next(iter(self._lengths), 1), ""
+
+        async def call(name: str, delay_s: float) -> None:
+            await trio.sleep(delay_s)
+            caller, actor = rng.choice(self._service.callers), rng.choice((visitor, rng.choice(self._visitors)))
+            client = caller.through[node] if name == "read" or rng.random() < 0.3 else caller.client
+            arguments = replace(self._arguments(actor), chat=chat, seq=self._lengths.get(chat, 1))
+            with suppress(*CLIENT_ERRORS):
+                if name == "end_session" and token:
+                    actor, arguments = visitor, replace(arguments, session=session_of(token))
+                client = await self._own_client(actor, client)
+                if actor is visitor and token and name != "end_session":
+                    client = client.in_session(token, actor.user_id)
+                await self._call(name, actor, client, arguments)
+
+        async with trio.open_nursery() as nursery:
+            for name in rng.choices([*BURST], [*BURST.values()], k=calls):
+                nursery.start_soon(call, name, rng.triangular(0, duration_s, 0.2 * duration_s))
+            with suppress(*CLIENT_ERRORS):
+                token = await (await self._own_client(visitor, self._service.client(0))).make_token("a", scope="write")
+                await self._service.through[node].in_session(token, visitor.user_id).read(chat)  # fills its caches
 
     async def finish(self) -> None:
         """After all faults have healed, make the calls that lack a response, and those that need a privilege."""

@@ -5,7 +5,7 @@ A module counts an event in ``Journal.coverage`` under a short phrase, and names
 
 from __future__ import annotations
 
-from harness.simulation.checks import attempts, bounds, node_logs, raft, recovery, subscriptions
+from harness.simulation.checks import attempts, audits, bounds, node_logs, raft, recovery, subscriptions
 from harness.simulation.cluster import nemesis, plugin_clients
 from harness.simulation.cluster.client_mix import route_events
 
@@ -19,6 +19,7 @@ def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
         *recovery.COVERAGE,
         *(plugin_clients.COVERAGE if has_state_machine else attempts.COVERAGE),
         *node_logs.COVERAGE,
+        *(() if has_state_machine else audits.COVERAGE),
         *(() if has_state_machine else subscriptions.COVERAGE),
         *(() if has_state_machine else bounds.COVERAGE),
     )

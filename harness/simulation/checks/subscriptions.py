@@ -52,6 +52,7 @@ COVERAGE = (
     *(f"message delivered by /v1/{transport}" for transport in TRANSPORTS),
     "message delivered by the client library",
     "subscriber fell behind",
+    "subscriber served across a snapshot",
     "subscription ended: session-ended",
     "presence confirmed",
 )
@@ -326,7 +327,7 @@ class SubscriptionChecks:
             or network.is_cut(route[::-1])
             or now <= self._slow_until_s
             or subscription.reading_since > now
-            or applier.waiting_queries
+            or raft.applier._futures  # also the queries that are running, perhaps on a hung disk
             or (not watch.has_begun and self._may_not_have_begun(process))
         )
         if is_excused or not (owed := self._owed(watch, process)):

@@ -57,6 +57,7 @@ def draw_clients(random: Random, duration_s: float, *, is_calm: bool = False, is
         "visits": calls if random.random() < (0.1 if is_light else 0.6) else {},
         "visit_rate": round(visits / duration_s, 2),
         "probes": 12,
+        "audit_rate": random.choice((0.0, 0.03, 0.06)),
         "attempt_timeout_s": attempt_timeout_s,
         "operation_timeout_s": operation_timeout_s,
     }

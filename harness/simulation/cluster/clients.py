@@ -8,9 +8,12 @@ from functools import partial
 from io import BytesIO
 from pathlib import Path
 
+import trio
+
 from harness.chat.workloads.chat import ChatWorkload
 from harness.chat.workloads.client_calls import Service
 from harness.chat.workloads.users import ChatUsers
+from harness.randomness import substream
 from harness.recorder import Recorder
 from harness.run.checker_process import check_history
 from harness.run.keyed_workload import KeyedWorkload
@@ -21,7 +24,7 @@ from harness.simulation.checks.subscriptions import SubscriptionChecks
 from harness.simulation.cluster.http_transport import new_transport
 from harness.simulation.cluster.machines import START_MS, NodeProcess, SimulatedCluster, client_host
 from harness.simulation.cluster.outcome import Event, Journal
-from harness.simulation.cluster.plan import Plan
+from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.probes import send_probes
 from harness.simulation.runtime.scheduler import Process, wait_out
 from impl.client.credentials import Credentials, user_header
@@ -31,6 +34,9 @@ from linearizability.report.history_view import HistoryView
 
 HEALTHY_TIMEOUTS_S = (5.0, 10.0)
 """The attempt and operation timeouts before and after the faults, because a plan's may be too short to succeed."""
+
+BURST_MARGIN_S = 0.15
+"""The time by which a burst begins before its fault, and outlasts it."""
 
 
 class Clients:
@@ -106,6 +112,12 @@ class Clients:
         self._connect({*self.service.urls, *self._cluster.nodes}, HEALTHY_TIMEOUTS_S)
         self._cluster.on_start.append(self._add_node)
 
+    def stop(self) -> None:
+        self.workload.stop()
+
+    async def burst(self, fault: Fault) -> None:
+        """Wait for the time of a fault, and make the calls of its ``load``. Only the chat's visitors have any."""
+
     def check_history(self, file: Path) -> None:
         """Write the history to ``file`` and check it for linearizability."""
         file.write_bytes(self.history.getvalue()[: self._history_bytes])
@@ -156,6 +168,12 @@ class ChatClients(Clients):
 
     def stop(self) -> None:
         self.users.stop()
+
+    async def burst(self, fault: Fault) -> None:
+        await trio.sleep(max(fault.at_s - BURST_MARGIN_S, 0.0))
+        node_id, random = fault.node or self._cluster.leader_id(), substream(fault.seed, "burst")
+        if self.users.visitors is not None and node_id in self.service.urls:
+            await self.users.visitors.burst(fault.load, fault.duration_s + 2 * BURST_MARGIN_S, node_id, random)
 
     async def check_recovery(self) -> None:
         """After all faults have healed, check that every member serves, and report what the side checks found."""

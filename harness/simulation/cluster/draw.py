@@ -6,15 +6,16 @@ Requests, nodes and heartbeats cost CPU time, so most plans are short and small,
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from random import Random
 from typing import Any
 
 from msgspec.structs import replace
 
-from harness.chat.workloads.revoked_subscribers import draw_behaviors
+from harness.chat.workloads.revoked_subscribers import draw_behavior, draw_behaviors
 from harness.randomness import substream
 from harness.simulation.cluster.client_mix import draw_clients
-from harness.simulation.cluster.faults import FAULT_KINDS
+from harness.simulation.cluster.faults import CLOCK_ERRORS_MS, FAULT_KINDS
 from harness.simulation.cluster.moments import MOMENTS
 from harness.simulation.cluster.operators import OPERATOR_ACTIONS
 from harness.simulation.cluster.plan import Fault, Plan
@@ -44,6 +45,17 @@ TIMING_OPTIONS: tuple[dict[str, Any], ...] = (
 SLOW_RETRIES = {"retry_pause_s": 0.12}
 """At the default pace, the retries of requests that wait for a leader are a sixth of a run's cost."""
 
+NO_RETRIES = {"retry_pause_s": 0.6, "request_timeout_s": 0.6}
+"""A node's own retry would hide from the checks that it has misjudged the first attempt."""
+
+DELIVERY_LIMITS: tuple[dict[str, float], ...] = (
+    {},
+    {"recent_bytes": 1500},
+    {"recent_bytes": 4000},
+    {"queue_events": 1},
+)
+"""Choices for the limit at which subscribers fall behind."""
+
 RARE_OPTIONS: dict[str, tuple[Any, ...]] = {
     "priority": (1,),
     "check_invariants": (True,),
@@ -55,7 +67,7 @@ FAULT_RATES = ((9, 0.0), (7, 0.1), (6, 0.25), (3, 0.7))
 """Choices for the faults per second and the share of operator actions, which seldom succeed amid many faults."""
 
 CAUSES = {
-    "snapshot-install": ("isolate", "join", "replace-disk"),
+    "snapshot-install": ("sever", "join", "replace-disk"),
     "membership-change": ("change-role", "replace-disk", "replace-node", "concurrent-changes"),
     "transfer": ("transfer",),
     "backlog": ("slow-disk", "slow-link"),
@@ -64,8 +76,19 @@ CAUSES = {
 }
 """The faults and actions that tend to bring a moment about."""
 
-SLOW_ACTING = ("isolate", "halves", "bridge", "one-way", "one-way-link", "slow-disk", "hung-disk", "full-disk")
+SLOW_ACTING = ("isolate", "sever", "halves", "bridge", "one-way", "one-way-link", "slow-disk", "hung-disk", "full-disk")
 """The faults that matter only if they outlast a timeout."""
+
+EPISODES = (
+    *[("sever", "", 0.9, 0.5)] * 5,
+    *[("full-disk", "", 0.5, 0.3)] * 2,
+    ("isolate", "write", 0.7, 0.2),
+    ("sever", "forward", 0.005, 0.3),
+    ("kill", "forward", 0.005, 0.3),
+)
+"""The faults that may have a run's beginning to themselves: the kind, trigger, duration and time for recovery."""
+
+EPISODE_START_S, EPISODE_LOAD = 0.3, 14
 
 CALM_ACTIONS = tuple(kind for kind in OPERATOR_ACTIONS if kind != "concurrent-changes")
 
@@ -80,6 +103,7 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
     duration_s = 2.0 if tls else 3.0 if is_light else random.choice(DURATIONS_S)
     draw_faults = _draw_calm_actions if is_calm else _draw_faults
     limits = draw_limits(substream(seed, "limits"), is_calm=is_calm)
+    limits = substream(seed, "delivery").choice(DELIVERY_LIMITS) | limits
     plan = Plan(
         seed=seed,
         duration_s=duration_s,
@@ -105,8 +129,12 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
         plan = replace(plan, options=plan.options | SNAPSHOT_OPTIONS[1])  # or no node would fall far enough behind
     if state_machine:
         plan = replace(plan, auth="header")  # its clients have no accounts
+    if not is_calm and random.random() < 0.25:
+        plan = replace(plan, limits=plan.limits | NO_RETRIES)
+    if not is_calm and random.random() < 0.2:
+        plan = replace(plan, clock_errors_ms=tuple(random.choices(CLOCK_ERRORS_MS, k=voters)))
     if not is_calm:
-        return _with_late_writes(plan, substream(seed, "late writes"))
+        return _with_episode(_with_late_writes(plan, substream(seed, "late writes")), substream(seed, "episode"))
     options = plan.options | {"user_writes_per_s": 0}
     return replace(plan, mode="calm", options=options, operation_timeout_s=10.0)
 
@@ -117,13 +145,33 @@ def _with_late_writes(plan: Plan, random: Random) -> Plan:
         return plan
     stalls = (Fault("hung-disk", 0.0, STALL_S, node + 1) for node in range(plan.voters))
     return replace(
-        plan,
-        duration_s=plan.duration_s + STALL_S,
+        _preceded_by(plan, stalls, STALL_S),
         limits=plan.limits | {"request_timeout_s": 0.4},
         attempt_timeout_s=max(plan.attempt_timeout_s, 1.0),
         operation_timeout_s=max(plan.operation_timeout_s, 1.5),
-        faults=(*stalls, *(replace(fault, at_s=round(fault.at_s + STALL_S, 3)) for fault in plan.faults)),
     )
+
+
+def _with_episode(plan: Plan, random: Random) -> Plan:
+    """If a plan has visitors, begin it with a single fault under a burst of load, and a subscriber that stays with the
+    target. Faults and load that are drawn independently seldom meet, and amid many faults no subscription lasts."""
+    if not plan.visits or plan.voters < 3 or plan.state_machine:
+        return plan
+    (kind, trigger, duration_s, recovery_s), node = random.choice(EPISODES), random.randint(1, plan.voters)
+    fault = Fault(kind, EPISODE_START_S, duration_s, node, trigger, seed=random.getrandbits(16), load=EPISODE_LOAD)
+    subscriber = replace(draw_behavior(random), node=node, visitor=True, uses_library=False, connection_s=30.0)
+    return replace(
+        _preceded_by(plan, [fault], EPISODE_START_S + duration_s + recovery_s),
+        options=plan.options | (SNAPSHOT_OPTIONS[1] if (kind, trigger) == ("sever", "") else {}),
+        limits={name: value for name, value in plan.limits.items() if name != "leaderless_s"},
+        subscribers=(replace(subscriber, transport=random.choice(("events", "socket"))), *plan.subscribers[:2]),
+    )
+
+
+def _preceded_by(plan: Plan, faults: Iterable[Fault], duration_s: float) -> Plan:
+    """Return the plan with a new first phase of this duration, which has only these faults."""
+    later = (replace(fault, at_s=round(fault.at_s + duration_s, 3)) for fault in plan.faults)
+    return replace(plan, duration_s=round(plan.duration_s + duration_s, 3), faults=(*faults, *later))
 
 
 def _draw_options(random: Random) -> dict[str, Any]:

@@ -117,6 +117,14 @@ async def _isolate(it: Injection) -> None:
     await _cut(it, [it.target.host], _hosts(it.others()), text, out=True, back=True)
 
 
+async def _sever(it: Injection) -> None:
+    """Isolate a node and reset its connections to the others, so that what they send meanwhile never arrives."""
+    for sock in it.cluster.network.connections_of(it.target.host):
+        if sock.route[1] in _hosts(it.cluster.machines.values()):
+            sock.reset()
+    await _isolate(it)
+
+
 async def _split(it: Injection, *, bridges: int) -> None:
     """Cut the cluster in halves, apart from ``bridges`` nodes that still reach both."""
     machines = [it.target, *it.others()[bridges:]]
@@ -284,6 +292,7 @@ async def _lose_database(it: Injection) -> None:
 
 FAULT_KINDS: dict[str, Callable[[Injection], Awaitable[None]]] = {
     "isolate": _isolate,
+    "sever": _sever,
     "halves": partial(_split, bridges=0),
     "bridge": partial(_split, bridges=1),
     "one-way": partial(_cut_one_way, peers=None),

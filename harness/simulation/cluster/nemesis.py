@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from random import Random
 
 import trio
@@ -12,6 +11,7 @@ from harness.chat.workloads.sessions import ADMINISTRATOR
 from harness.randomness import substream
 from harness.simulation.checks.liveness import CalmChecks, Liveness
 from harness.simulation.checks.operator_responses import OperatorResponses
+from harness.simulation.cluster.clients import Clients
 from harness.simulation.cluster.faults import FAULT_KINDS, Injection
 from harness.simulation.cluster.http_transport import new_transport
 from harness.simulation.cluster.machines import SimulatedCluster
@@ -61,8 +61,8 @@ class Nemesis:
         """Wait for the first leader, and add the plan's learners."""
         await self._enroll_all()
 
-    async def run(self, stop_clients: Callable[[], None]) -> None:
-        """Inject each fault at its time. At the plan's end, heal them all and call ``stop_clients``."""
+    async def run(self, clients: Clients) -> None:
+        """Inject each fault at its time. At the plan's end, heal them all and stop the clients."""
         if self._plan.auth == "required":
             transport = new_transport(self._plan, self._journal, self._cluster.tls)
             urls, random = [self._cluster.machines[1].url], substream(self._plan.seed, "operator")
@@ -76,8 +76,10 @@ class Nemesis:
                 async with trio.open_nursery() as nursery:
                     for fault in self._plan.faults:
                         nursery.start_soon(self._inject, fault, trio.current_time())
+                        if fault.load:
+                            nursery.start_soon(clients.burst, fault)
                     await trio.sleep_forever()
-        stop_clients()
+        clients.stop()
         if self._plan.mode == "majority":
             await self._check_majority()
 

@@ -29,6 +29,8 @@ class Fault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fiel
     delay_s: float = 0.0
     """The time between the moment and the fault."""
     seed: int = 0
+    load: int = 0
+    """The number of calls in a burst of the visitors that begins just before it, and favors the node ``node``."""
 
 
 class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True, kw_only=True):
@@ -57,6 +59,8 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     window_bytes: int = 256 * 1024
     split_rate: float = 0.0
     disk_latency_s: float = 0.001
+    clock_errors_ms: tuple[int, ...] = ()
+    """The errors of the first machines' wall clocks. Log time jumps when a node with a later clock begins to lead."""
 
     clients: int = 2
     subscribers: tuple[Behavior, ...] = ()
@@ -68,6 +72,8 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     visit_rate: float = 2.0
     probes: int = 0
     """The number of requests at the end that probe the API's validation."""
+    audit_rate: float = 0.0
+    """The share of a node's applied batches after which its state machine is queried directly."""
     attempt_timeout_s: float = 1.0
     operation_timeout_s: float = 2.5
 

@@ -105,9 +105,6 @@ class PluginClients(Clients):
             await self.workload.run()
             nursery.cancel_scope.cancel()
 
-    def stop(self) -> None:
-        self.workload.stop()
-
     async def _kill_programs(self) -> None:
         random = substream(self._plan.seed, "programs")
         while True:

@@ -16,6 +16,7 @@ from pathlib import Path
 import trio
 
 from harness.simulation.checks.attempts import AttemptChecker
+from harness.simulation.checks.audits import Audits
 from harness.simulation.checks.bounds import Bounds
 from harness.simulation.checks.committed_log import CommittedLog
 from harness.simulation.checks.liveness import check_latency
@@ -91,11 +92,14 @@ class Simulation:
             limits=limits_of(plan.limits),
             tls=plan.tls,
         )
+        for machine, error_ms in zip(cluster.machines.values(), plan.clock_errors_ms, strict=False):
+            machine.clock_offset_ms = error_ms
         cluster.network.on_send.append(self._digest_segment)
         self.nemesis = Nemesis(plan, cluster, self.journal)
         self._raft = RaftInvariants(cluster, self.journal)
         self.log = CommittedLog(cluster, self.journal, is_specified=not plan.state_machine)
         self.attempts = AttemptChecker(self.log, cluster, self.journal)
+        Audits(plan.audit_rate, cluster, self.log, self.journal)
         self._bounds = Bounds(plan, cluster, self.journal)
         RecoveryTrials(cluster, self.nemesis.supervisor, self._raft, self.journal)
         self._logs = NodeLogs(cluster, self.journal)
@@ -127,7 +131,7 @@ class Simulation:
                 await self.clients.set_up()
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(self.clients.run)
-                    await self.nemesis.run(self.clients.stop)
+                    await self.nemesis.run(self.clients)
                 await self.nemesis.recover(self.clients.history.getvalue())
                 await self.clients.check_recovery()
                 await self._raft.check_final_states()
