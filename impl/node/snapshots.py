@@ -71,7 +71,8 @@ class Snapshotter:
     _limits: Limits = DEFAULT_LIMITS
 
     def __post_init__(self) -> None:
-        self._entries_since = self._applier.applied_index - self._newest_index
+        self._counted_index = self._applier.applied_index  # the applier's index is ahead while a batch is on the worker
+        self._entries_since = self._counted_index - self._newest_index
         self._bytes_since = 0
         self._due = trio.Event()
         self._taking = trio.Lock()
@@ -90,6 +91,7 @@ class Snapshotter:
 
     def applied(self, entries: Sequence[Entry]) -> None:
         """Add newly applied entries to the totals since the last snapshot, and trigger a snapshot if one is due."""
+        self._counted_index = entries[-1].index
         self._entries_since += len(entries)
         self._bytes_since += sum([len(entry.payload) for entry in entries])
         if self._is_due():
@@ -157,7 +159,8 @@ class Snapshotter:
             return None  # only the newest can be sent
         if self.newest is None or self.newest.base.index < index:
             await self.take()
-        return self.newest if self.newest is not None and self.newest.base.index >= index else None
+        reached = self._driver.core.released_index  # after a restart, the newest may be ahead of the state
+        return self.newest if index <= self._newest_index <= reached else None
 
     def shorten_log(self, snapshot: Snapshot, index: int) -> None:
         """Discard the log up to ``index``, which ``snapshot`` must cover, regardless of the ``keep_entries`` option."""
@@ -197,7 +200,7 @@ class Snapshotter:
         self.newest = snapshot
         self._is_lost = False
         self._transfers.reverify_all()
-        self._entries_since = max(self._applier.applied_index - snapshot.base.index, 0)
+        self._entries_since = max(self._counted_index - snapshot.base.index, 0)
         self._bytes_since = 0
 
     async def remove_older(self) -> None:

@@ -612,3 +612,16 @@ async def test_a_node_stops_when_its_disk_fails_during_a_backup(failing, tmp_pat
     with pytest.raises(ExceptionGroup) as raised:
         await back_up()
     assert raised.group_contains(StorageFailed, match="The node stops")
+
+
+async def test_entries_that_are_applied_while_a_snapshot_is_finished_are_counted_once(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1) as chat:
+        raft, snapshotter = chat.leader.raft, chat.leader.raft.snapshotter
+        snapshot = await snapshotter.take()
+
+        def finish_snapshot(*_):  # runs after the state has changed, and before the snapshotter is told
+            snapshotter._set_newest(snapshot)
+
+        raft.on_applied.append(finish_snapshot)
+        await chat.send(chat.leader, "one")
+        assert snapshotter.statistics().entries_since == raft.applier.applied_index - snapshot.base.index == 1

@@ -114,3 +114,25 @@ async def test_an_election_after_the_compaction_does_not_keep_the_file(tmp_path,
         await chat.cluster.settled()
         await pass_time(chat.cluster, LIMIT_H - LIMIT_H * 6 // 16)
         assert kept(chat.cluster, b"a secret") == []
+
+
+async def test_a_node_that_has_not_reached_its_snapshot_again_erases_later(tmp_path, virtual_clock):
+    async with chatting(tmp_path, erase_hours=LIMIT_H) as chat:
+        cluster, node_id = chat.cluster, chat.followers[0]
+        await deleted(chat, "a secret")
+        await cluster.stop(node_id)
+        database = cluster.machines[node_id].database.read_bytes()
+        node = await cluster.start(node_id)
+        await chat.send(chat.leader, "later")
+        await cluster.settled()
+        snapshot = await node.raft.snapshotter.take()
+        await cluster.stop(node_id)
+        cluster.machines[node_id].database.write_bytes(database)  # as after a power loss
+        cluster.isolate(node_id)
+        node = await cluster.start(node_id)
+        await pass_time(cluster, LIMIT_H)
+        assert node.status().applied_index < snapshot.base.index
+        cluster.heal()
+        await cluster.settled()
+        await pass_time(cluster, LIMIT_H)
+        assert kept(cluster, b"a secret") == []
