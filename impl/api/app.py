@@ -115,7 +115,8 @@ def _endpoint(
 
     async def respond(request: Request) -> Response:
         if not operation.is_public:
-            loopback_guard.check(service, [name for name, _ in request.scope["headers"]])
+            names = [name for name, _ in request.scope["headers"]]
+            await loopback_guard.check(service, names, context.request_timeout_s, is_operation=operation.admin_only)
         authorization = _values(request, b"authorization")
         caller = await authenticator.authenticate(authorization) if authorization and not operation.is_public else None
         if caller is not None:

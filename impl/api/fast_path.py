@@ -154,8 +154,8 @@ class FastPath:
             or (headers.is_from_browser and head.method != "GET")
         ):
             return None
-        if self._refuses_users(is_forwarded=headers.is_forwarded):
-            return None  # the application sends the error
+        if self._refuses_users(is_forwarded=headers.is_forwarded, if_empty=True):
+            return None  # the application decides, and sends the error
         actor, service = headers.user, self._service
         if headers.authorization is not None:
             caller = self._authenticator.cached(headers.authorization)

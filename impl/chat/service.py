@@ -47,7 +47,7 @@ def leadership_of(service: ChatService) -> Callable[[], Leadership]:
 def users_refused_by(service: ChatService) -> Callable[..., bool]:
     """Return the service's ``refuses_users`` method, or a default that returns False. The method tells whether to
     refuse users because login is not required, yet other hosts or a proxy (``is_forwarded``) reach the node."""
-    return getattr(service, "refuses_users", lambda *, is_forwarded: False)
+    return getattr(service, "refuses_users", lambda **_: False)
 
 
 def overload(service: ChatService, count: int) -> NotDone | None:

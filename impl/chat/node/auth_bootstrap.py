@@ -132,11 +132,16 @@ class AuthBootstrap:
         if self._may_be_new and self._is_new and not isinstance(command, AskForSessions):
             raise NotDone("not-ready", "the cluster is being bootstrapped; retry shortly")
 
-    def refuses_users(self, *, is_forwarded: bool = False) -> bool:
-        """Return whether to refuse users because login is not required, yet other hosts or a proxy reach the node."""
-        if not (self.is_reachable or is_forwarded) or not self._snapshots.has_accounts:
+    def refuses_users(self, *, is_forwarded: bool = False, if_empty: bool = False) -> bool:
+        """Return whether to refuse users because login is not required, yet other hosts or a proxy reach the node.
+
+        While the state is empty, return ``if_empty``: the cluster may be new, or this node may not have caught up.
+        """
+        if not (self.is_reachable or is_forwarded) or self._machine.needs_sessions:
             return False
-        return not self._machine.needs_sessions and not self._is_new
+        if self._is_new or not self._machine.applied_index:
+            return if_empty
+        return self._snapshots.has_accounts
 
     @property
     def _is_new(self) -> bool:

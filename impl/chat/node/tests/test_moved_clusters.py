@@ -125,6 +125,37 @@ async def test_a_node_that_joins_learns_that_its_cluster_has_accounts(tmp_path, 
         assert read_identity_file(cluster.machines[2].disk, node.config.data_dir).has_accounts
 
 
+@pytest.mark.parametrize("path", ["/v1/users/me", BACKUP])
+async def test_a_request_that_arrives_before_a_node_has_joined_is_not_served(tmp_path, virtual_clock, path):
+    async with Moving(tmp_path, 1, seed=1).running() as cluster, trio.open_nursery() as nursery:
+        ann = (await ask(await cluster.leader(), CreateUser("t", "ann"))).user_id
+        cluster.place = OPEN_ADDRESS
+        cluster.format(2)
+        node = await cluster.start(2)
+        nursery.start_soon(lambda: cluster.change(add=[2]))
+        assert await status_of(node, path, user=ann) == (503 if path == BACKUP else 403)
+
+
+@pytest.mark.parametrize("path", ["/v1/users/me", BACKUP])
+async def test_a_node_that_has_lost_its_database_serves_nobody(tmp_path, virtual_clock, path):
+    async with Moving(tmp_path, 3, seed=1).running() as cluster:
+        ann = (await ask(await cluster.leader(), CreateUser("t", "ann"))).user_id
+        await cluster.settled()
+        await cluster.stop(2)
+        cluster.machines[2].database.unlink()
+        cluster.place = OPEN_ADDRESS
+        node = await cluster.start(2)
+        answers = []
+
+        async def ask_quickly():
+            answers.append(await quick_answer(node, ann))
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(ask_quickly)
+            assert await status_of(node, path, user=ann) == 403
+        assert answers == [None]
+
+
 # --- a node that is cut off --------------------------------------------------------------------------------------
 
 
