@@ -28,7 +28,14 @@ import httpx2
 from harness.simulation.checks import api_model
 from harness.simulation.checks.api_contract import contract_error
 from harness.simulation.checks.api_model import ANY, Json, Question, ask, problem
-from harness.simulation.checks.committed_log import CommittedLog, CommittedWrite, describe_difference, shortened
+from harness.simulation.checks.committed_log import (
+    CommittedLog,
+    CommittedWrite,
+    contrast,
+    name_of,
+    outcome_of,
+    shortened,
+)
 from harness.simulation.cluster.http_transport import INTERCEPTOR, Send
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Event, Journal
@@ -99,9 +106,13 @@ class _Part:
     def event(self) -> Event:
         attempt, body = self.attempt, self.response
         asked = f"{attempt.request.method} {attempt.request.url.raw_path.decode()}"
-        if len(attempt.parts) > 1:
-            asked += f" (message {attempt.parts.index(self) + 1} of {len(attempt.parts)})"
-        result = [str(body.get("status", "no response")), str(body.get("reason") or "")]
+        txn_id = next((command.txn_id for command in self.commands if hasattr(command, "txn_id")), None)
+        notes = [f"transaction {txn_id}"] if isinstance(txn_id, str) and txn_id not in asked else []
+        notes += [f"message {attempt.parts.index(self) + 1} of {len(attempt.parts)}"] if len(attempt.parts) > 1 else []
+        with suppress(*Question.INVALID):
+            asked += f" as {attempt.question.actor}"
+        asked += f" ({', '.join(notes)})" if notes else ""
+        result = [str(body.get("status", "no response" if attempt.end_s else "pending")), str(body.get("reason") or "")]
         result += [f"{key} {body[key]}" for key in ("seq", "as_of") if key in body]
         text = f"{shortened(asked)} -> {' '.join(filter(None, result))}"
         return Event(attempt.begin_s, "client", text, (attempt.node_id,), attempt.client, attempt.end_s)
@@ -114,6 +125,10 @@ _CALLS: ContextVar[tuple[list[_Part], ...]] = ContextVar("calls", default=())
 
 def _key(command: Any) -> tuple[type, object]:
     return type(command), getattr(command, "txn_id", ANY)
+
+
+def _events(*parts: _Part) -> tuple[Event, ...]:
+    return tuple(part.event for part in dict.fromkeys(parts))
 
 
 def _matches(found: Json, wanted: Json) -> bool:
@@ -133,6 +148,7 @@ class AttemptChecker:
         self._starts: defaultdict[int, list[tuple[float, NodeProcess, int]]] = defaultdict(list)  # with applied index
         self._leaderships: defaultdict[int, list[tuple[int, int]]] = defaultdict(list)  # terms and leaders, by node
         log.on_write.append(self._check_committed)
+        log.requests_for = lambda writes: _events(*(part for write in writes for part in self._askers(write)[-2:]))
         cluster.on_start.append(self._observe)
         cluster.network.on_send.append(self._note_socket)
 
@@ -152,7 +168,14 @@ class AttemptChecker:
         self._starts[process.node_id].append((self._cluster.clock.now, process, raft.machine.applied_index))
 
     def _fail(self, name: str, detail: str, *parts: _Part) -> None:
-        self._journal.fail(name, detail, tuple(part.event for part in parts))
+        """Fail with these requests as evidence, and the attempt before the last one that has its transaction id."""
+        asked = [command for part in parts[-1:] for command in part.commands[:1] if _key(command)[1] is not ANY]
+        same = [part for one in asked for part in self._asked[_key(one)] if part.commands[0][0] == one[0]]
+        earlier = [part for part in same if part.attempt.begin_s < parts[-1].attempt.begin_s]
+        self._journal.fail(name, detail, _events(*earlier[-1:], *parts))
+
+    def _last_askers(self, writes: Iterable[CommittedWrite]) -> list[_Part]:
+        return [part for write in writes for part in self._askers(write)[-1:]]
 
     # --- attempts ----------------------------------------------------------------------------------------------------
 
@@ -294,15 +317,16 @@ class AttemptChecker:
             if part.outcome == "done":
                 self._fail("invalid-request", f"an invalid or unauthenticated request succeeds ({error!r})", part)
             return
+        wanted, chat_id = next(allowed(states[low : high + 1])), q.path.get("chat")
+        answers = f"node {attempt.node_id} answers with"
         old = (index for index in reversed(range(low)) if any(_matches(found, one) for one in allowed([states[index]])))
         if (index := next(old, None)) is not None:
-            missed = next(write for write in self._log.writes if write.log_index > index)
-            detail = f"node {attempt.node_id} responds from the state at entry {index}, although entry {low} had been"
-            detail += f" applied before the request; it misses {shortened(missed.command)}"
-            self._fail("stale-read", detail, *self._askers(missed)[-1:], part)
+            name, causes = "stale-read", self._log.writes_at(index + 1, chat_id)[:1]
+            text = f"{contrast(found, found | wanted)[0]}: it misses {causes[0]}, committed before the request"
         else:
-            difference = describe_difference(found, found | next(allowed(states[low : high + 1])))
-            self._fail("query-response", f"no state from entry {low} to {high} gives this response: {difference}", part)
+            name = "query-response"
+            text, causes = self._log.explain(found, found | wanted, high, lambda one: next(allowed([one])), chat_id)
+        self._fail(name, f"{answers} {text}", *self._last_askers(causes), part)
 
     def _check_write(self, part: _Part, positions: dict[int, int]) -> None:
         attempt, found = part.attempt, dict(part.response)
@@ -312,6 +336,7 @@ class AttemptChecker:
         writes, chat_id = self._writes_of(part), getattr(part.commands[0], "chat_id", 0)
         wanted = [api_model.response_to_write(attempt.question, write) for write in writes]
         matching = [write for write, one in zip(writes, wanted, strict=True) if _matches(found, one)]
+        answers = f"node {attempt.node_id} answers {name_of(part.commands[0])} with"
         if in_order := [write for write in matching if write.position > positions.get(chat_id, -1)]:
             positions[chat_id] = in_order[0].position
             first = self._committed[_key(in_order[0].command)][0]
@@ -322,15 +347,14 @@ class AttemptChecker:
         elif any(_matches(found, refusal) for refusal in self._early_refusals(attempt)):
             pass
         elif matching:
-            self._fail("batch-order", "a message is committed before one that precedes it in its batch", part)
+            before = self._log.writes[positions[chat_id]]
+            detail = f"{matching[0]} is committed before {before}, which precedes it in its batch"
+            self._fail("batch-order", detail, *self._last_askers([before]), part)
         elif writes:
-            detail = (
-                f"in the response for entry {writes[-1].log_index}, {describe_difference(found, found | wanted[-1])}"
-            )
-            self._fail("write-response", detail, part)
+            text = contrast(found, found | wanted[-1])[0]
+            self._fail("write-response", f"{answers} {text} for entry {writes[-1].log_index}", part)
         else:
-            name = type(part.commands[0]).__name__
-            self._fail("uncommitted-write", f"a {name} is answered, but no such command was committed for it", part)
+            self._fail("uncommitted-write", f"{answers} {outcome_of(found)}, but has not committed that write", part)
 
     def _early_refusals(self, attempt: _Attempt) -> Iterator[Json]:
         """Yield the responses with which a node may refuse a write without proposing it."""
@@ -394,15 +418,17 @@ class AttemptChecker:
             return
         askers = self._askers(write)
         if not any(_allows(part, write) for part in askers):
-            detail = f"entry {write.log_index} commits {shortened(command)}"
             if askers:
-                self._fail("false-not-done", f"{detail}, although its client was told that it had failed", *askers[-2:])
+                detail = f"{write} is committed, but its client was told that it had failed"
+                self._fail("false-not-done", detail, *askers[-2:])
             else:
-                self._fail("unrequested-write", f"{detail}, which no client had asked for")
+                similar = self._asked.get(_key(command), [])[-1:]
+                detail = f"entry {write.log_index} commits {shortened(command)}, which no client had asked for"
+                self._fail("unrequested-write", detail, *similar)
 
     def count_unknown_outcomes(self) -> None:
         """Count the writes with an unknown outcome by whether they were committed. Call it at the end of a run."""
-        committed = {part for write in self._log.writes for part in self._askers(write)[-1:]}
+        committed = set(self._last_askers(self._log.writes))
         for part in (part for parts in self._asked.values() for part in parts if part.outcome == "unknown"):
             self._journal.coverage[
                 f"unknown outcome that {'committed' if part in committed else 'did not commit'}"
@@ -449,11 +475,12 @@ class CheckedClient(Client):
         return results
 
     def _check_conclusion(self, result: object, parts: Iterable[_Part]) -> None:
+        parts = list(parts)
         part = next((part for part in parts if part.outcome in ("done", "unknown")), None)
         has_txn_id = part is None or all(hasattr(command, "txn_id") for command in part.commands)
         if part and (isinstance(result, NotDone | RequestInvalid) or hides_outcome(result, has_txn_id=has_txn_id)):
-            detail = f"the client reports {shortened(repr(result))}, but an attempt may have had an effect"
-            self._journal.fail("client-conclusion", detail, (part.event,))
+            detail = f"the client reports {shortened(repr(result), 60)}, but an attempt may have had an effect"
+            self._journal.fail("client-conclusion", detail, _events(part, parts[-1]))
 
 
 @contextmanager

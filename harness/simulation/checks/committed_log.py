@@ -13,11 +13,11 @@ from itertools import chain
 from typing import Any, NamedTuple
 
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
-from harness.simulation.cluster.outcome import Journal
+from harness.simulation.cluster.outcome import Event, Journal
 from impl.chat.commands import in_session
 from impl.chat.state_machine import writes_of
 from impl.raft import Core
-from impl.raft.events import Effects, Event
+from impl.raft.events import Effects
 from impl.raft.messages import NORMAL, Entry
 from model_checks.conformance.chat_lockstep import LogicalState, implemented_state, specified_state, to_spec
 from spec import chat
@@ -25,6 +25,7 @@ from spec.chat import accounts
 from spec.chat.account_types import InSession, State
 
 MAX_TEXT_CHARACTERS = 160
+MAX_VALUE_CHARACTERS = 60
 
 _LONG_NUMBER = re.compile(r"\b[0-9]{6,}([0-9]{5})\b")
 _LONG_WORD = re.compile(r"([\w$=,+-]{4})[\w$=,+-]{20,}([\w-]{4})")
@@ -40,24 +41,56 @@ class CommittedWrite(NamedTuple):
     reply: Any
     proposed_s: float
 
+    def __str__(self) -> str:
+        return f"{name_of(self.command)} (entry {self.log_index})"
 
-def shortened(value: object) -> str:
+
+def name_of(command: Any) -> str:
+    """Return a command's type and, if it has one, its transaction id."""
+    txn_id = getattr(command, "txn_id", None)
+    return type(command).__name__ + (f" {shortened(txn_id)}" if isinstance(txn_id, str) else "")
+
+
+def shortened(value: object, limit: int = MAX_TEXT_CHARACTERS) -> str:
     """Return a value as text for a report, with ids and secrets abbreviated."""
     text = _LONG_WORD.sub(r"\1..\2", _LONG_NUMBER.sub(r"#\1", str(value)))
-    return text if len(text) <= MAX_TEXT_CHARACTERS else text[:MAX_TEXT_CHARACTERS] + "..."
+    return text if len(text) <= limit else text[:limit] + "..."
 
 
-def describe_difference(found: Any, wanted: Any, path: str = "") -> str:
-    """Describe the first place at which two unequal values of tuples, lists and dictionaries differ."""
-    if type(found) is type(wanted) and hasattr(found, "_asdict"):
-        found, wanted = found._asdict(), wanted._asdict()
-    elif type(found) is type(wanted) and isinstance(found, tuple | list):
-        found, wanted = dict(enumerate(found)), dict(enumerate(wanted))
-    if isinstance(found, dict) and isinstance(wanted, dict):
-        key = next(key for key in (*wanted, *found) if found.get(key, ...) != wanted.get(key, ...))
-        return describe_difference(found.get(key, "absent"), wanted.get(key, "absent"), f"{path}.{key}")
-    found, wanted = (sorted(value) if isinstance(value, frozenset) else value for value in (found, wanted))
-    return f"{path[1:]} is {shortened(found)}, but {shortened(wanted)} in the specification"
+def _parts(value: Any) -> dict[Any, Any]:
+    if isinstance(value, tuple | list):
+        return dict(zip(getattr(value, "_fields", range(len(value))), value, strict=True))
+    return value if isinstance(value, dict) else {}
+
+
+def _path_to_difference(found: Any, wanted: Any) -> tuple[Any, ...]:
+    ours, theirs = (_parts(found), _parts(wanted)) if type(found) is type(wanted) else ({}, {})
+    for key in (*theirs, *ours):
+        if ours.get(key) != theirs.get(key):
+            return key, *_path_to_difference(ours.get(key), theirs.get(key))
+    return ()
+
+
+def _value_at(path: tuple[Any, ...], value: Any) -> str:
+    for key in path:
+        value = _parts(value).get(key, "absent")
+    return shortened(sorted(value) if isinstance(value, frozenset) else value, MAX_VALUE_CHARACTERS)
+
+
+def outcome_of(answer: Any) -> str:
+    """Return "success" or the name of the error in a reply or an HTTP response."""
+    error = _parts(answer).get("reason") or _parts(answer).get("type")
+    return f"the error {error.rpartition(':')[2]}" if error else "success"
+
+
+def contrast(found: Any, wanted: Any) -> tuple[str, Callable[[Any], str]]:
+    """Describe the first difference of two unequal values. Also return a function that shows that part of a value."""
+    show: Callable[[Any], str] = outcome_of
+    label = ""
+    if outcome_of(found) == outcome_of(wanted):
+        path = _path_to_difference(found, wanted)
+        show, label = partial(_value_at, path), ".".join(map(str, path)) + " = " * bool(path)
+    return f"{label}{show(found)}, but the specification requires {show(wanted)}", show
 
 
 def execute(state: State, session_id: int, command: Any) -> tuple[State, Any]:
@@ -78,6 +111,8 @@ class CommittedLog:
         """The specification's state at each index, from 0, without the stored responses of commands on a chat."""
         self.on_write: list[Callable[[CommittedWrite], None]] = []
         """Observers of each command, when the first node applies it."""
+        self.requests_for: Callable[[Sequence[CommittedWrite]], Sequence[Event]] = lambda _: ()
+        """Returns the clients' requests for some commands, as evidence."""
         self._cluster, self._journal = cluster, journal
         self._replies: dict[int, tuple[int, Any]] = {}  # by index: the first node to apply it, and its reply
         self._specified_replies: dict[int, Any] = {}
@@ -90,6 +125,28 @@ class CommittedLog:
     def last_index(self) -> int:
         return len(self.entries)
 
+    def explain(
+        self, found: Any, wanted: Any, index: int, answer: Callable[[State], Any], chat_id: object = 0
+    ) -> tuple[str, list[CommittedWrite]]:
+        """Describe how ``found`` differs from the specification's ``answer`` at an index, which is ``wanted``.
+
+        Also return the write, if any, that last changed that part of the answer; in a batch, one to ``chat_id``.
+        """
+        text, show = contrast(found, wanted)
+        while index and show(answer(self.states[index - 1])) == show(answer(self.states[index])):
+            index -= 1
+        causes = self.writes_at(index, chat_id)[:1]
+        return text + "".join(f" after {cause}" for cause in causes), causes
+
+    def writes_at(self, index: int, chat_id: object = 0) -> list[CommittedWrite]:
+        """Return the commands of an entry; only those to the given chat if it has any."""
+        writes = [write for write in self.writes if write.log_index == index]
+        return [one for one in writes if str(getattr(one.command, "chat_id", "")) == str(chat_id)] or writes
+
+    def _fail(self, name: str, node_id: int, step: str, detail: str, writes: Sequence[CommittedWrite]) -> None:
+        last = Event(self._cluster.clock.now, "node", f"node {node_id} {step}", (node_id,))
+        self._journal.fail(name, f"node {node_id} {detail}", (*self.requests_for(writes), last))
+
     def _observe(self, process: NodeProcess) -> None:
         raft = process.node.raft
         raft.on_applied.append(partial(self._check_applied, process))
@@ -99,7 +156,7 @@ class CommittedLog:
             for entry in raft.driver.core.log.slice(self.last_index + 1, applied):
                 self._append(entry)
 
-    def _note_proposals(self, _core: Core, _event: Event, effects: Effects) -> None:
+    def _note_proposals(self, _core: Core, _event: object, effects: Effects) -> None:
         for accepted in effects.accepted:
             self._proposed_s[accepted.index, accepted.term] = self._cluster.clock.now
 
@@ -109,28 +166,43 @@ class CommittedLog:
         last, restored_before = self._positions[process]
         restored = process.node.raft.applier.statistics().restored
         for entry, reply in zip(entries, replies, strict=True):
-            applies = f"node {process.node_id} applies entry {entry.index}"
+            fail, applies = partial(self._fail_at, process.node_id, entry.index), f"applies entry {entry.index}"
             if not last < entry.index <= (self.last_index if restored > restored_before else last) + 1:
-                self._journal.fail("apply-order", f"{applies} after entry {last}")
+                fail("apply-order", f"{applies} after entry {last}, but must apply each entry once and in order")
                 return
             last, restored_before = entry.index, restored
             if entry.index > self.last_index:
                 self._append(entry)
             first, first_reply = self._replies.setdefault(entry.index, (process.node_id, reply))
             if entry != self.entries[entry.index - 1]:
-                self._journal.fail("state-machine-safety", f"{applies}, but node {first} applied another at that index")
+                fail("state-machine-safety", f"{applies}, but node {first} applied another at that index")
             elif reply != first_reply:
                 detail = f"{applies} with the reply {shortened(reply)}, but node {first} with {shortened(first_reply)}"
-                self._journal.fail("equal-replies", detail)
+                fail("equal-replies", detail)
             elif writes := self._specified_replies.pop(entry.index, None):
-                self._check_replies(applies, writes, reply if type(reply) is tuple else (reply,))
+                replies_of_batch = map(to_spec, reply if type(reply) is tuple else (reply,))
+                for write, found in zip(writes, replies_of_batch, strict=True):
+                    if type(found) is not type(write.reply) or found != write.reply:
+                        self._fail_reply(process.node_id, write, found)
         self._positions[process] = last, restored
 
-    def _check_replies(self, applies: str, writes: list[CommittedWrite], replies: tuple[Any, ...]) -> None:
-        for write, reply in zip(writes, map(to_spec, replies), strict=True):
-            if type(reply) is not type(write.reply) or reply != write.reply:
-                detail = f"{applies}, {shortened(write.command)}, with the reply {shortened(reply)}"
-                self._journal.fail("specified-reply", f"{detail}; the specification says {shortened(write.reply)}")
+    def _fail_at(self, node_id: int, index: int, name: str, detail: str) -> None:
+        self._fail(name, node_id, f"applies entry {index}", detail, self.writes_at(index)[:2])
+
+    def _fail_reply(self, node_id: int, write: CommittedWrite, found: Any) -> None:
+        def answer(state: State) -> Any:
+            return execute(state, write.session_id, write.command)[1]
+
+        def scope(one: CommittedWrite) -> list[Any]:
+            return [getattr(one.command, name, None) for name in ("txn_id", "chat_id", "actor", "username")]
+
+        txn_id, chat_id, *_ = scope(write)
+        if causes := [one for one in self.writes[: write.position] if txn_id and scope(one) == scope(write)][:1]:
+            text = f"{contrast(found, write.reply)[0]}, because entry {causes[0].log_index} has the same transaction id"
+        else:
+            text, causes = self.explain(found, write.reply, write.log_index - 1, answer, chat_id)
+        step = f"applies entry {write.log_index}"
+        self._fail("specified-reply", node_id, step, f"answers {write} with {text}", [*causes, write])
 
     def _append(self, entry: Entry) -> None:
         state, writes = self.states[-1], list[CommittedWrite]()
@@ -169,8 +241,8 @@ class CommittedLog:
             if index < self.last_index:  # the responses that were stored by then are not known
                 wanted = wanted._replace(responses=found.responses)
             if found != wanted:
-                difference = describe_difference(found, wanted)
-                self._journal.fail("specified-state", f"on node {node_id} after entry {index}, {difference}")
+                text, causes = self.explain(found, wanted, index, specified_state)
+                self._fail("specified-state", node_id, f"ends at entry {index}", f"stores {text}", causes)
 
     def _specified_state(self, index: int, _last_index: int) -> LogicalState:
         state = self.states[index]

@@ -1,5 +1,6 @@
 """The checks of the committed log and of each HTTP attempt, with a scripted client and injected bugs."""
 
+import re
 from contextlib import suppress
 from dataclasses import replace
 from random import Random
@@ -9,7 +10,7 @@ import pytest
 import trio
 
 from harness.simulation.checks.attempts import AttemptChecker, CheckedClient
-from harness.simulation.checks.committed_log import CommittedLog, describe_difference, shortened
+from harness.simulation.checks.committed_log import CommittedLog, contrast, shortened
 from harness.simulation.cluster.http_transport import new_transport
 from harness.simulation.cluster.machines import SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
@@ -120,7 +121,7 @@ def test_a_correct_node_passes(tmp_path, seed):
     assert journal.failure is None
     assert journal.coverage["retry answered from a stored response"] == 1
     assert journal.coverage["unknown outcome that committed"]
-    assert journal.coverage["route: GET /v1/chats/{chat}/messages"] == 3
+    assert journal.coverage["route: GET /v1/chats/{chat}/messages"] == 2  # a refused read does not count
 
 
 def test_a_stale_read_is_allowed_only_on_request(tmp_path):
@@ -128,7 +129,7 @@ def test_a_stale_read_is_allowed_only_on_request(tmp_path):
     failure = run(tmp_path / "b", *BUGS["stale-read"].replaces, voters=3, script=read_from_a_follower).failure
     assert failure.property == "stale-read"
     write, read = failure.evidence
-    assert write.text == "POST /v1/users -> 201 as_of 1"
+    assert re.fullmatch(r"POST /v1/users \(transaction \S+\) -> 201 as_of 1", write.text)
     assert read.text == "GET /v1/users?username=ann -> 200 as_of 0"
     assert write.end_s <= read.time_s
 
@@ -183,6 +184,42 @@ BUGS_OF_ONE_NODE = {
 def test_a_bug_is_found(tmp_path, name):
     failure = run(tmp_path, BUGS_OF_ONE_NODE[name]).failure
     assert failure.property == name.partition(":")[0]
+    assert len(failure.detail) <= 200
+    assert len(failure.evidence) <= 4
+    assert any(event.client for event in failure.evidence) or name in ("apply-order", "unrequested-write: session")
+
+
+def story(journal):
+    """Return the evidence and the contradiction of a failure, without ids."""
+    lines = [*(event.text for event in journal.failure.evidence), journal.failure.detail]
+    return [re.sub(r"#\d+|\w{4}\.\.[\w-]{4}", "ID", line) for line in lines]
+
+
+def test_a_repeated_write_is_shown_with_its_first_attempt(tmp_path):
+    assert story(run(tmp_path, *BUGS["no-dedupe"].replaces)) == [
+        "PUT /v1/chats/ID/messages/twice as ID -> 201 seq 5 as_of 5",
+        "PUT /v1/chats/ID/messages/twice as ID -> pending",
+        "node 1 applies entry 9",
+        "node 1 answers Send twice (entry 9) with seq = 6, but the specification requires 5, "
+        "because entry 8 has the same transaction id",
+    ]
+
+
+def test_a_query_is_shown_with_the_write_that_ended_its_access(tmp_path):
+    assert story(run(tmp_path, BUGS_OF_ONE_NODE["stale-read: operator"])) == [
+        "PUT /v1/administrators/ID as ID -> 200",
+        "GET /v1/cluster -> 200",
+        "node 1 answers with success, but the specification requires the error session-needed: "
+        "it misses SetAdministrator (entry 15), committed before the request",
+    ]
+
+
+def test_a_wrong_page_is_shown_with_the_write_that_it_lacks(tmp_path):
+    write, query, detail = story(run(tmp_path, BUGS_OF_ONE_NODE["query-response: search"]))
+    assert write == "PUT /v1/chats/ID/messages/ID as ID -> 201 seq 6 as_of 6"
+    assert query.startswith("GET /v1/search?text=word")
+    assert detail.startswith("node 1 answers with items.0 = absent, but the specification requires {")
+    assert detail.endswith("after SendAbout ID (entry 10)")
 
 
 @pytest.mark.parametrize(
@@ -203,4 +240,4 @@ def test_a_follower_that_differs_is_found(tmp_path, name, change):
 def test_differences_are_short():
     assert shortened("chat 269657412345678901, seq 12") == "chat #78901, seq 12"
     found, wanted = {"items": [{"seq": 1}]}, {"items": [{"seq": 1}, {"seq": 2}]}
-    assert describe_difference(found, wanted) == "items.1 is absent, but {'seq': 2} in the specification"
+    assert contrast(found, wanted)[0] == "items.1 = absent, but the specification requires {'seq': 2}"
