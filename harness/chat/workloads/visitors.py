@@ -314,7 +314,8 @@ class Visitors:
         status, etag = response.status_code, response.headers.get("ETag")
         allowed = next((statuses | {304} for end, statuses in STATUSES.items() if path.endswith(end)), {status} - {500})
         error = ""
-        if status not in allowed:
+        is_at_connection_limit = status == 503 and b"connections open" in response.content
+        if status not in allowed and not is_at_connection_limit:
             error = "an unexpected status"
         elif (status == 304) != (etag is not None and known in (etag, "*")):
             error = f"the ETag {etag} for If-None-Match {known}"

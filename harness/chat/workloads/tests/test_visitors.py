@@ -72,6 +72,7 @@ async def test_each_call_requests_the_route_that_it_names():
         ("poll", [(200, "a", b"1"), (200, "a", b"2")], "200 with the ETag a of a different body"),
         ("poll", [(500, "", b"")], "500 with an unexpected status"),
         ("livez", [(503, "", b"")], "503 with an unexpected status"),
+        ("livez", [(503, "", b"The address has 5 connections open")], ""),
         ("openapi", [(304, "a", b"")], ""),
     ],
 )
