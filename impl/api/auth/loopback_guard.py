@@ -7,7 +7,7 @@ proxies by the headers they add. Both the application and the fast path apply th
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from functools import partial
 from typing import Final
 
@@ -32,16 +32,17 @@ def is_forwarded(names: Iterable[bytes]) -> bool:
     return not PROXY_HEADERS.isdisjoint(names)
 
 
-async def check(service: ChatService, names: Iterable[bytes], timeout_s: float, *, is_operation: bool) -> None:
+async def check(service: ChatService, names: Collection[bytes], timeout_s: float, *, is_operation: bool) -> None:
     """Raise ``Problem`` (403) if login is not required, yet other hosts or a proxy (per the headers) reach the node.
 
-    A node with an empty state catches up first, or raises ``NotDone``. An operator's request (``is_operation``) skips
-    that on a node that is waiting to be added, which rejects it at once.
+    A node with an empty state catches up first, or raises ``NotDone``. An operator's request (``is_operation``)
+    without a token skips that on a node that is waiting to be added, which rejects it at once.
     """
     refuses = partial(users_refused_by(service), is_forwarded=is_forwarded(names))
     if not refuses(if_empty=True):
         return
-    if not refuses() and not (is_operation and service.status().membership == "waiting"):
+    is_rejected = is_operation and b"authorization" not in names and service.status().membership == "waiting"
+    if not refuses() and not is_rejected:
         await service.execute(FindSession(0), timeout_s=timeout_s)  # any linearizable read
     if refuses():
         raise Problem(REACHABLE, DETAIL)

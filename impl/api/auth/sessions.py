@@ -40,7 +40,7 @@ from impl.chat.secrets import digest_of
 from impl.chat.service import ChatService, Outcome, execute_many, search
 from impl.http.header_formats import read_token
 from impl.http.problems import Problem, unauthenticated
-from impl.node.service import Consistency, NodeStatus
+from impl.node.service import Consistency, NodeStatus, NotDone
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 _BEARER = re.compile(rb"[Bb][Ee][Aa][Rr][Ee][Rr] +([\x21-\x7e]{1,200})")
@@ -90,8 +90,12 @@ class Authenticator:
         it does for other requests without a token.
         """
         status = self._service.status()
-        if caller is None and status.membership == "waiting":  # has no state, and rejects changes anyway
-            return
+        if caller is None and status.membership == "waiting":
+            if changes:  # now, because the node may be a member by the time the body has arrived
+                raise NotDone(
+                    "no-place", f"node {status.node_id} is waiting, not a member: ask a member of the cluster"
+                )
+            return  # it has no state to show
         is_member = status.membership in ("voter", "learner")  # other nodes reject changes anyway
         is_trusted = caller is None and not status.needs_sessions and not (changes and is_member)
         service, user_id = (self._service, 0) if caller is None else (caller.service, caller.user_id)

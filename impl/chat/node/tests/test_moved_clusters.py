@@ -156,6 +156,37 @@ async def test_a_node_that_has_lost_its_database_serves_nobody(tmp_path, virtual
         assert answers == [None]
 
 
+async def test_a_token_does_not_get_the_state_from_a_node_that_is_joining(tmp_path, virtual_clock):
+    async with Moving(tmp_path, 1, seed=1).running() as cluster, trio.open_nursery() as nursery:
+        leader = await cluster.leader()
+        ann = (await ask(leader, Register("t", "ann", "hash"))).user_id
+        session = (await ask(leader, LogIn(ann, "hash", digest_of("s" * 43), ""))).session_id
+        cluster.place = OPEN_ADDRESS
+        cluster.format(2)
+        node = await cluster.start(2)
+        nursery.start_soon(lambda: cluster.change(add=[2]))
+        assert await status_of(node, BACKUP, Authorization=f"Bearer {token_of(session, 's' * 43)}") == 403
+
+
+async def test_a_change_whose_body_arrives_after_the_node_has_joined_is_rejected(tmp_path, virtual_clock):
+    async with Moving(tmp_path, 1, seed=1).running() as cluster:
+        leader = await cluster.leader()
+        ann = (await ask(leader, Register("t", "ann", "hash"))).user_id
+        await ask(leader, SetAdministrator(ann, ann, True))
+        cluster.format(2)
+        node = await cluster.start(2)
+
+        async def slow_body():
+            await cluster.change(add=[2])
+            await cluster.settled()
+            await cluster.change(promote=[2])
+            return {"type": "http.request", "body": b'{"target": 2}'}
+
+        app, headers = create_app(node, cluster=node), {"Content-Type": "application/json"}
+        answer = await call(app, "POST", "/v1/cluster/transfer", user=None, headers=headers, receive=slow_body)
+        assert answer.json.get("reason") == "no-place"
+
+
 # --- a node that is cut off --------------------------------------------------------------------------------------
 
 
