@@ -97,7 +97,7 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
     """Return the plan of a seed."""
     random = substream(seed, "plan")
     is_calm, tls = random.random() < 1 / 10, random.random() < 1 / 16
-    voters = random.choice((2, 3) if tls else (3, 3, 3, 3, 4, 5) if is_calm else VOTERS)
+    voters = random.choice((3, 3, 3, 3, 4, 5) if is_calm else (2, 3) if tls else VOTERS)
     learners = 0 if tls else min(random.choice((0, 0, 0, 0, 0, 0, 1, 1, 2)), 7 - voters)
     is_light = tls or voters + learners > 3
     duration_s = 2.0 if tls else 3.0 if is_light else random.choice(DURATIONS_S)

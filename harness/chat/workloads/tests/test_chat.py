@@ -93,10 +93,11 @@ async def test_repeated_sends_get_the_stored_response(autojump_clock: trio.testi
         if record["type"] == "ok" and record["f"] == "send":
             request = record["value"]["request"]
             key = json.dumps([request["actor"], request["chat"], request["txn_id"], request["text"]])
-            answers.setdefault(key, []).append(record["value"]["reply"])
+            if record["value"]["reply"].get("reason") != "transaction-reused":  # the one reply that is not stored
+                answers.setdefault(key, []).append(record["value"]["reply"])
     repeated = [replies for replies in answers.values() if len(replies) > 1]
     assert len(repeated) > 10
-    assert all(reply == replies[0] for replies in repeated for reply in replies)
+    assert [replies for replies in repeated if any(reply != replies[0] for reply in replies)] == []
 
 
 @pytest.mark.long
