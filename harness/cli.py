@@ -37,7 +37,7 @@ from impl.cli.options import JsonOption, PlainGroup
 from impl.runtime.output import EXIT_INTERRUPTED, EXIT_USAGE
 from linearizability.ci_report import JUNIT_HELP, MARKDOWN_HELP, CheckResult, write_ci_reports
 from linearizability.verdict import Verdict
-from model_checks.mutants.demo_bug_names import DEMONSTRATED, IN_SESSIONS
+from model_checks.mutants.demo_bug_names import DEMONSTRATED, FALSE_FAILURE, IN_SESSIONS
 
 if TYPE_CHECKING:
     from harness.faults.schedule import Schedule
@@ -309,11 +309,13 @@ def run_command(
 def simulate_command(
     seeds: Annotated[
         str | None,
-        typer.Option("--seeds", metavar="A..B", help="One seed or an inclusive range. Default: 1..60, up to 45 s."),
+        typer.Option(
+            "--seeds", metavar="A..B", help="One seed or an inclusive range. Default: from 1 to full coverage."
+        ),
     ] = None,
     minutes: Annotated[float | None, typer.Option("--minutes", help="Run fresh seeds for this long instead.")] = None,
     jobs: Jobs = None,
-    bug: Bug = "",
+    bug: Annotated[str, typer.Option("--bug", help=f"Inject a bug: {', '.join(DEMONSTRATED)}, {FALSE_FAILURE}.")] = "",
     state_machine: StateMachine = None,
     scheduler: Annotated[
         str | None, typer.Option("--scheduler", metavar="ADDRESS", help="Run the seeds on this Dask cluster.")
@@ -341,8 +343,9 @@ def simulate_command(
     with redirect_stdout(sys.stderr):  # a failing program is logged
         if program and (problem := program_problem(Path(program))):
             raise typer.BadParameter(problem, param_hint="--state-machine")
+    is_default = seeds is None and minutes is None and not bug
     status = simulate(
-        Campaign(*choose_seeds(seeds, minutes), bug, program, keep_going),
+        Campaign(*choose_seeds(seeds, minutes), bug, program, keep_going, until_covered=is_default),
         jobs=jobs,
         scheduler=scheduler,
         out=out,

@@ -103,10 +103,11 @@ def new_folder(out: Path, name: str, seed: int, now: datetime | None = None) -> 
     return RunFolder(out, make_unique(out / name, f"{stamp}-{seed}"))
 
 
-def mark_latest(folder: RunFolder) -> None:
-    """Point both ``latest`` symlinks at the folder."""
+def mark_latest(folder: RunFolder, *, everywhere: bool = True) -> None:
+    """Point the ``latest`` symlink beside the folder at it and, with ``everywhere``, that of the root too."""
     update_symlink(folder.path.with_name("latest"), folder.path.name)
-    update_symlink(folder.root / "latest", str(folder.path.relative_to(folder.root)))
+    if everywhere:
+        update_symlink(folder.root / "latest", str(folder.path.relative_to(folder.root)))
 
 
 def replay_command(folder: RunFolder, params: RunParams, schedule: Schedule) -> str:

@@ -8,6 +8,9 @@ IN_SESSIONS = ("late-log-out", "heard-after-log-out", "kept-chat")
 AFTER_SNAPSHOTS = "doubled-after-snapshot"
 """The bug that only shows if nodes take snapshots. Some of the others need an uncompacted log."""
 
+FALSE_FAILURE = "definite-failure-of-a-write-in-the-log"
+"""The bug that only the simulation injects: retries hide it from a run on real nodes."""
+
 DEMONSTRATED: dict[str, str] = {
     "stale-read": "a node serves reads without confirming leadership",
     "early-ack": "a write is acknowledged before it is committed",

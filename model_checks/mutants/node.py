@@ -28,7 +28,7 @@ from impl.raft.events import Accepted
 from impl.raft.messages import Base, Entry, HardState
 from impl.storage.wal import Recovered, Wal
 from model_checks.mutants import Bug, Original, Replacement, wrap
-from model_checks.mutants.demo_bug_names import DEMONSTRATED
+from model_checks.mutants.demo_bug_names import DEMONSTRATED, FALSE_FAILURE
 
 
 async def _skipping_one_message(original: Original, self: Subscriber, limit: int) -> Sequence[SharedMessage] | Gap:
@@ -167,7 +167,7 @@ BUGS = SUBSCRIPTION_BUGS | _by_name(
     ),
     _demo_bug("kept-chat", Replacement(dispatch, "HANDLERS", lambda table: table | {DeleteChat: lambda *_: Done()})),
     Bug(
-        "definite-failure-of-a-write-in-the-log",
+        FALSE_FAILURE,
         "a write reported as definitely failed is committed later",
         (wrap(Writes, "_late", _timeout_as_failure),),
         source="C6",

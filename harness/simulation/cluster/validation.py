@@ -58,6 +58,15 @@ def check_plan(plan: Plan) -> None:
     for name, values, least, most in ranges:
         if wrong := [value for value in values if not least <= value <= most]:
             raise ValueError(f"{name} must be from {least:g} to {most:g}, not {wrong[0]}")
+    nodes = plan.voters + plan.learners + sum(fault.kind in ("join", "replace-node") for fault in plan.faults)
+    for fault in plan.faults:
+        if not 0 <= fault.node <= nodes:
+            raise ValueError(f"the fault {fault.kind} is for node {fault.node}, but the plan has {nodes} nodes")
+        if fault.at_s >= plan.duration_s:
+            raise ValueError(
+                f"the fault {fault.kind} at {fault.at_s:g} s would never happen, because duration_s is "
+                f"{plan.duration_s:g}; both count from the end of the setup"
+            )
     if plan.state_machine and (problem := program_problem(Path(plan.state_machine))):
         raise ValueError(problem)
 

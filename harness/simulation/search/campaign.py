@@ -6,6 +6,7 @@ makes a campaign ``invalid``. It is ``valid`` only if every seed has a result an
     runs/simulate/20260801T120000Z-1/
       verdict.json      the ``Summary``
       digest.txt        the digest of all seeds
+      versions.json     the software on which the digest depends
       seed-7/           the plan and digest of each seed that failed or has no result
 
 ``harness.simulation.search.replay`` adds the files of the first failure.
@@ -32,6 +33,7 @@ from harness.simulation.cluster.outcome import Outcome
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.search.counterexample import Counterexample
 from harness.simulation.search.processes import NoResult, Results, RunnerError
+from harness.simulation.search.versions import versions
 from linearizability.report.formatting import plural
 from linearizability.verdict import Verdict
 
@@ -43,7 +45,7 @@ MAX_WITHOUT_RESULT = 20
 
 MISSING_EVENTS_NAMED = 8
 
-PLAN_FILE, DIGEST_FILE = "plan.json", "digest.txt"
+PLAN_FILE, DIGEST_FILE, VERSIONS_FILE = "plan.json", "digest.txt", "versions.json"
 
 
 class FailedSeed(msgspec.Struct, frozen=True):
@@ -97,6 +99,14 @@ class Summary(msgspec.Struct, kw_only=True):
     counterexample: Counterexample | None = None
     """The first failure, shrunk unless that was turned off."""
 
+    def headline(self) -> str:
+        """Return ``reason``, without the details of a failure that the counterexample gives for its shrunk plan."""
+        if self.counterexample is None:
+            return self.reason
+        failed = sum(self.failures_by_property.values())
+        others = f" ({failed:,} of {self.seeds:,} seeds failed)" if failed > 1 else ""
+        return f"seed {self.counterexample.seed} violates {self.counterexample.failure.property}{others}"
+
 
 @dataclass(frozen=True)
 class Campaign:
@@ -109,6 +119,8 @@ class Campaign:
     keep_going: bool = False
     plan: Plan | None = None
     """A saved plan to run instead of a drawn one. No coverage is required of it."""
+    until_covered: bool = False
+    """Whether to stop once every required event has occurred."""
 
     def plans(self) -> Iterator[Plan]:
         deadline = time.monotonic() + self.budget_s
@@ -151,6 +163,8 @@ def run_campaign(
                 on_progress(summary)
                 if (summary.failures and not campaign.keep_going) or len(summary.without_result) >= MAX_WITHOUT_RESULT:
                     break
+                if campaign.until_covered and all(summary.coverage.values()):
+                    break
     except KeyboardInterrupt:
         summary.interrupted, problem = True, f"the campaign was interrupted after {plural(summary.seeds, 'seed')}"
     except RunnerError as error:
@@ -159,9 +173,9 @@ def run_campaign(
     summary.replay = (
         replay_command(folder.path) if campaign.plan else campaign.command(campaign.seeds[: summary.seeds or 1])
     )
-    summary.verdict, summary.reason = _decide(summary, problem)
+    summary.verdict, summary.reason = _decide(summary, problem, campaign)
     folder.write_json(folder.verdict, summary)
-    (folder.path / DIGEST_FILE).write_text(f"{summary.digest}\n")
+    _save_digest(summary.digest, campaign.state_machine, folder, folder.path)
     return summary
 
 
@@ -192,7 +206,12 @@ def _add(summary: Summary, plan: Plan, result: Outcome | NoResult, folder: RunFo
 def save_plan(plan: Plan, outcome: Outcome | None, folder: RunFolder, path: Path) -> None:
     """Write a plan and the digest of its run into ``path``, a folder of the campaign."""
     folder.write_json(path / PLAN_FILE, plan)
-    (path / DIGEST_FILE).write_text(f"{outcome.digest if outcome else ''}\n")
+    _save_digest(outcome.digest if outcome else "", plan.state_machine, folder, path)
+
+
+def _save_digest(digest: str, state_machine: str, folder: RunFolder, path: Path) -> None:
+    (path / DIGEST_FILE).write_text(f"{digest}\n")
+    folder.write_json(path / VERSIONS_FILE, versions(state_machine))
 
 
 def _save(plan: Plan, outcome: Outcome | None, folder: RunFolder) -> tuple[Path, str]:
@@ -207,7 +226,7 @@ def replay_command(path: Path) -> str:
     return shlex.join(["telegraft", "harness", "replay", str(path)])
 
 
-def _decide(summary: Summary, problem: str) -> tuple[Verdict, str]:
+def _decide(summary: Summary, problem: str, campaign: Campaign) -> tuple[Verdict, str]:
     """Return the verdict and its reason. ``problem`` says why the campaign ended early, if it did."""
     seeds = plural(summary.seeds, "seed")
     if summary.failures:
@@ -223,9 +242,10 @@ def _decide(summary: Summary, problem: str) -> tuple[Verdict, str]:
     if missing := [event for event, count in summary.coverage.items() if not count]:
         named = "; ".join(missing[:MISSING_EVENTS_NAMED])
         more = f"; and {len(missing) - MISSING_EVENTS_NAMED} more" if len(missing) > MISSING_EVENTS_NAMED else ""
-        return Verdict.UNKNOWN, (
-            f"{passed}, but {plural(len(missing), 'required event')} never occurred: {named}{more}. "
-            "Run more seeds with --seeds or --minutes"
-        )
+        advice = "Run more seeds with --seeds or --minutes"
+        if campaign.until_covered and summary.seeds < len(campaign.seeds):
+            advice = f"The {campaign.budget_s:g} s ran out first; without a limit: {campaign.command(campaign.seeds)}"
+        events = plural(len(missing), "required event")
+        return Verdict.UNKNOWN, f"{passed}, but {events} never occurred: {named}{more}. {advice}"
     covered = f", and all {len(summary.coverage)} required events occurred" if summary.coverage else ""
     return Verdict.VALID, passed + covered

@@ -32,7 +32,7 @@ from linearizability.verdict import EXIT_CODES
 from model_checks.cli.common import status_line
 
 DEFAULT_SEEDS = range(1, 61)
-"""Together, these seeds reach every required event."""
+"""The default campaign runs these until every required event has occurred."""
 
 DEFAULT_BUDGET_S = 45.0
 """Keeps the default campaign under a minute on a slow machine."""
@@ -99,18 +99,18 @@ def simulate(
     scheduler: str | None = None,
     junit: Path | None = None,
     markdown: Path | None = None,
-    expected_digest: str = "",
+    original: Path | None = None,
 ) -> int:
     """Run a campaign, shrink its first failure for up to ``shrink_s``, print the verdict, and return the exit code.
-    ``expected_digest`` is that of an earlier run of the campaign's saved plan."""
-    jobs = jobs or usable_cores()
+    ``original`` is the saved run that this one repeats, if any."""
+    jobs, expected = jobs or usable_cores(), replay.recorded_digest(original) if original else ""
     runner = choose_runner(jobs, scheduler, campaign.state_machine)
     seeds, budget_s = campaign.seeds, campaign.budget_s
     which = f"from {seeds[0]}" if len(seeds) > MAX_SEEDS else f"{seeds[0]}..{seeds[-1]}"
     limit = f" for up to {budget_s:g} s" if budget_s < math.inf else ""
     try:
-        folder = new_folder(out, "simulate", seeds[0])
-        mark_latest(folder)
+        folder = new_folder(out, "replay" if original else "simulate", seeds[0])
+        mark_latest(folder, everywhere=not original)  # runs/latest stays the campaign, with its other failures
         what = f"seeds {which}{limit}, on {scheduler or plural(jobs, 'job')}"
         ERROR.write_line(f"simulating {'a saved plan' if campaign.plan else what}")
         with sigterm_as_interrupt(), _progress_display() as show:
@@ -123,14 +123,15 @@ def simulate(
             write_report(folder.path)
     except OSError as error:
         return print_error(f"the campaign cannot be run or recorded: {error}. Check --out and --jobs")
-    details = "\n".join(_details(summary, report=report))
-    if expected_digest:
-        details += f"\n{'run':12}{_compare_digests(summary, expected_digest)}"
+    details = "\n".join(_details(summary, campaign.plan, report=report))
+    if original and expected and not shrink_s:
+        found = replay.recorded_digest(folder.path) if campaign.plan else summary.digest
+        details += f"\n{'run':12}{replay.describe_repetition(original, expected, found, campaign.state_machine)}"
     result = CheckResult("simulate", summary.verdict, summary.duration_s, summary.replay, summary.reason, details)
     errors = write_ci_reports("telegraft harness simulate", [result], junit=junit, markdown=markdown)
     for message in errors:
         print_error(message)
-    text = f"{summary.verdict.upper()}: {summary.reason}\n\n{details}"
+    text = f"{summary.verdict.upper()}: {summary.headline()}\n\n{details}"
     if json:
         ERROR.write_line(text)
         text = msgspec.json.encode(summary).decode()
@@ -144,15 +145,7 @@ def repeat(path: Path, *, out: Path, json: bool, report: bool, shrink_s: float =
         campaign = replay.load_campaign(path, needs_plan=shrink_s > 0)
     except NotARunFolder as error:
         raise typer.BadParameter(str(error), param_hint="RUN_DIR") from None
-    digest = replay.recorded_digest(path)
-    return simulate(campaign, out=out, json=json, report=report, shrink_s=shrink_s, jobs=jobs, expected_digest=digest)
-
-
-def _compare_digests(summary: Summary, expected: str) -> str:
-    found = summary.failures[0].digest if summary.failures else replay.recorded_digest(Path(summary.run_dir))
-    if found == expected:
-        return f"identical to the recorded run ({found})"
-    return f"differs from the recorded run ({found}, was {expected}): the code, the plan or a library has changed"
+    return simulate(campaign, out=out, json=json, report=report, shrink_s=shrink_s, jobs=jobs, original=path)
 
 
 @contextmanager
@@ -176,14 +169,16 @@ def _progress_display() -> Iterator[Callable[[str], None]]:
 
 def _progress(summary: Summary) -> str:
     failed = sum(summary.failures_by_property.values())
-    return f"{plural(summary.seeds, 'seed')}, {failed} failed, {plural(summary.faults, 'fault')}, {_coverage(summary)}"
+    counts = (plural(summary.seeds, "seed"), f"{failed} failed", plural(summary.faults, "fault"), _coverage(summary))
+    return ", ".join(filter(None, counts))
 
 
 def _coverage(summary: Summary) -> str:
-    return f"{sum(map(bool, summary.coverage.values()))} of {len(summary.coverage)} required events"
+    required = len(summary.coverage)
+    return f"{sum(map(bool, summary.coverage.values()))} of {required} required events" if required else ""
 
 
-def _details(summary: Summary, *, report: bool) -> Iterator[str]:
+def _details(summary: Summary, plan: Plan | None, *, report: bool) -> Iterator[str]:
     """Yield the lines below the verdict: the counterexample, the first failure of each property, and the totals."""
     if summary.counterexample:
         yield as_text(summary.counterexample) + "\n"
@@ -193,13 +188,14 @@ def _details(summary: Summary, *, report: bool) -> Iterator[str]:
         yield f"{name}: {plural(count, 'seed')}, first {first.seed}"
         yield from (f"  {line}" for line in f"{first.detail}\n{first.traceback}".splitlines())
         yield f"  replay: {first.replay}\n"
+    planned = f"{len(plan.faults)} planned faults and actions" if plan else plural(len(summary.faults_by_kind), "kind")
     rows = {
         "seeds": f"{summary.seeds:,} from {summary.first_seed}",
-        "faults": f"{summary.faults:,} of {plural(len(summary.faults_by_kind), 'kind')}",
+        "faults": f"{summary.faults:,} took effect, of {planned}",
         "operations": f"{summary.operations:,}",
         "time": f"{summary.simulated_s:,.0f} s simulated in {summary.duration_s:,.1f} s ({summary.cpu_s:,.1f} s CPU)",
-        "coverage": _coverage(summary) if summary.coverage else "",
-        "digest": summary.digest,
+        "coverage": _coverage(summary),
+        "digest": "" if plan else summary.digest,
         "repeat": summary.replay,
         "run folder": summary.run_dir,
         "report": f"{summary.run_dir}/report.html" if report else "",

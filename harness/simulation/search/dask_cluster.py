@@ -10,17 +10,11 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import pickle
-import platform
-import sqlite3
 import time
 from collections import deque
 from collections.abc import Iterable
 from contextlib import suppress
-from functools import cache
-from hashlib import blake2b
-from importlib import import_module, metadata
 from itertools import islice
-from pathlib import Path
 from typing import Any
 
 import distributed
@@ -36,6 +30,7 @@ from harness.simulation.search.processes import (
     Sandbox,
     run_plans,
 )
+from harness.simulation.search.versions import differences, versions
 
 TIMEOUT_S = 10.0
 """How long to wait for a reply from the scheduler."""
@@ -126,40 +121,6 @@ def _run_task(task: bytes, expected: dict[str, str], state_machine: str) -> Outc
 
 
 def _compare(worker: str, found: dict[str, str], expected: dict[str, str]) -> None:
-    differences = [
-        f"{name} is {found.get(name)} there and {ours} here"
-        for name, ours in expected.items()
-        if found.get(name) != ours
-    ]
-    if differences:
+    if different := differences(found, expected):
         advice = "Install the same there and restart the worker, or stop it"
-        raise RunnerError(f"worker {worker} is refused: {'; '.join(differences)}. {advice}")
-
-
-def versions(state_machine: str) -> dict[str, str]:
-    """Return the versions of everything that determines a run besides its plan."""
-    if not state_machine:
-        return _loaded_versions()
-    file = Path(state_machine)
-    return _loaded_versions() | {f"the file {file}": _digest([file]) if file.is_file() else "missing"}
-
-
-@cache  # a worker keeps running the code that it has loaded, even if the files change
-def _loaded_versions() -> dict[str, str]:
-    prefix = __name__.partition("harness")[0]  # a wheel installs these packages inside of ``telegraft``
-    packages = [*(prefix + name for name in ("spec", "impl", "model_checks", "harness")), "linearizability"]
-    roots = [Path(import_module(name).__path__[0]) for name in packages]
-    files = [
-        file for root in roots for file in sorted(root.rglob("*.py")) if "tests" not in file.relative_to(root).parts
-    ]
-    return {
-        "Telegraft": metadata.version("telegraft"),
-        "the digest of Telegraft's source": _digest(files),
-        "Python": platform.python_version(),
-        "trio": metadata.version("trio"),
-        "SQLite": sqlite3.sqlite_version,
-    }
-
-
-def _digest(files: list[Path]) -> str:
-    return blake2b(b"\0".join(file.read_bytes() for file in files), digest_size=6).hexdigest()
+        raise RunnerError(f"worker {worker} is refused: {'; '.join(different)}. {advice}")

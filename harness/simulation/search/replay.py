@@ -22,10 +22,19 @@ from harness.simulation.cluster.outcome import Outcome
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.cluster.validation import check_plan
-from harness.simulation.search.campaign import DIGEST_FILE, PLAN_FILE, Campaign, Summary, replay_command, save_plan
+from harness.simulation.search.campaign import (
+    DIGEST_FILE,
+    PLAN_FILE,
+    VERSIONS_FILE,
+    Campaign,
+    Summary,
+    replay_command,
+    save_plan,
+)
 from harness.simulation.search.counterexample import Counterexample, as_text, counterexample_of
 from harness.simulation.search.processes import Sandbox, run_plans
 from harness.simulation.search.shrink import Shrinker
+from harness.simulation.search.versions import differences, versions
 from linearizability.report.formatting import plural
 
 MAX_PLAN_BYTES = 1024 * 1024
@@ -44,7 +53,7 @@ def load_plan(path: Path) -> Plan:
     except FileNotFoundError:
         raise NotARunFolder(f"{file} does not exist: expected the folder or the plan of a failed simulation") from None
     except (OSError, ValueError, RecursionError) as error:
-        raise NotARunFolder(f"{file} is not a usable plan: {error}") from None
+        raise NotARunFolder(f"{file} is not a usable plan: {error}. docs/simulation.md describes plans") from None
     return plan
 
 
@@ -53,6 +62,8 @@ def load_summary(folder: Path) -> Summary:
     file = RunFolder(folder, folder).verdict
     try:
         return msgspec.convert(json.loads(file.read_bytes()), Summary)
+    except FileNotFoundError:
+        raise NotARunFolder(f"{folder} has no {file.name}; `telegraft harness replay` of a plan writes one") from None
     except (OSError, ValueError, RecursionError) as error:
         raise NotARunFolder(f"{file} cannot be read: {error}") from None
 
@@ -74,6 +85,19 @@ def recorded_digest(path: Path) -> str:
     return ""
 
 
+def describe_repetition(original: Path, expected: str, found: str, state_machine: str) -> str:
+    """Say whether a run repeated the one that was recorded in ``original``, and if not, what has changed since."""
+    if found == expected:
+        return f"identical to the recorded run ({found})"
+    changed: list[str] = []
+    with suppress(OSError, ValueError):
+        recorded = msgspec.json.decode((original / VERSIONS_FILE).read_bytes(), type=dict[str, str])
+        changed = differences(recorded, versions(state_machine))
+    return (
+        f"differs from the recorded run: {'; '.join(changed) or 'the plan was edited, or a run is not deterministic'}"
+    )
+
+
 def record(plan: Plan, folder: RunFolder) -> Outcome | None:
     """Run a plan and write its files into the folder. Return None if its process gave no result."""
     ((_, result),) = run_plans([plan], 1, Sandbox(partial(run_plan, out=folder.path.absolute())))
@@ -93,7 +117,8 @@ def explain(
         shrinker = Shrinker(plan, outcome, partial(run_plans, jobs=jobs))
         with suppress(KeyboardInterrupt):  # keep the smallest plan so far
             shrinker.run(budget_s, lambda: show(f"shrinking: {_size(shrinker.plan)} after {shrinker.trials} runs"))
-        shrinking = f"Seed {plan.seed} shrunk from {_size(plan)} to {_size(shrinker.plan)}."
+        shrinking = f"Seed {plan.seed} shrunk from {_size(plan)} to {len(shrinker.plan.faults)}."
+        shrinking += "" if shrinker.is_done else " Shrinking was cut short; `telegraft harness shrink` continues it."
         record(shrinker.plan, folder)
         outcome = shrinker.outcome
     example = counterexample_of(outcome, replay_command(folder.path), shrinking)
@@ -102,4 +127,4 @@ def explain(
 
 
 def _size(plan: Plan) -> str:
-    return f"{plural(len(plan.faults), 'fault')} in {plan.duration_s:g} s"
+    return plural(len(plan.faults), "planned fault")

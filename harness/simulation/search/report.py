@@ -67,7 +67,7 @@ def _banner(summary: Summary) -> str:
         *([("injected bug", summary.bug)] if summary.bug else []),
     ]
     repeat = sections.copyable("repeat", "repeat", summary.replay)
-    return sections.banner(summary.verdict, headline, [summary.reason], facts, repeat)
+    return sections.banner(summary.verdict, headline, [summary.headline()], facts, repeat)
 
 
 def _counterexample(example: Counterexample) -> str:

@@ -60,7 +60,10 @@ def _simpler_fields(plan: Plan) -> Iterator[Plan]:
             default = field.default_factory() if field.default is NODEFAULT else field.default
             value = getattr(plan, field.name)
             simplest = min(value, default) if field.name in COUNTS else default
-            yield from (replace(plan, **{field.name: simpler}) for simpler in _simpler_values(value, simplest))
+            for simpler in _simpler_values(value, simplest):
+                candidate = replace(plan, **{field.name: simpler})
+                nodes = candidate.voters + candidate.learners
+                yield replace(candidate, faults=tuple(fault for fault in plan.faults if fault.node <= nodes))
 
 
 def _simpler_values(value: Any, default: Any) -> Iterator[Any]:
@@ -100,6 +103,8 @@ class Shrinker:
         assert outcome.failure is not None
         self.plan, self.outcome = plan, outcome
         self.trials = 0
+        self.is_done = False
+        """Whether every candidate was tried."""
         self._property = outcome.failure.property
         self._runner = runner
         self._tried: set[str] = set()
@@ -112,6 +117,7 @@ class Shrinker:
                 position = 0  # after a success, skip the candidates that correspond to those already rejected
                 while (found := self._accept_first(islice(simplify(self.plan), position, None), timing_seeds)) >= 0:
                     position += found
+        self.is_done = time.monotonic() < self._deadline
 
     def _accept_first(self, candidates: Iterable[Plan], timing_seeds: int) -> int:
         """Adopt the first candidate that fails with any of its timing seeds. Return its position, or -1."""

@@ -132,8 +132,14 @@ def test_minutes_run_fresh_seeds_from_a_printed_start(simulate):
     assert second.record["seeds"] == 1
 
 
-def test_the_default_seeds_are_those_of_verify(simulate, tmp_path):
-    command = simulate("").record["replay"]
+def test_the_default_campaign_stops_at_full_coverage(simulate):
+    assert (simulate("").record["verdict"], simulate("").record["seeds"]) == ("valid", 3)
+
+
+def test_a_default_campaign_that_runs_out_of_time_names_the_seeds_of_verify(simulate, monkeypatch, tmp_path):
+    monkeypatch.setattr(cli, "DEFAULT_BUDGET_S", 0.0)
+    command = simulate("").record["reason"].partition("ran out first; without a limit: ")[2]
+    assert command
     assert any(
         check.command.startswith(f"{command} ") for check in checks.stages(full=False, seed=5, folder=tmp_path)[1]
     )

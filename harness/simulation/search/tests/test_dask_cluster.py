@@ -51,7 +51,7 @@ class DaskCluster:
 
 def test_a_cluster_from_its_start_to_its_loss(tmp_path, monkeypatch):
     """One test, because each process takes seconds to start."""
-    from harness.simulation.search import dask_cluster  # slow to import, so not during collection
+    from harness.simulation.search import dask_cluster, versions  # slow to import, so not during collection
 
     def assert_gives_up(message, results):
         with monkeypatch.context() as patch:
@@ -83,8 +83,8 @@ def test_a_cluster_from_its_start_to_its_loss(tmp_path, monkeypatch):
 
         # Mismatches: here the client differs from both workers, and then one that joins later from the client.
         with monkeypatch.context() as patch:
-            versions = dask_cluster.versions("") | {"trio": "0.1"}
-            patch.setattr(dask_cluster, "_loaded_versions", lambda: versions)
+            ours = versions.versions("") | {"trio": "0.1"}
+            patch.setattr(versions, "_loaded_versions", lambda: ours)
             assert_gives_up(r"worker tcp://127.0.0.1:\d+ is refused: trio is \S+ there and 0.1 here", on_cluster([]))
         (tmp_path / "client").mkdir()
         (tmp_path / "client" / "store.py").touch()

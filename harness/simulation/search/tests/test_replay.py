@@ -35,14 +35,15 @@ def test_a_failure_is_shrunk_replayed_byte_for_byte_and_reported_again(tmp_path)
     summary = json.loads(shrunk.stdout)
     first = Path(summary["run_dir"])
     assert (shrunk.exit_code, summary["counterexample"]["failure"]["property"]) == (1, "vote-durability")
-    assert [fault.kind for fault in load_plan(first).faults] == ["kill"]
+    assert load_plan(first).faults == ()  # a trial recovery finds the lost vote without a crash
 
-    replayed = harness("replay", tmp_path / "latest", "--out", tmp_path)
+    replayed = harness("replay", tmp_path / "replay/latest", "--out", tmp_path)
     assert replayed.exit_code == 1
     assert "identical to the recorded run" in replayed.stdout
-    assert (tmp_path / "latest").resolve() != first
+    assert (tmp_path / "replay/latest").resolve() != first
+    assert not (tmp_path / "latest").exists()
     for name in ("plan.json", "digest.txt", "history.jsonl", "nodes.log"):
-        assert (tmp_path / "latest" / name).read_bytes() == (first / name).read_bytes() != b""
+        assert (tmp_path / "replay/latest" / name).read_bytes() == (first / name).read_bytes() != b""
 
     page = (first / "report.html").read_bytes()
     (first / "report.html").unlink()
@@ -50,9 +51,10 @@ def test_a_failure_is_shrunk_replayed_byte_for_byte_and_reported_again(tmp_path)
     assert (first / "report.html").read_bytes() == page
 
     (first / "plan.json").write_bytes(msgspec.json.encode(msgspec.structs.replace(load_plan(first), bug="")))
+    (first / "versions.json").write_text((first / "versions.json").read_text().replace('"trio": "', '"trio": "9'))
     fixed = harness("replay", first, "--out", tmp_path)
     assert fixed.exit_code == 0
-    assert "differs from the recorded run" in fixed.stdout
+    assert "differs from the recorded run: trio is 90." in fixed.stdout
 
 
 @pytest.mark.parametrize(
@@ -61,6 +63,8 @@ def test_a_failure_is_shrunk_replayed_byte_for_byte_and_reported_again(tmp_path)
         ({"faults": [{"kind": "flood", "at_s": 0}]}, "unknown fault kind 'flood'"),
         ({"faults": [{"kind": "kill", "at_s": 0, "trigger": "dawn"}]}, "unknown trigger 'dawn'"),
         ({"faults": [{"kind": "kill", "at_s": -1}]}, "times of faults must be from 0"),
+        ({"faults": [{"kind": "kill", "at_s": 0.5}]}, "would never happen"),
+        ({"faults": [{"kind": "kill", "at_s": 0, "node": 9}]}, "the plan has 3 nodes"),
         ({"bug": "none"}, "unknown bug 'none'"),
         ({"voters": 0}, "voters"),
         ({"duration_s": float("nan")}, "duration_s"),
@@ -84,7 +88,7 @@ def test_a_plan_may_be_saved_by_any_editor(tmp_path, encoding):
 
 
 def test_drawn_plans_are_valid_and_survive_saving(tmp_path):
-    for seed in range(40):
+    for seed in range(300):
         check_plan(plan := draw_plan(seed))
         (tmp_path / "plan.json").write_bytes(msgspec.json.encode(plan))
         assert repr(load_plan(tmp_path)) == repr(plan)

@@ -1,0 +1,50 @@
+"""Identifies the software that determines the bytes of a simulated run, for replays and for Dask workers."""
+
+from __future__ import annotations
+
+import platform
+import sqlite3
+from collections.abc import Mapping
+from functools import cache
+from hashlib import blake2b
+from importlib import import_module, metadata
+from pathlib import Path
+
+LIBRARIES = ("trio", "httpx2", "starlette", "pydantic", "msgspec", "wsproto", "prometheus-client", "argon2-cffi")
+"""The libraries that affect what is sent, or when."""
+
+
+def differences(there: Mapping[str, str], here: Mapping[str, str]) -> list[str]:
+    """Describe each version that differs between another installation and this one."""
+    return [
+        f"{name} is {there.get(name)} there and {ours} here" for name, ours in here.items() if there.get(name) != ours
+    ]
+
+
+def versions(state_machine: str) -> dict[str, str]:
+    """Return the versions of everything that determines a run besides its plan."""
+    if not state_machine:
+        return _loaded_versions()
+    file = Path(state_machine)
+    return _loaded_versions() | {f"the file {file}": _digest([file]) if file.is_file() else "missing"}
+
+
+@cache  # a worker keeps running the code that it has loaded, even if the files change
+def _loaded_versions() -> dict[str, str]:
+    prefix = __name__.partition("harness")[0]  # a wheel installs these packages inside of ``telegraft``
+    packages = [*(prefix + name for name in ("spec", "impl", "model_checks", "harness")), "linearizability"]
+    roots = [Path(import_module(name).__path__[0]) for name in packages]
+    files = [
+        file for root in roots for file in sorted(root.rglob("*.py")) if "tests" not in file.relative_to(root).parts
+    ]
+    return {
+        "Telegraft": metadata.version("telegraft"),
+        "the digest of Telegraft's source": _digest(files),
+        "Python": platform.python_version(),
+        "SQLite": sqlite3.sqlite_version,
+        **{name: metadata.version(name) for name in LIBRARIES},
+    }
+
+
+def _digest(files: list[Path]) -> str:
+    return blake2b(b"\0".join(file.read_bytes() for file in files), digest_size=6).hexdigest()
