@@ -11,6 +11,7 @@ At the end every key is read through each node and every queue is drained, which
 from __future__ import annotations
 
 import random
+from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -36,6 +37,9 @@ KEYS = 4
 OPERATIONS_PER_KEY_SET = 40
 """Operations per client before all clients move to new keys."""
 
+RECENT_VALUES = 4
+"""The number of its latest values that a client keeps, for compares that should fail."""
+
 PROGRESS_KEY = "progress"
 
 MAX_FAILED_READS = 2
@@ -53,6 +57,9 @@ class Mix:
     string_values: bool = False  # values are strings, initially empty
     accumulates: bool = False  # an object accumulates values, so clients never change keys
     read_removes: bool = False  # a read removes the value, and returns None if the object is empty
+    keys: int = KEYS
+    mismatch_share: float = 0.0  # the share of compares that expect a value other than the last one seen
+    reads_back: bool = False  # a client reads a key after each of its acknowledged updates and compares
 
     @property
     def read(self) -> str:
@@ -81,6 +88,7 @@ class ClientState:
     number: int
     operations: int = 0
     seen: dict[str, Any] = field(default_factory=dict)
+    recent: deque[Any] = field(default_factory=lambda: deque(maxlen=RECENT_VALUES))  # its new values, for any key
     error: str = ""  # the error of the last unsuccessful operation
 
 
@@ -125,25 +133,39 @@ class KeyedWorkload:
     async def _work(self, lane: ClientState) -> None:
         mean_s = 1 / self._params.rate_per_client
         next_at = trio.current_time() + lane.rng.uniform(0, mean_s)
-        kinds, weights = list(self._mix.weights), list(self._mix.weights.values())
         while True:
             await trio.sleep_until(next_at)
             if self._stopping:
                 return
             next_at = trio.current_time() + min(lane.rng.expovariate(1 / mean_s), PAUSE_CAP * mean_s)
-            period = 0 if self._mix.accumulates else self._operations // (OPERATIONS_PER_KEY_SET * len(self._lanes))
-            key = f"{period}-{lane.rng.randrange(KEYS)}"
-            if lane.number < self._readers:
-                await self._call(lane, self._mix.read, key, node=1 + lane.number)
-            else:
-                await self._call(lane, lane.rng.choices(kinds, weights)[0], key)
+            await self._act(lane)
+
+    async def _act(self, lane: ClientState) -> bool:
+        """Execute a client's next random operation and return whether it succeeded."""
+        period = 0 if self._mix.accumulates else self._operations // (OPERATIONS_PER_KEY_SET * len(self._lanes))
+        key = f"{period}-{lane.rng.randrange(self._mix.keys)}"
+        if lane.number < self._readers:
+            return await self._call(lane, self._mix.read, key, node=1 + lane.number)
+        f = lane.rng.choices(list(self._mix.weights), list(self._mix.weights.values()))[0]
+        succeeded = await self._call(lane, f, key)
+        if succeeded and self._mix.reads_back and f != self._mix.read:
+            await self._call(lane, self._mix.read, key)
+        return succeeded
+
+    def _expected(self, lane: ClientState, key: str) -> Any:
+        """Return the value for a compare to expect: the last one seen or, for a mismatch, a recent or initial one."""
+        initial = "" if self._mix.string_values else None
+        seen = lane.seen.get(key, initial)
+        if self._mix.mismatch_share and lane.rng.random() < self._mix.mismatch_share:
+            return lane.rng.choice([value for value in (initial, *lane.recent) if value != seen] or [seen])
+        return seen
 
     async def _call(self, lane: ClientState, f: str, key: str, node: int | None = None) -> bool:
         """Execute one operation and return whether it succeeded."""
         lane.operations += 1
         self._operations += 1
         self._keys.add(key)
-        old = lane.seen.get(key, "" if self._mix.string_values else None)
+        old = self._expected(lane, key) if f == "cas" else None
         if f == "cas" and old is None:  # nothing to compare with yet
             f = self._mix.update
         new: Any = lane.number * VALUES_PER_CLIENT + lane.operations
@@ -152,6 +174,7 @@ class KeyedWorkload:
         request: Value = {"key": key}
         if f != self._mix.read:
             request["value"] = [old, new] if f == "cas" else new
+            lane.recent.append(new)
         done = await lane.caller.call(f, request, node=node, timeout_s=self.timeout_s)
         if done.outcome != "ok":
             lane.error = str(done.value.get("detail", ""))
@@ -163,6 +186,12 @@ class KeyedWorkload:
         return True
 
     # --- after the faults ---
+
+    async def run_one_client(self, actions: int) -> None:
+        """Make one writing client execute this many random operations without pauses, or until one is unsuccessful."""
+        for _ in range(actions):
+            if not await self._act(self._lanes[-1]):
+                return
 
     async def wait_for_progress(self) -> str:
         """Retry until a write and a read succeed through each node. Return "", or an error message on timeout."""

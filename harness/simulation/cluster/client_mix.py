@@ -12,6 +12,9 @@ from impl.api.openapi import OPERATIONS, template
 ACTIONS: Final = (50, 24, 16, 16, 12, 12, 8, 8)
 """Choices for the number of recorded actions in a run. Requests are most of what a seed costs."""
 
+KEY_VALUE_ACTIONS: Final = (40, 60, 90)
+"""The same for a user's state machine, whose clients are a run's only load. Faults prevent many of the actions."""
+
 VISITS: Final = (4, 6, 6, 8, 14)
 """Choices for the number of times that visitors start calls. Each time costs about three requests."""
 
@@ -61,3 +64,11 @@ def draw_clients(random: Random, duration_s: float, *, is_calm: bool = False, is
         "attempt_timeout_s": attempt_timeout_s,
         "operation_timeout_s": operation_timeout_s,
     }
+
+
+def draw_key_value_clients(random: Random, duration_s: float) -> dict[str, Any]:
+    """Return the fields of a plan that differ for a user's state machine, whose clients use nothing of the chat."""
+    clients = random.choice((3, 4, 5))  # up to half of them only read, so at least two write
+    rate = round(random.choice(KEY_VALUE_ACTIONS) / clients / duration_s, 2)
+    unused = {"auth": "header", "mix": {}, "visits": {}, "subscribers": (), "probes": 0, "audit_rate": 0.0}
+    return {"clients": clients, "rate_per_client": rate, **unused}

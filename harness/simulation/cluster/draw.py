@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from harness.chat.workloads.revoked_subscribers import draw_behavior, draw_behaviors
 from harness.randomness import substream
-from harness.simulation.cluster.client_mix import draw_clients
+from harness.simulation.cluster.client_mix import draw_clients, draw_key_value_clients
 from harness.simulation.cluster.faults import CLOCK_ERRORS_MS, FAULT_KINDS
 from harness.simulation.cluster.moments import MOMENTS
 from harness.simulation.cluster.operators import OPERATOR_ACTIONS
@@ -128,7 +128,7 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
     if any(fault.trigger == "snapshot-install" for fault in plan.faults):
         plan = replace(plan, options=plan.options | SNAPSHOT_OPTIONS[1])  # or no node would fall far enough behind
     if state_machine:
-        plan = replace(plan, auth="header")  # its clients have no accounts
+        plan = replace(plan, **draw_key_value_clients(substream(seed, "key-value clients"), duration_s))
     if not is_calm and random.random() < 0.25:
         plan = replace(plan, limits=plan.limits | NO_RETRIES)
     if not is_calm and random.random() < 0.2:
@@ -155,7 +155,7 @@ def _with_late_writes(plan: Plan, random: Random) -> Plan:
 def _with_episode(plan: Plan, random: Random) -> Plan:
     """If a plan has visitors, begin it with a single fault under a burst of load, and a subscriber that stays with the
     target. Faults and load that are drawn independently seldom meet, and amid many faults no subscription lasts."""
-    if not plan.visits or plan.voters < 3 or plan.state_machine:
+    if not plan.visits or plan.voters < 3:
         return plan
     (kind, trigger, duration_s, recovery_s), node = random.choice(EPISODES), random.randint(1, plan.voters)
     fault = Fault(kind, EPISODE_START_S, duration_s, node, trigger, seed=random.getrandbits(16), load=EPISODE_LOAD)

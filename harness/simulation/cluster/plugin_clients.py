@@ -17,8 +17,11 @@ import msgspec
 import trio
 
 from harness.chat.plugin_run import Digests, KeyValueCaller
+from harness.chat.workloads.client_calls import Service
 from harness.randomness import substream
-from harness.run.keyed_workload import MIXES, KeyedWorkload
+from harness.recorder import Value
+from harness.run.keyed_workload import KeyedWorkload, Mix
+from harness.run.recorded_calls import Completion
 from harness.run.verdict import NOT_DETERMINISTIC
 from harness.simulation.cluster.clients import HEALTHY_TIMEOUTS_S, Clients
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
@@ -34,7 +37,17 @@ from impl.raft.messages import Entry
 
 BETWEEN_KILLS_S = (0.5, 5.0)
 
-COVERAGE = ("state machine process killed",)
+MIX = Mix({"get": 10, "put": 30, "cas": 60}, string_values=True, keys=2, mismatch_share=0.35, reads_back=True)
+"""A simulated run has too few operations to rely on chance for a compare that fails, or for a read after a write."""
+
+HEALTHY_ACTIONS = 20
+"""The number of actions after the faults, which may have prevented every earlier one."""
+
+KILLED, COMPARE_SUCCEEDED, COMPARE_FAILED = COVERAGE = (
+    "state machine process killed",
+    "compare-and-set succeeded",
+    "compare-and-set found another value",
+)
 
 PROBES = (
     ("apply", {"put": "k", "value": "a"}),
@@ -58,6 +71,20 @@ def program_problem(program: Path) -> str:
     return ""
 
 
+class CountingCaller(KeyValueCaller):
+    """Counts the results of compares as coverage events."""
+
+    def __init__(self, journal: Journal, service: Service, lane: int) -> None:
+        super().__init__(service, lane)
+        self._journal = journal
+
+    async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float) -> Completion:
+        done = await super().call(f, request, node=node, timeout_s=timeout_s)
+        if f == "cas" and done.outcome == "ok":
+            self._journal.coverage[COMPARE_SUCCEEDED if done.value["reply"] is True else COMPARE_FAILED] += 1
+        return done
+
+
 class PluginClients(Clients):
     """Key-value clients of a user's state machine. Also compares the effects of each command, and kills the program."""
 
@@ -67,7 +94,7 @@ class PluginClients(Clients):
     def __init__(self, plan: Plan, cluster: SimulatedCluster, journal: Journal) -> None:
         super().__init__(plan, cluster, journal)
         self.service = self._new_service()
-        self.workload = KeyedWorkload(self._params, self.recorder, partial(KeyValueCaller, self.service), MIXES["kv"])
+        self.workload = KeyedWorkload(self._params, self.recorder, partial(CountingCaller, journal, self.service), MIX)
         self._digests = Digests(())
         cluster.options = cluster.options | {"state_machine": Path(plan.state_machine)}
         self._plugins: dict[NodeProcess, PluginProcess] = {}
@@ -112,12 +139,14 @@ class PluginClients(Clients):
             if running := [(one.node_id, pid) for one, plugin in self._plugins.items() if (pid := plugin.pid)]:
                 node_id, pid = random.choice(running)
                 os.kill(pid, signal.SIGKILL)
-                self._journal.coverage[COVERAGE[0]] += 1
+                self._journal.coverage[KILLED] += 1
                 self._journal.note("fault", f"the state machine's process on node {node_id} is killed", node_id)
 
     async def check_recovery(self) -> None:
         """After all faults have healed, check that every member serves every key and lists the same digests."""
         self._connect(self._members(), HEALTHY_TIMEOUTS_S)
+        await self.workload.run_one_client(HEALTHY_ACTIONS)
+        self._connect(self._members(), HEALTHY_TIMEOUTS_S)  # an operator's abandoned request may have removed one
         if missing := await self.workload.wait_for_progress() or await self.workload.read_everything():
             return self._journal.fail("liveness", missing)
         listed = Digests(self.service.urls)

@@ -5,6 +5,8 @@ import os
 import pytest
 from msgspec.structs import replace
 
+from harness.chat.workloads.subscribers import Behavior
+from harness.simulation.cluster.draw import draw_plan
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.plugin_clients import COVERAGE, program_problem
 from harness.simulation.cluster.run import Simulation, run_plan
@@ -32,9 +34,10 @@ def changed(folder, right, wrong):
 
 @pytest.mark.long
 def test_the_example_passes_under_faults_through_all_routes_and_repeats(tmp_path):
-    faults = (Fault("kill", 0.5, 0.2), Fault("power-loss", 1.5, 1.0), Fault("isolate", 3.0, 1.0))
+    faults = (Fault("kill", 0.5, 0.2, load=5), Fault("power-loss", 1.5, 1.0), Fault("isolate", 3.0, 1.0))
     options = {"snapshot_entries": 12, "keep_entries": 0}
     plan = replace(PLAN, duration_s=5.1, rate_per_client=8.0, faults=faults, options=options)
+    plan = replace(plan, audit_rate=1.0, subscribers=(Behavior(node=1),))  # like the load, these apply only to the chat
     simulation, sent = Simulation(plan, tmp_path), bytearray()
     simulation.cluster.network.on_send.append(lambda _, data: sent.extend(data))
     simulation.run(tmp_path)
@@ -60,6 +63,22 @@ def test_a_wrong_program_fails(right, wrong, voters, name, tmp_path):
     failure = run_plan(replace(PLAN, voters=voters, clients=4, state_machine=str(program))).failure
     assert failure.property == name
     assert any(" cas " in event.text for event in failure.evidence) == (name == "linearizability")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("right", "wrong"),
+    [
+        ("if state.get(key) != expected:", "if False:"),
+        (PUT, PUT.replace("state[key] = value", "state[key] = state.get(key) or value")),
+        (f"return False\n{PUT}", "return False\n            return True\n"),
+    ],
+    ids=["compare that always matches", "put that keeps an existing value", "compare that does not write"],
+)
+def test_drawn_plans_find_a_wrong_program_within_three_seeds(right, wrong, tmp_path):
+    program = str(changed(tmp_path, right, wrong))
+    failures = (run_plan(draw_plan(seed, state_machine=program)).failure for seed in (1, 2, 3))
+    assert next((failure.property for failure in failures if failure), None) == "linearizability"
 
 
 def test_a_program_that_cannot_be_simulated_is_named(tmp_path):
