@@ -105,10 +105,14 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
                     self.configuration = self._configurations[entry.index] = configuration
                     self._check_changes()
 
+    def pending_changes(self) -> list[Configuration]:
+        """Return the configurations that were requested and may still be committed."""
+        index = max(self._configurations)
+        return [one.wanted for one in self._changes if one.may_commit and one.expected_index >= index]
+
     def possible_voters(self) -> list[tuple[int, ...]]:
         """Return the sets of voters that are in force, or may still come into force through a request already made."""
-        index = max(self._configurations)
-        pending = [one.wanted.voters for one in self._changes if one.may_commit and one.expected_index >= index]
+        pending = [wanted.voters for wanted in self.pending_changes()]
         return [voters for voters in (self.configuration.voters, self.configuration.outgoing, *pending) if voters]
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:

@@ -20,9 +20,11 @@ from harness.simulation.cluster.operators import OPERATOR_ACTIONS, Operator
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.supervisor import Supervisor
+from harness.simulation.runtime.scheduler import wait_out
 from impl.client.client import Client
 from impl.client.connections import open_http
 from impl.client.operator import REQUEST_TIMEOUT_S, OperatorError
+from impl.http.limits import CHANGE_TIMEOUT_S
 from impl.transport.tcp import RECONNECT_MAX_S
 
 LASTING_FAULTS = ("isolate", "one-way", "kill", "power-loss", "pause", "hung-disk", "full-disk")
@@ -155,7 +157,14 @@ class Nemesis:
         if self._calm is not None:
             self._calm.check_history(history)
         await self.supervisor.wait_until_undisturbed([*self._cluster.machines])
+        await self._liveness.wait_until_settled(self._members)
+        await wait_out(self._abandoned_change, CHANGE_TIMEOUT_S)
         await self._enroll_all()
+
+    def _abandoned_change(self) -> str:
+        """Return a description if a node may still be retrying a change that the operator gave up on, or else ""."""
+        is_busy = any(node.raft.requests.statistics().open for node in self._cluster.nodes.values())
+        return "a change may be pending" if is_busy and self._operator.responses.pending_changes() else ""
 
     async def _enroll_all(self) -> None:
         problem = ""
