@@ -203,7 +203,9 @@ def _draw_faults(random: Random, nodes: int, duration_s: float) -> tuple[Fault, 
 
 def _draw_calm_actions(random: Random, nodes: int, duration_s: float) -> tuple[Fault, ...]:
     times_s = sorted(random.uniform(0, duration_s / 2) for _ in range(12))
-    actions = (_draw_fault(random, random.choice(CALM_ACTIONS), at_s, nodes) for at_s in times_s)
+    first = random.choice(("join", "join", "replace-node"))  # amid faults, these seldom complete
+    kinds = (first, *random.choices(CALM_ACTIONS, k=len(times_s) - 1))
+    actions = (_draw_fault(random, kind, at_s, nodes) for kind, at_s in zip(kinds, times_s, strict=True))
     return tuple(replace(action, duration_s=min(action.duration_s, 0.2)) for action in actions)
 
 
