@@ -51,7 +51,8 @@ async def test_with_a_generic_workload_each_node_has_its_files_in_its_own_folder
     "arguments",
     [
         "--faults clock-step,partial-partition,slow-link",
-        "--faults kill,rolling-restart --lose-unsynced",
+        "--faults kill --lose-unsynced",
+        "--faults rolling-restart",  # alone: on a busy machine it overruns, and a later kill finds its node down
         "--faults disk-slow --system chat --trace",
     ],
 )

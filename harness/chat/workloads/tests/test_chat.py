@@ -13,7 +13,7 @@ import trio
 import trio.testing
 
 from harness.chat.workloads import chat
-from harness.chat.workloads.chat import KINDS, ChatWorkload, SetUpFailed
+from harness.chat.workloads.chat import KINDS, MIX, ChatWorkload, SetUpFailed
 from harness.chat.workloads.tests.spec_service import SpecifiedService
 from harness.recorder import Recorder, Value
 from harness.run.checker_process import check_history
@@ -133,8 +133,12 @@ async def test_a_service_that_forgets_its_stored_responses_is_detected(
 @pytest.mark.long
 @pytest.mark.parametrize("bug", [KEPT_SEAT, MUTINY, KEPT_TEXT], ids=lambda bug: bug.name)
 async def test_a_service_that_ignores_permissions_is_detected(
-    autojump_clock: trio.testing.MockClock, tmp_path: Path, bug: Bug
+    autojump_clock: trio.testing.MockClock, tmp_path: Path, bug: Bug, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """With the full mix too, but the core is short only if each client makes one call at a time."""
+    assert await contradiction(tmp_path, RunParams(seed=0, duration_s=40, clients=4), bug)
+    sequential = {name: weight for name, weight in MIX.items() if name not in ("send_batch", "burst")}
+    monkeypatch.setattr("harness.chat.workloads.chat.MIX", sequential)
     core = await contradiction(tmp_path, RunParams(seed=0, duration_s=40, clients=4), bug)
     assert 1 <= len(core) <= 10
 

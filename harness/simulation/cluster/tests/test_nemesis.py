@@ -5,6 +5,7 @@ from contextlib import suppress
 import pytest
 import trio
 
+from harness.simulation.checks import recovery
 from harness.simulation.checks.liveness import CalmChecks
 from harness.simulation.cluster.draw import draw_plan
 from harness.simulation.cluster.faults import FAULT_KINDS
@@ -131,7 +132,8 @@ CASES = {
 
 @pytest.mark.long
 @pytest.mark.parametrize("case", CASES)
-def test_a_check_fails_on_its_bug(case):
+def test_a_check_fails_on_its_bug(case, monkeypatch):
+    monkeypatch.setattr(recovery, "TRIAL_RATE", 0)  # a trial recovery would report some of these bugs first
     replacement, plan, name, words = CASES[case]
     with injected(Bug(case, case, (replacement,))):
         failure = run_plan(plan).failure
