@@ -101,7 +101,7 @@ class Visitors:
         self._bodies: dict[str, bytes] = {}  # by ETag
         self._calling = trio.CancelScope()
         self.not_done = ""
-        """Describes the first call that no node carried out, although its client could choose among several."""
+        """Describes the first call that no node executed, although its client could choose among several."""
         self.violation = ""
         """Describes the first wrong response to a plain request; empty if there is none."""
 

@@ -1,4 +1,4 @@
-"""Carries out the faults and operator actions of a plan, and then leads the cluster back to health."""
+"""Executes the faults and operator actions of a plan, and then leads the cluster back to health."""
 
 from __future__ import annotations
 
@@ -117,7 +117,7 @@ class Nemesis:
         return random.choice([other for other in self._cluster.machines if other != node_id] or [node_id])
 
     async def _run_calmly(self, calm: CalmChecks) -> None:
-        """Carry out one action at a time, each once the cluster has absorbed the previous one."""
+        """Execute one action at a time, each once the cluster has absorbed the previous one."""
 
         async def settle() -> None:
             await self._liveness.wait_until_settled(self._members)
