@@ -53,6 +53,8 @@ class ConnectionLimiter:
         self._addresses: Counter[str] = Counter()
         self.evicted = 0
         """The number of idle connections closed to admit new ones."""
+        self.peak_streams_per_address = 0
+        """The largest number of streams that one client address has ever had open at once."""
 
     @property
     def slots(self) -> int:
@@ -63,11 +65,6 @@ class ConnectionLimiter:
     def max_per_address(self) -> int:
         """The largest number of connections, not counting streams, that any one client address has open."""
         return max(self._addresses.values(), default=0)
-
-    @property
-    def max_streams_per_address(self) -> int:
-        """The largest number of streams that any one client address has open."""
-        return max(self._stream_addresses.values(), default=0)
 
     def refusal_reason(self, address: str) -> str:
         """Return which limit forbids another connection from this address, or an empty string if none does."""
@@ -100,6 +97,7 @@ class ConnectionLimiter:
         self.release(slot)
         self._streams[slot] = None
         self._stream_addresses[slot.address] += 1
+        self.peak_streams_per_address = max(self.peak_streams_per_address, self._stream_addresses[slot.address])
         return ""
 
     def release(self, slot: Slot) -> None:

@@ -43,7 +43,6 @@ from harness.simulation.runtime.network import Socket
 from harness.simulation.runtime.scheduler import CURRENT_PROCESS
 from impl.api.routing import Operation
 from impl.chat import commands
-from impl.chat.commands.replies import hides_outcome
 from impl.chat.secrets import digest_of
 from impl.client import outcomes
 from impl.client.client import Client
@@ -478,7 +477,11 @@ class CheckedClient(Client):
         parts = list(parts)
         part = next((part for part in parts if part.outcome in ("done", "unknown")), None)
         has_txn_id = part is None or all(hasattr(command, "txn_id") for command in part.commands)
-        if part and (isinstance(result, NotDone | RequestInvalid) or hides_outcome(result, has_txn_id=has_txn_id)):
+        # Independent of the client's own rule. A retry without a transaction id is executed again.
+        is_inconclusive = isinstance(result, commands.Rejected) and (
+            result.reason in api_model.SESSION_REASONS or not has_txn_id
+        )
+        if part and (isinstance(result, NotDone | RequestInvalid) or is_inconclusive):
             detail = f"the client reports {shortened(repr(result), 60)}, but an attempt may have had an effect"
             self._journal.fail("client-conclusion", detail, _events(part, parts[-1]))
 

@@ -66,7 +66,7 @@ def sizes_and_bounds(process: NodeProcess) -> Iterable[tuple[str, int, int]]:
     yield "bytes of recent messages", sum(size for _, size in dispatcher._recent), limits.recent_bytes
     yield "cached tokens", len(server.authenticator._cache), limits.token_cache_size
     yield "connections of one address", http.address_connections, limits.address_connections_max
-    yield "streams of one address", http.address_streams, limits.address_streams_max
+    yield "streams of one address", http.peak_address_streams, limits.address_streams_max
     yield "connections that wait for a slot", http.waiting_connections, limits.refusals_max
     yield "connection slots", http.slots, min(http.open_connections, limits.connections_max + limits.streams_max)
     if len(cache.pages) > 1:  # a single page may exceed the limit

@@ -245,6 +245,7 @@ class CommittedLog:
                 self._fail("specified-state", node_id, f"ends at entry {index}", f"stores {text}", causes)
 
     def _specified_state(self, index: int, _last_index: int) -> LogicalState:
+        """``_last_index`` is part of the cache key: the stored responses change if the log grows between two nodes."""
         state = self.states[index]
         state = _with_responses(state, tuple(chain(state.chat.responses, *self._responses.values())))
         logical = specified_state(state._replace(chat=chat.advance_time(state.chat, 0)))  # drops expired responses

@@ -87,9 +87,10 @@ class AuthBootstrap:
         self._snapshots = snapshots
         self.is_reachable: Final = is_reachable(node.config)
         self._may_be_new = self.is_reachable
-        log_tail = node.driver.core.log.slice(node.driver.core.commit_index + 1, node.driver.core.log.last_index)
+        raft_log, commit_index = node.driver.core.log, node.driver.core.commit_index
         self.confirms_trust = self.is_reachable or (
-            not self._machine.needs_sessions and any(map(_may_require_login, log_tail))
+            not self._machine.needs_sessions
+            and any(map(_may_require_login, raft_log.slice(commit_index + 1, raft_log.last_index)))
         )
         """Whether stale reads without a session must use ``stale_index``. On loopback that is only until the log is
         replayed, if a crash may have rolled the database back to before login became mandatory."""
