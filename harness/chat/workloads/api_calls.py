@@ -124,6 +124,17 @@ ADMINISTRATIVE: Final = (
 )
 """The calls that only an administrator may make, in an order in which all can succeed."""
 
+THEMES: Final = (
+    ("send", "reply", "edit", "search", "edit", "search", "forget_own", "search", "delete", "search", "mentions"),
+    ("send", "send_many", "reply", "edit", "react", "delete", "mark_read", "own_chats", "poll", "read_around"),
+    ("join", "join", "leave", "invite", "uninvite", "remove", "give_role", "make_private", "delete", "rename", "roles"),
+    ("close_registration", "register", "register", "register", "open_registration", "register", "promote", "demote"),
+)
+"""Groups of calls whose outcomes depend on each other, each in an order in which they do."""
+
+CLOSING: Final = ("close_account", "close_account_of")
+"""The calls after which a visitor can do nothing more."""
+
 UNRECORDABLE: Final = ("register", "close_account", "close_account_of", "close_registration")
 """The calls that a history cannot account for. They change the number of users, which its responses include, or make
 the nodes reject new users."""

@@ -8,16 +8,17 @@ module checks only the plain requests, for which there is none.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from itertools import chain, cycle, islice
 from random import Random
 from typing import Final
 
 import httpx2
 import trio
 
-from harness.chat.workloads.api_calls import ADMINISTRATIVE, CALLS, REVOKED, UNRECORDABLE, Arguments
+from harness.chat.workloads.api_calls import ADMINISTRATIVE, CALLS, CLOSING, REVOKED, THEMES, UNRECORDABLE, Arguments
 from harness.chat.workloads.chat import NO_SUCH_USER
 from harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, Service
 from harness.chat.workloads.sessions import ADMINISTRATOR
@@ -53,6 +54,12 @@ BURST: Final = {
 }
 """The weights of the calls in a burst."""
 
+ROUND_CALLS: Final = 16
+"""The number of calls in one round of a tour."""
+
+QUERY_STRINGS: Final = {"/v1/search": "?text={word}", "/v1/users": "?ids={user}"}
+"""The parameters that a path requires."""
+
 MAX_OPEN_VISITS: Final = 4
 """Bounds the requests that pile up while there is no leader. Each costs CPU time for as long as a node retries it."""
 
@@ -75,6 +82,7 @@ class Visitor:
     session: str = ""  # the token of its login session; empty if it has none
     tokens: list[str] = field(default_factory=list)  # all that it ever had
     chats: list[int] = field(default_factory=list)
+    texts: dict[int, int] = field(default_factory=dict)  # by chat, the number of the last message that it can edit
 
 
 class Visitors:
@@ -172,6 +180,48 @@ class Visitors:
             with suppress(*CLIENT_ERRORS):
                 token = await (await self._own_client(visitor, self._service.client(0))).make_token("a", scope="write")
                 await self._service.through[node].in_session(token, visitor.user_id).read(chat)  # fills its caches
+
+    async def tour(self, rounds: int) -> None:
+        """Make rounds of calls without pauses. Every other round has a theme, and the rest go through all calls."""
+        rng, people = self._rng, [*self._visitors]
+        if self._needs_login:
+            people += [Visitor(ADMINISTRATOR, int(NO_SUCH_USER))] * 2  # its token identifies it
+        others = [name for name in rng.sample([*CALLS], len(CALLS)) if name not in CLOSING]
+        themes, deck = cycle(rng.sample(THEMES, len(THEMES))), cycle(others)
+
+        async def work(names: Iterator[str], chat: int) -> None:
+            for name in names:
+                is_privileged = name in (*ADMINISTRATIVE, "register")
+                with suppress(*CLIENT_ERRORS):
+                    await self._make_stop(name, rng.choice(people if is_privileged else self._visitors), chat)
+
+        for number in range(rounds):
+            if not set.intersection(*({*visitor.chats} for visitor in self._visitors)):
+                with suppress(*CLIENT_ERRORS):
+                    await self._follow(FIRST_CHAT)
+            theme = () if number % 2 else next(themes)
+            names = islice(chain(theme, rng.choices(theme, k=ROUND_CALLS)) if theme else deck, ROUND_CALLS)
+            chat = max(self._lengths, key=lambda one: sum(one in each.chats for each in people), default=1)
+            async with trio.open_nursery() as nursery:
+                for _ in range(rng.choice((1, 1, 2, 4))):
+                    nursery.start_soon(work, names, chat)
+        await work(iter((*CLOSING, *rng.sample(others, ROUND_CALLS))), next(reversed(self._lengths), 1))
+
+    async def _make_stop(self, name: str, visitor: Visitor, chat: int) -> None:
+        """Make one call of a tour, mostly about this chat and the caller's last text. Some reads are conditional."""
+        rng, (method, path) = self._rng, CALLS[name].route.split()
+        if CALLS[name].shown_by == REVOKED or rng.random() < 0.1:
+            return await self._visit(name)
+        client = await self._own_client(visitor, rng.choice(self._service.callers).client)
+        arguments = self._arguments(visitor)
+        if rng.random() < 0.85:
+            author = visitor if chat in visitor.texts and rng.random() < 0.7 else rng.choice(self._visitors)
+            arguments = replace(arguments, chat=chat, seq=author.texts.get(chat, arguments.seq))
+        if name == "register" and rng.random() < 0.5:
+            arguments = replace(arguments, word=f"guest{rng.randrange(100)}")
+        if method == "GET" and rng.random() < 0.25:
+            return await self._get(client, (path + QUERY_STRINGS.get(path, "")).format_map(vars(arguments)))
+        return await self._call(name, visitor, client, arguments)
 
     async def finish(self) -> None:
         """After all faults have healed, make the calls that lack a response, and those that need a privilege."""
@@ -290,6 +340,7 @@ class Visitors:
             case commands.Posted():
                 self._lengths[chat] = result.seq
                 visitor.chats += [chat] * (name == "join")
+                visitor.texts |= {chat: result.seq} if name in ("send", "reply") else {}
             case str():
                 visitor.tokens.append(result)
             case None if name == "set_password":

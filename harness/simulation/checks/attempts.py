@@ -145,7 +145,8 @@ class AttemptChecker:
         self._usernames: dict[int, str] = {}
         self._passwords: dict[str, set[str]] = {}  # for each hash, the passwords that it may be the hash of
         self._starts: defaultdict[int, list[tuple[float, NodeProcess, int]]] = defaultdict(list)  # with applied index
-        self._leaderships: defaultdict[int, list[tuple[int, int]]] = defaultdict(list)  # terms and leaders, by node
+        self._leaderships: defaultdict[int, list[tuple[int, int, bool]]] = defaultdict(list)
+        """By node, its terms and leaders, and whether it had the leader's URL."""
         log.on_write.append(self._check_committed)
         log.requests_for = lambda writes: _events(*(part for write in writes for part in self._askers(write)[-2:]))
         cluster.on_start.append(self._observe)
@@ -157,12 +158,17 @@ class AttemptChecker:
 
     def _observe(self, process: NodeProcess) -> None:
         raft, leaderships = process.node.raft, self._leaderships[process.node_id]
+        configured = {process.node_id, *raft.config.peer_urls}
+
+        def leadership(core: Core) -> tuple[int, int, bool]:
+            leaders = (member for member in core.configuration.members if member.node_id == core.leader_id)
+            return core.term, core.leader_id, any(one.url or one.node_id in configured for one in leaders)
 
         def note_leadership(core: Core, *_: object) -> None:
-            if not process.has_ended and leaderships[-1] != (core.term, core.leader_id):
-                leaderships.append((core.term, core.leader_id))
+            if not process.has_ended and leaderships[-1] != (now := leadership(core)):
+                leaderships.append(now)
 
-        leaderships.append((raft.driver.core.term, raft.driver.core.leader_id))
+        leaderships.append(leadership(raft.driver.core))
         raft.driver.on_step.append(note_leadership)
         self._starts[process.node_id].append((self._cluster.clock.now, process, raft.machine.applied_index))
 
@@ -269,9 +275,14 @@ class AttemptChecker:
             return
         url, leader = response.headers.get(header_formats.LEADER_HEADER), self._cluster.machines.get(leader_id)
         known = self._leaderships[attempt.node_id][attempt.begin_leadership :]
-        if node_id != attempt.node_id or (term, leader_id) not in known or url not in (None, leader and leader.url):
+        is_true = (term, leader_id, bool(url)) in known and url in (None, leader and leader.url)
+        if node_id != attempt.node_id or not is_true:
             detail = f"node {attempt.node_id} responds as node {node_id} with leader {leader_id} ({url}) in term {term}"
-            self._fail("leader-headers", f"{detail}, but its terms and leaders were {known}", attempt.parts[0])
+            self._fail(
+                "leader-headers",
+                f"{detail}, but its (term, leader, has URL) were {known}",
+                attempt.parts[0],
+            )
 
     def _check_response(self, attempt: _Attempt, response: httpx2.Response, found: Json) -> None:
         operation, first = attempt.question.operation, attempt.parts[0]

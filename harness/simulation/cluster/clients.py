@@ -164,7 +164,10 @@ class ChatClients(Clients):
     async def run(self) -> None:
         """Make requests until ``stop`` is called."""
         self._connect(self.service.urls, (self._plan.attempt_timeout_s, self._plan.operation_timeout_s))
-        await self.users.run()
+        async with trio.open_nursery() as nursery:
+            if self.users.visitors is not None and self._plan.tour_rounds:
+                nursery.start_soon(self.users.visitors.tour, self._plan.tour_rounds)
+            await self.users.run()
 
     def stop(self) -> None:
         self.users.stop()

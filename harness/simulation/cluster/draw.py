@@ -92,9 +92,17 @@ EPISODE_START_S, EPISODE_LOAD = 0.3, 14
 
 CALM_ACTIONS = tuple(kind for kind in OPERATOR_ACTIONS if kind != "concurrent-changes")
 
+TOUR_PERIOD, TOUR_SEED = 6, 2
+"""The seeds with this remainder spend their time on the API's calls instead of on faults."""
+
+TOUR_FAULTS = ("reset", "reset", "hung-disk", "pause", "kill")
+"""The faults of a tour. They leave outcomes unknown, and cost little."""
+
 
 def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
     """Return the plan of a seed."""
+    if seed % TOUR_PERIOD == TOUR_SEED and not state_machine:
+        return replace(_draw_tour(seed), bug=bug)
     random = substream(seed, "plan")
     is_calm, tls = random.random() < 1 / 10, random.random() < 1 / 16
     voters = random.choice((3, 3, 3, 3, 4, 5) if is_calm else (2, 3) if tls else VOTERS)
@@ -137,6 +145,29 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
         return _with_episode(_with_late_writes(plan, substream(seed, "late writes")), substream(seed, "episode"))
     options = plan.options | {"user_writes_per_s": 0}
     return replace(plan, mode="calm", options=options, operation_timeout_s=10.0)
+
+
+def _draw_tour(seed: int) -> Plan:
+    """Return a plan with a small cluster, a few short faults, hundreds of visitors' calls and many probes."""
+    random = substream(seed, "tour")
+    voters, needs_login = random.choice((1, 1, 1, 3)), seed // TOUR_PERIOD % 2 == 0
+    faults = (_draw_fault(random, random.choice(TOUR_FAULTS), 0.1 * step, voters) for step in range(1, 6))
+    return Plan(
+        seed=seed,
+        duration_s=1.0,
+        voters=voters,
+        options=_draw_options(random) | {"user_writes_per_s": 0, "snapshot_entries": 60, "snapshot_bytes": 2**20},
+        limits=draw_limits(random, is_calm=True) | SLOW_RETRIES,
+        auth="required" if needs_login else "header",
+        subscribers=(replace(draw_behavior(random), visitor=True),),
+        rate_per_client=1.0,
+        visits={"delete_chat": 1},
+        visit_rate=0.1,
+        tour_rounds=16 if voters == 1 else 8,
+        probes=40 if needs_login else 240 // voters,  # they have no token
+        attempt_timeout_s=0.15,
+        faults=tuple(replace(fault, duration_s=min(fault.duration_s, 0.2), trigger="write") for fault in faults),
+    )
 
 
 def _with_late_writes(plan: Plan, random: Random) -> Plan:

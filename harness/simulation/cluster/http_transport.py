@@ -57,7 +57,7 @@ def new_transport(
 def find_operation(method: str, path: str) -> tuple[Operation | None, dict[str, str]]:
     """Return the API operation of a request, if any, and the parameters in its path."""
     for operation in OPERATIONS:
-        if operation.method == method and (found := _compile_path(operation.path)[0].match(path)):
+        if operation.method == method and (found := _compile_path(operation.path)[0].fullmatch(path)):
             return operation, found.groupdict()
     return None, {}
 

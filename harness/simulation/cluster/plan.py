@@ -70,6 +70,8 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     visits: dict[str, int] = {}
     """The weights of the visitors' calls, which ``harness.chat.workloads.api_calls`` lists; empty for no visitors."""
     visit_rate: float = 2.0
+    tour_rounds: int = 0
+    """The number of rounds of calls of all kinds that the visitors make without pauses, even past the plan's end."""
     probes: int = 0
     """The number of requests at the end that probe the API's validation."""
     audit_rate: float = 0.0

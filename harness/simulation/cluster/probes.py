@@ -44,6 +44,8 @@ RULES: dict[str, list[Probe]] = {
     + [("header", USER_HEADER, user, 401) for user in ("x", [], ["1", "1"], str(2**63))]
     + [("header", "Authorization", "Bearer 1", 401), ("header", "Via", "a", 403), ("header", "Origin", "null", 0)],
     "join": [("header", TXN_HEADER, ["a", "b"], 422), ("method", "", "PATCH", 405)],
+    "members": [("suffix", "", suffix, 404) for suffix in ("%0A", "/", "x", "/1/2")]
+    + [("method", "", method, 405) for method in ("POST", "OPTIONS")],
     "socket": [("header", "Origin", "null", 403), ("header", "Upgrade", "other", 426)],
     "search": [("query", "text", " ".join(map(str, range(32 + over))), 422 * over) for over in (0, 1)],
     "users": [("query", "ids", ",".join("1" * (250 + over)), 422 * over) for over in (0, 1)],
@@ -112,6 +114,7 @@ async def send_probes(plan: Plan, service: Service, state: State, journal: Journ
         parts: dict[str, dict[str, Any]] = {
             "method": {"": operation.method},
             "path": {"chat": chat.chat_id, "user": min(chat.members), "session": 1, "txn_id": 1},
+            "suffix": {"": ""},
             "query": {key: 1 for key in ("ids", "text", "since") if key in operation.query_names},
             "header": {USER_HEADER: str(min(chat.members))},
             "body": {"": next((_plain(schema) for place, _, schema in _schemas(operation) if place == "body"), b"")},
@@ -121,7 +124,7 @@ async def send_probes(plan: Plan, service: Service, state: State, journal: Journ
         with suppress(httpx2.TransportError):
             response = await service.http.request(
                 parts["method"][""],
-                urls[number % len(urls)] + path,
+                urls[number % len(urls)] + path + parts["suffix"][""],
                 params=parts["query"],
                 headers=[(key, one) for key, v in parts["header"].items() for one in (v if type(v) is list else [v])],
                 content=body if isinstance(body, bytes) else json.dumps(body),

@@ -53,6 +53,7 @@ def check_plan(plan: Plan) -> None:
         ("latency_s and disk_latency_s", (*plan.latency_s, plan.disk_latency_s), 0.00001, MAX_LATENCY_S),
         ("rates and timeouts", (plan.rate_per_client, plan.attempt_timeout_s, plan.operation_timeout_s), 0.001, 1000),
         ("the load of a fault", (fault.load for fault in plan.faults), 0, 1000),
+        ("tour_rounds", (plan.tour_rounds,), 0, 100),
         ("window_bytes", (plan.window_bytes,), 1024, 2**30),
     )
     for name, values, least, most in ranges:

@@ -9,7 +9,7 @@ from random import Random
 import httpx2
 import pytest
 
-from harness.chat.workloads.api_calls import CALLS, REVOKED, UNRECORDABLE
+from harness.chat.workloads.api_calls import CALLS, CLOSING, REVOKED, THEMES, UNRECORDABLE
 from harness.chat.workloads.client_calls import CLIENT_ERRORS, Service
 from harness.chat.workloads.subscribers import TRANSPORTS
 from harness.chat.workloads.visitors import Visitor, Visitors
@@ -44,7 +44,11 @@ def test_every_route_of_the_api_is_exercised():
 
 
 def test_the_table_refers_only_to_its_own_rows():
-    assert {call.shown_by for call in CALLS.values()} | {*UNRECORDABLE} <= {"", REVOKED, *CALLS}
+    assert {call.shown_by for call in CALLS.values()} | {*UNRECORDABLE, *CLOSING}.union(*THEMES) <= {
+        "",
+        REVOKED,
+        *CALLS,
+    }
 
 
 async def test_each_call_requests_the_route_that_it_names():

@@ -178,7 +178,7 @@ def test_an_aimed_fault_strikes_at_its_moment():
 
 
 def test_plans_use_every_kind_moment_mode_and_cluster_size():
-    plans = [draw_plan(seed) for seed in range(200)]
+    plans = [draw_plan(seed) for seed in range(300)]  # about 1 in 100 has six machines
     faults = [fault for plan in plans for fault in plan.faults]
     assert {fault.kind for fault in faults} == {*FAULT_KINDS, *OPERATOR_ACTIONS}
     assert {fault.trigger for fault in faults} == {"", *MOMENTS}

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from harness.simulation.checks.api_contract import conforms
@@ -12,6 +14,7 @@ from impl.api import app, parameters, request_body
 from impl.api.common_headers import CommonHeaders
 from impl.api.openapi import OPERATIONS
 from impl.http.problems import Problem
+from impl.node.node import Node
 from model_checks.mutants import Bug, injected, wrap
 
 
@@ -49,11 +52,22 @@ def test_a_correct_node_passes_every_probe(auth, seed):
     assert run_probes(auth=auth, seed=seed) is None
 
 
+def allow_trailing_newline(original, route, *given):
+    original(route, *given)
+    route.path_regex = re.compile(route.path_regex.pattern.removesuffix(r"\Z") + "$")
+
+
+def omit_cache_control(original, *given):
+    return [header for header in original(*given) if header[0].lower() != b"cache-control"]
+
+
 BUGS = {
     "invalid-request: parameter": wrap(app, "check_query_names", lambda *_: None),
     "invalid-request: duplicate key": wrap(request_body, "_reject_duplicate_keys", lambda *_: None),
+    "invalid-request: path": wrap(app.ExactRoute, "__init__", allow_trailing_newline),
+    "leader-headers: no URL": wrap(Node, "leadership", lambda original, self: original(self)._replace(leader_url="")),
     "valid-request": wrap(parameters, "words_in", lambda original, text: original(text + " more")),
-    "declared-response: header": wrap(CommonHeaders, "extend", lambda original, *given: original(*given)[:-2]),
+    "declared-response: header": wrap(CommonHeaders, "extend", omit_cache_control),
     "declared-response: body": wrap(Problem, "body", lambda original, self: original(self).replace(b"title", b"name")),
 }
 
