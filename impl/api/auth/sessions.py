@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from hmac import compare_digest
 from typing import NamedTuple, cast
 
@@ -40,7 +41,7 @@ from impl.chat.secrets import digest_of
 from impl.chat.service import ChatService, Outcome, execute_many, search
 from impl.http.header_formats import read_token
 from impl.http.problems import Problem, unauthenticated
-from impl.node.service import Consistency, NodeStatus, NotDone
+from impl.node.service import Consistency, NodeStatus, NotDone, OutcomeUnknown
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 _BEARER = re.compile(rb"[Bb][Ee][Aa][Rr][Ee][Rr] +([\x21-\x7e]{1,200})")
@@ -115,7 +116,8 @@ class Authenticator:
         if session is None or not compare_digest(session.secret, digest_of(secret)):
             raise _session_ended()
         if reply.time_ms - session.used_ms > USE_STEP_MS:
-            await self._service.execute(UseSession(session_id), timeout_s=self._request_timeout_s)
+            with suppress(NotDone, OutcomeUnknown):  # not the request's own outcome; the next lookup tries again
+                await self._service.execute(UseSession(session_id), timeout_s=self._request_timeout_s)
         return Caller(session.user_id, SessionService(self._service, session.session_id))
 
 

@@ -4,14 +4,16 @@ import pytest
 
 from impl.api import rate_limiter
 from impl.api.app import create_app
-from impl.api.auth import passwords
+from impl.api.auth import passwords, sessions
 from impl.api.auth.password_strength import guessable_pieces
 from impl.api.auth.sessions import Authenticator
 from impl.api.fast_path import FastPath
 from impl.api.tests.asgi import call, head_of
 from impl.api.tests.in_memory_service import InMemoryService
+from impl.chat.commands import is_write
 from impl.chat.rules import erasure
 from impl.http import limits
+from impl.node.service import NotDone, OutcomeUnknown
 from impl.runtime.limits import DEFAULT_LIMITS
 
 ANN = b'{"username":"ann","password":"correct horse"}'
@@ -113,6 +115,24 @@ async def test_a_session_that_was_ended_elsewhere_is_refused_at_once(app, servic
     batch = b'{"messages":[{"chat_id":"1","txn_id":"t","text":"x"}]}'
     assert (await ask(elsewhere, one, "POST", "/v1/messages", batch)).json["outcomes"][0]["status"] == 401
     assert (await ask(elsewhere, two, "GET", "/v1/users/me")).status == 200
+
+
+@pytest.mark.parametrize("error", [OutcomeUnknown("no reply"), NotDone("disk-full", "no space")], ids=repr)
+async def test_a_read_succeeds_although_the_use_of_its_session_cannot_be_recorded(
+    app, service, ann, error, monkeypatch
+):
+    token, execute, refused = await log_in(app), service.execute, []
+
+    async def refuse_writes(command, **options):
+        if is_write(command):
+            refused.append(command)
+            raise error
+        return await execute(command, **options)
+
+    monkeypatch.setattr(sessions, "USE_STEP_MS", -1)
+    monkeypatch.setattr(service, "execute", refuse_writes)
+    assert (await ask(app, token, "GET", "/v1/users/me")).status == 200
+    assert len(refused) == 1
 
 
 async def test_the_fast_path_knows_the_tokens_that_the_application_has_met(service, ann, app):
