@@ -24,8 +24,8 @@ from harness.chat.workloads.subscribers import CONNECTION_ERRORS, TRANSPORTS, co
 from harness.chat.workloads.subscription import End, Notice, Page, Subscription
 from harness.chat.workloads.users import ChatUsers
 from harness.randomness import substream
-from harness.simulation.checks.bounds import RELEASE_S
 from harness.simulation.checks.committed_log import CommittedLog, shortened
+from harness.simulation.checks.idle import RELEASE_S
 from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster, client_host
 from harness.simulation.cluster.outcome import Event, Journal
 from harness.simulation.runtime.network import Socket

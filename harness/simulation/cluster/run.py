@@ -19,6 +19,7 @@ from harness.simulation.checks.attempts import AttemptChecker
 from harness.simulation.checks.audits import Audits
 from harness.simulation.checks.bounds import Bounds
 from harness.simulation.checks.committed_log import CommittedLog
+from harness.simulation.checks.idle import IdleChecker
 from harness.simulation.checks.liveness import check_latency
 from harness.simulation.checks.node_logs import NodeLogs
 from harness.simulation.checks.raft import RaftInvariants
@@ -100,7 +101,8 @@ class Simulation:
         self.log = CommittedLog(cluster, self.journal, is_specified=not plan.state_machine)
         self.attempts = AttemptChecker(self.log, cluster, self.journal)
         Audits(plan.audit_rate, cluster, self.log, self.journal)
-        self._bounds = Bounds(plan, cluster, self.journal)
+        Bounds(cluster, self.journal)
+        self._idle = IdleChecker(plan, cluster, self.journal)
         RecoveryTrials(cluster, self.nemesis.supervisor, self._raft, self.journal)
         self._logs = NodeLogs(cluster, self.journal)
         self.clients: ChatClients | PluginClients = (
@@ -138,7 +140,7 @@ class Simulation:
                 await self.log.check_final_states()
                 self.attempts.count_unknown_outcomes()
                 await check_latency(self.cluster, self.journal)
-                await self._bounds.check_idle(self.log.entries)
+                await self._idle.check(self.log.entries)
 
     def _digest_segment(self, sock: Socket, data: bytes) -> None:
         content = b"" if self.plan.tls else data  # ciphertext does not repeat

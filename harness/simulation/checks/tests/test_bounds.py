@@ -1,4 +1,4 @@
-"""The checks of queue bounds and leaks, on correct nodes and on nodes with an injected bug."""
+"""The checks of queue bounds, on correct nodes and on nodes with an injected bug."""
 
 import inspect
 import re
@@ -17,7 +17,6 @@ from impl.http.connection_limiter import ConnectionLimiter
 from impl.http.server import Connections
 from impl.node import applier
 from impl.node.driver import Driver
-from impl.node.futures import Future
 from impl.raft.leader import Leader
 from impl.runtime.limits import DEFAULT_LIMITS
 from impl.transport.tcp import _Link
@@ -40,33 +39,29 @@ def test_a_correct_node_reaches_its_smallest_limits_and_keeps_to_them():
 
 
 @pytest.mark.parametrize(
-    ("limits", "replacement", "name", "detail"),
+    ("limits", "replacement", "detail"),
     [
         (
             {"max_unapplied_entries": 1},
             wrap(Driver, "_room_in_log", lambda original, self: (original(self)[0] + 1, original(self)[1])),
-            "queue-bound",
             "node 1 has 2 unapplied entries, but the limit is 1",
         ),
         (
             {"max_buffered_responses": 1},
             wrap(TableCache, "end_batch", lambda original, self, size_bytes: self.forget_responses()),
-            "queue-bound",
             "buffered responses",
         ),
         (
             {"keep_alive_max_requests": 1},
             wrap(ConnectionLimiter, "release", lambda original, self, slot: None),
-            "queue-bound",
             "connection slots",
         ),
-        ({}, wrap(Future, "close", lambda original, self: None), "leak", "node 1 still holds waiting writes"),
     ],
-    ids=["log too long", "buffer never written", "slot never released", "future never closed"],
+    ids=["log too long", "buffer never written", "slot never released"],
 )
-def test_an_injected_bug_is_found(limits, replacement, name, detail):
+def test_an_injected_bug_is_found(limits, replacement, detail):
     failure = outcome_with(limits, replacement).failure
-    assert failure.property == name
+    assert failure.property == "queue-bound"
     assert detail in failure.detail
 
 

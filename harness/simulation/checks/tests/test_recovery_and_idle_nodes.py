@@ -5,6 +5,7 @@ import pytest
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.run import run_plan
 from impl.node.applier import Applier
+from impl.node.futures import Future
 from impl.node.group_commit import LogWriter
 from impl.node.snapshots import Snapshotter
 from impl.storage.recovery import Recovery
@@ -64,6 +65,12 @@ def test_a_wrong_figure_of_an_idle_node_is_found(replacement, figure):
     failure = outcome_with(replacement).failure
     assert failure.property == "idle-node"
     assert figure in failure.detail
+
+
+def test_a_future_that_is_never_closed_is_found():
+    failure = outcome_with(skipped(Future, "close")).failure
+    assert failure.property == "leak"
+    assert "node 1 still holds waiting writes" in failure.detail
 
 
 def test_entries_that_outlast_the_time_for_erasure_are_found():
