@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from random import Random, SystemRandom
+from typing import Any
 
 import trio
 
@@ -60,6 +61,8 @@ class Environment:
     """The folder of SQLite's files, which do not go through ``disk``. None means the data directory."""
     connect_database: Callable[..., sqlite3.Connection] = sqlite3.connect
     """Opens the SQLite connections that write."""
+    process: Callable[[Path], Any] | None = None
+    """Returns the process of an out-of-process state machine, given its database. None means a real process."""
     clock_ms: Callable[[], int] = field(default_factory=SteadyClock)
     """Returns Unix milliseconds for timestamps."""
     monotonic_ms: Callable[[], int] = monotonic_ms

@@ -13,7 +13,6 @@ from typing import Any
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.runtime.network import Socket
-from impl.chat.state_machine import ChatStateMachine
 from impl.raft import Core
 from impl.raft.events import Effects, Event, Receive
 from impl.raft.messages import AppendEntries, Entry
@@ -40,8 +39,8 @@ def sizes_and_bounds(process: NodeProcess) -> Iterable[tuple[str, int, int]]:
     """Return the name, size and bound of each queue and cache of a node."""
     assert process.server is not None
     server, raft, dispatcher = process.server, process.node.raft, process.node.subscriptions
-    assert isinstance(raft.machine, ChatStateMachine)
-    limits, cache, http, core = raft.limits, raft.machine.cache, server.counters, raft.driver.core.statistics()
+    limits, http, core = raft.limits, server.counters, raft.driver.core.statistics()
+    cache = process.state_machine.cache
     yield "open requests", raft.requests.open, limits.max_open_requests
     yield "pending reads", core.pending_reads, limits.max_pending_reads
     yield "queued snapshot chunks", len(raft._transfers._received), limits.max_queued_chunks
@@ -118,10 +117,9 @@ class Bounds:
         if len(entries) > raft.limits.max_inline_entries:
             self._check(process, "bytes in one applied batch", _batch_bytes(entries), raft.limits.max_apply_bytes)
         self._sample(process)
-        assert isinstance(raft.machine, ChatStateMachine)
         log = raft.persistence.statistics().log
         coverage["log segment rolled over"] |= log.segments + log.removed_segments > 1
-        coverage["database checkpoint"] |= raft.machine._checkpoints._begun_before > 0
+        coverage["database checkpoint"] |= process.state_machine._checkpoints._begun_before > 0
 
     def _sample(self, process: NodeProcess) -> None:
         for name, size, bound in sizes_and_bounds(process):

@@ -235,7 +235,7 @@ class CommittedLog:
         """Compare the whole database of each running node with the specification's state at that node's index."""
         specified = cache(self._specified_state)
         for node_id, node in self._cluster.nodes.items() if self.is_specified else ():
-            index, found = await node.raft.applier.between_batches(_read_state)
+            index, found = await node.raft.applier.between_batches(partial(_read_state, self._cluster, node_id))
             found = found._replace(responses=tuple(sorted(found.responses)))
             wanted = specified(index, self.last_index)
             if index < self.last_index:  # the responses that were stored by then are not known
@@ -256,5 +256,7 @@ def _with_responses(state: State, responses: tuple[chat.StoredResponse, ...]) ->
     return state._replace(chat=state.chat._replace(responses=responses))
 
 
-def _read_state(machine: Any) -> tuple[int, LogicalState]:
-    return machine.applied_index, implemented_state(machine)
+def _read_state(cluster: SimulatedCluster, node_id: int, machine: Any) -> tuple[int, LogicalState]:
+    process = cluster.machines[node_id].process
+    assert process is not None
+    return machine.applied_index, implemented_state(process.state_machine)

@@ -40,7 +40,7 @@ def held_for_requests(process: NodeProcess) -> dict[str, int]:
         "waiting queries and jobs": now.applier.waiting_queries + len(raft.applier._futures),
         "waiting membership changes": now.membership.waiting,
         "unwritten log batches": now.persistence.waiting_batches,
-        "open snapshots": now.machine.open_snapshots + len(raft.snapshotter._readers),
+        "open snapshots": process.state_machine.statistics().open_snapshots + len(raft.snapshotter._readers),
         "undispatched changes": len(process.node.subscriptions._pending),
         "closed connections": max(http.open_connections - connected, 0),
         "requests without a connection": max(http.open_requests - connected, 0),

@@ -25,11 +25,13 @@ from harness.chat.faulty_disk import FaultyConnection
 from harness.randomness import substream
 from harness.simulation.cluster.database_files import lose_unsynced_commits
 from harness.simulation.cluster.environment import SimulatedSignals, SimulatedThreads, SimulatedWorker
+from harness.simulation.cluster.state_machine_process import SimulatedProcess
 from harness.simulation.cluster.tls import TLS_OPTIONS, client_context, use_fixed_size_tickets
 from harness.simulation.disk import SimulatedDisk
 from harness.simulation.runtime.network import LinkConditions, Network
 from harness.simulation.runtime.scheduler import Process, VirtualClock
 from impl.chat.node.node import ChatNode
+from impl.chat.state_machine import ChatStateMachine
 from impl.cli.node_process import NodeServer
 from impl.node.environment import Environment
 from impl.raft.configuration import initial_configuration
@@ -76,11 +78,20 @@ class NodeProcess(Process):
         """Whether all routes are built. Requests for them wait until then."""
         self.signals = SimulatedSignals()
         self.ended = trio.Event()
+        self.companion: SimulatedProcess | None = None
+        """The process of its state machine, if that is a separate one."""
 
     @property
     def node(self) -> ChatNode:
         assert self.server is not None
         return self.server.node
+
+    @property
+    def state_machine(self) -> ChatStateMachine:
+        """The state machine itself, even if the node has only a proxy for it."""
+        machine = self.companion.server.machine if self.companion else self.node.raft.machine
+        assert isinstance(machine, ChatStateMachine)
+        return machine
 
 
 class Machine:
@@ -147,7 +158,12 @@ class Machine:
         def is_full() -> bool:
             return self.is_database_full and process.server is not None
 
-        return Environment(
+        def start_companion(database: Path) -> SimulatedProcess:
+            process.companion = SimulatedProcess(database, environment, lambda: self.cluster.kills_companion(process))
+            return process.companion
+
+        environment = Environment(
+            process=start_companion,
             disk=self.disk,
             database_dir=self.database_dir,
             connect_database=partial(FaultyConnection, is_full, substream(self._random.getrandbits(64))),
@@ -166,6 +182,7 @@ class Machine:
             signals=process.signals.receiver,
             limits=self.cluster.limits,
         )
+        return environment
 
     def _disk_latency_s(self) -> float:
         hang_s = max(self.disk_hangs_until_s - self.cluster.clock.now, 0.0)
@@ -262,6 +279,8 @@ class SimulatedCluster:
         """Observers of each process that has recovered its data directory and is about to run."""
         self.on_exit: Callable[[NodeProcess, Exception | None], None] = _raise_failure
         """Called when a process ends without being killed, with the error that stopped it, if any."""
+        self.kills_companion: Callable[[NodeProcess], bool] = lambda _: False
+        """Decides whether a separate state-machine process dies before it responds to a request that changes it."""
         self.is_stopping = False
         self.initial_members = tuple(range(1, voters + 1))
         self.machines = {node_id: Machine(self, node_id) for node_id in self.initial_members}

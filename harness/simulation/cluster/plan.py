@@ -54,6 +54,8 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     auth: Literal["header", "sessions", "required"] = "header"
     """header: clients name their user in a header. sessions: they log in. required: the nodes accept only tokens."""
     tls: bool = False
+    out_of_process: bool = False
+    """Whether the chat's state machine runs in a separate process, which is killed now and then during the faults."""
 
     latency_s: tuple[float, float] = (0.0002, 0.001)
     window_bytes: int = 256 * 1024

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import trio
 
+from harness.randomness import substream
 from harness.simulation.checks.attempts import AttemptChecker
 from harness.simulation.checks.audits import Audits
 from harness.simulation.checks.bounds import Bounds
@@ -25,11 +26,11 @@ from harness.simulation.checks.node_logs import NodeLogs
 from harness.simulation.checks.raft import RaftInvariants
 from harness.simulation.checks.recovery import RecoveryTrials
 from harness.simulation.cluster.clients import ChatClients
-from harness.simulation.cluster.machines import SimulatedCluster
+from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.nemesis import Nemesis
 from harness.simulation.cluster.outcome import Journal, Outcome
 from harness.simulation.cluster.plan import Plan
-from harness.simulation.cluster.plugin_clients import PluginClients
+from harness.simulation.cluster.plugin_clients import KILLED, PluginClients
 from harness.simulation.cluster.small_limits import limits_of
 from harness.simulation.runtime.guard import forbid_escapes
 from harness.simulation.runtime.network import LinkConditions, Socket
@@ -43,6 +44,9 @@ MEMORY_FILE_SYSTEM = Path("/dev/shm")
 
 MAX_OVERTIME_S = 300.0
 """Simulated time after the plan's end at which a run is given up. Every phase has a shorter limit of its own."""
+
+COMPANION_KILL_RATE = 0.1
+"""The share of its batches and commits after which a separate state-machine process dies, while faults last."""
 
 
 def scratch_folder(parent: Path | None = None) -> tempfile.TemporaryDirectory[str]:
@@ -81,13 +85,14 @@ class Simulation:
         self.plan = plan
         self.clock = VirtualClock()
         self.journal = Journal(self.clock)
+        is_separate = plan.out_of_process and not plan.state_machine
         self.cluster = cluster = SimulatedCluster(
             self.clock,
             folder,
             plan.voters,
             seed=plan.seed,
             timing_seed=plan.timing_seed,
-            options=plan.options,
+            options=plan.options | ({"chat_process": "separate"} if is_separate else {}),
             conditions=LinkConditions(plan.latency_s, plan.window_bytes, plan.split_rate),
             disk_latency_s=plan.disk_latency_s,
             limits=limits_of(plan.limits),
@@ -96,6 +101,7 @@ class Simulation:
         for machine, error_ms in zip(cluster.machines.values(), plan.clock_errors_ms, strict=False):
             machine.clock_offset_ms = error_ms
         cluster.network.on_send.append(self._digest_segment)
+        self._kills = substream(plan.seed, "state machine kills")
         self.nemesis = Nemesis(plan, cluster, self.journal)
         self._raft = RaftInvariants(cluster, self.journal)
         self.log = CommittedLog(cluster, self.journal, is_specified=not plan.state_machine)
@@ -133,7 +139,9 @@ class Simulation:
                 await self.clients.set_up()
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(self.clients.run)
+                    self.cluster.kills_companion = self._kills_companion
                     await self.nemesis.run(self.clients)
+                    self.cluster.kills_companion = lambda _: False
                 await self.nemesis.recover(self.clients.history.getvalue())
                 await self.clients.check_recovery()
                 await self._raft.check_final_states()
@@ -141,6 +149,13 @@ class Simulation:
                 self.attempts.count_unknown_outcomes()
                 await check_latency(self.cluster, self.journal)
                 await self._idle.check(self.log.entries)
+
+    def _kills_companion(self, process: NodeProcess) -> bool:
+        if self.plan.mode == "calm" or process.has_ended or self._kills.random() >= COMPANION_KILL_RATE:
+            return False
+        self.journal.note("fault", f"the state machine's process on node {process.node_id} is killed", process.node_id)
+        self.journal.coverage[KILLED] += 1
+        return True
 
     def _digest_segment(self, sock: Socket, data: bytes) -> None:
         content = b"" if self.plan.tls else data  # ciphertext does not repeat

@@ -31,7 +31,7 @@ from impl.storage.identity import Identity, read_identity_file
 from impl.storage.initialization import STATE_FILE
 
 if TYPE_CHECKING:
-    from impl.chat.out_of_process.proxy import AnyMachine
+    from impl.chat.out_of_process.proxy import AnyMachine, Process
 
 DATABASE = STATE_FILE
 
@@ -94,6 +94,7 @@ def open_configured(
     database: Path | str,
     limits: Limits = DEFAULT_LIMITS,
     connect: Connect = sqlite3.connect,
+    new_process: Callable[[Path], Process] | None = None,
 ) -> OpenDirectory[AnyMachine]:
     """Open the data directory, with an in-process or a separate-process state machine per ``config.chat_process``."""
     if config.chat_process == "none":
@@ -101,7 +102,8 @@ def open_configured(
     from impl.chat.out_of_process.proxy import Process, StateMachineProxy  # deferred: rarely used
 
     path = Path(database)
-    machine = StateMachineProxy(path, Process(path, is_child=config.chat_process == "child"), config.state_machine)
+    process = new_process(path) if new_process else Process(path, is_child=config.chat_process == "child")
+    machine = StateMachineProxy(path, process, config.state_machine)
     with ExitStack() as on_failure:
         on_failure.callback(machine.close)
         machine.acquire()

@@ -84,7 +84,7 @@ class ChatNode:
         """
         disk, clock_ms, limits = environment.disk, environment.clock_ms, environment.limits
         database = (environment.database_dir or config.data_dir) / DATABASE
-        opened = open_configured(disk, config, database, limits, environment.connect_database)
+        opened = open_configured(disk, config, database, limits, environment.connect_database, environment.process)
         machine = opened.machine
         machine.auto_checkpoint = False  # see ``run_checkpoints``
         self.config = config

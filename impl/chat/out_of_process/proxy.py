@@ -97,6 +97,13 @@ class Process:
                 start_new_session=True,
             )
 
+    def set_timeout(self, delay_s: float, on_timeout: Callable[[], None]) -> Callable[[], None]:
+        """Call ``on_timeout`` on another thread after a delay. Return a function that cancels the call."""
+        timer = threading.Timer(delay_s, on_timeout)
+        timer.daemon = True
+        timer.start()
+        return timer.cancel
+
     def end(self) -> None:
         """Kill the state-machine process if this node started it."""
         if self._child is not None:
@@ -134,14 +141,14 @@ class StateMachineProxy(BaseStateMachine):
         self._applied = 0  # how many of them the current process has applied
         self._replied = 0  # how many of them have had a response
         self._replies: list[EntryReply] = []  # for the current ``apply`` call
-        self._shutdown_timer: threading.Timer | None = None  # set during shutdown
+        self._cancel_timeout: Callable[[], None] | None = None  # set during shutdown
 
     # --- the connection ------------------------------------------------------------------------------------------
 
     def acquire(self) -> None:
         """Connect to the process and make it close the database until ``open`` is called. Raises ``StateUnusable``."""
         while self._channel is None:
-            if self._shutdown_timer is not None:
+            if self._cancel_timeout is not None:
                 raise Disconnected
             try:
                 self._channel = Channel(self._process.connect(), protocol.response_decoder)
@@ -173,7 +180,7 @@ class StateMachineProxy(BaseStateMachine):
                 return work(channel)
             except Disconnected:
                 self._disconnect()
-                if self._shutdown_timer is not None:
+                if self._cancel_timeout is not None:
                     raise
                 log.warning("the state machine process exited; reconnecting")
 
@@ -202,10 +209,8 @@ class StateMachineProxy(BaseStateMachine):
 
     def abort(self) -> None:
         """Begin shutdown: wait at most ``SHUTDOWN_TIMEOUT_S`` for the process, and do not reconnect. Thread-safe."""
-        if self._shutdown_timer is None:
-            self._shutdown_timer = threading.Timer(SHUTDOWN_TIMEOUT_S, self._abort_channel)
-            self._shutdown_timer.daemon = True
-            self._shutdown_timer.start()
+        if self._cancel_timeout is None:
+            self._cancel_timeout = self._process.set_timeout(SHUTDOWN_TIMEOUT_S, self._abort_channel)
 
     def _abort_channel(self) -> None:
         if self._channel is not None:
@@ -221,8 +226,8 @@ class StateMachineProxy(BaseStateMachine):
                 self._channel.call(protocol.Release())
         self._disconnect()
         self._process.end()
-        assert self._shutdown_timer is not None
-        self._shutdown_timer.cancel()
+        assert self._cancel_timeout is not None
+        self._cancel_timeout()
 
     # --- entries and queries -------------------------------------------------------------------------------------
 

@@ -16,7 +16,8 @@ import secrets
 import socket
 import sqlite3
 import threading
-from concurrent.futures import Future, ThreadPoolExecutor
+from collections.abc import Iterator
+from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final, NoReturn
@@ -51,28 +52,40 @@ def address_of(database: Path) -> str:
 class StateMachineServer:
     """Executes a node's requests on the state machine of one database. Only one node is served at a time."""
 
-    def __init__(self, database: Path, machine_class: type[ChatStateMachine] = ChatStateMachine) -> None:
+    def __init__(
+        self,
+        database: Path,
+        machine_class: type[ChatStateMachine] = ChatStateMachine,
+        index: SearchIndex | None = None,
+        checkpointer: Executor | None = None,
+    ) -> None:
         self._database = database
         self._machine_class = machine_class
         self._main_lock = threading.Lock()  # held by the main connection
         self.machine: ChatStateMachine | None = None
-        self._index = SearchIndex(database)
+        self._index = index or SearchIndex(database)
         self._pinned: dict[int, StateSnapshot | sqlite3.Connection] = {}  # pinned states awaiting ``Read``
-        self._checkpointer = ThreadPoolExecutor(1)
+        self._checkpointer = checkpointer or ThreadPoolExecutor(1)
         self._checkpoint: Future[None] | None = None
 
     def serve(self, connection: socket.socket) -> None:
         """Serve one connection until it closes."""
+        for _ in self.serve_in_steps(connection):
+            pass
+
+    def serve_in_steps(self, connection: socket.socket) -> Iterator[None]:
+        """Serve one connection until it closes, and yield after each response that another request may follow."""
         channel = Channel(connection, protocol.request_decoder)
         with closing(channel), suppress(Disconnected):
             request = channel.receive()
             if isinstance(request, protocol.Read):
-                self._serve_reader(channel, request.number)
+                yield from self._serve_reader(channel, request.number)
                 return
             with self._main_lock:
                 try:
                     while True:
                         channel.send(self._respond(request))
+                        yield
                         request = channel.receive()
                 finally:
                     self._close()
@@ -157,7 +170,7 @@ class StateMachineServer:
             state.close()
         self._index.close()
 
-    def _serve_reader(self, channel: Channel[Request], number: int) -> None:
+    def _serve_reader(self, channel: Channel[Request], number: int) -> Iterator[None]:
         state = self._pinned.pop(number, None)
         if state is None:
             return  # it was pinned by a previous process
@@ -169,6 +182,7 @@ class StateMachineServer:
                 else:
                     while isinstance(request := channel.receive(), protocol.Search):
                         channel.send(protocol.SearchResult(self._index.answer(state, request.query)))
+                        yield
             except Disconnected:
                 raise
             except Exception as error:  # re-raised in the node

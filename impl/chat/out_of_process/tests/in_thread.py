@@ -4,12 +4,12 @@ import socket
 import threading
 from contextlib import suppress
 
-from impl.chat.out_of_process.proxy import StateMachineProxy
+from impl.chat.out_of_process.proxy import Process, StateMachineProxy
 from impl.chat.out_of_process.server import StateMachineServer
 from impl.chat.state_machine import ChatStateMachine
 
 
-class InThread:
+class InThread(Process):
     """Stands for ``impl.chat.out_of_process.proxy.Process``."""
 
     def __init__(self, database, *, is_child=True, machine_class=ChatStateMachine):
