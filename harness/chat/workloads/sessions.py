@@ -70,12 +70,13 @@ class Accounts:
 
 
 async def require_login(
-    caller: RecordedCaller, client: Client, nodes: Mapping[int, Client], accounts: Accounts
+    caller: RecordedCaller, client: Client, nodes: Mapping[int, Client], accounts: Accounts, claim: str = ""
 ) -> list[int]:
     """Create an administrator, wait until every node requires a login, and return the ids of ``IDLE_USERS``.
 
     Users are created through ``caller`` so that they are in the history. ``nodes`` has one client per node, which calls
-    only that node. Raises ``SetUpFailed``.
+    only that node. ``claim`` is the secret of a cluster that has required a login from its start. Raises
+    ``SetUpFailed``.
     """
     users = []
     try:
@@ -86,7 +87,8 @@ async def require_login(
             session = await client.log_in(name, PASSWORD)
             users.append(int(created.reply["user_id"]))
             accounts.tokens[users[-1]] = session.token
-        await client.as_user(users[0]).set_administrator(users[0])
+        first = client.as_user(users[0])
+        await (first.claim_administration(claim) if claim else first.set_administrator(users[0]))
         for node in nodes.values():
             while not (await node.status()).needs_sessions:  # noqa: ASYNC110 - no event to wait on
                 await trio.sleep(POLL_S)

@@ -62,9 +62,9 @@ class ChatUsers:
         self.subscribers = Subscribers(())
         self.visitors: Visitors | None = None
 
-    async def set_up(self, service: Service, params: RunParams | None = None) -> None:
+    async def set_up(self, service: Service, params: RunParams | None = None, claim: str = "") -> None:
         """Create the users and chats and, in a secured run, make the nodes require a login. ``params`` replaces the
-        run's parameters for the workload. Raises ``SetUpFailed``."""
+        run's parameters for the workload. ``claim`` is as for ``require_login``. Raises ``SetUpFailed``."""
         self.service = service
         self.workload = ChatWorkload(params or self._params, self._recorder, self._caller, self._move_on_after)
         self._announce("setting up users and chats")
@@ -73,7 +73,7 @@ class ChatUsers:
             self._announce("enabling authentication")
             caller, client = self.workload.people[0].caller, service.client(0)
             with self._move_on_after(SET_UP_TIMEOUT_S) as scope:
-                self.deletions.idle_users += await require_login(caller, client, service.through, self.accounts)
+                self.deletions.idle_users += await require_login(caller, client, service.through, self.accounts, claim)
             if scope.cancelled_caught:
                 raise SetUpFailed(f"the nodes did not enable authentication within {SET_UP_TIMEOUT_S:g} s")
 

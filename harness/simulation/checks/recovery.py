@@ -2,10 +2,12 @@
 
 A missing sync shows only if the power fails soon after it, so there are many more of these trials than power losses.
 Each recovered copy is then damaged: a node must refuse such a directory, or else recover the same content from it.
+The operator's tools must then repair the directory, and at the end tell a correct database from a changed one.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import closing
 from contextvars import Context
 from functools import partial
@@ -19,16 +21,22 @@ from harness.simulation.cluster.machines import DATA_DIR, NodeProcess, Simulated
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.supervisor import Supervisor
 from harness.simulation.disk import SimulatedDisk
+from impl.chat.recovery import verify
 from impl.node.data_directory import OpenDirectory, last_index, open_directory
 from impl.raft import Core
 from impl.raft.events import Effects, Event, Persisted
+from impl.raft.messages import Entry
 from impl.storage.codec import first_sequence_of
 from impl.storage.errors import LogDamaged, SnapshotDamaged, SnapshotNeeded, StorageError
-from impl.storage.identity import IDENTITY_FILE
+from impl.storage.identity import IDENTITY_FILE, Identity
 from impl.storage.peer_pins import PINS_FILE
+from impl.storage.quarantine import set_aside
 
 TRIAL_RATE = 1 / 25
 """The share of the log's syncs and of the rare disk operations at which a copy is recovered."""
+
+REPAIRS = 2
+"""The number of refused copies that a run repairs."""
 
 COVERAGE = ("damaged directory refused",)
 
@@ -51,7 +59,7 @@ class RecoveryTrials:
     def __init__(
         self, cluster: SimulatedCluster, supervisor: Supervisor, raft: RaftInvariants, journal: Journal
     ) -> None:
-        self._raft, self._journal = raft, journal
+        self._cluster, self._raft, self._journal = cluster, raft, journal
         self._random = substream(cluster.seed, "recovery trials")
         cluster.on_start.append(lambda process: process.node.raft.driver.on_step.append(partial(self._step, process)))
         supervisor.on_disk_operation.append(lambda process, name, _: self._draw(process, name in RARE_OPERATIONS))
@@ -83,6 +91,43 @@ class RecoveryTrials:
                     self._journal.fail("unnoticed-damage", f"{name} starts with other content if {damage}")
         except (LogDamaged, SnapshotDamaged, SnapshotNeeded):
             self._journal.coverage["damaged directory refused"] += 1
+            if self._journal.coverage["damaged directory refused"] <= REPAIRS:
+                self._repair(process, disk, opened.identity, f"node {process.node_id}, on which {damage},")
+
+    def _repair(self, process: NodeProcess, disk: SimulatedDisk, owner: Identity, name: str) -> None:
+        """Set a damaged directory aside and cut the power. Its files must be kept, and the node must start empty."""
+        files = [file for file in disk.list_directory(DATA_DIR) if first_sequence_of(file) or file == IDENTITY_FILE]
+        contents = [disk.read_file(DATA_DIR / file) for file in files]
+        moved = set_aside(disk, DATA_DIR, segment_bytes=self._cluster.limits.segment_bytes)
+        disk = disk.crash(substream(self._cluster.seed, "repair"))
+        if moved.before != owner or contents != [disk.read_file(moved.folder / file) for file in files]:
+            self._journal.fail("wrong-repair", f"{name} loses its files or its identity when they are set aside")
+        with closing(_open(process, disk)) as new:
+            is_empty = not (new.hard_state.term or new.entries or new.newest or new.pins.all)
+            if not is_empty or new.identity != moved.after or moved.after.incarnation == owner.incarnation:
+                self._journal.fail("wrong-repair", f"{name} does not start anew after its files are set aside")
+
+    async def check_verification(self, committed: Sequence[Entry]) -> None:
+        """Verify the leader's database against its snapshot and the log: as it is, or with a changed table."""
+        machine = self._cluster.machines.get(self._cluster.leader_id())
+        if machine is None or (process := machine.process) is None:
+            return
+        is_changed, path = self._cluster.seed % 2, self._random.choice((None, machine.database_dir / "verified"))
+
+        def compare(_: object) -> list[str]:
+            state, disk = process.state_machine, machine.disk.crash(self._random)
+            with closing(Context().run(_open, process, disk)) as opened:
+                blocks = [opened.machine.getvalue()] if opened.newest else None
+            state.database.conn.execute("SAVEPOINT changed")
+            state.database.conn.execute("UPDATE users SET username = username || '?' WHERE ?", (is_changed,))
+            problems = verify(state.database.conn, state.origin, blocks, committed, path)
+            state.database.conn.rollback()
+            return problems
+
+        problems = await process.node.raft.applier.between_batches(compare)
+        if problems != ["the rows of its table users differ from the log"] * is_changed:
+            database = "a database with changed usernames" if is_changed else "a correct database"
+            self._journal.fail("wrong-verification", f"the verification of {database} reports {problems}")
 
     def _damage(self, disk: SimulatedDisk, opened: OpenDirectory[Any]) -> str:
         """Damage one file in a way that a node can notice, and describe that."""

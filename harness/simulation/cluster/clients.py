@@ -18,15 +18,18 @@ from harness.recorder import Recorder
 from harness.run.checker_process import check_history
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.params import RunParams
+from harness.run.recorded_calls import SetUpFailed
 from harness.simulation.checks.attempts import CheckedClient
 from harness.simulation.checks.committed_log import CommittedLog, shortened
 from harness.simulation.checks.subscriptions import SubscriptionChecks
 from harness.simulation.cluster.http_transport import new_transport
-from harness.simulation.cluster.machines import START_MS, NodeProcess, SimulatedCluster, client_host
+from harness.simulation.cluster.machines import DATA_DIR, START_MS, NodeProcess, SimulatedCluster, client_host
 from harness.simulation.cluster.outcome import Event, Journal
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.probes import send_probes
 from harness.simulation.runtime.scheduler import Process, wait_out
+from impl.chat.node.auth_bootstrap import CLAIM_FILE
+from impl.chat.secrets import digest_of
 from impl.client.credentials import Credentials, user_header
 from linearizability.formats import jsonl
 from linearizability.history import Operation
@@ -150,10 +153,19 @@ class ChatClients(Clients):
         """Leave what follows out of the history's check. Each HTTP attempt is still checked against the log."""
         self._history_bytes = self._history_bytes or self.history.tell()
 
+    async def _claim(self) -> str:
+        """Wait for the bootstrap of a cluster that has proxies, and return the secret from its first leader's disk."""
+        await wait_out(lambda: not self._log.states[-1].claim, HEALTHY_TIMEOUTS_S[1])
+        disks = [one.disk for one in self._cluster.machines.values() if CLAIM_FILE in one.disk.list_directory(DATA_DIR)]
+        secrets = [disk.read_file(DATA_DIR / CLAIM_FILE).decode().strip() for disk in disks]
+        if claim := next((secret for secret in secrets if digest_of(secret) == self._log.states[-1].claim), ""):
+            return claim
+        raise SetUpFailed("no node has stored the secret for claiming the first administrator")
+
     async def set_up(self) -> None:
         """Create the users and chats, and start the subscribers."""
         await self._wait_for_leader()
-        await self.users.set_up(self.service)
+        await self.users.set_up(self.service, claim=await self._claim() if self._plan.options.get("proxies") else "")
         self.users.workload.mix = self._plan.mix or self.users.workload.mix
         if self._plan.visits:
             await self.users.add_visitors(self._plan.visits, self._plan.visit_rate, self._end_history)

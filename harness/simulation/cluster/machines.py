@@ -110,6 +110,8 @@ class Machine:
         """Whether SQLite has no space. It takes effect once a process has started, and is independent of ``disk``."""
         self.clock_offset_ms = 0
         """The error of the wall clock. A process reads it once, at startup, for its timestamps."""
+        self.trace_bytes = 0
+        """The size limit of its trace, which is a real file next to SQLite's; 0 for no trace."""
         self._random = substream(cluster.seed, "machine", node_id)
         self._timing = substream(cluster.seed, "disk latency", node_id, cluster.timing_seed)
         self._folders = 0
@@ -149,6 +151,8 @@ class Machine:
             peer_urls={member: self.cluster.machines[member].url for member in members},
             **self.cluster.options,
         )
+        if self.trace_bytes:
+            values |= {"trace_file": self.database_dir / "trace.jsonl", "trace_limit_bytes": self.trace_bytes}
         return NodeConfig.model_validate(values, context={})  # ignores the real environment variables
 
     def _environment(self, process: NodeProcess) -> Environment:

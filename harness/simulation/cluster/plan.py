@@ -56,6 +56,8 @@ class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_field
     tls: bool = False
     out_of_process: bool = False
     """Whether the chat's state machine runs in a separate process, which is killed now and then during the faults."""
+    trace_bytes: tuple[int, ...] = ()
+    """The size limits of the first machines' traces. The other machines record none."""
 
     latency_s: tuple[float, float] = (0.0002, 0.001)
     window_bytes: int = 256 * 1024

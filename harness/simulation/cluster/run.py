@@ -25,6 +25,7 @@ from harness.simulation.checks.liveness import check_latency
 from harness.simulation.checks.node_logs import NodeLogs
 from harness.simulation.checks.raft import RaftInvariants
 from harness.simulation.checks.recovery import RecoveryTrials
+from harness.simulation.checks.traces import Traces
 from harness.simulation.cluster.clients import ChatClients
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.nemesis import Nemesis
@@ -100,6 +101,8 @@ class Simulation:
         )
         for machine, error_ms in zip(cluster.machines.values(), plan.clock_errors_ms, strict=False):
             machine.clock_offset_ms = error_ms
+        for machine, size_bytes in zip(cluster.machines.values(), plan.trace_bytes, strict=False):
+            machine.trace_bytes = size_bytes
         cluster.network.on_send.append(self._digest_segment)
         self._kills = substream(plan.seed, "state machine kills")
         self.nemesis = Nemesis(plan, cluster, self.journal)
@@ -109,7 +112,8 @@ class Simulation:
         Audits(plan.audit_rate, cluster, self.log, self.journal)
         Bounds(cluster, self.journal)
         self._idle = IdleChecker(plan, cluster, self.journal)
-        RecoveryTrials(cluster, self.nemesis.supervisor, self._raft, self.journal)
+        self._traces = Traces(cluster, self.journal)
+        self._trials = RecoveryTrials(cluster, self.nemesis.supervisor, self._raft, self.journal)
         self._logs = NodeLogs(cluster, self.journal)
         self.clients: ChatClients | PluginClients = (
             PluginClients(plan, cluster, self.journal)
@@ -149,6 +153,9 @@ class Simulation:
                 self.attempts.count_unknown_outcomes()
                 await check_latency(self.cluster, self.journal)
                 await self._idle.check(self.log.entries)
+                self._traces.check()
+                if self.log.is_specified:
+                    await self._trials.check_verification(self.log.entries)
 
     def _kills_companion(self, process: NodeProcess) -> bool:
         if self.plan.mode == "calm" or process.has_ended or self._kills.random() >= COMPANION_KILL_RATE:

@@ -54,6 +54,7 @@ def check_plan(plan: Plan) -> None:
         ("rates and timeouts", (plan.rate_per_client, plan.attempt_timeout_s, plan.operation_timeout_s), 0.001, 1000),
         ("the load of a fault", (fault.load for fault in plan.faults), 0, 1000),
         ("tour_rounds", (plan.tour_rounds,), 0, 100),
+        ("trace_bytes", plan.trace_bytes, 4096, 2**30),
         ("window_bytes", (plan.window_bytes,), 1024, 2**30),
     )
     for name, values, least, most in ranges:

@@ -1,0 +1,50 @@
+"""Reads the traces that nodes have recorded, and checks that each holds the steps of every process, in order."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from itertools import groupby
+
+from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
+from harness.simulation.cluster.outcome import Journal
+from model_checks.conformance.traces.reader import RecordedEnd, TraceFile
+
+END_MARKER_BYTES = 200
+"""More than the size of the line that ends a trace, which each process may write past the limit."""
+
+
+class Traces:
+    """Notes the time of each step of the processes that record a trace."""
+
+    def __init__(self, cluster: SimulatedCluster, journal: Journal) -> None:
+        self._cluster, self._journal = cluster, journal
+        self._steps_s: dict[tuple[Machine, int], dict[str, list[float]]] = defaultdict(dict)  # by disk, then by run id
+        cluster.on_start.append(self._observe)
+
+    def _observe(self, process: NodeProcess) -> None:
+        raft, machine = process.node.raft, process.machine
+        if raft.config.trace_file and not process.has_ended:
+            steps_s = self._steps_s[machine, machine.incarnation][raft.run_id] = []
+            raft.driver.on_step.append(lambda *_: None if process.has_ended else steps_s.append(process.clock.now))
+
+    def check(self) -> None:
+        """Check the trace on each machine's current disk."""
+        for (machine, incarnation), runs in self._steps_s.items():
+            if incarnation == machine.incarnation and (problem := self._problem(machine, runs)):
+                self._journal.fail("wrong-trace", f"the trace of node {machine.node_id} {problem}")
+
+    def _problem(self, machine: Machine, runs: dict[str, list[float]]) -> str:
+        config = machine.config()
+        assert config.trace_file is not None
+        file, size_bytes = TraceFile(config.trace_file), config.trace_file.stat().st_size
+        lines_of = {life: [*lines] for life, lines in groupby(file, lambda line: line.life)}
+        if file.torn_lines or size_bytes > config.trace_limit_bytes + END_MARKER_BYTES * len(runs):
+            return f"has {size_bytes} bytes and {file.torn_lines} torn lines"
+        for life, steps_s in runs.items():
+            lines = lines_of.get(life, [])
+            numbers = [line.seq for line in lines if not isinstance(line.body, RecordedEnd)]
+            is_full = len(numbers) < len(lines) and size_bytes > config.trace_limit_bytes / 8
+            least = 0 if is_full else 1 + sum(at_s < steps_s[-1] for at_s in steps_s)  # the last may be buffered
+            if numbers != [*range(len(numbers))] or not least <= len(numbers) <= 1 + len(steps_s):
+                return f"has {len(numbers)} records of a process that took {len(steps_s)} steps, or not in order"
+        return ""
