@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any
 
 from harness.randomness import substream
-from harness.simulation.checks.committed_log import CommittedLog, CommittedWrite, execute, shortened
+from harness.simulation.checks.committed_log import CommittedLog, CommittedWrite, contrast, execute, shortened
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from model_checks.conformance.chat_lockstep import same, to_impl, to_spec
@@ -66,5 +66,4 @@ class Audits:
                 found, (_, wanted) = to_spec(raft.machine.query(asked)), execute(state, session_id, query)
                 if not same(found, wanted):
                     detail = f"after entry {index}, node {process.node_id} answers {shortened(query)} with"
-                    detail += f" {shortened(found)}; the specification says {shortened(wanted)}"
-                    self._journal.fail("specified-reply", detail)
+                    self._journal.fail("specified-reply", f"{detail} {contrast(found, wanted)[0]}")
