@@ -14,11 +14,10 @@ import structlog
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.runtime.scheduler import CURRENT_PROCESS
+from impl.node.node import MEMBERSHIP_LOST_MESSAGES
+from impl.node.peer_verification import member_at
 from impl.raft import Core
 from impl.raft.messages import Configuration
-
-REMOVAL_ERRORS = ("this node was removed", "the cluster uses another data directory", "a peer is refused")
-"""The beginnings of the errors that a correct node logs after it, or a peer that it refuses, has lost its place."""
 
 UNEXPECTED_WARNINGS = ("peer stream refused",)
 """The simulated network never corrupts data, so a malformed frame is the sender's bug."""
@@ -53,21 +52,19 @@ class NodeLogs:
         self._incarnations.setdefault(process.node_id, set()).add(process.machine.incarnation)
         process.node.raft.driver.on_step.append(note)
 
-    def _has_lost_place(self, node_id: int) -> bool:
-        """Return whether a node got a new disk, or a configuration that lists it was followed by one that does not."""
-        listed = [(index, bool(one.member(node_id))) for index, all_ in self._configurations.items() for one in all_]
-        first = min((index for index, is_listed in listed if is_listed), default=math.inf)
-        is_dropped = any(index >= first and not is_listed for index, is_listed in listed)
-        return is_dropped or len(self._incarnations.get(node_id, ())) > 1
+    def _was_removed(self, node_id: int, incarnation: int) -> bool:
+        """Return whether a configuration that lists this incarnation of a node was followed by one that does not."""
+        members = [member_at(index, one, node_id) for index, all_ in self._configurations.items() for one in all_]
+        first = min((index for index, listed in members if listed == incarnation), default=math.inf)
+        return any(index >= first and listed != incarnation for index, listed in members)
 
     def _is_explained(self, process: NodeProcess, message: str, peer: int) -> bool:
-        if not message.startswith(REMOVAL_ERRORS):
-            return False
-        if message.startswith("a peer is refused") and self._has_lost_place(peer):
-            return True
-        # A new node cannot tell an old configuration from its removal until it has the entry that adds it.
-        is_new = process.machine.joins and not process.node.raft.driver.core.configuration.member(process.node_id)
-        return is_new or self._has_lost_place(process.node_id)
+        """Return whether a correct node may log an error: that it was removed, or that it refuses a peer when one of
+        the two has had another data directory."""
+        if message.startswith("a peer is refused"):
+            return any(len(self._incarnations.get(node_id, ())) > 1 for node_id in (peer, process.node_id))
+        incarnation = process.node.raft.identity.incarnation
+        return message in MEMBERSHIP_LOST_MESSAGES.values() and self._was_removed(process.node_id, incarnation)
 
     @contextmanager
     def capturing(self) -> Iterator[None]:

@@ -270,6 +270,63 @@ async def test_a_node_that_was_removed_or_replaced_while_it_was_down_learns_it(t
         await chat.send(await cluster.leader(), "all the same")
 
 
+@pytest.mark.parametrize("replaces", [False, True])
+async def test_a_learner_that_lacks_the_entry_that_adds_it_was_not_removed(replaces, tmp_path, virtual_clock):
+    """Neither its own configuration lists it, nor that of a peer that lags."""
+    async with chatting(tmp_path) as chat:
+        cluster, (lagging, replaced) = chat.cluster, chat.followers
+        new = replaced if replaces else 4
+        await chat.send_many(chat.leader, "a", 10)
+        stale_hello = cluster.nodes[lagging].raft.introduce(new)
+        if replaces:
+            await cluster.stop(new)
+            await cluster.change(remove=[new])
+        leader = chat.leader.raft.driver.core
+        leader.settings = leader.leader._settings = structs.replace(leader.settings, max_entries_per_append=1)
+        cluster.format(new)
+        core = (await cluster.start(new)).raft.driver.core
+
+        def stop_catching_up(*_):
+            if core.log.last_index >= 3:
+                cluster.drop_messages_of(new)
+
+        cluster.nodes[new].raft.driver.on_step.append(stop_catching_up)
+        await cluster.change(add=[new])
+        await trio.sleep(1.0)
+        assert cluster.nodes[new].status().membership == "learner"
+        await cluster.stop(new)
+        cluster.isolate(new)
+        with structlog.testing.capture_logs() as logged:
+            node = await cluster.start(new)
+            assert 3 <= node.status().last_index < 10
+            await node.raft.admit(structs.replace(stale_hello, expects=0))
+        assert node.status().membership == "learner"
+        assert membership_losses(logged) == []
+
+
+async def test_a_node_that_joined_and_was_removed_still_knows_it_after_a_restart(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        cluster = chat.cluster
+        node = await cluster.join(4)
+        await cluster.change(remove=[4])
+        await until_removed(node)
+        await cluster.stop(4)
+        cluster.isolate(4)
+        assert (await cluster.start(4)).status().membership == "removed"
+
+
+async def test_a_node_that_joined_and_was_removed_still_knows_it_after_compaction(tmp_path, virtual_clock):
+    async with chatting(tmp_path, keep_entries=0) as chat:
+        cluster = chat.cluster
+        node = await cluster.join(4)
+        await cluster.change(remove=[4])
+        await trio.sleep(2 * LINGER_S)
+        await cluster.while_up(4, lambda: node.raft.snapshotter.verified(fresh=True))
+        await trio.sleep(1.0)
+        assert not any(one.member(4) for one in node.raft.driver.core.log.configurations_since(0))
+        assert node.status().membership == "removed"
+
+
 async def test_an_initial_member_that_was_formatted_again_helps_nobody_to_a_majority(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         cluster, (behind, twice), late = chat.cluster, chat.followers, chat.leader_id

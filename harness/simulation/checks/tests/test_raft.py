@@ -8,10 +8,11 @@ from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from impl.api.fast_path import FastPath
 from impl.chat.state_machine import ChatStateMachine
-from impl.node.node import Node
+from impl.node.node import MEMBERSHIP_LOST_MESSAGES, Node
 from impl.raft import Core
 from impl.raft.log import RaftLog
 from impl.raft.messages import RequestVoteResponse
+from impl.storage.identity import FIRST_INCARNATION
 from impl.storage.wal import Wal
 from model_checks.mutants import Bug, injected, wrap
 
@@ -77,13 +78,23 @@ def test_an_exception_in_a_request():
     assert failure(bugs=[wrap(FastPath, "_send", lambda *_: 1 / 0)], voters=1) == "exception"
 
 
-@pytest.mark.parametrize("message", ["something broke", "this node was removed", "a peer is refused"])
+@pytest.mark.parametrize("message", ["something broke", MEMBERSHIP_LOST_MESSAGES["removed"], "a peer is refused"])
 def test_an_error_in_the_log(message):
     def logging(original, self):
         log.error(message)
         original(self)
 
     assert failure(bugs=[wrap(Node, "_leadership_changed", logging)], voters=1) == "logged-error"
+
+
+def test_a_new_node_must_not_say_that_it_was_removed():
+    def logging(original, self):
+        if self.identity.incarnation != FIRST_INCARNATION:
+            log.error(MEMBERSHIP_LOST_MESSAGES["removed"])
+        original(self)
+
+    bugs = [wrap(Node, "_leadership_changed", logging)]
+    assert failure(Fault("replace-disk", 0.0, 0.1, 3), bugs=bugs) == "logged-error"
 
 
 def test_a_node_that_was_removed_may_say_so(tmp_path):
