@@ -42,17 +42,11 @@ PRIVATE_CHAT: Final = ((1, "create_chat"), (1, "make_private"), (2, "join"))
 END_OF_CHAT: Final = ((1, "delete"), (1, "leave"), (0, "give_role"), (0, "remove"), (0, "delete_chat"))
 """Visitors' numbers and their calls. With random arguments, the latter calls seldom succeed."""
 
-BURST: Final = {
-    "send": 3,
-    "send_many": 4,
-    "read": 4,
-    "leave": 1,
-    "join": 1,
-    "delete": 1,
-    "end_session": 1,
-    "create_chat": 1,
-}
+BURST: Final = {"send": 2, "send_many": 4, "read": 4, "leave": 2, "join": 2, "delete": 1, "create_chat": 2}
 """The weights of the calls in a burst."""
+
+VOLLEY_S: Final = 0.002
+"""The time within which the calls of a volley begin."""
 
 ROUND_CALLS: Final = 16
 """The number of calls in one round of a tour."""
@@ -157,26 +151,34 @@ class Visitors:
     def stop(self) -> None:
         self._calling.cancel()
 
-    async def burst(self, calls: int, duration_s: float, node: int, rng: Random) -> None:
-        """Make overlapping calls about one chat, most with one new token. Reads and some writes go to ``node``."""
+    async def burst(self, calls: int, margin_s: float, duration_s: float, node: int, rng: Random) -> None:
+        """Make calls about one chat, most with one new token, and all reads and half of the writes on ``node``.
+
+        After ``margin_s``, half of them begin at once, and often the last of this *volley* revokes the token. The
+        others follow during ``duration_s`` and another margin."""
         visitor, chat, token = rng.choice(self._visitors), next(iter(self._lengths), 1), ""
 
         async def call(name: str, delay_s: float) -> None:
-            await trio.sleep(delay_s)
+            await trio.sleep(margin_s + delay_s)
             caller, actor = rng.choice(self._service.callers), rng.choice((visitor, rng.choice(self._visitors)))
-            client = caller.through[node] if name == "read" or rng.random() < 0.3 else caller.client
+            client = caller.through[node] if name == "read" or rng.random() < 0.4 else caller.random_node(rng)[1]
+            client = caller.client if name != "read" and rng.random() < 0.25 else client
             arguments = replace(self._arguments(actor), chat=chat, seq=self._lengths.get(chat, 1))
+            if name in ("leave", "join"):
+                name = "leave" if chat in actor.chats and actor is not self._visitors[0] else "join"
             with suppress(*CLIENT_ERRORS):
                 if name == "end_session" and token:
                     actor, arguments = visitor, replace(arguments, session=session_of(token))
                 client = await self._own_client(actor, client)
-                if actor is visitor and token and name != "end_session":
+                if actor is visitor and token and name != "end_session" and (delay_s < revoked_s or name == "read"):
                     client = client.in_session(token, actor.user_id)
                 await self._call(name, actor, client, arguments)
 
+        revoked_s = rng.choice((VOLLEY_S, rng.uniform(0, duration_s + margin_s)))
         async with trio.open_nursery() as nursery:
-            for name in rng.choices([*BURST], [*BURST.values()], k=calls):
-                nursery.start_soon(call, name, rng.triangular(0, duration_s, 0.2 * duration_s))
+            nursery.start_soon(call, "end_session", revoked_s)
+            for number, name in enumerate(rng.choices([*BURST], [*BURST.values()], k=calls - 1)):
+                nursery.start_soon(call, name, rng.uniform(0, duration_s + margin_s if number % 2 else VOLLEY_S))
             with suppress(*CLIENT_ERRORS):
                 token = await (await self._own_client(visitor, self._service.client(0))).make_token("a", scope="write")
                 await self._service.through[node].in_session(token, visitor.user_id).read(chat)  # fills its caches
@@ -339,6 +341,7 @@ class Visitors:
                 visitor.chats.append(result.chat_id)
             case commands.Posted():
                 self._lengths[chat] = result.seq
+                visitor.chats = [one for one in visitor.chats if (name, one) != ("leave", chat)]
                 visitor.chats += [chat] * (name == "join")
                 visitor.texts |= {chat: result.seq} if name in ("send", "reply") else {}
             case str():

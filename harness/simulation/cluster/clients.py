@@ -25,7 +25,7 @@ from harness.simulation.checks.subscriptions import SubscriptionChecks
 from harness.simulation.cluster.http_transport import new_transport
 from harness.simulation.cluster.machines import DATA_DIR, START_MS, NodeProcess, SimulatedCluster, client_host
 from harness.simulation.cluster.outcome import Event, Journal
-from harness.simulation.cluster.plan import Fault, Plan
+from harness.simulation.cluster.plan import BURST_MARGIN_S, Fault, Plan
 from harness.simulation.cluster.probes import send_probes
 from harness.simulation.runtime.scheduler import Process, wait_out
 from impl.chat.node.auth_bootstrap import CLAIM_FILE
@@ -37,9 +37,6 @@ from linearizability.report.history_view import HistoryView
 
 HEALTHY_TIMEOUTS_S = (5.0, 10.0)
 """The attempt and operation timeouts before and after the faults, because a plan's may be too short to succeed."""
-
-BURST_MARGIN_S = 0.15
-"""The time by which a burst begins before its fault, and outlasts it."""
 
 
 class Clients:
@@ -118,8 +115,8 @@ class Clients:
     def stop(self) -> None:
         self.workload.stop()
 
-    async def burst(self, fault: Fault) -> None:
-        """Wait for the time of a fault, and make the calls of its ``load``. Only the chat's visitors have any."""
+    async def burst(self, fault: Fault, node_id: int) -> None:
+        """Make the calls of the ``load`` of a fault that is about to hit a node. Only the chat's visitors have any."""
 
     def check_history(self, file: Path) -> None:
         """Write the history to ``file`` and check it for linearizability."""
@@ -184,11 +181,10 @@ class ChatClients(Clients):
     def stop(self) -> None:
         self.users.stop()
 
-    async def burst(self, fault: Fault) -> None:
-        await trio.sleep(max(fault.at_s - BURST_MARGIN_S, 0.0))
-        node_id, random = fault.node or self._cluster.leader_id(), substream(fault.seed, "burst")
+    async def burst(self, fault: Fault, node_id: int) -> None:
         if self.users.visitors is not None and node_id in self.service.urls:
-            await self.users.visitors.burst(fault.load, fault.duration_s + 2 * BURST_MARGIN_S, node_id, random)
+            random = substream(fault.seed, "burst")
+            await self.users.visitors.burst(fault.load, BURST_MARGIN_S, fault.duration_s, node_id, random)
 
     async def check_recovery(self) -> None:
         """After all faults have healed, check that every member serves, and report what the side checks found."""

@@ -6,23 +6,24 @@ Requests, nodes and heartbeats cost CPU time, so most plans are short and small,
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
 from random import Random
 from typing import Any
 
 from msgspec.structs import replace
 
 from harness.chat.workloads.revoked_subscribers import draw_behavior, draw_behaviors
+from harness.chat.workloads.subscribers import TRANSPORTS, Behavior
 from harness.randomness import substream
 from harness.simulation.cluster.client_mix import draw_clients, draw_key_value_clients
 from harness.simulation.cluster.faults import CLOCK_ERRORS_MS, FAULT_KINDS
 from harness.simulation.cluster.moments import MOMENTS
 from harness.simulation.cluster.operators import OPERATOR_ACTIONS
-from harness.simulation.cluster.plan import Fault, Plan
+from harness.simulation.cluster.plan import BURST_MARGIN_S, Fault, Plan
 from harness.simulation.cluster.small_limits import draw_limits
 
 DURATIONS_S = (3.0, 3.0, 3.0, 4.0, 4.0, 4.0, 4.0, 7.0)
-VOTERS = (1, 1, 1, 2, 2, 2, *[3] * 20, 4, 4, 5, 5, 7)
+VOTERS = (1, 1, 1, 2, 2, 2, *[3] * 8, 4, 4, 5, 5, 7)
 
 STALL_S = 1.2
 """About the longest time for which a leader waits for its disk before it steps down."""
@@ -76,19 +77,48 @@ CAUSES = {
 }
 """The faults and actions that tend to bring a moment about."""
 
-SLOW_ACTING = ("isolate", "sever", "halves", "bridge", "one-way", "one-way-link", "slow-disk", "hung-disk", "full-disk")
+SLOW_ACTING = (
+    *("isolate", "sever", "halves", "bridge", "one-way", "one-way-link", "deaf"),
+    *("slow-disk", "hung-disk", "full-disk", "full-database"),
+)
 """The faults that matter only if they outlast a timeout."""
 
-EPISODES = (
-    *[("sever", "", 0.9, 0.5)] * 5,
-    *[("full-disk", "", 0.5, 0.3)] * 2,
-    ("isolate", "write", 0.7, 0.2),
-    ("sever", "forward", 0.005, 0.3),
-    ("kill", "forward", 0.005, 0.3),
-)
-"""The faults that may have a run's beginning to themselves: the kind, trigger, duration and time for recovery."""
+AT_WRITE: dict[str, Any] = {"at_s": 0.0, "trigger": "write", "load": 12}
+ON_FOLLOWER: dict[str, Any] = {"hits_peer": True, "load": 12}
 
-EPISODE_START_S, EPISODE_LOAD = 0.3, 14
+RESTARTS = (
+    Fault("kill", 0.0, 0.005, hits_peer=True),
+    *(Fault("hung-disk", 0.2, 0.5, node) for node in (1, 2, 3)),
+    Fault("kill", 0.25, 0.005, hits_peer=True, delay_s=0.02, load=8),
+    Fault("slow-disk", 0.55, 0.02, hits_peer=True, load=8),
+)
+"""The faults with which a leader answers a follower's previous process, while the next one has requests of its own."""
+
+EPISODES = (
+    (1.0, [Fault("deaf", duration_s=0.6, **AT_WRITE)]),
+    (1.1, [Fault("sever", 0.0, 0.6, **ON_FOLLOWER)]),
+    (0.4, [Fault("sever", duration_s=0.005, **AT_WRITE)]),
+    (0.7, [Fault("full-database", 0.0, 0.4, **ON_FOLLOWER)]),
+    (0.7, [Fault("kill", duration_s=0.005, **AT_WRITE)]),
+    (1.2, [Fault("sever", duration_s=0.8, **AT_WRITE)]),
+    (1.0, [*RESTARTS]),
+)
+"""The duration and faults of each episode."""
+
+EPISODE_LIMITS: tuple[dict[str, float], ...] = (
+    {"commit_entries": 5},
+    {},
+    {"queue_events": 1, "max_items_in_place": 0, "max_apply_entries": 1, "max_scanned_in_place": 0},
+    {"commit_period_s": 0.02},
+    {"recent_bytes": 1500},
+)
+"""The limits that such seeds take in turn: frequent SQLite commits, and subscribers that keep falling behind."""
+
+NOT_IN_EPISODES = ("leaderless_s", "connections_max", "address_connections_max", "queue_events", "recent_bytes")
+"""The limits that would keep subscribers from staying, or from having a queue."""
+
+EPISODE_PERIOD, EPISODE_SEED, EPISODES_PER_SEED = 3, 1, 4
+"""The seeds with this remainder begin with some episodes, and continue the cycle of the previous such seed."""
 
 CALM_ACTIONS = tuple(kind for kind in OPERATOR_ACTIONS if kind != "concurrent-changes")
 
@@ -104,7 +134,9 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
     if seed % TOUR_PERIOD == TOUR_SEED and not state_machine:
         return replace(_draw_tour(seed), bug=bug)
     random = substream(seed, "plan")
-    is_calm, tls = random.random() < 1 / 10, random.random() < 1 / 16
+    if seed % EPISODE_PERIOD == EPISODE_SEED and not state_machine:
+        return replace(_draw_episodes(seed), bug=bug)
+    is_calm, tls = random.random() < 1 / 6, random.random() < 1 / 10
     voters = random.choice((3, 3, 3, 3, 4, 5) if is_calm else (2, 3) if tls else VOTERS)
     learners = 0 if tls else min(random.choice((0, 0, 0, 0, 0, 0, 1, 1, 2)), 7 - voters)
     is_light = tls or voters + learners > 3
@@ -142,7 +174,7 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
     if not is_calm and random.random() < 0.2:
         plan = replace(plan, clock_errors_ms=tuple(random.choices(CLOCK_ERRORS_MS, k=voters)))
     if not is_calm:
-        return _with_episode(_with_late_writes(plan, substream(seed, "late writes")), substream(seed, "episode"))
+        return _with_late_writes(plan, substream(seed, "late writes"))
     options = plan.options | {"user_writes_per_s": 0}
     return replace(plan, mode="calm", options=options, operation_timeout_s=10.0)
 
@@ -183,20 +215,48 @@ def _with_late_writes(plan: Plan, random: Random) -> Plan:
     )
 
 
-def _with_episode(plan: Plan, random: Random) -> Plan:
-    """If a plan has visitors, begin it with a single fault under a burst of load, and a subscriber that stays with the
-    target. Faults and load that are drawn independently seldom meet, and amid many faults no subscription lasts."""
-    if not plan.visits or plan.voters < 3:
-        return plan
-    (kind, trigger, duration_s, recovery_s), node = random.choice(EPISODES), random.randint(1, plan.voters)
-    fault = Fault(kind, EPISODE_START_S, duration_s, node, trigger, seed=random.getrandbits(16), load=EPISODE_LOAD)
-    subscriber = replace(draw_behavior(random), node=node, visitor=True, uses_library=False, connection_s=30.0)
-    return replace(
-        _preceded_by(plan, [fault], EPISODE_START_S + duration_s + recovery_s),
-        options=plan.options | (SNAPSHOT_OPTIONS[1] if (kind, trigger) == ("sever", "") else {}),
-        limits={name: value for name, value in plan.limits.items() if name != "leaderless_s"},
-        subscribers=(replace(subscriber, transport=random.choice(("events", "socket"))), *plan.subscribers[:2]),
+def _draw_episodes(seed: int) -> Plan:
+    """Return a plan that begins with episodes: single faults under a burst of calls, with a subscriber on each node.
+    Faults and load that are drawn independently seldom meet, and amid many faults no subscription lasts."""
+    random, turn, duration_s = substream(seed, "episodes"), seed // EPISODE_PERIOD, 1.5
+    drawn = draw_limits(random, is_calm=random.random() < 0.7)
+    limits = {name: value for name, value in drawn.items() if name not in NOT_IN_EPISODES}
+    options = _draw_options(random) | SNAPSHOT_OPTIONS[1] | TIMING_OPTIONS[-1] | {"user_writes_per_s": 0}
+    options.pop("lease_ms", None)
+    plan = Plan(
+        seed=seed,
+        duration_s=duration_s,
+        options=options,
+        limits=limits | EPISODE_LIMITS[turn % len(EPISODE_LIMITS)] | (SLOW_RETRIES if turn % 2 else NO_RETRIES),
+        auth=random.choice(("header", "header", "header", "required")),
+        disk_latency_s=0.02,  # so that the writes of a volley are in progress together
+        subscribers=tuple(_draw_residents(random)),
+        rate_per_client=0.7,
+        visits={"read": 1, "send": 1},
+        visit_rate=0.3,
+        audit_rate=0.03,
+        operation_timeout_s=1.0,
+        faults=_draw_faults(substream(seed, "faults"), 3, duration_s, FAULT_RATES[:2]),
     )
+    for number in range(turn * EPISODES_PER_SEED, (turn + 1) * EPISODES_PER_SEED):
+        (length_s, faults), choices = EPISODES[number % len(EPISODES)], random.getrandbits(16)
+        delay_s = random.choice((0.002, 0.004, 0.008))
+        faults = [
+            replace(one, at_s=one.at_s + BURST_MARGIN_S, delay_s=one.delay_s or delay_s, seed=choices) for one in faults
+        ]
+        plan = _preceded_by(plan, faults, length_s)
+    return plan
+
+
+def _draw_residents(random: Random) -> Iterator[Behavior]:
+    """Yield a subscriber for each of three nodes that stays there: a slow one, one of a single chat, and any other."""
+    kinds: tuple[dict[str, Any], ...] = (  # the first visitor never leaves the chat of the bursts
+        {"lane": 2, "transport": "socket", "stall_s": 0.5, "start": "last", "one_chat": False},
+        {"lane": 0, "transport": random.choice(("events", "socket")), "start": "earlier", "one_chat": True},
+        {"lane": 1, "transport": random.choice(TRANSPORTS), "stall_s": 0.0},
+    )
+    for node, kind in enumerate(random.sample(kinds, len(kinds)), 1):
+        yield replace(draw_behavior(random), node=node, visitor=True, uses_library=False, connection_s=30.0, **kind)
 
 
 def _preceded_by(plan: Plan, faults: Iterable[Fault], duration_s: float) -> Plan:
@@ -210,13 +270,15 @@ def _draw_options(random: Random) -> dict[str, Any]:
     return options | {name: random.choice(values) for name, values in RARE_OPTIONS.items() if random.random() < 0.2}
 
 
-def _draw_faults(random: Random, nodes: int, duration_s: float) -> tuple[Fault, ...]:
+def _draw_faults(
+    random: Random, nodes: int, duration_s: float, rates: Sequence[tuple[int, float]] = FAULT_RATES
+) -> tuple[Fault, ...]:
     """Return faults of a random subset of the kinds. About half are aimed, mostly with a cause of their moment."""
     kinds = [kind for kind in FAULT_KINDS if random.random() < 0.3] or ["kill"]
     actions = [kind for kind in OPERATOR_ACTIONS if random.random() < 0.4]
     moments = [moment for moment in MOMENTS if random.random() < 0.4] or ["write"]
     faults: list[Fault] = []
-    rate, action_share = random.choice(FAULT_RATES)
+    rate, action_share = random.choice(rates)
     for _ in range(int(rate * min(duration_s, 4.0))):
         is_action = bool(actions) and random.random() < action_share
         at_s = random.uniform(0, duration_s * (0.6 if is_action else 0.85))  # the plan's end interrupts an action

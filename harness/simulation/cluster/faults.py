@@ -133,8 +133,8 @@ async def _split(it: Injection, *, bridges: int) -> None:
     await _cut(it, _hosts(near), _hosts(far), text, out=True, back=True)
 
 
-async def _cut_one_way(it: Injection, *, peers: int | None) -> None:
-    far, out = it.others()[:peers], it.random.random() < 0.5
+async def _cut_one_way(it: Injection, *, peers: int | None, outward_share: float = 0.5) -> None:
+    far, out = it.others()[:peers], it.random.random() < outward_share
     text = f"{it.name} cannot {'send to' if out else 'hear'} node {_ids(far)}"
     await _cut(it, [it.target.host], _hosts(far), text, out=out, back=not out)
 
@@ -251,11 +251,11 @@ async def _hung_disk(it: Injection) -> None:
         await it.last(f"the disk of {it.name} hangs for {it.fault.duration_s:g} s")
 
 
-async def _full_disk(it: Injection) -> None:
+async def _full_disk(it: Injection, choices: tuple[str, ...] = ("log", "database", "log and database")) -> None:
     machine, disk, process = it.target, it.target.disk, it.target.process
     if process is None or process.server is None or disk.capacity_bytes is not None or machine.is_database_full:
         return
-    files = it.random.choice(("log", "database", "log and database"))
+    files = it.random.choice(choices)
     machine.is_database_full = "database" in files
     if "log" in files:  # without copy-on-write, the log first fills its preallocated segment
         disk.capacity_bytes = disk.used_bytes + it.random.choice((0, 300))
@@ -297,6 +297,7 @@ FAULT_KINDS: dict[str, Callable[[Injection], Awaitable[None]]] = {
     "bridge": partial(_split, bridges=1),
     "one-way": partial(_cut_one_way, peers=None),
     "one-way-link": partial(_cut_one_way, peers=1),
+    "deaf": partial(_cut_one_way, peers=None, outward_share=0.0),
     "client-cut": _cut_clients,
     "reset": _reset,
     "slow-link": _slow_link,
@@ -312,6 +313,7 @@ FAULT_KINDS: dict[str, Callable[[Injection], Awaitable[None]]] = {
     "slow-disk": _slow_disk,
     "hung-disk": _hung_disk,
     "full-disk": _full_disk,
+    "full-database": partial(_full_disk, choices=("database",)),
     "failed-write": partial(_disk_error, names=WRITES),
     "failed-sync": partial(_disk_error, names=SYNCS),
     "lost-database": _lose_database,

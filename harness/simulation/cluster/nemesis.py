@@ -18,7 +18,7 @@ from harness.simulation.cluster.machines import SimulatedCluster
 from harness.simulation.cluster.moments import MOMENTS, Moments
 from harness.simulation.cluster.operators import OPERATOR_ACTIONS, Operator
 from harness.simulation.cluster.outcome import Journal
-from harness.simulation.cluster.plan import Fault, Plan
+from harness.simulation.cluster.plan import BURST_MARGIN_S, Fault, Plan
 from harness.simulation.cluster.supervisor import Supervisor
 from harness.simulation.runtime.scheduler import wait_out
 from impl.client.client import Client
@@ -79,20 +79,30 @@ class Nemesis:
                     for fault in self._plan.faults:
                         nursery.start_soon(self._inject, fault, trio.current_time())
                         if fault.load:
-                            nursery.start_soon(clients.burst, fault)
+                            nursery.start_soon(self._load, fault, clients)
                     await trio.sleep_forever()
         clients.stop()
         if self._plan.mode == "majority":
             await self._check_majority()
 
+    async def _load(self, fault: Fault, clients: Clients) -> None:
+        await trio.sleep(max(fault.at_s - BURST_MARGIN_S, 0.0))
+        await clients.burst(fault, self._target_of(fault, Random(fault.seed)))
+
+    def _target_of(self, fault: Fault, random: Random) -> int:
+        """Return the node that a fault hits now, unless it has a trigger."""
+        node_id = fault.node or self._cluster.leader_id() or 1
+        return self._peer_of(node_id, random) if fault.hits_peer and not fault.trigger else node_id
+
     async def _inject(self, fault: Fault, started_s: float) -> None:
         await trio.sleep_until(started_s + fault.at_s)
         cluster, random, occasion = self._cluster, Random(fault.seed), ""
-        node_id = fault.node or cluster.leader_id() or 1
+        node_id = self._target_of(fault, random)
         if fault.trigger:
             process = await self._moments.wait_for(fault.trigger)
             node_id = self._peer_of(process.node_id, random) if fault.hits_peer else process.node_id
             occasion = f" as node {process.node_id} {MOMENTS[fault.trigger]}"
+        if fault.trigger or fault.delay_s:
             await trio.sleep(fault.delay_s)
         if node_id not in cluster.machines:
             return

@@ -12,6 +12,9 @@ import msgspec
 
 from harness.chat.workloads.subscribers import Behavior
 
+BURST_MARGIN_S = 0.15
+"""The time by which a burst begins before its fault, and outlasts it."""
+
 
 class Fault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """One fault or operator action. It has its own generator, so removing it leaves the others' choices unchanged."""
@@ -25,12 +28,13 @@ class Fault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fiel
     trigger: str = ""
     """The name of a moment to wait for, from ``at_s`` on. The target is then the node on which it occurs."""
     hits_peer: bool = False
-    """Whether the target is instead that node's leader, its candidate or, on a leader, another node."""
+    """Whether the target is instead that node's leader, its candidate or, on a leader, another node. Faults
+    with the same ``seed`` choose the same one."""
     delay_s: float = 0.0
-    """The time between the moment and the fault."""
+    """The time between the moment, or else ``at_s``, and the fault."""
     seed: int = 0
     load: int = 0
-    """The number of calls in a burst of the visitors that begins just before it, and favors the node ``node``."""
+    """The number of calls in a burst of the visitors that begins just before it, and favors its target."""
 
 
 class Plan(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True, kw_only=True):

@@ -51,10 +51,10 @@ def test_a_bug_in_the_install_of_a_snapshot_is_found(patch, audit_rate, expected
     assert run_plan(found).failure is None
 
 
-def test_a_drawn_burst_has_visitors_and_a_subscriber_on_its_node():
+def test_a_drawn_burst_has_visitors_and_a_subscriber_on_each_node():
     plans = [plan for plan in map(draw_plan, range(60)) if any(fault.load for fault in plan.faults)]
     assert len(plans) >= 10
     for plan in plans:
         check_plan(plan)
         assert plan.visits
-        assert plan.subscribers[0].node == plan.faults[0].node
+        assert [one.node for one in plan.subscribers] == [1, 2, 3] == [*range(1, plan.voters + 1)]
