@@ -99,10 +99,9 @@ class RecoveryTrials:
         files = [file for file in disk.list_directory(DATA_DIR) if first_sequence_of(file) or file == IDENTITY_FILE]
         contents = [disk.read_file(DATA_DIR / file) for file in files]
         moved = set_aside(disk, DATA_DIR, segment_bytes=self._cluster.limits.segment_bytes)
-        disk = disk.crash(substream(self._cluster.seed, "repair"))
         if moved.before != owner or contents != [disk.read_file(moved.folder / file) for file in files]:
             self._journal.fail("wrong-repair", f"{name} loses its files or its identity when they are set aside")
-        with closing(_open(process, disk)) as new:
+        with closing(_open(process, disk.crash(substream(self._cluster.seed, "repair")))) as new:
             is_empty = not (new.hard_state.term or new.entries or new.newest or new.pins.all)
             if not is_empty or new.identity != moved.after or moved.after.incarnation == owner.incarnation:
                 self._journal.fail("wrong-repair", f"{name} does not start anew after its files are set aside")

@@ -7,7 +7,8 @@ from itertools import groupby
 
 from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
-from model_checks.conformance.traces.reader import RecordedEnd, TraceFile
+from impl.raft.step_record import RecordedEnd
+from model_checks.conformance.traces.reader import TraceFile
 
 END_MARKER_BYTES = 200
 """More than the size of the line that ends a trace, which each process may write past the limit."""
