@@ -71,18 +71,8 @@ async def simulate_mutants(
 
 async def _simulate(copy: ProjectCopy, *options: str) -> dict[str, Any]:
     """Run a campaign in the copy. Return its summary, or an empty dict if the command crashed."""
-    command = [
-        sys.executable,
-        "-P",
-        "-m",
-        "impl",
-        "harness",
-        "simulate",
-        "--json",
-        "--no-shrink",
-        "--no-report",
-        *options,
-    ]
+    command = [sys.executable, "-P", "-m", "impl", "harness", "simulate", *options]
+    command += ["--json", "--no-shrink", "--no-report"]
     done = await trio.run_process(
         command, cwd=copy.root, env=copy.environment(), capture_stdout=True, capture_stderr=True, check=False
     )

@@ -20,6 +20,7 @@ def summary(seed):
     """Return the seed, its digest, and a hash of the rest of its outcome. Every fifth seed uses TLS."""
     plan = draw_plan(seed)
     outcome = run_plan(msgspec.structs.replace(plan, tls=plan.tls or seed % 5 == 4))
+    assert outcome.operations, outcome.failure  # a run that ends at once would repeat trivially
     rest = blake2b(msgspec.json.encode(msgspec.structs.replace(outcome, cpu_s=0.0)), digest_size=8).hexdigest()
     return f"{seed} {outcome.digest} {rest} {outcome.failure and outcome.failure.property}"
 
