@@ -43,7 +43,7 @@ END_TIMEOUT_S: Final = 1.0
 """Timeout for revoking a session on one node, which may be down."""
 
 MEMBERSHIP_S: Final = 0.8
-"""The maximum time for which a visitor's subscriber stays in a chat, or out of it."""
+"""The maximum time for which a visitor's slow subscriber stays in a chat, or out of it. Others stay longer."""
 
 AFTER_END_S: Final = 1.5
 """How long a revoked session stays in use: long enough for clients to post some messages."""
@@ -165,7 +165,7 @@ class VisitorSubscriber(Subscriber):
         while self.neighbor.chats and self.is_acting:
             chat_id, is_member = self.rng.choice(self.neighbor.chats), True
             for _ in range(4):
-                await trio.sleep(self.rng.uniform(0, MEMBERSHIP_S))
+                await trio.sleep(self.rng.uniform(0, MEMBERSHIP_S if self.behavior.stall_s else 4 * MEMBERSHIP_S))
                 neighbor = self.client.in_session(self.neighbor.session, self.neighbor.user_id)
                 with suppress(*CLIENT_ERRORS):
                     await neighbor.send_many([(chat_id, "tea")] * self.rng.choice((1, 3, 8)))

@@ -152,15 +152,15 @@ class Visitors:
         self._calling.cancel()
 
     async def burst(self, calls: int, margin_s: float, duration_s: float, node: int, rng: Random) -> None:
-        """Make calls about one chat, most with one new token, and all reads and half of the writes on ``node``.
+        """Make calls about one chat, many with one new token, and all reads and half of the writes on ``node``.
 
         After ``margin_s``, half of them begin at once, and often the last of this *volley* revokes the token. The
         others follow during ``duration_s`` and another margin."""
         visitor, chat, token = rng.choice(self._visitors), next(iter(self._lengths), 1), ""
 
-        async def call(name: str, delay_s: float) -> None:
+        async def call(name: str, delay_s: float, actor: Visitor) -> None:
             await trio.sleep(margin_s + delay_s)
-            caller, actor = rng.choice(self._service.callers), rng.choice((visitor, rng.choice(self._visitors)))
+            caller = rng.choice(self._service.callers)
             client = caller.through[node] if name == "read" or rng.random() < 0.4 else caller.random_node(rng)[1]
             client = caller.client if name != "read" and rng.random() < 0.25 else client
             arguments = replace(self._arguments(actor), chat=chat, seq=self._lengths.get(chat, 1))
@@ -168,17 +168,19 @@ class Visitors:
                 name = "leave" if chat in actor.chats and actor is not self._visitors[0] else "join"
             with suppress(*CLIENT_ERRORS):
                 if name == "end_session" and token:
-                    actor, arguments = visitor, replace(arguments, session=session_of(token))
+                    arguments = replace(arguments, session=session_of(token))
                 client = await self._own_client(actor, client)
                 if actor is visitor and token and name != "end_session" and (delay_s < revoked_s or name == "read"):
                     client = client.in_session(token, actor.user_id)
                 await self._call(name, actor, client, arguments)
 
-        revoked_s = rng.choice((VOLLEY_S, rng.uniform(0, duration_s + margin_s)))
+        revoked_s = rng.choice((VOLLEY_S, VOLLEY_S, rng.uniform(0, duration_s + margin_s)))
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(call, "end_session", revoked_s)
-            for number, name in enumerate(rng.choices([*BURST], [*BURST.values()], k=calls - 1)):
-                nursery.start_soon(call, name, rng.uniform(0, duration_s + margin_s if number % 2 else VOLLEY_S))
+            nursery.start_soon(call, "send_many", 0.0, visitor)
+            nursery.start_soon(call, "end_session", revoked_s, visitor)
+            for number, name in enumerate(rng.choices([*BURST], [*BURST.values()], k=max(calls - 2, 0))):
+                delay_s = rng.uniform(0, duration_s + margin_s if number % 2 else VOLLEY_S)
+                nursery.start_soon(call, name, delay_s, rng.choice((visitor, *self._visitors)))
             with suppress(*CLIENT_ERRORS):
                 token = await (await self._own_client(visitor, self._service.client(0))).make_token("a", scope="write")
                 await self._service.through[node].in_session(token, visitor.user_id).read(chat)  # fills its caches

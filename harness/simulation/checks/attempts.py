@@ -480,7 +480,10 @@ class CheckedClient(Client):
             results = await super()._send_batch(sends, request)
         for send, result in zip(sends, results, strict=True):
             fields = send.chat_id, send.txn_id, send.text
-            own = (part for part in parts if part.commands and part.commands[0][1:-1] == fields)
+            own = [part for part in parts if part.commands and part.commands[0][1:-1] == fields]
+            if isinstance(result, commands.Posted) and not any(part.outcome == "done" for part in own):
+                detail = f"the client reports that {send.txn_id} is posted, but no node has responded so"
+                self._journal.fail("client-conclusion", detail, _events(*own[-1:], *parts[-1:]))
             self._check_conclusion(result.reply if isinstance(result, RequestRejected) else result, own)
         return results
 

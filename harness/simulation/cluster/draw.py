@@ -240,7 +240,7 @@ def _draw_episodes(seed: int) -> Plan:
     )
     for number in range(turn * EPISODES_PER_SEED, (turn + 1) * EPISODES_PER_SEED):
         (length_s, faults), choices = EPISODES[number % len(EPISODES)], random.getrandbits(16)
-        delay_s = random.choice((0.002, 0.004, 0.008))
+        delay_s = random.choice((0.004, 0.008, 0.012))
         faults = [
             replace(one, at_s=one.at_s + BURST_MARGIN_S, delay_s=one.delay_s or delay_s, seed=choices) for one in faults
         ]
@@ -252,7 +252,7 @@ def _draw_residents(random: Random) -> Iterator[Behavior]:
     """Yield a subscriber for each of three nodes that stays there: a slow one, one of a single chat, and any other."""
     kinds: tuple[dict[str, Any], ...] = (  # the first visitor never leaves the chat of the bursts
         {"lane": 2, "transport": "socket", "stall_s": 0.5, "start": "last", "one_chat": False},
-        {"lane": 0, "transport": random.choice(("events", "socket")), "start": "earlier", "one_chat": True},
+        {"lane": 0, "transport": "events", "stall_s": 0.0, "start": "earlier", "one_chat": True},
         {"lane": 1, "transport": random.choice(TRANSPORTS), "stall_s": 0.0},
     )
     for node, kind in enumerate(random.sample(kinds, len(kinds)), 1):
