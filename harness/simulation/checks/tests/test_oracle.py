@@ -28,6 +28,8 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.client import outcomes
 from impl.client.connections import open_http
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from impl.client.requests import requests_of_many
+from impl.client.retry_loop import RetryingClient
 from impl.http import problems
 from impl.node.node import Node
 from impl.runtime.limits import DEFAULT_LIMITS
@@ -151,6 +153,11 @@ async def always(value):
     return value
 
 
+async def send_only_the_first(original, client, sends, _):
+    ((_, request),) = requests_of_many(sends[:1])
+    return await original(client, sends[:1], request) * len(sends)
+
+
 BUGS_OF_ONE_NODE = {
     "apply-order": wrap(Node, "_applied", lambda original, *arguments: [original(*arguments) for _ in range(2)]),
     "specified-reply": wrap(dispatch, "send_one", lambda original, *arguments: changed(original(*arguments), as_of=0)),
@@ -177,6 +184,7 @@ BUGS_OF_ONE_NODE = {
     "leader-headers": wrap(Node, "leadership", lambda original, self: original(self)._replace(term=9)),
     "request-timeout": wrap(Node, "query", slow_read),
     "client-conclusion": wrap(outcomes, "of_problem", lambda original, *given: original(*given).of_query()),
+    "client-conclusion: posted": wrap(RetryingClient, "_send_batch", send_only_the_first),
 }
 
 
