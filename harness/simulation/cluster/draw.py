@@ -128,11 +128,16 @@ TOUR_PERIOD, TOUR_SEED = 6, 2
 TOUR_FAULTS = ("reset", "reset", "hung-disk", "pause", "kill")
 """The faults of a tour. They leave outcomes unknown, and cost little."""
 
+STORM_PERIOD, STORM_SEED, STORM_S = 8, 5, 12.0
+"""The seeds with this remainder spend their time on faults: a long run with little load and many elections."""
+
 
 def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
     """Return the plan of a seed."""
     if seed % TOUR_PERIOD == TOUR_SEED and not state_machine:
         return replace(_draw_tour(seed), bug=bug)
+    if seed % STORM_PERIOD == STORM_SEED and not state_machine:
+        return replace(_draw_storm(seed), bug=bug)
     random = substream(seed, "plan")
     if seed % EPISODE_PERIOD == EPISODE_SEED and not state_machine:
         return replace(_draw_episodes(seed), bug=bug)
@@ -199,6 +204,29 @@ def _draw_tour(seed: int) -> Plan:
         probes=40 if needs_login else 240 // voters,  # they have no token
         attempt_timeout_s=0.15,
         faults=tuple(replace(fault, duration_s=min(fault.duration_s, 0.2), trigger="write") for fault in faults),
+    )
+
+
+def _draw_storm(seed: int) -> Plan:
+    """Return a plan with over a hundred faults, at the usual density, and clients that mostly send."""
+    random = substream(seed, "storm")
+    voters, kinds = random.choice((3, 3, 3, 3, 5)), random.sample(list(FAULT_KINDS), len(FAULT_KINDS) // 2)
+    faults = []
+    for at_s in sorted(random.uniform(0, STORM_S) for _ in range(140)):
+        fault = _draw_fault(random, random.choice(kinds), at_s, voters)
+        if random.random() < 0.4:
+            moment = random.choice(("vote", "new-leader", "write", "forward"))
+            fault = replace(fault, trigger=moment, node=0, hits_peer=random.random() < 0.3)
+        faults.append(replace(fault, duration_s=min(fault.duration_s, 0.5)))
+    return Plan(
+        seed=seed,
+        duration_s=STORM_S,
+        voters=voters,
+        options=random.choice(SNAPSHOT_OPTIONS) | random.choice(TIMING_OPTIONS[2:]),
+        limits=draw_limits(random, is_calm=False) | random.choice((SLOW_RETRIES, NO_RETRIES)),
+        rate_per_client=3.0,
+        mix={"send": 6, "send_batch": 2, "send_and_read": 2, "resend": 1},
+        faults=tuple(faults),
     )
 
 
