@@ -78,7 +78,7 @@ REFUSING: dict[str, tuple[float, ...]] = {
     "address_connections_max": (5,),
     "streams_max": (12,),
     "address_streams_max": (8,),
-    "refusals_max": (0, 1),
+    "refusals_max": (1, 2),  # only a waiting connection evicts an idle one, so 0 would lock clients out
     "head_max_bytes": (8192,),
     "backlog": (16,),
     "keep_alive_timeout_s": (0.3, 2.0),
