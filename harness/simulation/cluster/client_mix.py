@@ -24,9 +24,6 @@ TIMEOUTS_S: Final = ((0.05, 0.1), (0.3, 0.7), (0.4, 1.5), (1.0, 2.5), (1.0, 2.5)
 CALL_SHARE: Final = 0.4
 """The share of plans with visitors that enable a call. Each is made at least once, so 60 seeds cover every route."""
 
-ALWAYS_REFUSED: Final = ("claim_administration",)
-"""The endpoints that cannot succeed: a claim needs the secret of a bootstrapping node, which no plan has."""
-
 
 def route_events(*, has_state_machine: bool) -> tuple[str, ...]:
     """Return a coverage event for each route that the chat's clients, or those of a user's state machine, must use."""
@@ -35,7 +32,6 @@ def route_events(*, has_state_machine: bool) -> tuple[str, ...]:
         for operation in OPERATIONS
         if operation.path.startswith("/v1/cluster")
         or operation.path.startswith("/v1/state-machine") == has_state_machine
-        if operation.endpoint not in ALWAYS_REFUSED
     )
 
 

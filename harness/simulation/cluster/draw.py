@@ -131,9 +131,27 @@ TOUR_FAULTS = ("reset", "reset", "hung-disk", "pause", "kill")
 STORM_PERIOD, STORM_SEED, STORM_S = 8, 5, 12.0
 """The seeds with this remainder spend their time on faults: a long run with little load and many elections."""
 
+FEATURE_PERIOD = 12
+FEATURES: dict[int, dict[str, Any]] = {
+    3: {"trace_bytes": (300_000, 30_000)},
+    8: {"out_of_process": True},  # a tour
+    10: {"out_of_process": True},  # episodes
+}
+"""The fields that enable a rarely used feature, by the remainder of the seed."""
+
+BEHIND_PROXY = {"proxies": ["127.0.3.1"]}
+"""The options with which a new cluster requires a login from its start, and has its first administrator claimed."""
+
 
 def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
     """Return the plan of a seed."""
+    plan = _draw_without_features(seed, bug, state_machine)
+    if plan.tour_rounds and plan.auth == "required":
+        plan = replace(plan, options=plan.options | BEHIND_PROXY)
+    return plan if state_machine else replace(plan, **FEATURES.get(seed % FEATURE_PERIOD, {}))
+
+
+def _draw_without_features(seed: int, bug: str, state_machine: str) -> Plan:
     if seed % TOUR_PERIOD == TOUR_SEED and not state_machine:
         return replace(_draw_tour(seed), bug=bug)
     if seed % STORM_PERIOD == STORM_SEED and not state_machine:

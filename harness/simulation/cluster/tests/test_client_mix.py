@@ -28,9 +28,7 @@ def test_fifty_plans_enable_every_action_call_and_mode():
 
 def test_every_route_is_required_of_the_chat_or_of_a_state_machine():
     required = {*required_events(), *required_events(has_state_machine=True)}
-    assert {f"route: {operation.method} {template(operation.path)}" for operation in OPERATIONS} - required == {
-        "route: POST /v1/administrators"
-    }
+    assert {f"route: {operation.method} {template(operation.path)}" for operation in OPERATIONS} <= required
 
 
 @pytest.mark.long
@@ -56,7 +54,7 @@ def test_each_enabled_call_is_made_even_in_a_short_run(auth, monkeypatch):
         *(ADMINISTRATIVE if auth == "required" else ()),
     ]
     assert {f"route: {template(CALLS[name].route)}" for name in privileged} <= outcome.coverage.keys()
-    assert "route: POST /v1/administrators" not in outcome.coverage  # it is only ever refused
+    assert "route: POST /v1/administrators" not in outcome.coverage  # without a bootstrap, it is refused
 
 
 @pytest.mark.long
