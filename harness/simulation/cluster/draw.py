@@ -156,10 +156,10 @@ def _draw_without_features(seed: int, bug: str, state_machine: str) -> Plan:
         return replace(_draw_tour(seed), bug=bug)
     if seed % STORM_PERIOD == STORM_SEED and not state_machine:
         return replace(_draw_storm(seed), bug=bug)
-    random = substream(seed, "plan")
     if seed % EPISODE_PERIOD == EPISODE_SEED and not state_machine:
         return replace(_draw_episodes(seed), bug=bug)
-    is_calm, tls = random.random() < 1 / 6, random.random() < 1 / 10
+    random = substream(seed, "plan")
+    is_calm, tls = random.random() < 1 / 4, random.random() < 1 / 10
     voters = random.choice((3, 3, 3, 3, 4, 5) if is_calm else (2, 3) if tls else VOTERS)
     learners = 0 if tls else min(random.choice((0, 0, 0, 0, 0, 0, 1, 1, 2)), 7 - voters)
     is_light = tls or voters + learners > 3
@@ -170,7 +170,7 @@ def _draw_without_features(seed: int, bug: str, state_machine: str) -> Plan:
     plan = Plan(
         seed=seed,
         duration_s=duration_s,
-        mode="majority" if random.random() < 0.3 else "faults",
+        mode="majority" if random.random() < 0.55 else "faults",
         voters=voters,
         learners=learners,
         options=_draw_options(random),
@@ -265,7 +265,7 @@ def _draw_episodes(seed: int) -> Plan:
     """Return a plan that begins with episodes: single faults under a burst of calls, with a subscriber on each node.
     Faults and load that are drawn independently seldom meet, and amid many faults no subscription lasts."""
     random, turn, duration_s = substream(seed, "episodes"), seed // EPISODE_PERIOD, 1.5
-    drawn = draw_limits(random, is_calm=random.random() < 0.7)
+    drawn = draw_limits(random, is_calm=random.random() < 0.5)
     limits = {name: value for name, value in drawn.items() if name not in NOT_IN_EPISODES}
     options = _draw_options(random) | SNAPSHOT_OPTIONS[1] | TIMING_OPTIONS[-1] | {"user_writes_per_s": 0}
     options.pop("lease_ms", None)
@@ -282,7 +282,7 @@ def _draw_episodes(seed: int) -> Plan:
         visit_rate=0.3,
         audit_rate=0.03,
         operation_timeout_s=1.0,
-        faults=_draw_faults(substream(seed, "faults"), 3, duration_s, FAULT_RATES[:2]),
+        faults=_draw_faults(substream(seed, "faults"), 3, duration_s, FAULT_RATES[1:3]),
     )
     for number in range(turn * EPISODES_PER_SEED, (turn + 1) * EPISODES_PER_SEED):
         (length_s, faults), choices = EPISODES[number % len(EPISODES)], random.getrandbits(16)
@@ -295,14 +295,16 @@ def _draw_episodes(seed: int) -> Plan:
 
 
 def _draw_residents(random: Random) -> Iterator[Behavior]:
-    """Yield a subscriber for each of three nodes that stays there: a slow one, one of a single chat, and any other."""
+    """Yield a subscriber for each of three nodes to stay on: a slow one, one of a single chat, and any other."""
     kinds: tuple[dict[str, Any], ...] = (  # the first visitor never leaves the chat of the bursts
         {"lane": 2, "transport": "socket", "stall_s": 0.5, "start": "last", "one_chat": False},
         {"lane": 0, "transport": "events", "stall_s": 0.0, "start": "earlier", "one_chat": True},
-        {"lane": 1, "transport": random.choice(TRANSPORTS), "stall_s": 0.0},
+        {"lane": 1, "transport": random.choice(TRANSPORTS), "stall_s": 0.0, "uses_library": True},
     )
     for node, kind in enumerate(random.sample(kinds, len(kinds)), 1):
-        yield replace(draw_behavior(random), node=node, visitor=True, uses_library=False, connection_s=30.0, **kind)
+        yield replace(
+            draw_behavior(random), node=node, visitor=True, connection_s=30.0, **{"uses_library": False} | kind
+        )
 
 
 def _preceded_by(plan: Plan, faults: Iterable[Fault], duration_s: float) -> Plan:
@@ -321,7 +323,7 @@ def _draw_faults(
 ) -> tuple[Fault, ...]:
     """Return faults of a random subset of the kinds. About half are aimed, mostly with a cause of their moment."""
     kinds = [kind for kind in FAULT_KINDS if random.random() < 0.3] or ["kill"]
-    actions = [kind for kind in OPERATOR_ACTIONS if random.random() < 0.4]
+    actions = [kind for kind in OPERATOR_ACTIONS if random.random() < 0.55]
     moments = [moment for moment in MOMENTS if random.random() < 0.4] or ["write"]
     faults: list[Fault] = []
     rate, action_share = random.choice(rates)

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from harness.chat.workloads.subscribers import Behavior
-from harness.simulation.cluster.draw import draw_plan
+from harness.simulation.cluster.draw import EPISODES, draw_plan
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.cluster.validation import check_plan
@@ -58,3 +58,12 @@ def test_a_drawn_burst_has_visitors_and_a_subscriber_on_each_node():
         check_plan(plan)
         assert plan.visits
         assert [one.node for one in plan.subscribers] == [1, 2, 3] == [*range(1, plan.voters + 1)]
+
+
+@pytest.mark.parametrize("first", range(0, 60, 7))
+def test_any_15_consecutive_seeds_have_every_episode(first):
+    def shapes(faults):
+        return {(fault.kind, fault.duration_s, fault.trigger) for fault in faults if fault.load}
+
+    drawn = shapes(fault for seed in range(first, first + 15) for fault in draw_plan(seed).faults)
+    assert drawn == shapes(fault for _, faults in EPISODES for fault in faults)
