@@ -102,14 +102,16 @@ EPISODES = (
     (0.7, [Fault("kill", duration_s=0.005, **AT_WRITE)]),
     (1.2, [Fault("sever", duration_s=0.8, **AT_WRITE)]),
     (1.0, [*RESTARTS]),
+    (0.9, [Fault("full-disk", 0.0, 0.5, load=12)]),
+    (0.9, [Fault("full-disk", 0.0, 0.5, **ON_FOLLOWER)]),
 )
 """The duration and faults of each episode."""
 
 EPISODE_LIMITS: tuple[dict[str, float], ...] = (
     {"commit_entries": 5},
-    {},
+    {"max_cached_members": 1},
     {"queue_events": 1, "max_items_in_place": 0, "max_apply_entries": 1, "max_scanned_in_place": 0},
-    {"commit_period_s": 0.02},
+    {"commit_period_s": 0.02, "max_pending_reads": 1},
     {"recent_bytes": 1500},
 )
 """The limits that such seeds take in turn: frequent SQLite commits, and subscribers that keep falling behind."""
@@ -117,21 +119,26 @@ EPISODE_LIMITS: tuple[dict[str, float], ...] = (
 NOT_IN_EPISODES = ("leaderless_s", "connections_max", "address_connections_max", "queue_events", "recent_bytes")
 """The limits that would keep subscribers from staying, or from having a queue."""
 
-EPISODE_PERIOD, EPISODE_SEED, EPISODES_PER_SEED = 3, 1, 4
-"""The seeds with this remainder begin with some episodes, and continue the cycle of the previous such seed."""
+EPISODE_PERIOD, EPISODES_PER_SEED = 3, 4
+"""Each seed with episodes continues the cycle of the previous one."""
 
 CALM_ACTIONS = tuple(kind for kind in OPERATOR_ACTIONS if kind != "concurrent-changes")
-
-TOUR_PERIOD, TOUR_SEED = 6, 2
-"""The seeds with this remainder spend their time on the API's calls instead of on faults."""
 
 TOUR_FAULTS = ("reset", "reset", "hung-disk", "pause", "kill")
 """The faults of a tour. They leave outcomes unknown, and cost little."""
 
-STORM_PERIOD, STORM_SEED, STORM_S = 8, 5, 12.0
-"""The seeds with this remainder spend their time on faults: a long run with little load and many elections."""
+STORM_S, STORM_FAULTS = 10.0, 120
+STORM_MOMENTS = ("vote", "new-leader", "write", "write", "forward", "backlog", "transaction", "snapshot-write")
 
-FEATURE_PERIOD = 12
+ACTION_S = 0.8
+"""A storm ends with operator actions, which seldom succeed amid its faults. Each has this time to itself."""
+
+THEMES = (
+    *("mixed", "episodes", "tour", "mixed", "episodes", "storm"),
+    *("calm", "episodes", "tour", "mixed", "episodes", "storm"),
+)
+"""What a seed spends its time on, by its remainder. Taking turns puts every theme into a short campaign."""
+
 FEATURES: dict[int, dict[str, Any]] = {
     3: {"trace_bytes": (300_000, 30_000)},
     8: {"out_of_process": True},  # a tour
@@ -148,18 +155,17 @@ def draw_plan(seed: int, *, bug: str = "", state_machine: str = "") -> Plan:
     plan = _draw_without_features(seed, bug, state_machine)
     if plan.tour_rounds and plan.auth == "required":
         plan = replace(plan, options=plan.options | BEHIND_PROXY)
-    return plan if state_machine else replace(plan, **FEATURES.get(seed % FEATURE_PERIOD, {}))
+    return plan if state_machine else replace(plan, **FEATURES.get(seed % len(THEMES), {}))
 
 
 def _draw_without_features(seed: int, bug: str, state_machine: str) -> Plan:
-    if seed % TOUR_PERIOD == TOUR_SEED and not state_machine:
-        return replace(_draw_tour(seed), bug=bug)
-    if seed % STORM_PERIOD == STORM_SEED and not state_machine:
-        return replace(_draw_storm(seed), bug=bug)
-    if seed % EPISODE_PERIOD == EPISODE_SEED and not state_machine:
-        return replace(_draw_episodes(seed), bug=bug)
+    theme = THEMES[seed % len(THEMES)]
+    if not state_machine and (
+        draw := {"tour": _draw_tour, "storm": _draw_storm, "episodes": _draw_episodes}.get(theme)
+    ):
+        return replace(draw(seed), bug=bug)
     random = substream(seed, "plan")
-    is_calm, tls = random.random() < 1 / 4, random.random() < 1 / 10
+    is_calm, tls = theme == "calm", random.random() < 1 / 8
     voters = random.choice((3, 3, 3, 3, 4, 5) if is_calm else (2, 3) if tls else VOTERS)
     learners = 0 if tls else min(random.choice((0, 0, 0, 0, 0, 0, 1, 1, 2)), 7 - voters)
     is_light = tls or voters + learners > 3
@@ -205,7 +211,7 @@ def _draw_without_features(seed: int, bug: str, state_machine: str) -> Plan:
 def _draw_tour(seed: int) -> Plan:
     """Return a plan with a small cluster, a few short faults, hundreds of visitors' calls and many probes."""
     random = substream(seed, "tour")
-    voters, needs_login = random.choice((1, 1, 1, 3)), seed // TOUR_PERIOD % 2 == 0
+    voters, needs_login = random.choice((1, 1, 1, 3)), seed % len(THEMES) == THEMES.index("tour")
     faults = (_draw_fault(random, random.choice(TOUR_FAULTS), 0.1 * step, voters) for step in range(1, 6))
     return Plan(
         seed=seed,
@@ -226,25 +232,32 @@ def _draw_tour(seed: int) -> Plan:
 
 
 def _draw_storm(seed: int) -> Plan:
-    """Return a plan with over a hundred faults, at the usual density, and clients that mostly send."""
-    random = substream(seed, "storm")
-    voters, kinds = random.choice((3, 3, 3, 3, 5)), random.sample(list(FAULT_KINDS), len(FAULT_KINDS) // 2)
-    faults = []
-    for at_s in sorted(random.uniform(0, STORM_S) for _ in range(140)):
+    """Return a plan with little load, a long run of faults, and then operator actions with a fault aimed at each.
+    Two consecutive storms have all kinds of faults and actions between them."""
+    random, (pair, half) = substream(seed, "storm"), divmod(seed * 2 // len(THEMES), 2)
+    kinds, actions = (
+        substream(pair, "storm kinds").sample(list(table), len(table))[half::2]
+        for table in (FAULT_KINDS, OPERATOR_ACTIONS)
+    )
+    voters, faults = random.choice((3, 3, 3, 3, 5)), list[Fault]()
+    for at_s in sorted(random.uniform(0, STORM_S) for _ in range(STORM_FAULTS)):
         fault = _draw_fault(random, random.choice(kinds), at_s, voters)
         if random.random() < 0.4:
-            moment = random.choice(("vote", "new-leader", "write", "forward"))
-            fault = replace(fault, trigger=moment, node=0, hits_peer=random.random() < 0.3)
-        faults.append(replace(fault, duration_s=min(fault.duration_s, 0.5)))
+            fault = replace(fault, trigger=random.choice(STORM_MOMENTS), node=0, hits_peer=random.random() < 0.3)
+        faults.append(fault)
+    for number, action in enumerate(actions, 1):
+        at_s, moment = STORM_S + number * ACTION_S, "transfer" if action == "transfer" else "membership-change"
+        faults.append(replace(_draw_fault(random, random.choice(kinds), at_s, voters), trigger=moment, node=0))
+        faults.append(_draw_fault(random, action, at_s, voters))
     return Plan(
         seed=seed,
-        duration_s=STORM_S,
+        duration_s=round(STORM_S + (len(actions) + 1) * ACTION_S, 3),
         voters=voters,
         options=random.choice(SNAPSHOT_OPTIONS) | random.choice(TIMING_OPTIONS[2:]),
         limits=draw_limits(random, is_calm=False) | random.choice((SLOW_RETRIES, NO_RETRIES)),
         rate_per_client=3.0,
         mix={"send": 6, "send_batch": 2, "send_and_read": 2, "resend": 1},
-        faults=tuple(faults),
+        faults=tuple(replace(fault, duration_s=min(fault.duration_s, 0.5)) for fault in faults),
     )
 
 
@@ -344,8 +357,7 @@ def _draw_faults(
 
 def _draw_calm_actions(random: Random, nodes: int, duration_s: float) -> tuple[Fault, ...]:
     times_s = sorted(random.uniform(0, duration_s / 2) for _ in range(12))
-    first = random.choice(("join", "join", "replace-node"))  # amid faults, these seldom complete
-    kinds = (first, *random.choices(CALM_ACTIONS, k=len(times_s) - 1))
+    kinds = ("replace-node", *random.choices(CALM_ACTIONS, k=len(times_s) - 1))  # amid faults, it seldom completes
     actions = (_draw_fault(random, kind, at_s, nodes) for kind, at_s in zip(kinds, times_s, strict=True))
     return tuple(replace(action, duration_s=min(action.duration_s, 0.2)) for action in actions)
 
