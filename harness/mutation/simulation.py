@@ -21,6 +21,9 @@ from harness.mutation.mutants import Mutant
 from harness.mutation.project_copy import ProjectCopy
 from harness.mutation.runner import Trial
 
+SEED_CPU_S = 2.5
+"""A guess at the cost of a seed. It only sizes the sample that measures the cost."""
+
 
 class BaselineFailed(Exception):
     """The simulation fails without a mutant."""
@@ -51,10 +54,10 @@ async def simulate_mutants(
 
     with tempfile.TemporaryDirectory(prefix="mutation-", ignore_cleanup_errors=True) as folder:
         copies = [ProjectCopy(root, Path(folder) / str(number)) for number in range(workers)]
-        sample = await _simulate(copies[0], "--seeds", f"{first_seed}..{first_seed + round(cpu_s)}")
+        sample = await _simulate(copies[0], "--seeds", f"{first_seed}..{first_seed + round(cpu_s / SEED_CPU_S)}")
         if cause := _cause(sample):
             raise BaselineFailed(cause)
-        seeds = f"{first_seed}..{first_seed + max(int(cpu_s / sample['cpu_s'] * sample['seeds']) - 1, 0)}"
+        seeds = f"{first_seed}..{first_seed + max(round(cpu_s / sample['cpu_s'] * sample['seeds']) - 1, 0)}"
         sources.mark(copies[0])
         original = await _simulate(copies[0], "--seeds", seeds)
         if cause := _cause(original):
