@@ -59,7 +59,7 @@ class ClusterAdmin:
         if existing is None:
             if status.membership != "waiting":
                 raise OperatorError(
-                    f"the node at {url} is a {status.membership} of another cluster, not a member of this one: its "
+                    f"the node at {url} is not a member of this cluster, but calls itself {status.membership!r}: its "
                     "directory was formatted as an initial member, or was used before. Stop it, move "
                     "the directory away, format a new one (telegraft init --join), start it and add it again"
                 )

@@ -5,21 +5,27 @@ A module counts an event in ``Journal.coverage`` under a short phrase, and names
 
 from __future__ import annotations
 
-from harness.simulation.checks import attempts, audits, bounds, node_logs, raft, recovery, subscriptions
+from harness.simulation.checks import attempts, audits, bounds, node_logs, raft, recovery, subscriptions, traces
 from harness.simulation.cluster import nemesis, plugin_clients
 from harness.simulation.cluster.client_mix import route_events
 
 
 def required_events(*, has_state_machine: bool = False) -> tuple[str, ...]:
     """Return the names of the required events, for the chat or for a user's state machine."""
+    of_chat = (
+        *attempts.COVERAGE,
+        *audits.COVERAGE,
+        *subscriptions.COVERAGE,
+        *bounds.COVERAGE,
+        *traces.COVERAGE,
+        recovery.VERIFIED,
+        plugin_clients.KILLED,
+    )
     return (
         *nemesis.COVERAGE,
         *route_events(has_state_machine=has_state_machine),
         *raft.COVERAGE,
         *recovery.COVERAGE,
-        *(plugin_clients.COVERAGE if has_state_machine else attempts.COVERAGE),
         *node_logs.COVERAGE,
-        *(() if has_state_machine else audits.COVERAGE),
-        *(() if has_state_machine else subscriptions.COVERAGE),
-        *(() if has_state_machine else bounds.COVERAGE),
+        *(plugin_clients.COVERAGE if has_state_machine else of_chat),
     )

@@ -39,6 +39,8 @@ REPAIRS = 2
 """The number of refused copies that a run repairs."""
 
 COVERAGE = ("damaged directory refused",)
+VERIFIED = "database verified"
+"""Required of the chat only."""
 
 
 def _open(process: NodeProcess, disk: SimulatedDisk, applied_index: int = 0) -> OpenDirectory[Any]:
@@ -124,6 +126,7 @@ class RecoveryTrials:
             return problems
 
         problems = await process.node.raft.applier.between_batches(compare)
+        self._journal.coverage[VERIFIED] += 1
         if problems != ["the rows of its table users differ from the log"] * is_changed:
             database = "a database with changed usernames" if is_changed else "a correct database"
             self._journal.fail("wrong-verification", f"the verification of {database} reports {problems}")

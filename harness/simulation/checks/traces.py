@@ -13,6 +13,8 @@ from model_checks.conformance.traces.reader import TraceFile
 END_MARKER_BYTES = 200
 """More than the size of the line that ends a trace, which each process may write past the limit."""
 
+COVERAGE = ("trace checked",)
+
 
 class Traces:
     """Notes the time of each step of the processes that record a trace."""
@@ -42,6 +44,7 @@ class Traces:
         if file.torn_lines or size_bytes > config.trace_limit_bytes + END_MARKER_BYTES * len(runs):
             return f"has {size_bytes} bytes and {file.torn_lines} torn lines"
         for life, steps_s in runs.items():
+            self._journal.coverage[COVERAGE[0]] += 1
             lines = lines_of.get(life, [])
             numbers = [line.seq for line in lines if not isinstance(line.body, RecordedEnd)]
             is_full = len(numbers) < len(lines) and size_bytes > config.trace_limit_bytes / 8
