@@ -122,7 +122,10 @@ NOT_IN_EPISODES = ("leaderless_s", "connections_max", "address_connections_max",
 EPISODE_PERIOD, EPISODES_PER_SEED = 3, 4
 """Each seed with episodes continues the cycle of the previous one."""
 
-CALM_ACTIONS = tuple(kind for kind in OPERATOR_ACTIONS if kind != "concurrent-changes")
+CALM_ACTIONS = tuple(kind for kind in OPERATOR_ACTIONS if kind not in ("concurrent-changes", "join", "restart"))
+"""The planned actions of a calm run. A replacement includes a join, and a rolling restart a restart."""
+
+CALM_S = 11.0
 
 TOUR_FAULTS = ("reset", "reset", "hung-disk", "pause", "kill")
 """The faults of a tour. They leave outcomes unknown, and cost little."""
@@ -165,11 +168,11 @@ def _draw_without_features(seed: int, bug: str, state_machine: str) -> Plan:
     ):
         return replace(draw(seed), bug=bug)
     random = substream(seed, "plan")
-    is_calm, tls = theme == "calm", random.random() < 1 / 8
-    voters = random.choice((3, 3, 3, 3, 4, 5) if is_calm else (2, 3) if tls else VOTERS)
-    learners = 0 if tls else min(random.choice((0, 0, 0, 0, 0, 0, 1, 1, 2)), 7 - voters)
+    is_calm, tls = theme == "calm", theme != "calm" and random.random() < 1 / 6
+    voters = random.choice((3, 3, 3, 3, 4) if is_calm else (2, 3) if tls else VOTERS)
+    learners = 0 if tls or is_calm else min(random.choice((0, 0, 0, 0, 0, 0, 1, 1, 2)), 7 - voters)
     is_light = tls or voters + learners > 3
-    duration_s = 2.0 if tls else 3.0 if is_light else random.choice(DURATIONS_S)
+    duration_s = CALM_S if is_calm else 2.0 if tls else 3.0 if is_light else random.choice(DURATIONS_S)
     draw_faults = _draw_calm_actions if is_calm else _draw_faults
     limits = draw_limits(substream(seed, "limits"), is_calm=is_calm)
     limits = substream(seed, "delivery").choice(DELIVERY_LIMITS) | limits
@@ -355,10 +358,9 @@ def _draw_faults(
     return tuple(sorted(faults, key=lambda fault: fault.at_s))
 
 
-def _draw_calm_actions(random: Random, nodes: int, duration_s: float) -> tuple[Fault, ...]:
-    times_s = sorted(random.uniform(0, duration_s / 2) for _ in range(12))
-    kinds = ("replace-node", *random.choices(CALM_ACTIONS, k=len(times_s) - 1))  # amid faults, it seldom completes
-    actions = (_draw_fault(random, kind, at_s, nodes) for kind, at_s in zip(kinds, times_s, strict=True))
+def _draw_calm_actions(random: Random, nodes: int, _duration_s: float) -> tuple[Fault, ...]:
+    """Return every planned action once. Each begins when the cluster has absorbed the previous one."""
+    actions = (_draw_fault(random, kind, 0.0, nodes) for kind in random.sample(CALM_ACTIONS, len(CALM_ACTIONS)))
     return tuple(replace(action, duration_s=min(action.duration_s, 0.2)) for action in actions)
 
 

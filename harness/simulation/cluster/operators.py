@@ -75,6 +75,10 @@ def _begin(it: Injection, text: str) -> None:
     it.journal.note("operator", f"the operator {text}{it.occasion}", it.target.node_id)
 
 
+async def _terminate(it: Injection, machine: Machine) -> None:
+    await FAULT_KINDS["terminate"](replace(it, target=machine, fault=structs.replace(it.fault, kind="terminate")))
+
+
 async def _transfer(it: Injection, operator: Operator) -> None:
     if others := [voter for voter in operator.responses.configuration.voters if voter != it.cluster.leader_id()]:
         target = it.random.choice((0, *others))
@@ -143,6 +147,33 @@ async def _change_concurrently(it: Injection, operator: Operator) -> None:
             nursery.start_soon(change, voters)
 
 
+async def _make_mistakes(it: Injection, operator: Operator) -> None:
+    """Request a transfer to an unknown node and, while a follower is stopped, voters whose quorum needs it."""
+
+    async def expect_refusal(what: str, request: Awaitable[object], reason: str) -> None:
+        _begin(it, f"requests {what}")
+        try:
+            await request
+        except OperatorError as error:
+            if operator.is_calm and error.reason != reason:
+                it.journal.fail("operator-response", f"{what} is refused for a wrong reason: {error}")
+        else:
+            it.journal.fail("operator-response", f"{what} is reported as done")
+
+    unknown = operator.admin(it).api.post("/v1/cluster/transfer", {"target": MAX_MACHINES + 1})
+    await expect_refusal("a transfer to an unknown node", unknown, "unknown-member")
+    it.count()
+    leader_id, voters = it.cluster.leader_id(), operator.responses.configuration.voters
+    if operator.is_calm and len(voters) > 2:  # otherwise, a delayed request may find the follower running again
+        follower = it.cluster.machines[it.random.choice([voter for voter in voters if voter != leader_id])]
+        with it.supervisor.holding(follower):
+            await _terminate(it, follower)
+            admin = operator.admin()
+            group = await admin.look()
+            change = admin._change(group, group["members"], sorted((leader_id, follower.node_id)))
+            await expect_refusal("voters that have no running quorum", change, "no-quorum")
+
+
 async def _inspect(it: Injection, operator: Operator) -> None:
     api = NodeApi(it.target.url, operator.http)
     await api.status()
@@ -169,7 +200,7 @@ async def _back_up(it: Injection, operator: Operator) -> None:
 async def _restart(it: Injection, operator: Operator, *, rolling: bool) -> None:
     """Restart the target gracefully and, if ``rolling``, then each other node."""
     for machine in [it.target, *(it.others() if rolling else ())]:
-        await FAULT_KINDS["terminate"](replace(it, target=machine, fault=structs.replace(it.fault, kind="terminate")))
+        await _terminate(it, machine)
         it.count()
         it.occasion = ""
         await trio.sleep(it.fault.duration_s)
@@ -183,6 +214,7 @@ OPERATOR_ACTIONS: dict[str, Callable[[Injection, Operator], Awaitable[None]]] = 
     "replace-disk": _replace_disk,
     "change-role": _change_role,
     "concurrent-changes": _change_concurrently,
+    "mistakes": _make_mistakes,
     "inspect": _inspect,
     "backup": _back_up,
     "restart": partial(_restart, rolling=False),

@@ -85,6 +85,12 @@ CASES = {
     "change not made": (wrap(Node, "reconfigure", _do_nothing), plan_of(DEMOTE), "operator-response", "not committed"),
     "refused change": (wrap(Node, "reconfigure", _refuse_afterwards), plan_of(DEMOTE), "operator-response", "refused"),
     "transfer not made": (wrap(Node, "transfer", _do_nothing), plan_of(TRANSFER), "operator-response", "new term"),
+    "no quorum check": (
+        wrap(membership, "check_quorum", _do_nothing),
+        plan_of(Fault("mistakes", 0.1), mode="calm", duration_s=0.2),
+        "operator-response",
+        "no running quorum",
+    ),
     "wrong role": (
         wrap(membership, "role_in", lambda *_: "leaving"),
         plan_of(Fault("inspect", 0.1), voters=1),
