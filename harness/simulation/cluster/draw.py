@@ -122,16 +122,25 @@ NOT_IN_EPISODES = ("leaderless_s", "connections_max", "address_connections_max",
 EPISODE_PERIOD, EPISODES_PER_SEED = 3, 4
 """Each seed with episodes continues the cycle of the previous one."""
 
-CALM_ACTIONS = tuple(kind for kind in OPERATOR_ACTIONS if kind not in ("concurrent-changes", "join", "restart"))
-"""The planned actions of a calm run. A replacement includes a join, and a rolling restart a restart."""
+CALM_ACTIONS = tuple(kind for kind in OPERATOR_ACTIONS if kind not in ("concurrent-changes", "restart"))
+"""The planned actions of a calm run. A rolling restart includes a restart."""
 
-CALM_S = 11.0
+CALM_S = 12.0
 
 TOUR_FAULTS = ("reset", "reset", "hung-disk", "pause", "kill")
 """The faults of a tour. They leave outcomes unknown, and cost little."""
 
-STORM_S, STORM_FAULTS = 10.0, 120
-STORM_MOMENTS = ("vote", "new-leader", "write", "write", "forward", "backlog", "transaction", "snapshot-write")
+STORM_S, STORM_FAULTS = 12.0, 160
+STORM_MOMENTS = (
+    "vote",
+    "new-leader",
+    "write",
+    "forward",
+    "backlog",
+    "transaction",
+    "snapshot-write",
+    "snapshot-install",
+)
 
 ACTION_S = 0.8
 """A storm ends with operator actions, which seldom succeed amid its faults. Each has this time to itself."""
@@ -169,7 +178,7 @@ def _draw_without_features(seed: int, bug: str, state_machine: str) -> Plan:
         return replace(draw(seed), bug=bug)
     random = substream(seed, "plan")
     is_calm, tls = theme == "calm", theme != "calm" and random.random() < 1 / 6
-    voters = random.choice((3, 3, 3, 3, 4) if is_calm else (2, 3) if tls else VOTERS)
+    voters = random.choice((3,) if is_calm else (2, 3) if tls else VOTERS)
     learners = 0 if tls or is_calm else min(random.choice((0, 0, 0, 0, 0, 0, 1, 1, 2)), 7 - voters)
     is_light = tls or voters + learners > 3
     duration_s = CALM_S if is_calm else 2.0 if tls else 3.0 if is_light else random.choice(DURATIONS_S)
@@ -256,9 +265,9 @@ def _draw_storm(seed: int) -> Plan:
         seed=seed,
         duration_s=round(STORM_S + (len(actions) + 1) * ACTION_S, 3),
         voters=voters,
-        options=random.choice(SNAPSHOT_OPTIONS) | random.choice(TIMING_OPTIONS[2:]),
+        options=random.choice(SNAPSHOT_OPTIONS[1:]) | random.choice(TIMING_OPTIONS[2:]),
         limits=draw_limits(random, is_calm=False) | random.choice((SLOW_RETRIES, NO_RETRIES)),
-        rate_per_client=3.0,
+        rate_per_client=2.5,
         mix={"send": 6, "send_batch": 2, "send_and_read": 2, "resend": 1},
         faults=tuple(replace(fault, duration_s=min(fault.duration_s, 0.5)) for fault in faults),
     )
