@@ -1,10 +1,11 @@
-"""Checks that a node's queues and caches stay within their limits.
+"""Checks that a node's queues and caches stay within their limits, and that its messages do not multiply.
 
 The table reads private attributes: the true size of a collection counts, not the size that its owner reports.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from functools import partial
 from itertools import count
@@ -18,6 +19,9 @@ from impl.raft.events import Effects, Event, Receive
 from impl.raft.messages import AppendEntries, Entry
 
 STEPS_PER_SAMPLE = 16
+
+MAX_RESENDS_PER_S = 500
+"""How often a leader may send one entry to one follower within a second. A correct one needs a few dozen at most."""
 
 COVERAGE = (
     "limit reached: unapplied entries",
@@ -79,6 +83,7 @@ class Bounds:
     def __init__(self, cluster: SimulatedCluster, journal: Journal) -> None:
         self._cluster, self._journal = cluster, journal
         self._steps = count()
+        self._sends: Counter[tuple[int, ...]] = Counter()  # by second, term, follower and first entry
         cluster.on_start.append(self._observe)
         cluster.network.on_send.append(self._count_refusal)
 
@@ -107,8 +112,16 @@ class Bounds:
             if type(message) is AppendEntries and message.entries:
                 self._check(process, "entries in one append", len(message.entries), raft.limits.max_entries_per_append)
                 self._check(process, "bytes in one append", _batch_bytes(message.entries), raft.limits.max_append_bytes)
+                self._count_send(message)
         if not next(self._steps) % STEPS_PER_SAMPLE:
             self._sample(process)
+
+    def _count_send(self, append: AppendEntries) -> None:
+        key = int(self._cluster.clock.now), append.term, append.target, append.entries[0].index
+        self._sends[key] += 1
+        if self._sends[key] > MAX_RESENDS_PER_S:
+            sent = f"node {append.source} sends entry {append.entries[0].index} to node {append.target}"
+            self._journal.fail("message-storm", f"{sent} more than {MAX_RESENDS_PER_S} times in a second")
 
     def _on_applied(self, process: NodeProcess, entries: Sequence[Entry], _: Sequence[Any]) -> None:
         raft, coverage = process.node.raft, self._journal.coverage

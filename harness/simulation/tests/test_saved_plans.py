@@ -1,6 +1,7 @@
-"""Every plan that once exposed a bug passes, and the checks do not share the code that had the bug."""
+"""Every plan that once exposed a bug passes, and fails again when that bug is put back."""
 
-from contextlib import nullcontext
+import inspect
+import textwrap
 from pathlib import Path
 
 import pytest
@@ -8,30 +9,92 @@ import pytest
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.search.replay import load_plan
 from impl.api.auth import sessions
-from impl.chat.commands.replies import hides_outcome
+from impl.api.endpoints import subscriptions
+from impl.chat.commands import replies
+from impl.chat.node import auth_bootstrap
+from impl.client import retry_loop
+from impl.node import address_book, snapshots
+from impl.transport import tcp
 
-PLANS = sorted(Path(__file__).with_name("plans").glob("*.json"))
+PLANS = Path(__file__).with_name("plans")
+
+# The name of a plan: the function that had the bug, its correct and its wrong text, and the property that then fails.
+BUGS = {
+    "eraser_compacted_with_snapshot_ahead_of_state": (
+        snapshots.Snapshotter.cover,
+        "self._newest_index <= reached",
+        "self._newest_index",
+        "unexpected-exit",
+    ),
+    "joiner_led_without_address_of_stale_member": (
+        address_book.AddressBook.ask,
+        "self._requests.broadcast(",
+        "(",
+        "liveness",
+    ),
+    "node_survived_failed_write_of_backup": (
+        snapshots.Snapshotter.raise_backup_failure,
+        "raise self._backup_failure",
+        "pass",
+        "survived-disk-error",
+    ),
+    "overflowing_peer_queue_multiplied_appends": (
+        tcp._Link.queue,
+        " + OVERFLOW_REPORT_INTERVAL_S",
+        "",
+        "message-storm",
+    ),
+    "read_reported_unknown_outcome_of_session_use": (
+        sessions.Authenticator._authenticate,
+        "suppress(NotDone, OutcomeUnknown)",
+        "suppress()",
+        "declared-response",
+    ),
+    "restarted_node_trusted_user_ids_again": (
+        auth_bootstrap._may_require_login,
+        "isinstance(write, SetAdministrator | AskForSessions)",
+        "False",
+        "authentication-bypass",
+    ),
+    "retry_without_transaction_id_rejected_by_own_effect": (
+        replies.hides_outcome,
+        "not has_txn_id",
+        "False",
+        "client-conclusion",
+    ),
+    "subscriber_of_refused_websocket_leaked": (
+        subscriptions.SubscriptionEndpoints._read_or_close,
+        "subscriber.close()",
+        "pass",
+        "leaked-subscriber",
+    ),
+    "unanswered_batch_reported_as_not_done": (
+        retry_loop.RetryingClient._send_batch_once,
+        "not attempt.follows_unknown",
+        "True",
+        "client-conclusion",
+    ),
+}
 
 
-def test_the_plans_are_found():
-    assert PLANS
+def test_every_plan_has_its_bug():
+    assert {file.stem for file in PLANS.glob("*.json")} == BUGS.keys()
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("file", PLANS, ids=lambda file: file.stem)
-def test_a_saved_plan_passes(file):
-    assert run_plan(load_plan(file)).failure is None
+@pytest.mark.parametrize("name", BUGS)
+def test_a_saved_plan_passes(name):
+    assert run_plan(load_plan(PLANS / f"{name}.json")).failure is None
 
 
 @pytest.mark.long
-def test_a_client_that_trusts_the_rejection_of_a_retry_is_found(monkeypatch):
-    monkeypatch.setattr(hides_outcome, "__code__", (lambda reply, *, has_txn_id: False).__code__)  # for every importer
-    (file,) = (file for file in PLANS if file.stem == "retry_without_transaction_id_rejected_by_own_effect")
-    assert run_plan(load_plan(file)).failure.property == "client-conclusion"
-
-
-@pytest.mark.long
-def test_a_read_that_fails_with_the_write_of_its_session_is_found(monkeypatch):
-    monkeypatch.setattr(sessions, "suppress", lambda *_: nullcontext())
-    (file,) = (file for file in PLANS if file.stem == "read_reported_unknown_outcome_of_session_use")
-    assert run_plan(load_plan(file)).failure.property == "declared-response"
+@pytest.mark.parametrize("name", BUGS)
+def test_a_saved_plan_still_exposes_its_bug(name, monkeypatch):
+    """If this fails, a change has shifted the plan's timing: try other values of `timing_seed`."""
+    function, correct, wrong, violated = BUGS[name]
+    source, namespace = textwrap.dedent(inspect.getsource(function)), dict(function.__globals__)
+    assert source.count(correct) == 1
+    exec("from __future__ import annotations\n" + source.replace(correct, wrong), namespace)
+    monkeypatch.setattr(function, "__code__", namespace[function.__name__].__code__)  # for every importer
+    failure = run_plan(load_plan(PLANS / f"{name}.json")).failure
+    assert (failure and failure.property) == violated
