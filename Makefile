@@ -20,7 +20,7 @@ export PYTHONDONTWRITEBYTECODE :=
 export PYTHONPYCACHEPREFIX := $(CURDIR)/$(VENV)/compiled
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo simulate soak verify nightly mutation lint check style types clean
+.PHONY: help setup setup-newest-python demo simulate soak verify nightly mutation lint check style types clean
 .PHONY: test test-default test-long test-smoke test-newest-python test-slow test-browser
 
 help:
@@ -96,12 +96,17 @@ test-smoke: $(READY)
 	$(BIN)/python -m pytest -m smoke -n $(WORKERS) --dist worksteal -o faulthandler_timeout=$(TEST_LIMIT_S) \
 		harness/tests/test_smoke.py
 
-test-newest-python:
+setup-newest-python:
+ifneq ($(CONDA),)
+	test -x $(NEWEST)/bin/python || \
+		$(CONDA) create --yes --quiet --prefix $(CURDIR)/$(NEWEST) --override-channels -c conda-forge python=$(NEWEST_PYTHON)
+	$(MAKE) --no-print-directory setup PYTHON=$(NEWEST)/bin/python VENV=$(NEWEST)-venv
+endif
+
+test-newest-python: setup-newest-python
 ifeq ($(CONDA),)
 	@echo "NOT RUN: the tests on Python $(NEWEST_PYTHON) need micromamba, mamba or conda to install it from conda-forge"
 else
-	test -x $(NEWEST)/bin/python || \
-		$(CONDA) create --yes --quiet --prefix $(CURDIR)/$(NEWEST) --override-channels -c conda-forge python=$(NEWEST_PYTHON)
 	$(MAKE) --no-print-directory test-default PYTHON=$(NEWEST)/bin/python VENV=$(NEWEST)-venv
 endif
 
