@@ -382,7 +382,12 @@ def new_system_command(
 
 
 @harness_app.command("replay")
-def replay_command(run_dir: RunDir, json: JsonOption = False, out: Out = RUNS, no_report: NoReport = False) -> None:
+def replay_command(
+    run_dir: Annotated[Path, typer.Argument(help="The folder of a run, such as runs/latest, or a simulation's plan.")],
+    json: JsonOption = False,
+    out: Out = RUNS,
+    no_report: NoReport = False,
+) -> None:
     """Repeat a recorded run: a simulated one byte for byte, a real one with the same seed and fault schedule."""
     from harness.run.run_folder import NotARunFolder, is_simulated, load_params, load_schedule
 
@@ -525,8 +530,8 @@ def validate_bug(bug: str, known: Mapping[str, str] = DEMONSTRATED) -> str:
     if bug and bug not in known:
         near = difflib.get_close_matches(bug, known, n=1)
         hint = f"did you mean {near[0]}? " if near else ""
-        listed = "; ".join(f"{name} ({what})" for name, what in known.items())
-        raise typer.BadParameter(f"unknown bug {bug!r}; {hint}expected one of {listed}", param_hint="--bug")
+        listed = "".join(f"\n  {name}: {what}" for name, what in known.items())
+        raise typer.BadParameter(f"unknown bug {bug!r}; {hint}expected one of:{listed}", param_hint="--bug")
     return bug
 
 

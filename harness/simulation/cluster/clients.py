@@ -124,8 +124,13 @@ class Clients:
         result = check_history(file, 60.0, self.model)
         if result.verdict != "valid":
             view = HistoryView(jsonl.read(file))
-            core = (_event_of(one, view) for one in view.operations if one.index in result.core)
-            self._journal.fail("linearizability", result.reason, tuple(core))
+            core = [one for one in view.operations if one.index in result.core]
+            remark, shown = self._with_context(core, view.operations)
+            self._journal.fail("linearizability", result.reason + remark, tuple(_event_of(one, view) for one in shown))
+
+    def _with_context(self, core: list[Operation], _all: list[Operation]) -> tuple[str, list[Operation]]:
+        """Return a remark on the operations that contradict each other, and the operations to show."""
+        return "", core
 
 
 def _event_of(operation: Operation, view: HistoryView) -> Event:

@@ -127,9 +127,11 @@ async def _sever(it: Injection) -> None:
 
 async def _split(it: Injection, *, bridges: int) -> None:
     """Cut the cluster in halves, apart from ``bridges`` nodes that still reach both."""
-    machines = [it.target, *it.others()[bridges:]]
+    others = it.others()
+    machines = [it.target, *others[bridges:]]
     near, far = machines[: len(machines) // 2], machines[len(machines) // 2 :]
     text = f"the network splits between nodes {_ids(near)} and {_ids(far)}"
+    text += f", and only node {_ids(others[:bridges])} reaches both" if bridges else ""
     await _cut(it, _hosts(near), _hosts(far), text, out=True, back=True)
 
 

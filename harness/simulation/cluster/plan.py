@@ -20,13 +20,15 @@ class Fault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fiel
     """One fault or operator action. It has its own generator, so removing it leaves the others' choices unchanged."""
 
     kind: str
+    """A key of ``faults.FAULT_KINDS`` or ``operators.OPERATOR_ACTIONS``."""
     at_s: float
     """Seconds after the workload has started."""
     duration_s: float = 0.0
+    """How long it lasts. With 0 it heals at once: a killed node restarts, and a pause or a cut has no effect."""
     node: int = 0
     """The target's id; 0 means the leader at that moment."""
     trigger: str = ""
-    """The name of a moment to wait for, from ``at_s`` on. The target is then the node on which it occurs."""
+    """A key of ``moments.MOMENTS`` to wait for, from ``at_s`` on. The target is then the node on which it occurs."""
     hits_peer: bool = False
     """Whether the target is instead that node's leader, its candidate or, on a leader, another node. Faults
     with the same ``seed`` choose the same one."""

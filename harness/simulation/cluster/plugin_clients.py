@@ -34,6 +34,7 @@ from impl.client.operator import NodeApi
 from impl.plugin.process import PluginProcess, ProcessFailed
 from impl.plugin.rows import Rows
 from impl.raft.messages import Entry
+from linearizability.history import Operation
 
 BETWEEN_KILLS_S = (0.5, 5.0)
 
@@ -69,6 +70,11 @@ def program_problem(program: Path) -> str:
         except ProcessFailed as failure:
             return f"the state machine {program} cannot be simulated: its process {failure}. Check the file"
     return ""
+
+
+def _has_written(operation: Operation, time_ns: int) -> bool:
+    has_returned = operation.ret is not None and operation.ret <= time_ns
+    return has_returned and operation.input[0] != "get" and operation.output is True
 
 
 class CountingCaller(KeyValueCaller):
@@ -119,6 +125,17 @@ class PluginClients(Clients):
     def _report(self, digests: Digests) -> None:
         if digests.first.entry:
             self._journal.fail(NOT_DETERMINISTIC, difference(digests.first))
+
+    def _with_context(self, core: list[Operation], operations: list[Operation]) -> tuple[str, list[Operation]]:
+        """Add the key's last write to a single impossible operation, which does not show what the key held."""
+        if len(core) != 1:
+            return "", core
+        first, key = core[0], core[0].input[1]["key"]
+        others = (one for one in operations if one is not first and one.input[1]["key"] == key)
+        writes = [one for one in others if _has_written(one, first.call)]
+        if not writes:
+            return f". No write of the key had completed before operation {first.index}", core
+        return f". The key's last completed write before that is operation {writes[-1].index}", [writes[-1], *core]
 
     async def set_up(self) -> None:
         await self._wait_for_leader()

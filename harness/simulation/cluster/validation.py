@@ -64,6 +64,8 @@ def check_plan(plan: Plan) -> None:
     for fault in plan.faults:
         if not 0 <= fault.node <= nodes:
             raise ValueError(f"the fault {fault.kind} is for node {fault.node}, but the plan has {nodes} nodes")
+        if plan.mode == "calm" and fault.kind in FAULT_KINDS:
+            raise ValueError(f"the mode calm allows only operator actions, not the fault {fault.kind}")
         if fault.at_s >= plan.duration_s:
             raise ValueError(
                 f"the fault {fault.kind} at {fault.at_s:g} s would never happen, because duration_s is "

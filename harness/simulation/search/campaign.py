@@ -238,7 +238,8 @@ def _decide(summary: Summary, problem: str, campaign: Campaign) -> tuple[Verdict
     if lost := summary.without_result:
         others = f", nor {plural(len(lost) - 1, 'other seed')}" if len(lost) > 1 else ""
         return Verdict.UNKNOWN, f"no result for seed {lost[0].seed}{others}: {lost[0].reason}. Try: {lost[0].replay}"
-    passed = f"{seeds} passed" + (f" despite the injected bug {summary.bug}" if summary.bug else "")
+    passed = f"{'the plan' if campaign.plan else seeds} passed"
+    passed += f" despite the injected bug {summary.bug}" if summary.bug else ""
     if missing := [event for event, count in summary.coverage.items() if not count]:
         named = "; ".join(missing[:MISSING_EVENTS_NAMED])
         more = f"; and {len(missing) - MISSING_EVENTS_NAMED} more" if len(missing) > MISSING_EVENTS_NAMED else ""

@@ -127,6 +127,8 @@ def simulate(
     if original and expected and not shrink_s:
         found = replay.recorded_digest(folder.path) if campaign.plan else summary.digest
         details += f"\n{'run':12}{replay.describe_repetition(original, expected, found, campaign.state_machine)}"
+    if original and shrink_s and summary.verdict == "valid":
+        details = f"The plan does not fail, so there is nothing to shrink.\n\n{details}"
     result = CheckResult("simulate", summary.verdict, summary.duration_s, summary.replay, summary.reason, details)
     errors = write_ci_reports("telegraft harness simulate", [result], junit=junit, markdown=markdown)
     for message in errors:
@@ -190,7 +192,7 @@ def _details(summary: Summary, plan: Plan | None, *, report: bool) -> Iterator[s
         yield f"  replay: {first.replay}\n"
     planned = f"{len(plan.faults)} planned faults and actions" if plan else plural(len(summary.faults_by_kind), "kind")
     rows = {
-        "seeds": f"{summary.seeds:,} from {summary.first_seed}",
+        "seeds": "" if plan else f"{summary.seeds:,} from {summary.first_seed}",
         "faults": f"{summary.faults:,} took effect, of {planned}",
         "operations": f"{summary.operations:,}",
         "time": f"{summary.simulated_s:,.0f} s simulated in {summary.duration_s:,.1f} s ({summary.cpu_s:,.1f} s CPU)",
@@ -200,4 +202,6 @@ def _details(summary: Summary, plan: Plan | None, *, report: bool) -> Iterator[s
         "run folder": summary.run_dir,
         "report": f"{summary.run_dir}/report.html" if report else "",
     }
+    if plan and summary.counterexample and summary.counterexample.shrinking:
+        rows |= dict.fromkeys(("faults", "operations", "time"), "")  # they describe the plan before shrinking
     yield from (f"{name:12}{text}" for name, text in rows.items() if text)

@@ -10,6 +10,7 @@ counterexample.txt  the events that lead to the failure
 from __future__ import annotations
 
 import json
+import shlex
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -116,9 +117,12 @@ def explain(
     if budget_s > 0:
         shrinker = Shrinker(plan, outcome, partial(run_plans, jobs=jobs))
         with suppress(KeyboardInterrupt):  # keep the smallest plan so far
-            shrinker.run(budget_s, lambda: show(f"shrinking: {_size(shrinker.plan)} after {shrinker.trials} runs"))
+            shrinker.run(
+                budget_s, lambda: show(f"shrinking: {_size(shrinker.plan)} after {plural(shrinker.trials, 'run')}")
+            )
         shrinking = f"Seed {plan.seed} shrunk from {_size(plan)} to {len(shrinker.plan.faults)}."
-        shrinking += "" if shrinker.is_done else " Shrinking was cut short; `telegraft harness shrink` continues it."
+        if not shrinker.is_done:
+            shrinking += f" To shrink it further: telegraft harness shrink {shlex.quote(str(folder.path))}"
         record(shrinker.plan, folder)
         outcome = shrinker.outcome
     example = counterexample_of(outcome, replay_command(folder.path), shrinking)

@@ -66,6 +66,15 @@ def test_a_wrong_program_fails(right, wrong, voters, name, tmp_path):
 
 
 @pytest.mark.long
+def test_a_read_of_a_value_that_nobody_wrote_is_shown_with_the_last_write(tmp_path):
+    program = changed(tmp_path, "return state.get(key)\n", "return state.get(key) and 'other'\n")
+    failure = run_plan(replace(PLAN, voters=1, clients=1, state_machine=str(program))).failure
+    write, read = (event.text.split() for event in failure.evidence)
+    assert (write[-1], read[1]) == ("true", "get")
+    assert failure.detail.endswith(f"last completed write before that is operation {write[0].removeprefix('#')}")
+
+
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("right", "wrong"),
     [

@@ -36,6 +36,7 @@ def test_a_failure_is_shrunk_replayed_byte_for_byte_and_reported_again(tmp_path)
     first = Path(summary["run_dir"])
     assert (shrunk.exit_code, summary["counterexample"]["failure"]["property"]) == (1, "vote-durability")
     assert load_plan(first).faults == ()  # a trial recovery finds the lost vote without a crash
+    assert "took effect" not in shrunk.stderr  # that would describe the plan before shrinking
 
     replayed = harness("replay", tmp_path / "replay/latest", "--out", tmp_path)
     assert replayed.exit_code == 1
@@ -55,6 +56,7 @@ def test_a_failure_is_shrunk_replayed_byte_for_byte_and_reported_again(tmp_path)
     fixed = harness("replay", first, "--out", tmp_path)
     assert fixed.exit_code == 0
     assert "differs from the recorded run: trio is 90." in fixed.stdout
+    assert "nothing to shrink" in harness("shrink", first, "--out", tmp_path).stdout
 
 
 @pytest.mark.parametrize(
@@ -65,6 +67,7 @@ def test_a_failure_is_shrunk_replayed_byte_for_byte_and_reported_again(tmp_path)
         ({"faults": [{"kind": "kill", "at_s": -1}]}, "times of faults must be from 0"),
         ({"faults": [{"kind": "kill", "at_s": 0.5}]}, "would never happen"),
         ({"faults": [{"kind": "kill", "at_s": 0, "node": 9}]}, "the plan has 3 nodes"),
+        ({"faults": [{"kind": "kill", "at_s": 0}], "mode": "calm"}, "calm allows only operator actions"),
         ({"bug": "none"}, "unknown bug 'none'"),
         ({"voters": 0}, "voters"),
         ({"duration_s": float("nan")}, "duration_s"),
