@@ -131,6 +131,7 @@ async def send_probes(plan: Plan, service: Service, state: State, journal: Journ
                 extensions={"is_invalid": bool(status)},
             )
             needs_login = state.needs_sessions and (operation.admin_only or name == "Via")
-            if status and response.status_code not in (status, 503, 401 if needs_login else 0):
+            is_limited = isinstance(body, dict) and "password" in body  # counted before its strength is estimated
+            if status and response.status_code not in (status, 503, 401 * needs_login, 429 * is_limited):
                 asked = f"{operation.endpoint} with the {where} {name} {shortened(repr(value))}"
                 journal.fail("invalid-request", f"{asked} gets {response.status_code} instead of {status}")
