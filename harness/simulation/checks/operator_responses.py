@@ -150,6 +150,10 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
                 self._fail(f"GET {request.url} returns what was never true during the request: {answer}")
         return response
 
+    async def aclose(self) -> None:
+        """Close the idle connections. Later requests open new ones."""
+        await self._inner.aclose()
+
     def _check_changes(self) -> None:
         for index, outcome in self._committed_changes.items():
             rivals = [change for change in self._changes if change.expected_index == index and change.may_commit]

@@ -189,4 +189,5 @@ class Nemesis:
                     await self._operator.enroll(machine)
                 except OperatorError as error:
                     problem = f": {error}"
+                    await self._operator.responses.aclose()  # a new command has no connections that a fault has broken
         self._journal.fail("liveness", f"node {outside[0].node_id} cannot be added to a healthy cluster{problem}")
