@@ -139,7 +139,7 @@ def update_symlink(link: Path, target: str) -> None:
 def is_simulated(path: Path) -> bool:
     """Return whether the path is a plan, or the folder of a simulated run or campaign, and not of a real run."""
     if os.path.isfile(path):
-        return path.suffix == ".json" and not os.path.exists(path.with_name("params.json"))
+        return path.suffix.lower() == ".json" and not os.path.exists(path.with_name("params.json"))
     return any(os.path.isfile(path / name) for name in ("plan.json", "digest.txt"))
 
 

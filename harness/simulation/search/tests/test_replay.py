@@ -90,6 +90,11 @@ def test_a_plan_may_be_saved_by_any_editor(tmp_path, encoding):
     assert load_plan(tmp_path) == load_plan(saved(tmp_path))
 
 
+def test_a_plan_is_recognized_whatever_the_case_of_its_extension(tmp_path):
+    file = saved(tmp_path, votes=3).rename(tmp_path / "MINE.JSON")
+    assert "is not a usable plan" in " ".join(harness("replay", file, "--out", tmp_path).stderr.split())
+
+
 def test_drawn_plans_are_valid_and_survive_saving(tmp_path):
     for seed in range(300):
         check_plan(plan := draw_plan(seed))
