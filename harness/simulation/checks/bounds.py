@@ -21,7 +21,7 @@ from impl.raft.messages import AppendEntries, Entry
 STEPS_PER_SAMPLE = 16
 
 MAX_RESENDS_PER_S = 500
-"""How often a leader may send one entry to one follower within a second. A correct one needs a few dozen at most."""
+"""How often a leader may send one entry to one follower within a second. A storm reaches many thousands."""
 
 COVERAGE = (
     "limit reached: unapplied entries",

@@ -24,7 +24,7 @@ class Fault(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fiel
     at_s: float
     """Seconds after the workload has started."""
     duration_s: float = 0.0
-    """How long it lasts. With 0 it heals at once: a killed node restarts, and a pause or a cut has no effect."""
+    """How long it lasts. With 0 it heals at once; for example, a killed node restarts immediately."""
     node: int = 0
     """The target's id; 0 means the leader at that moment."""
     trigger: str = ""

@@ -135,7 +135,8 @@ class PluginClients(Clients):
         writes = [one for one in others if _has_written(one, first.call)]
         if not writes:
             return f". No write of the key had completed before operation {first.index}", core
-        return f". The key's last completed write before that is operation {writes[-1].index}", [writes[-1], *core]
+        last = max(writes, key=lambda one: one.ret or 0)
+        return f". The key's last completed write before that is operation {last.index}", [last, *core]
 
     async def set_up(self) -> None:
         await self._wait_for_leader()

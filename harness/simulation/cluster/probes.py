@@ -132,6 +132,7 @@ async def send_probes(plan: Plan, service: Service, state: State, journal: Journ
             )
             needs_login = state.needs_sessions and (operation.admin_only or name == "Via")
             is_limited = isinstance(body, dict) and "password" in body  # counted before its strength is estimated
-            if status and response.status_code not in (status, 503, 401 * needs_login, 429 * is_limited):
+            is_excused = {503: True, 401: needs_login, 429: is_limited}.get(response.status_code, False)
+            if status and response.status_code != status and not is_excused:
                 asked = f"{operation.endpoint} with the {where} {name} {shortened(repr(value))}"
                 journal.fail("invalid-request", f"{asked} gets {response.status_code} instead of {status}")

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.simulation.cluster import nemesis, probes
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.search.replay import load_plan
 from impl.api.auth import sessions
@@ -38,12 +39,19 @@ BUGS = {
         "pass",
         "survived-disk-error",
     ),
+    "operator_reused_broken_connections": (
+        nemesis.Nemesis._enroll_all,
+        "await self._operator.responses.aclose()",
+        "pass",
+        "liveness",
+    ),
     "overflowing_peer_queue_multiplied_appends": (
         tcp._Link.queue,
         " + OVERFLOW_REPORT_INTERVAL_S",
         "",
         "message-storm",
     ),
+    "probe_rejected_legitimate_rate_limit": (probes.send_probes, "429: is_limited", "429: False", "invalid-request"),
     "read_reported_unknown_outcome_of_session_use": (
         sessions.Authenticator._authenticate,
         "suppress(NotDone, OutcomeUnknown)",
