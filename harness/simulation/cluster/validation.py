@@ -43,7 +43,7 @@ def check_plan(plan: Plan) -> None:
     limits_of(plan.limits)
     _check_names("action", plan.mix, MIX)
     _check_names("option", plan.options, [name for name in NodeConfig.model_fields if name not in FIXED_OPTIONS])
-    NodeConfig.model_validate(FIXED_OPTIONS | plan.options)
+    NodeConfig.model_validate(FIXED_OPTIONS | plan.options, context={})  # as in a run, without the environment
     fault_times_s = [time_s for fault in plan.faults for time_s in (fault.at_s, fault.duration_s, fault.delay_s)]
     ranges: tuple[tuple[str, Iterable[float], float, float], ...] = (
         ("seed and timing_seed", (plan.seed, plan.timing_seed), 0, 2**32),

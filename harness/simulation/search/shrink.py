@@ -2,7 +2,8 @@
 
 Each *pass* proposes simpler plans, the largest simplification first: a shorter run, fewer faults, default values, fewer
 clients and nodes. A candidate that still fails replaces the plan. Any change shifts all later timing, so a candidate
-may pass by luck; later rounds therefore try each with several timing seeds.
+may pass by luck; later rounds therefore try each with several timing seeds. A candidate that could not be loaded from a
+file, for example because it lacks one of two options that depend on each other, is skipped.
 
 Candidates run in parallel but are accepted in order, so the result depends on neither the number of jobs nor their
 speed, unless the time runs out.
@@ -21,6 +22,7 @@ from msgspec.structs import fields, replace
 
 from harness.simulation.cluster.outcome import Outcome
 from harness.simulation.cluster.plan import Fault, Plan
+from harness.simulation.cluster.validation import check_plan
 from harness.simulation.search.processes import Results
 
 T = TypeVar("T")
@@ -93,6 +95,14 @@ def _without_chunks(items: Sequence[T]) -> Iterator[tuple[T, ...]]:
         size = (size + 1) // 2 if size > 1 else 0
 
 
+def _is_valid(plan: Plan) -> bool:
+    try:
+        check_plan(plan)
+    except ValueError:
+        return False
+    return True
+
+
 PASSES = (_shorter_runs, _fewer_faults, _simpler_fields, _shorter_runs, _simpler_faults)
 
 
@@ -125,6 +135,8 @@ class Shrinker:
 
         def untried() -> Iterator[Plan]:
             for position, candidate in enumerate(candidates):
+                if not _is_valid(candidate):
+                    continue
                 for offset in range(timing_seeds):
                     plan = replace(candidate, timing_seed=candidate.timing_seed + offset)
                     key = repr(plan)

@@ -5,12 +5,14 @@ from msgspec.structs import replace
 
 from harness.simulation.cluster.draw import draw_plan
 from harness.simulation.cluster.plan import Fault, Plan
+from harness.simulation.cluster.validation import check_plan
 from harness.simulation.search.processes import NoResult
 from harness.simulation.search.shrink import COUNTS, Shrinker
 from harness.simulation.search.tests.stand_ins import outcome_of
 
 FAULTS = tuple(Fault("kill" if number in (5, 11) else "pause", number / 2, 1.0, seed=number) for number in range(16))
-LARGE = Plan(seed=1, duration_s=8, voters=7, clients=4, tls=True, limits={"a": 1, "b": 2, "c": 3}, faults=FAULTS)
+LIMITS = {"max_inbox": 1, "wake_batch": 2, "queue_events": 3}
+LARGE = Plan(seed=1, duration_s=8, voters=7, clients=4, tls=True, limits=LIMITS, faults=FAULTS)
 LEAST = Plan(seed=0, duration_s=0)
 
 
@@ -28,9 +30,9 @@ def shrunk(plan, rule, budget_s=60):
 
 
 def test_only_what_the_failure_needs_is_kept():
-    plan = shrunk(LARGE, lambda plan: "lost" if kills(plan) == 2 and "b" in plan.limits else "").plan
+    plan = shrunk(LARGE, lambda plan: "lost" if kills(plan) == 2 and "wake_batch" in plan.limits else "").plan
     assert [fault.seed for fault in plan.faults] == [5, 11]
-    assert (plan.limits, plan.voters, plan.clients, plan.tls) == ({"b": 2}, 3, 2, False)
+    assert (plan.limits, plan.voters, plan.clients, plan.tls) == ({"wake_batch": 2}, 3, 2, False)
     assert plan.duration_s < 6
     assert all(fault.duration_s < 0.2 for fault in plan.faults)
 
@@ -46,8 +48,23 @@ def test_a_candidate_that_passes_by_luck_is_tried_with_other_timings():
 
 
 def test_a_calm_plan_keeps_the_nodes_and_timeouts_that_make_it_calm():
-    plan = shrunk(replace(LARGE, mode="calm", operation_timeout_s=10), lambda _: "calm-request-failed").plan
+    transfers = tuple(replace(fault, kind="transfer") for fault in FAULTS)
+    plan = shrunk(
+        replace(LARGE, mode="calm", operation_timeout_s=10, faults=transfers), lambda _: "calm-request-failed"
+    ).plan
     assert (plan.mode, plan.voters, plan.operation_timeout_s, plan.faults) == ("calm", 7, 10, ())
+
+
+@pytest.mark.parametrize("seed", range(1, 13))
+def test_only_valid_plans_are_run(seed):
+    """Some options are valid only together, such as ``election_ticks = 6`` with fewer ``heartbeat_ticks``."""
+    drawn = draw_plan(seed)
+
+    def needs_its_options(plan):
+        check_plan(plan)
+        return "lost" if plan.options == drawn.options else ""
+
+    assert shrunk(drawn, needs_its_options).plan.faults == ()
 
 
 def test_without_time_nothing_runs():
