@@ -7,7 +7,8 @@ The layout is Twitter's of 2010. The sign bit stays 0, so an id fits a signed 64
     12 bits  sequence number within the millisecond
 
 An id generated here is only a proposal. The leader stamps it on a command, and the state machine assigns ``max(last id
-+ 1, proposed)``. Order and uniqueness thus come from the log, and a carry into the group bits is harmless.
++ 1, proposed)``. Order and uniqueness thus come from the log. ``impl.chat.node.stamps`` keeps the addition from
+carrying into the group bits.
 
 Generating an id never blocks. If the clock stalls or steps back, ``Snowflakes`` counts on from its last id, and if a
 millisecond's sequence numbers run out, it borrows the next millisecond. A clock before the epoch counts as the epoch.
@@ -91,8 +92,9 @@ class Snowflakes:
         self._last = 0
         self._first = encode(0, group, 0)  # rejects an invalid group now instead of at the first command
 
-    def next(self, after: int = 0) -> int:
-        """Return an id greater than both ``after`` and every id generated so far, even if the clock is behind.
+    def next(self, after: int = 0, count: int = 1) -> int:
+        """Reserve ``count`` consecutive ids of one millisecond, and return the first. It is greater than both ``after``
+        and every id reserved so far, even if the clock is behind.
 
         Raises ``SnowflakeOutOfRange`` if the clock is past ``LAST_DAY`` or no id is left above ``after``.
         """
@@ -106,7 +108,11 @@ class Snowflakes:
         floor = max(self._last, after)
         if candidate <= floor:
             candidate = self._following(floor)
-        self._last = candidate
+        if count > 1 and candidate % (SEQUENCE_MAX + 1) + count > SEQUENCE_MAX + 1:
+            if count > SEQUENCE_MAX + 1:
+                raise SnowflakeOutOfRange(f"{count} ids do not fit into one millisecond")
+            candidate = encode((candidate >> TIME_SHIFT) + 1, self._group, 0)
+        self._last = candidate + count - 1
         return candidate
 
     def _following(self, floor: int) -> int:

@@ -6,12 +6,20 @@ ids that nodes have reported. Failing that, the leader's advertised address is u
 
 Followers forward requests, so going to the leader only saves a hop. After a failure, the next attempt goes to the
 reported leader, unless that has already failed in this call, and otherwise to the next node in round-robin order.
+
+A client with *readers* has a second selector for reads, which lists the readers first and ignores the leader.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from random import Random
 from urllib.parse import urlsplit
+
+import trio
+
+READER_RETURN_S = 30.0
+"""The interval at which a client's reads return to its first reader, if a failure has moved them."""
 
 
 class NodeSelector:
@@ -43,7 +51,7 @@ class NodeSelector:
 
     def learn(self, url: str, node_id: int) -> None:
         """Record that the node at ``url`` reported this id, unless the client was given an explicit mapping."""
-        if self._ids_given or self._url_of.get(node_id) == url:
+        if self._ids_given or self._url_of.get(node_id) == url or url not in self.urls:
             return
         self._url_of = {known: at for known, at in self._url_of.items() if at != url}
         self._url_of[node_id] = url
@@ -66,6 +74,20 @@ class NodeSelector:
         start = self.urls.index(failed) + 1
         ring = self.urls[start:] + self.urls[:start]
         return next((url for url in ring if url not in failed_in_call), ring[0])
+
+
+class ReaderSelector(NodeSelector):
+    """Chooses the node for a read: the ``readers`` in a random order, then the ``others``."""
+
+    def __init__(self, readers: Sequence[str], others: Sequence[str], rng: Random) -> None:
+        self.readers = NodeSelector(readers).urls
+        super().__init__([*rng.sample(self.readers, len(self.readers)), *others])
+        self._return_at = 0.0
+
+    def return_if_due(self) -> None:
+        """Select the first reader again, at most every ``READER_RETURN_S``."""
+        if (now := trio.current_time()) >= self._return_at:
+            self.current, self._return_at = self.urls[0], now + READER_RETURN_S
 
 
 def _base(url: str) -> str:

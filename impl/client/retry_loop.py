@@ -43,7 +43,7 @@ from impl.client import outcomes
 from impl.client.connections import open_http
 from impl.client.credentials import Credentials, user_header
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
-from impl.client.node_selection import NodeSelector
+from impl.client.node_selection import NodeSelector, ReaderSelector
 from impl.client.outcomes import Attempt, AttemptOutcome
 from impl.client.requests import Request, request_of, requests_of_many
 from impl.http import header_formats
@@ -152,6 +152,7 @@ class RetryingClient:
         rng: random.Random | None = None,
         transport: httpx2.AsyncBaseTransport | None = None,
         tls: ssl.SSLContext | None = None,
+        readers: Sequence[str] = (),
     ) -> None:
         """Create a client. ``nodes`` lists the base URLs of all nodes, or maps node ids to them if the nodes advertise
         other addresses.
@@ -163,6 +164,7 @@ class RetryingClient:
         - ``transport``: a replacement for the network.
         - ``tls``: trusted CAs and the client certificate, such as ``ssl.create_default_context(cafile="ca.pem")``. The
           default is the CA file named by ``TELEGRAFT_CA``, or else the system's CAs.
+        - ``readers``: the base URLs of learners that serve reads and subscriptions. ``nodes`` are used if all fail.
         """
         self.user_id = user_id
         self.token = token
@@ -171,6 +173,7 @@ class RetryingClient:
         self._calls = CallCounters()
         self._rng = rng or random.SystemRandom()
         self._txn_ids = _txn_ids(self._rng)
+        self._readers = ReaderSelector(readers, self._nodes.urls, self._rng) if readers else None
         self._credentials = credentials
         self._timeout_s = timeout_s
         self._attempt_timeout_s = attempt_timeout_s
@@ -243,17 +246,21 @@ class RetryingClient:
         attempts = 0
         maybe_applied = False
         failed_in_call: set[str] = set()
-        target = only or self._nodes.current
+        nodes, follows_leader = self._nodes, self._follow_leader
+        if self._readers is not None and not request.is_write:
+            self._readers.return_if_due()
+            nodes, follows_leader = self._readers, False
+        target = only or nodes.current
         while True:
             attempts += 1
             self._calls.attempts += 1
             attempt, leader = await self._attempt(request, target, deadline - trio.current_time())
-            node = self._nodes.id_of(target)
+            node = nodes.id_of(target)
             if maybe_applied and hides_outcome(attempt.value, has_txn_id=request.has_txn_id):
                 break
             if attempt.outcome is AttemptOutcome.REPLY:
                 if only is None:
-                    self._nodes.current = leader if leader is not None and self._follow_leader else target
+                    nodes.current = leader if leader is not None and follows_leader else target
                 return (attempt._replace(follows_unknown=True) if maybe_applied else attempt), attempts, node
             if attempt.outcome is AttemptOutcome.INVALID:
                 break
@@ -267,8 +274,7 @@ class RetryingClient:
                 break
             if only is None:
                 failed_in_call.add(target)
-                hint = leader if self._follow_leader else None
-                target = self._nodes.current = self._nodes.after(target, hint, failed_in_call)
+                target = nodes.current = nodes.after(target, leader if follows_leader else None, failed_in_call)
             if not await self._back_off(attempts, deadline):
                 break
 
@@ -327,6 +333,8 @@ class RetryingClient:
         node_id = _number(headers.get(header_formats.NODE_HEADER, ""))
         if node_id:
             self._nodes.learn(url, node_id)
+            if self._readers is not None:
+                self._readers.learn(url, node_id)
         return self._nodes.leader(
             _number(headers.get(header_formats.LEADER_ID_HEADER, "")), headers.get(header_formats.LEADER_HEADER, "")
         )

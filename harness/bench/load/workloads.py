@@ -115,6 +115,10 @@ class ChatWorkload(Workload):
         """Create the users and chats for this many clients."""
         raise NotImplementedError
 
+    def _follower(self, client: int) -> int:
+        """Return the client's node among those that do not lead, learners included; the leader if there are none."""
+        return (self.leader + 1 + client % max(self._nodes - 1, 1)) % self._nodes
+
 
 class _OneChat(ChatWorkload):
     """A workload whose users take turns in a single chat, which is first filled with one page of messages."""
@@ -175,8 +179,7 @@ class SendThroughFollower(_OneChat):
     """A workload that sends one message per request, with the clients spread over the followers, if there are any."""
 
     def next_request(self, client: int) -> RawRequest:
-        node = (self.leader + 1 + client % max(self._nodes - 1, 1)) % self._nodes
-        return self._requests.send(node, next(self._users), self._chat, TEXT)
+        return self._requests.send(self._follower(client), next(self._users), self._chat, TEXT)
 
 
 class Batch(_OneChat):
@@ -198,6 +201,13 @@ class Read(_OneChat):
         return self._requests.read(self.leader, next(self._users), self._chat, PAGE)
 
 
+class ReadAtFollower(_OneChat):
+    """A workload of the same reads, with the clients spread over the followers."""
+
+    def next_request(self, client: int) -> RawRequest:
+        return self._requests.read(self._follower(client), next(self._users), self._chat, PAGE)
+
+
 class Mixed(_OneChat):
     """A workload of nine reads for each send, all at the leader."""
 
@@ -216,6 +226,13 @@ class FanOut(SendToLeader):
     def subscribe(self, client: int) -> RawRequest:
         """Return the request for a subscriber's event stream."""
         return self._requests.subscribe(client % self._nodes, next(self._users), self._chat)
+
+
+class FollowerFanOut(FanOut):
+    """A workload that sends one message at a time, which is delivered to subscribers on the followers."""
+
+    def subscribe(self, client: int) -> RawRequest:
+        return self._requests.subscribe(self._follower(client), next(self._users), self._chat)
 
 
 class BatchFanOut(Batch, FanOut):
@@ -274,10 +291,12 @@ WORKLOADS: Mapping[str, Callable[[Endpoints, str], ChatWorkload]] = {
     "send-anywhere": SendAnywhere,
     "send-follower": SendThroughFollower,
     "read": Read,
+    "read-follower": ReadAtFollower,
     "mixed": Mixed,
     "batch": Batch,
     "large": SendLarge,
     "listen": FanOut,
+    "listen-follower": FollowerFanOut,
     "listen-to-many": BatchFanOut,
     "many-chats": ManyChats,
     "original": RandomReadsAndSends,

@@ -208,6 +208,8 @@ class CommittedLog:
         state, writes = self.states[-1], list[CommittedWrite]()
         if self.is_specified and entry.kind == NORMAL and entry.payload:
             batch, proposed_s = writes_of(entry), self._proposed_s[entry.index, entry.term]
+            if batch.proposed_id <= state.chat.last_id:  # its ids could carry into the group bits
+                self._journal.fail("stamp-order", f"the stamp of entry {entry.index} is not above all earlier ids")
             for session_id, plain in map(in_session, batch.commands):
                 command = to_spec(plain)._replace(proposed_id=batch.proposed_id)
                 state, reply = self._execute(state, session_id, command)

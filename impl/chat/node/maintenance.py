@@ -65,13 +65,15 @@ class LogEraser:
     node ensures that a snapshot covers it and compacts the log past it. The next check starts a new segment, because
     the current one still holds the entry; that segment is removed when its last entry reaches the same age.
 
-    An entry's age comes from its stamp, so restarts do not affect it, and a clock that was ahead delays erasure by as
-    much. An idle cluster ends up with an empty log, and a member that was away for longer needs a snapshot.
+    An entry's age comes from its stamp, so restarts do not affect it. After a leader's clock was far ahead, stamps stay
+    in the future and tell no age; then every check erases the whole log. An idle cluster ends up with an empty log, and
+    a member that was away for longer needs a snapshot.
     """
 
     def __init__(self, node: Node[AnyMachine], clock_ms: Callable[[], int]) -> None:
         self._node = node
         self._limit_s = min(node.config.erase_hours * HOUR_MS / 1000, node.limits.max_erase_s)  # 0: no limit
+        self._interval_s = min(self._limit_s / 16, HOUR_MS / 1000)
         self._clock_ms = clock_ms
         self.age_ms: Final = int(self._limit_s * 1000) * 6 // 16
         """Twice this age plus four check intervals is within the limit."""
@@ -79,7 +81,7 @@ class LogEraser:
     async def run(self) -> None:
         """Background task: periodically erase old entries. Raises ``StorageError``."""
         while self._limit_s:
-            await trio.sleep(min(self._limit_s / 16, HOUR_MS / 1000))
+            await trio.sleep(self._interval_s)
             await self.erase_once()
 
     async def erase_once(self) -> None:
@@ -96,7 +98,10 @@ class LogEraser:
         """Return the index of the last applied entry older than ``age_ms``; if none is, the index before the log."""
         core = self._node.driver.core
         applied = range(core.log.base.index + 1, core.released_index + 1)
-        oldest_kept = (self._clock_ms() - EPOCH_MS - self.age_ms) << TIME_SHIFT
+        now_ms = self._clock_ms() - EPOCH_MS
+        if self._node.machine.stamp_ms > now_ms + self._interval_s * 1000:
+            return applied.stop - 1
+        oldest_kept = (now_ms - self.age_ms) << TIME_SHIFT
         return applied.start - 1 + bisect_left(applied, oldest_kept, key=lambda index: self._stamp(index, applied))
 
     def _stamp(self, index: int, applied: range) -> int:

@@ -35,11 +35,11 @@ from impl.chat.commands.replies import hides_outcome, masks_stored_response
 from impl.chat.node.auth_bootstrap import AuthBootstrap
 from impl.chat.node.data_directory import DATABASE, is_disk_full, open_configured
 from impl.chat.node.maintenance import LogEraser, advance_log_time, run_checkpoints
+from impl.chat.node.stamps import Stamper
 from impl.chat.node.version_gate import VersionGate
 from impl.chat.rules.dispatch import is_short
 from impl.chat.search_index import SearchIndex, SearchQuery
 from impl.chat.service import Outcome, execute_each
-from impl.chat.snowflake import SnowflakeOutOfRange, Snowflakes
 from impl.chat.state_machine import StateMachineStatistics
 from impl.chat.store.database import is_corruption
 from impl.chat.subscriptions.dispatcher import Dispatcher, SubscriptionStatistics
@@ -114,7 +114,7 @@ class ChatNode:
         )
         self.raft = raft = Node(config, environment, opened, application)
         self._clock_ms = clock_ms
-        self._snowflakes = Snowflakes(clock_ms, group=raft.identity.group)
+        self._stamper = Stamper(raft, clock_ms)
         self._versions: VersionGate = VersionGate(raft.driver, config.node_id, has_program=has_program)
         self._auth: AuthBootstrap = AuthBootstrap(raft, environment, opened.snapshots)
         self._erasure = LogEraser(raft, clock_ms)
@@ -228,10 +228,7 @@ class ChatNode:
         """Encode a command and a new time-based id as a log payload. Raises ``NotDone`` if it cannot be proposed."""
         self._auth.check(command)
         self._versions.check(command)
-        try:
-            proposed_id = self._snowflakes.next()
-        except SnowflakeOutOfRange as error:
-            raise NotDone("wrong-clock", f"the leader cannot generate an id: {error}") from error
+        proposed_id = self._stamper.stamp(command)
         if not isinstance(command, BatchEntry):
             return encode_command(stamped(command, proposed_id))
         payload = encode_batch(BatchEntry(command.commands, proposed_id))

@@ -108,6 +108,14 @@ def test_ids_continue_those_of_an_earlier_leader(after: Parts, wanted: Parts) ->
     assert decode(source.next(after=encode(*after))) == wanted
 
 
+def test_reserved_ids_share_a_millisecond() -> None:
+    source = Snowflakes(Clock(EPOCH_MS + 7), group=2)
+    firsts = [decode(source.next(count=count)) for count in (4000, 96, 4000, 97, 1)]
+    assert firsts == [Parts(7, 2, 0), Parts(7, 2, 4000), Parts(8, 2, 0), Parts(9, 2, 0), Parts(9, 2, 97)]
+    with pytest.raises(SnowflakeOutOfRange, match="do not fit"):
+        source.next(count=SEQUENCE_MAX + 2)
+
+
 def test_a_clock_before_the_epoch_counts_as_the_epoch() -> None:
     source = Snowflakes(Clock(0), group=1)
     assert decode(source.next()) == Parts(0, 1, 0)

@@ -71,6 +71,16 @@ async def test_a_deleted_text_is_gone_in_time_with_occasional_writes_and_restart
         assert max(node.statistics().persistence.log.segments for node in chat.cluster.nodes.values()) <= 2
 
 
+async def test_a_clock_that_was_ahead_does_not_delay_erasure(tmp_path, virtual_clock):
+    async with chatting(tmp_path, erase_hours=LIMIT_H) as chat:
+        chat.cluster.machines[chat.leader_id].clock_ahead_ms = 1000 * HOUR_MS
+        await chat.send(chat.leader, "from the future")
+        chat.cluster.machines[chat.leader_id].clock_ahead_ms = 0
+        await deleted(chat, "a secret")
+        await pass_time(chat.cluster, LIMIT_H)
+        assert kept(chat.cluster, b"a secret") == []
+
+
 async def test_without_a_limit_everything_stays_until_the_log_is_long(tmp_path, virtual_clock):
     async with chatting(tmp_path, 1, erase_hours=0) as chat:
         await deleted(chat, "a secret")

@@ -1,0 +1,61 @@
+"""Chooses the id with which the leader stamps each log entry, so that every assigned id keeps its group bits.
+
+The state machine assigns ``max(last id + 1, stamp)``, which would carry into the group bits after the last sequence
+number of a millisecond. So each stamp is above all ids of earlier entries, and is followed by enough unused sequence
+numbers for its own entry.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from impl.chat.commands import CloseAccount, Send, Write, in_session
+from impl.chat.commands.batch_entry import BatchEntry
+from impl.chat.snowflake import SEQUENCE_MAX, SnowflakeOutOfRange, Snowflakes
+from impl.chat.state_machine import writes_of
+from impl.node.node import Node
+from impl.node.service import NotDone
+from impl.raft.messages import NORMAL
+
+if TYPE_CHECKING:
+    from impl.chat.out_of_process.proxy import AnyMachine
+
+
+class Stamper:
+    """Generates the stamps of one node."""
+
+    def __init__(self, node: Node[AnyMachine], clock_ms: Callable[[], int]) -> None:
+        self._node = node
+        self._core = node.driver.core
+        self._snowflakes = Snowflakes(clock_ms, group=node.identity.group)
+        self._term = 0  # of the last stamp
+
+    def stamp(self, command: Write | BatchEntry) -> int:
+        """Reserve the ids that an entry may assign, and return the first. Raises ``NotDone``."""
+        term = self._core.term
+        after = 0 if term == self._term else self._greatest_id() | SEQUENCE_MAX
+        try:
+            stamp = self._snowflakes.next(after, 1 if type(command) is Send else _most_ids(command))
+        except SnowflakeOutOfRange as error:
+            raise NotDone("wrong-clock", f"the leader cannot generate an id: {error}") from error
+        self._term = term
+        return stamp
+
+    def _greatest_id(self) -> int:
+        """Return an id from the last millisecond that earlier leaders have used."""
+        progress, log = self._node.machine.progress, self._core.log
+        if progress.applied_index < log.base.index:
+            raise NotDone("overloaded", "the leader is still loading a snapshot")
+        for index in range(log.last_index, progress.applied_index, -1):
+            (entry,) = log.slice(index, index)
+            if entry.payload and entry.kind == NORMAL:
+                return max(writes_of(entry).proposed_id, progress.last_id)
+        return progress.last_id
+
+
+def _most_ids(command: Write | BatchEntry) -> int:
+    """Return the most ids that a command can assign. Closing an account posts a message to each of its chats."""
+    if isinstance(command, BatchEntry):
+        return max(len(command.commands), 1)
+    return SEQUENCE_MAX + 1 if isinstance(in_session(command)[1], CloseAccount) else 1
