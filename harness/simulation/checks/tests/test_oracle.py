@@ -23,6 +23,7 @@ from impl.api.endpoints import user_views
 from impl.api.fast_path import FastPath
 from impl.chat import commands
 from impl.chat.node.node import ChatNode
+from impl.chat.node.stamps import Stamper
 from impl.chat.rules import dispatch
 from impl.chat.state_machine import ChatStateMachine
 from impl.client import outcomes
@@ -243,6 +244,11 @@ def test_a_follower_that_differs_is_found(tmp_path, name, change):
 
     failure = run(tmp_path, wrap(Node, "_applied", applied), voters=3, script=read_from_a_follower).failure
     assert failure.property == name
+
+
+def test_a_stamp_below_an_earlier_id_is_found(tmp_path):
+    failure = run(tmp_path, wrap(Stamper, "stamp", lambda *_: 1 << 22), script=read_from_a_follower).failure
+    assert failure.property == "stamp-order"
 
 
 def test_differences_are_short():
