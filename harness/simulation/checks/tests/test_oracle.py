@@ -247,7 +247,7 @@ def test_a_follower_that_differs_is_found(tmp_path, name, change):
 
 
 def test_a_stamp_below_an_earlier_id_is_found(tmp_path):
-    failure = run(tmp_path, wrap(Stamper, "stamp", lambda *_: 1 << 22), script=read_from_a_follower).failure
+    failure = run(tmp_path, wrap(Stamper, "stamp", lambda *_: 1 << 22)).failure
     assert failure.property == "stamp-order"
 
 
