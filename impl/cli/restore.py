@@ -14,16 +14,15 @@ from __future__ import annotations
 import hashlib
 import shutil
 import sqlite3
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 
 from msgspec.structs import replace
 
 from impl.chat.node.data_directory import DATABASE
-from impl.chat.store.database import Origin, StateUnusable, check_sqlite_version, open_reader
-from impl.chat.store.logical_state import RETENTION_MS
-from impl.chat.store.snapshots import SnapshotUnusable, StateSnapshot, prepare_state
+from impl.chat.store.database import Origin, StateUnusable, check_sqlite_version
+from impl.chat.store.snapshots import SnapshotUnusable, place_database, prepare_state, rename_cluster
 from impl.raft.configuration import initial_configuration
 from impl.raft.messages import Base, Configuration, HardState, NodeId
 from impl.runtime.config import ConfigError, NodeConfig, load_config
@@ -158,18 +157,20 @@ def write_term(disk: Disk, directory: Path, identity: Identity, term: int) -> No
 
 
 def import_state(disk: Disk, directory: Path, backup: Path, header: Header, identity: Identity, base: Base) -> None:
-    """Validate the backup's state and write it as a snapshot of the new cluster."""
-    before = Origin(header.cluster, header.group)
+    """Build the new cluster's database and its first snapshot, in one pass over the backup."""
     origin = Origin(identity.cluster, identity.group, identity.incarnation)
-    prepared = prepare_state(directory / DATABASE, payload(disk, backup), before, disk)
-    try:
+
+    def copied_blocks(write: Callable[[bytes], None]) -> Iterator[bytes]:
+        for block in rename_cluster(payload(disk, backup), Origin(header.cluster, header.group), origin.cluster):
+            write(block)
+            yield block
+
+    def build(write: Callable[[bytes], None]) -> None:
+        prepared = prepare_state(directory / DATABASE, copied_blocks(write), origin, disk)
         assert prepared.path is not None
-        horizon_ms = prepared.progress.time_ms - RETENTION_MS
-        store = SnapshotStore(disk, directory / SNAPSHOTS_FOLDER, identity, has_accounts=header.has_accounts)
-        with StateSnapshot(open_reader(prepared.path), origin, horizon_ms) as state:
-            store.save(base, state.write_to)
-    finally:
-        prepared.discard(disk)
+        place_database(disk, prepared.path, directory / DATABASE)
+
+    SnapshotStore(disk, directory / SNAPSHOTS_FOLDER, identity, has_accounts=header.has_accounts).save(base, build)
 
 
 def main(config_path: Path, backup: Path, *, same_name: bool) -> int:

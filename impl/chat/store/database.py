@@ -249,22 +249,25 @@ TABLES: Final = (
         kind       TEXT NOT NULL,
         author     INTEGER NOT NULL,
         txn_id     TEXT NOT NULL,
-        text       TEXT NOT NULL,
-        UNIQUE (chat_id, seq)
+        text       TEXT NOT NULL
     ) STRICT
     """,
+    # This index and ``answers_by_scope`` are not table constraints, so that an import can create them last. In files
+    # of earlier releases they are, and have other names: no query may name them.
+    "CREATE UNIQUE INDEX messages_by_chat ON messages (chat_id, seq)",
     MOVES_INDEX,
     # The stored response of each transaction. Log time never decreases, so log_index orders the rows by time_ms, and
     # the oldest are found without another index. Responses to batch entries have their own range of log_index.
     """
     CREATE TABLE answers (
         log_index INTEGER PRIMARY KEY,
-        scope     BLOB NOT NULL UNIQUE,
+        scope     BLOB NOT NULL,
         body      BLOB NOT NULL,  -- digest of the command as the client meant it
         reply     BLOB NOT NULL,
         time_ms   INTEGER NOT NULL
     ) STRICT
     """,
+    "CREATE UNIQUE INDEX answers_by_scope ON answers (scope)",
 )
 
 

@@ -66,15 +66,17 @@ class LogicalTable(NamedTuple):
     def select(self) -> str:
         return f"SELECT {', '.join(self.columns)} FROM {self.name} WHERE {self.condition} ORDER BY {self.key}"
 
-    @property
-    def insert(self) -> str:
-        return f"INSERT INTO {self.name} ({', '.join(self.columns)}) VALUES ({', '.join('?' * len(self.columns))})"
+    def insert(self, rows: int) -> str:
+        """Return a statement that inserts this many rows. ``OR FAIL`` spares SQLite a statement journal."""
+        values = ", ".join([f"({', '.join('?' * len(self.columns))})"] * rows)
+        return f"INSERT OR FAIL INTO {self.name} ({', '.join(self.columns)}) VALUES {values}"
 
 
 def _table(name: str, key_columns: int = 1, condition: str = "1", /, **columns: type) -> LogicalTable:
     """Return a ``LogicalTable`` with these columns and types. The first ``key_columns`` columns are its sort key."""
     names = tuple(columns)
-    rows = GenericAlias(list, GenericAlias(tuple, tuple(columns.values())))
+    # ``sqlite3`` binds a ``bytearray`` directly, whereas it first looks for an adapter for ``bytes``.
+    rows = GenericAlias(list, GenericAlias(tuple, tuple(bytearray if it is bytes else it for it in columns.values())))
     return LogicalTable(name, ", ".join(names[:key_columns]), names, msgspec.msgpack.Decoder(rows), condition)
 
 

@@ -16,20 +16,23 @@ checksums are written only for nodes of release 0.1.0, which verify them; the en
 file grows until the snapshot is closed. If it grows too large, the state machine abandons the snapshot. An in-memory
 database is copied instead.
 
-*Import.* ``prepare_state`` builds a new database next to the old one, with all constraints, compares the digest of its
-tables with the footer, and syncs it. ``place_database`` then renames it into place. The next attempt or node start
-removes what a crash leaves behind.
+*Import.* ``prepare_state`` builds a new database next to the old one, with all constraints, and syncs it. It inserts
+many rows per statement, checks their types and order, compares their digest with the footer, and creates the large
+indexes last, by sorting. ``place_database`` then renames it into place. The next attempt or node start removes what a
+crash leaves behind.
 """
 
 from __future__ import annotations
 
+import operator
 import sqlite3
 import struct
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
+from itertools import chain
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -151,6 +154,20 @@ def decode_header(block: Block) -> Header:
         return msgspec.msgpack.decode(block.content, type=Header)
 
 
+def _take_header(stream: Iterator[Block], origin: Origin) -> Header:
+    """Read the first block. Raises ``SnapshotUnusable`` unless it is a header with ``origin``'s cluster and group."""
+    first = next(stream, None)
+    if first is None:
+        raise SnapshotUnusable("the snapshot is empty: fetch it again")
+    header = decode_header(first)
+    if (header.cluster, header.group) != (origin.cluster, origin.group):
+        raise SnapshotUnusable(
+            f"the snapshot belongs to group {header.group} of cluster {header.cluster!r}, and this node belongs to "
+            f"{origin}: use a snapshot of its own cluster"
+        )
+    return header
+
+
 def decode_footer(block: Block) -> Footer:
     """Decode the footer. Raises ``SnapshotUnusable``."""
     with _decoding(f"the footer in {block.location} cannot be read"):
@@ -184,6 +201,16 @@ def read_blocks(chunks: Iterable[bytes]) -> Iterator[Block]:
             number += 1
     if buffer:
         raise SnapshotUnusable(f"the snapshot ends within block {number}: fetch it again, or take an older one")
+
+
+def rename_cluster(chunks: Iterable[bytes], origin: Origin, cluster: str) -> Iterator[bytes]:
+    """Yield the blocks of a snapshot of ``origin`` as a node of ``cluster`` exports them. Raises
+    ``SnapshotUnusable``."""
+    stream = read_blocks(chunks)
+    header = msgspec.structs.replace(_take_header(stream, origin), cluster=cluster)
+    yield encode_block(HEADER, msgspec.msgpack.encode(header))
+    for block in stream:
+        yield encode_block(block.kind, block.content)
 
 
 # --- export -----------------------------------------------------------------------------------------------------
@@ -313,8 +340,17 @@ NEW_SUFFIX: Final = ".new"
 SCRATCH_SUFFIX: Final = ".verify"
 """The infix of ``chat.db.verify.new``, the copy that ``impl.chat.recovery.verify`` builds."""
 
-IMPORT_CACHE_KIB: Final = 32 * 1024
-"""The size of the page cache during an import, which fills the indexes out of order."""
+IMPORT_CACHE_KIB: Final = 16 * 1024
+"""The size of the page cache during an import, and of the memory in which each thread sorts the keys of an index."""
+
+SORTER_THREADS: Final = 2
+"""SQLite's helper threads for an index whose keys do not fit in that memory. They do not affect the result."""
+
+ROWS_PER_INSERT: Final = 32
+"""Rows per statement, which halves the cost of a row. More gain nothing."""
+
+SPARSE_INDEXES: Final = ("moves", "departures", "removals", "edits", "moved")
+"""The indexes of few messages. Filling them during an import costs less than scanning the table for each."""
 
 
 class PreparedState(msgspec.Struct, frozen=True):
@@ -348,7 +384,7 @@ def prepare_state(
     """Build a database from a snapshot to replace the one at ``path``, which is not accessed and may be in use.
 
     ``blocks`` is the stream in chunks of any size, or None for the initial state. Only one call may run for a ``path``
-    at a time. It needs disk space for the new database and a few dozen megabytes of memory.
+    at a time. It needs under 100 MB of memory, and disk space for the new database and the keys of its largest index.
 
     Raises ``SnapshotUnusable``, ``sqlite3.Error``, ``OSError`` or whatever ``blocks`` raises, and then leaves no file
     behind.
@@ -360,6 +396,7 @@ def prepare_state(
     make_private(new)
     try:
         with closing(connect(new, isolation_level=None)) as connection:
+            _sort_in(connection, new.parent)
             progress, digest = _fill(connection, blocks, origin)
             connection.execute("PRAGMA journal_mode = WAL")  # stored in the file
         with closing(disk.open_file(new)) as file:
@@ -372,10 +409,21 @@ def prepare_state(
     return PreparedState(origin, progress, digest, new)
 
 
+def _sort_in(connection: sqlite3.Connection, folder: Path) -> None:
+    """Make SQLite keep the unnamed temporary files of its sorter in ``folder``: the system's may be small, read-only or
+    in memory. The setting applies to the whole process, and is ignored once the folder is gone."""
+    connection.execute("PRAGMA temp_store = FILE")
+    connection.execute(f"PRAGMA threads = {SORTER_THREADS}")
+    quoted = str(folder.absolute()).replace("'", "''")
+    with suppress(UnicodeEncodeError):  # SQL cannot express a path that is not UTF-8
+        connection.execute(f"PRAGMA temp_store_directory = '{quoted}'")
+
+
 def _prepare_in_memory(blocks: Iterable[bytes] | None, origin: Origin) -> PreparedState:
     connection = sqlite3.connect(IN_MEMORY, isolation_level=None, check_same_thread=False)
     with ExitStack() as on_failure:
         on_failure.callback(connection.close)
+        connection.execute("PRAGMA temp_store = MEMORY")
         progress, digest = _fill(connection, blocks, origin)
         connection.execute("PRAGMA journal_mode = MEMORY")  # from now on a batch may be rolled back
         on_failure.pop_all()
@@ -423,36 +471,50 @@ def _fill(connection: sqlite3.Connection, blocks: Iterable[bytes] | None, origin
     connection.execute(f"PRAGMA cache_size = -{IMPORT_CACHE_KIB}")
     connection.execute("BEGIN")
     create_tables(connection, origin)
-    footer = None if blocks is None else _load(connection, blocks, origin)
-    mentions.rebuild_if_stale(connection)
+    with _deferring_indexes(connection):
+        digest = digest_of(connection, 0) if blocks is None else _load(connection, blocks, origin)
+        mentions.rebuild_if_stale(connection)
     connection.execute("COMMIT")
-    progress = progress_of(connection)
-    digest = digest_of(connection, progress.time_ms - RETENTION_MS)
-    if footer is not None and footer.digest != digest:
-        raise SnapshotUnusable(
-            f"the snapshot of entry {progress.applied_index} does not match the exported state (digest "
-            f"{digest} instead of {footer.digest}): take a new one on another node"
-        )
-    return progress, digest
+    return progress_of(connection), digest
 
 
-def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origin) -> Footer:
-    """Insert a snapshot's rows into the database, check that they are complete and in order, and return its footer."""
+@contextmanager
+def _deferring_indexes(connection: sqlite3.Connection) -> Iterator[None]:
+    """Drop the indexes of an empty database, and create them again after the block. Sorting all keys at once is several
+    times faster than inserting them in random order, the more so once an index outgrows the cache."""
+    indexes = connection.execute("SELECT name, sql FROM sqlite_schema WHERE type = 'index' AND sql NOT NULL").fetchall()
+    deferred = {name: statement for name, statement in indexes if name not in SPARSE_INDEXES}
+    for name in deferred:
+        connection.execute(f"DROP INDEX {name}")
+    yield
+    with _storing("the snapshot"):
+        for statement in deferred.values():
+            connection.execute(statement)
+
+
+@contextmanager
+def _storing(location: str) -> Iterator[None]:
+    try:
+        yield
+    except (sqlite3.IntegrityError, OverflowError) as error:
+        raise SnapshotUnusable(f"{location} holds invalid data ({error}): take a new snapshot") from error
+
+
+def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origin) -> str:
+    """Insert a snapshot's rows into the database, check them against its footer, and return the state's digest.
+
+    The rows are hashed as they arrive. That gives the digest of the tables without reading them again, provided that
+    the rows are sorted and none has expired, which is checked too.
+    """
     stream = read_blocks(chunks)
-    first = next(stream, None)
-    if first is None:
-        raise SnapshotUnusable("the snapshot is empty: fetch it again")
-    header = decode_header(first)
-    if (header.cluster, header.group) != (origin.cluster, origin.group):
-        raise SnapshotUnusable(
-            f"the snapshot belongs to group {header.group} of cluster {header.cluster!r}, and this node belongs to "
-            f"{origin}: use a snapshot of its own cluster"
-        )
+    header = _take_header(stream, origin)
     progress = ProgressRow(*[getattr(header, name) for name in ProgressRow._fields])
-    _insert(connection, first, SAVE_PROGRESS, [progress])
+    with _storing("the header"):
+        connection.execute(SAVE_PROGRESS, progress)
     tables = (*LOGICAL_TABLES, *FORMAT_2_TABLES) if header.format == LATEST_FORMAT else LOGICAL_TABLES
-    counts = [0] * len(tables)
+    counts, digest = [0] * len(tables), begin_digest(progress)
     table_number = 0
+    last_row: tuple[Any, ...] = ()  # sorts before every row
     footer: Footer | None = None
     for block in stream:
         if footer is not None:
@@ -462,25 +524,47 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
             continue
         if block.kind != ROWS or not block.content or not table_number <= block.content[0] < len(tables):
             raise SnapshotUnusable(f"{block.location} is out of order: fetch the snapshot again")
-        table_number = block.content[0]
+        if block.content[0] > table_number:
+            digest.update(END_OF_TABLE * (block.content[0] - table_number))
+            table_number, last_row = block.content[0], ()
         table = tables[table_number]
         with _decoding(f"{block.location} does not hold rows of the table {table.name}"):
             rows = table.rows.decode(block.content[1:])
-        _insert(connection, block, table.insert, rows)
+        if not all(map(operator.lt, [last_row, *rows], rows)):
+            raise SnapshotUnusable(f"the rows in {block.location} are out of order: take a new snapshot")
+        with _storing(block.location):
+            _insert(connection, table, rows)
+        digest.update(encode_rows(rows).data)
         counts[table_number] += len(rows)
+        last_row = rows[-1] if rows else last_row
     if footer is None:
         raise SnapshotUnusable("the snapshot has no footer: fetch it again")
-    if tables_of(connection) != LOGICAL_TABLES:
-        mark_format_2(connection)
     if (*footer.rows, *[0] * (len(tables) - len(footer.rows))) != tuple(counts):  # the snapshot may predate some tables
         raise SnapshotUnusable(
             f"the snapshot has {counts} rows by table, and {footer.rows} were exported: fetch it again"
         )
-    return footer
+    if (used := tables_of(connection)) != LOGICAL_TABLES:
+        mark_format_2(connection)
+    digest.update(END_OF_TABLE * (len(used) - table_number))
+    if footer.digest != digest.hexdigest() or _has_expired_rows(connection, progress.time_ms - RETENTION_MS):
+        raise SnapshotUnusable(
+            f"the snapshot of entry {progress.applied_index} does not match the exported state, whose digest is "
+            f"{footer.digest}: take a new one on another node"
+        )
+    return footer.digest
 
 
-def _insert(connection: sqlite3.Connection, block: Block, statement: str, rows: list[tuple[object, ...]]) -> None:
-    try:
-        connection.executemany(statement, rows)
-    except (sqlite3.IntegrityError, OverflowError) as error:
-        raise SnapshotUnusable(f"{block.location} holds invalid data ({error}): take a new snapshot") from error
+def _insert(connection: sqlite3.Connection, table: LogicalTable, rows: list[tuple[Any, ...]]) -> None:
+    """Insert the rows ``ROWS_PER_INSERT`` at a time, and the remainder one by one."""
+    grouped = len(rows) - len(rows) % ROWS_PER_INSERT
+    if grouped:
+        values, width = [*chain.from_iterable(rows[:grouped])], ROWS_PER_INSERT * len(table.columns)
+        groups = (values[start : start + width] for start in range(0, len(values), width))
+        connection.executemany(table.insert(ROWS_PER_INSERT), groups)
+    connection.executemany(table.insert(1), rows[grouped:])
+
+
+def _has_expired_rows(connection: sqlite3.Connection, horizon_ms: int) -> bool:
+    """Return whether the database has rows that an export would omit."""
+    queries = (f"SELECT 1 FROM {table.name} WHERE NOT ({table.condition}) LIMIT 1" for table in LOGICAL_TABLES)
+    return any(connection.execute(query, {"horizon_ms": horizon_ms}).fetchall() for query in queries)

@@ -2,6 +2,7 @@
 
 import shutil
 import sqlite3
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ from impl.chat.commands import CreateUser, Rejected, UserCreated, encode_command
 from impl.chat.node.data_directory import DATABASE, open_chat_directory
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import Origin
+from impl.chat.tests.logs import exported
 from impl.cli.backup import save
 from impl.cli.restore import CannotRestore, main, restore
 from impl.node.disk_io import ThreadPool
@@ -111,6 +113,15 @@ def test_all_members_begin_with_the_same_state_and_the_same_cluster(tmp_path, ba
         finally:
             opened.close()
     assert seen[0] == seen[1] == seen[2]
+
+
+def test_a_restore_builds_the_database_once_and_its_snapshot_is_that_of_the_new_cluster(tmp_path, backup):
+    at = config(tmp_path, 1)
+    restore(at, backup)
+    built = (at.data_dir / DATABASE).stat().st_ino
+    with closing(open_chat_directory(RealDisk(), at, at.data_dir / DATABASE)) as opened:
+        assert (at.data_dir / DATABASE).stat().st_ino == built
+        assert b"".join(opened.snapshots.open(opened.base)) == b"".join(exported(opened.machine))
 
 
 def test_another_cluster_from_the_same_backup_has_other_incarnations(tmp_path, backup):

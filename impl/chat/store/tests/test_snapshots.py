@@ -1,6 +1,7 @@
 """Snapshots of the chat state: taken while entries are applied, imported, and put into the place of another state."""
 
 import hashlib
+import sqlite3
 import threading
 from contextlib import suppress
 from pathlib import Path
@@ -14,7 +15,28 @@ from impl.chat import state_machine
 from impl.chat.commands import CreateChat, CreateUser, Send
 from impl.chat.state_machine import ChatStateMachine, OutOfOrder, writes_of
 from impl.chat.store.database import Origin, StateUnusable
-from impl.chat.store.snapshots import SnapshotUnusable, place_database, prepare_state
+from impl.chat.store.logical_state import (
+    END_OF_TABLE,
+    LOGICAL_TABLES,
+    RETENTION_MS,
+    ProgressRow,
+    begin_digest,
+    encode_rows,
+)
+from impl.chat.store.snapshots import (
+    FOOTER,
+    HEADER,
+    MAGIC,
+    ROWS,
+    ROWS_PER_INSERT,
+    SNAPSHOT_FORMAT,
+    Footer,
+    Header,
+    SnapshotUnusable,
+    encode_block,
+    place_database,
+    prepare_state,
+)
 from impl.chat.tests.crash_points import crash_points
 from impl.chat.tests.logs import (
     LENGTH,
@@ -369,3 +391,72 @@ def test_an_install_keeps_the_counters_and_ends_snapshots(tmp_path: Path):
     with pytest.raises(SnapshotAbandoned, match="another state was installed"):
         list(snapshot.blocks())
     machine.close()
+
+
+# --- importing in bulk -------------------------------------------------------------------------------------------
+
+USERS, MESSAGES, ANSWERS = 0, 3, 4
+
+
+def signed(*blocks: tuple[int, list[tuple[object, ...]]]) -> list[bytes]:
+    """A snapshot with these blocks of rows, and a footer that agrees with them: the export of a corrupt database."""
+    progress = ProgressRow(9, 1, 9, 2 * RETENTION_MS, 0, 0)
+    digest, counts = begin_digest(progress), [0] * len(LOGICAL_TABLES)
+    for table in range(len(LOGICAL_TABLES)):
+        for rows in (rows for number, rows in blocks if number == table):
+            digest.update(encode_rows(rows).data)
+            counts[table] += len(rows)
+        digest.update(END_OF_TABLE)
+    encode = msgspec.msgpack.encode
+    return [
+        encode_block(HEADER, encode(Header(MAGIC, SNAPSHOT_FORMAT, "", 0, *progress))),
+        *(encode_block(ROWS, bytes((number,)), encode(rows)) for number, rows in blocks),
+        encode_block(FOOTER, encode(Footer(tuple(counts), digest.hexdigest()))),
+    ]
+
+
+def message(message_id: int, seq: int) -> tuple[object, ...]:
+    return message_id, 1, seq, "text", 1, "t", "tea\0 for @ann"
+
+
+@pytest.mark.parametrize(
+    ("blocks", "words"),
+    [
+        ([(USERS, [(2, "b"), (1, "a")])], "out of order"),
+        ([(USERS, [(1, "a"), (3, "c")]), (USERS, [(2, "b")])], "out of order"),
+        ([(USERS, [(1, "a"), (1, "b")])], "invalid data"),
+        ([(USERS, [(1, "a"), (2, "a")])], "invalid data"),
+        ([(USERS, [("1", "a")])], "does not hold rows"),
+        ([(MESSAGES, [message(1, 1), message(2, 1)])], "invalid data"),
+        ([(ANSWERS, [(index, b"scope", b"", b"", RETENTION_MS) for index in (1, 2)])], "invalid data"),
+        ([(ANSWERS, [(1, b"scope", b"", b"", RETENTION_MS - 1)])], "does not match"),
+    ],
+)
+def test_rows_that_no_intact_state_exports_are_refused(blocks, words):
+    with pytest.raises(SnapshotUnusable, match=words):
+        prepare_state(":memory:", signed(*blocks), Origin())
+
+
+def test_an_import_inserts_many_rows_per_statement_before_it_has_indexes(tmp_path: Path):
+    statements = []
+
+    def connect(*arguments, **options):
+        connection = sqlite3.connect(*arguments, **options)
+        connection.set_trace_callback(statements.append)
+        return connection
+
+    folder = tmp_path / "ann's"
+    folder.mkdir()
+    rows = [message(number, number) for number in range(1, 10 * ROWS_PER_INSERT + 4)]
+    prepared = prepare_state(folder / "chat.db", signed((MESSAGES, rows)), Origin(), connect=connect)
+    inserts = [at for at, sql in enumerate(statements) if "INTO messages" in sql]
+    assert len(inserts) == 10 + 3
+    assert max(at for at, sql in enumerate(statements) if "INDEX messages_by_chat" in sql) > inserts[-1]
+    assert not [sql for sql in statements if "ORDER BY" in sql], "no table is read again for the digest"
+    imported, new = ChatStateMachine.open(prepared.path), ChatStateMachine.open(":memory:")
+    assert imported.database.conn.execute("PRAGMA temp_store_directory").fetchall() == [(str(folder),)]
+    assert imported.digest() == prepared.digest
+    schemas = [set(one.database.conn.execute("SELECT name, sql FROM sqlite_schema")) for one in (imported, new)]
+    assert schemas[0] == schemas[1]
+    imported.close()
+    new.close()
