@@ -17,6 +17,12 @@ from impl.chat.store.cache import IS_EMPTY
 from impl.chat.store.change_log import read_missed
 from impl.chat.store.database import mark_format_2
 from impl.chat.store.logical_state import Progress, bounds_of, storable
+from impl.chat.store.migration import HAS_TEXT
+
+EDITS_OF: Final = f"""
+    INDEXED BY edits_with_text WHERE chat_id = ? AND CAST(text AS INTEGER) = ? AND kind = 'edit' AND {HAS_TEXT}
+"""
+"""SQL that selects the edits of a message, given its chat and sequence number, unless they have been erased."""
 
 # --- users, chats and messages ----------------------------------------------------------------------------------
 
@@ -56,13 +62,13 @@ def open_direct(state: State, progress: Progress, command: commands.OpenDirect, 
         return commands.ChatFound(found[0], progress.users)
     connection.execute("INSERT INTO chats (chat_id, name) VALUES (?, '')", (new_id,))
     connection.execute("INSERT INTO private_chats (chat_id) VALUES (?)", (new_id,))
-    connection.execute("INSERT INTO direct_chats (chat_id, one, other) VALUES (?, ?, ?)", (new_id, *pair))
-    mark_format_2(connection)
     text = str(command.user_id)
     state.cache.add_message((new_id, new_id, 1, "direct", command.actor, command.txn_id, text))
     progress.last_id = new_id
     for user_id in dict.fromkeys(pair):
         _add_member(state, new_id, user_id)
+    connection.execute("INSERT INTO direct_chats (chat_id, one, other) VALUES (?, ?, ?)", (new_id, *pair))
+    mark_format_2(connection)
     return commands.ChatCreated(new_id, 1)
 
 
@@ -89,7 +95,8 @@ def send_about(
     if command.kind == "delete" and not is_own and not _rank_of(state, command.chat_id, command.actor):
         return Rejected("not-allowed", membership.as_of)
     if command.kind == "delete":
-        state.cache.erase_text(command.chat_id, command.seq)
+        state.cache.erase_texts(EDITS_OF, command.chat_id, command.seq)
+        state.cache.erase_texts("WHERE chat_id = ? AND seq = ?", command.chat_id, command.seq)
     return _post(state, progress, command, membership, new_id, command.kind, command.text)
 
 
@@ -236,7 +243,7 @@ def _end_membership(state: State, chat_id: int, user_id: int) -> None:
 def _give_role(state: State, chat_id: int, user_id: int, role: str) -> None:
     connection = state.database.conn
     if role == "owner":
-        connection.execute("DELETE FROM roles WHERE chat_id = ? AND role = 'owner'", (chat_id,))
+        connection.execute("DELETE FROM roles INDEXED BY owners WHERE chat_id = ? AND role = 'owner'", (chat_id,))
     connection.execute("DELETE FROM roles WHERE chat_id = ? AND user_id = ?", (chat_id, user_id))
     if role != "member":
         connection.execute("INSERT INTO roles (chat_id, user_id, role) VALUES (?, ?, ?)", (chat_id, user_id, role))
@@ -258,7 +265,7 @@ def owner_of(state: State, chat_id: int) -> int:
     (owner,) = state.database.conn.execute(
         """
         SELECT coalesce(
-            (SELECT user_id FROM roles WHERE chat_id = :chat AND role = 'owner'),
+            (SELECT user_id FROM roles INDEXED BY owners WHERE chat_id = :chat AND role = 'owner'),
             (SELECT author FROM messages WHERE chat_id = :chat AND seq = 1 AND kind = 'create'),
             0
         )

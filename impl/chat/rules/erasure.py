@@ -19,7 +19,7 @@ from impl.chat.rules.context import Handlers, State, membership_of, user_exists
 from impl.chat.rules.idempotency import scope_of
 from impl.chat.secrets import digest_of
 from impl.chat.snowflake import ID_MAX
-from impl.chat.store.cache import WITHOUT_TEXT
+from impl.chat.store import mentions
 from impl.chat.store.database import mark_format_2
 from impl.chat.store.logical_state import Progress, storable
 
@@ -35,7 +35,7 @@ USER_TABLES: Final = ("users", "passwords", "administrators", "markers", "profil
 MEMBER_TABLES: Final = ("members", "guests", "markers", "direct_chats")
 """Tables whose rows for a chat are deleted together with its members."""
 
-CHAT_TABLES: Final = ("chats", "private_chats", "roles", "topics", "mentions")
+CHAT_TABLES: Final = ("chats", "private_chats", "roles", "topics")
 """Tables whose rows for a chat are deleted together with its last messages."""
 
 
@@ -66,16 +66,12 @@ def _exit_commands(state: State, chat_id: int, user_id: int) -> tuple[commands.M
     if not owner:  # a direct chat
         return ()
     leave = commands.Leave(user_id, chat_id, "")
-    next_owner = state.database.conn.execute(
-        """
-        SELECT user_id FROM members LEFT JOIN roles USING (chat_id, user_id)
-        WHERE chat_id = ? AND user_id != ? ORDER BY role IS NULL, user_id LIMIT 1
-        """,
-        (chat_id, user_id),
-    ).fetchone()
-    if owner != user_id or next_owner is None:
-        return (leave,)
-    return (commands.Manage(user_id, chat_id, "", "owner", next_owner[0]), leave)
+    if owner == user_id:
+        for table in ("roles", "members"):  # all other rows of ``roles`` are moderators, who are members
+            select = f"SELECT user_id FROM {table} WHERE chat_id = ? AND user_id != ? ORDER BY user_id LIMIT 1"
+            if next_owner := state.database.conn.execute(select, (chat_id, user_id)).fetchone():
+                return (commands.Manage(user_id, chat_id, "", "owner", next_owner[0]), leave)
+    return (leave,)
 
 
 def delete_user(state: State, user_id: int) -> None:
@@ -111,6 +107,7 @@ def delete_chat(state: State, progress: Progress, command: commands.DeleteChat, 
     connection.execute("DELETE FROM roles WHERE chat_id = ? AND role = 'moderator'", (chat_id,))
     connection.execute("INSERT OR IGNORE INTO private_chats (chat_id) VALUES (?)", (chat_id,))
     remaining = max(length - DELETE_LIMIT, 0)
+    mentions.remove(connection, "WHERE chat_id = ? AND seq > ?", (chat_id, remaining))
     connection.execute("DELETE FROM messages WHERE chat_id = ? AND seq > ?", (chat_id, remaining))
     _record_erasure(state, progress)
     if remaining:
@@ -133,14 +130,8 @@ def forget_texts(state: State, progress: Progress, command: commands.ForgetTexts
     if not following:
         return Done()
     *_, (last_id,) = following[:ERASE_SCAN_LIMIT]
-    emptied = connection.execute(
-        f"""
-        UPDATE messages SET text = {WITHOUT_TEXT}
-        WHERE message_id > ? AND message_id <= ? AND author = ? AND kind IN ('text', 'reply', 'edit')
-        """,
-        (after, last_id, storable(command.user_id)),
-    )
-    if emptied.rowcount:
+    own = "WHERE message_id > ? AND message_id <= ? AND author = ? AND kind IN ('text', 'reply', 'edit')"
+    if state.cache.erase_texts(own, after, last_id, storable(command.user_id)):
         _record_erasure(state, progress)
     return Done() if len(following) <= ERASE_SCAN_LIMIT else commands.DoneInPart(last_id)
 

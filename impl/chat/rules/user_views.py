@@ -42,7 +42,8 @@ def move_marker(state: State, command: commands.MoveMarker, membership: Membersh
     before = 0 if row is None else int(row[0])
     if command.seq <= before:
         return commands.MarkerMoved(before, membership.as_of)
-    connection.execute("INSERT OR REPLACE INTO markers (user_id, chat_id, seq) VALUES (?, ?, ?)", (*key, command.seq))
+    upsert = "INSERT INTO markers (user_id, chat_id, seq) VALUES (?, ?, ?) ON CONFLICT DO UPDATE SET seq = excluded.seq"
+    connection.execute(upsert, (*key, command.seq))
     if row is None:
         mark_format_2(connection)
     return commands.MarkerMoved(command.seq, membership.as_of)

@@ -21,6 +21,7 @@ from typing import Final
 import msgspec
 
 from impl.chat.commands import Message, Session
+from impl.chat.store import mentions
 from impl.chat.store.change_log import ChangeLog, MessageRow
 from impl.chat.store.mentions import INSERT_MENTION, WITH_MENTIONS, names_in
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
@@ -71,13 +72,6 @@ WITHOUT_TEXT: Final = "CASE kind WHEN 'text' THEN '' ELSE substr(text, 1, instr(
 IS_EMPTY: Final = f"text = {WITHOUT_TEXT}"
 """An SQL condition: the text or reply was deleted."""
 
-ERASE_MESSAGE: Final = f"UPDATE messages SET text = {WITHOUT_TEXT} WHERE chat_id = ? AND seq = ?"
-ERASE_EDITS: Final = """
-    UPDATE messages INDEXED BY edits SET text = substr(text, 1, instr(text, ' '))
-    WHERE chat_id = ? AND CAST(text AS INTEGER) = ? AND kind = 'edit'
-"""
-
-
 BATCH_INDEX_BASE: Final = 1 << 62
 """The first ``log_index`` for responses to batch entries; see ``TableCache.begin_entry``."""
 
@@ -115,7 +109,7 @@ class TableCache:
         self._responses: dict[bytes, StoredResponse | None] = {}  # by scope, for the transactions of this batch
         self._next_response = 0  # the ``log_index`` of the next response
         self._new_messages: list[MessageRow] = []
-        self._new_mentions: list[tuple[str, int, int, int]] = []
+        self._new_mentions: list[tuple[int, int, int, str]] = []
         self._buffered_bytes = 0
         self._new_scopes: set[bytes] = set()  # those of ``_new_responses``
         self._new_responses: list[tuple[int, bytearray, bytearray, bytearray, int]] = []
@@ -229,7 +223,7 @@ class TableCache:
         if self._changes.is_enabled:
             self._changes.message(row)
         if "@" in text and kind in WITH_MENTIONS:
-            self._new_mentions += ((name, message_id, chat_id, seq) for name in names_in(text))
+            self._new_mentions += ((message_id, chat_id, seq, name) for name in names_in(text))
 
     def add_messages(self, rows: Sequence[MessageRow]) -> None:
         """Buffer one or more messages as ``add_message`` does. All must belong to one chat whose length is cached."""
@@ -241,12 +235,16 @@ class TableCache:
         self._lengths[chat_id] = seq
         self._new_messages += rows
 
-    def erase_text(self, chat_id: int, seq: int) -> None:
-        """Erase the text of a message and of its edits. References to other messages (sequence numbers) are kept."""
+    def erase_texts(self, selection: str, *values: int) -> int:
+        """Erase the texts of the messages that the SQL after ``FROM messages`` selects, and return their number.
+        References to other messages (sequence numbers) are kept."""
         self.flush()
-        self._connection.execute(ERASE_MESSAGE, (chat_id, seq))
-        self._connection.execute(ERASE_EDITS, (chat_id, seq))
         self.forget_pages()
+        mentions.remove(self._connection, selection, values)
+        selected = f"SELECT message_id FROM messages {selection}"
+        return self._connection.execute(
+            f"UPDATE messages SET text = {WITHOUT_TEXT} WHERE message_id IN ({selected})", values
+        ).rowcount
 
     def forget_pages(self) -> None:
         """Discard the cached pages, after texts were deleted."""

@@ -32,6 +32,7 @@ import sqlite3
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
+from itertools import chain
 from pathlib import Path
 from shlex import quote
 from typing import Final, NamedTuple, TypeAlias
@@ -39,6 +40,7 @@ from typing import Final, NamedTuple, TypeAlias
 from sqlite_utils import Database
 
 from impl.chat.store import mentions
+from impl.chat.store.migration import FORMAT_3_SCHEMA, migrate
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.disk import FILE_MODE, AlreadyLocked, Disk, DiskLock
 
@@ -418,7 +420,7 @@ def open_read_only(path: Path, *, journal: bool = True) -> Iterator[sqlite3.Conn
 
 def create_tables(connection: sqlite3.Connection, origin: Origin) -> None:
     """Create an empty database's tables, version markers and ``origin`` row, in the caller's transaction."""
-    for statement in (*TABLES, *FORMAT_2_SCHEMA, *mentions.TABLES):
+    for statement in chain(TABLES, FORMAT_2_SCHEMA, mentions.TABLES, *FORMAT_3_SCHEMA.values()):
         connection.execute(statement)
     connection.execute("INSERT INTO origin VALUES (1, ?, ?, ?, 0)", origin)
     connection.execute(f"PRAGMA application_id = {APPLICATION_ID}")
@@ -470,15 +472,18 @@ def _validate_and_configure(database: Database, path: str | Path, origin: Origin
     connection.execute("PRAGMA secure_delete = ON")  # overwrite deleted data in the file
     connection.execute("PRAGMA journal_size_limit = 0")
     connection.execute("PRAGMA wal_autocheckpoint = 0")
-    connection.execute("PRAGMA temp_store = MEMORY")
-    connection.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
+    connection.execute("PRAGMA temp_store = FILE")  # creating an index sorts all of its keys
     with database.atomic():
         if is_empty:
             create_tables(connection, origin)
         else:
             for statement in (MOVES_INDEX, *FORMAT_2_SCHEMA, *mentions.TABLES):
                 connection.execute(statement)
+    migrate(connection)  # with SQLite's small default cache, which also limits the memory for sorting
+    connection.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
+    with database.atomic():
         mentions.rebuild_if_stale(connection)
+    connection.execute("PRAGMA temp_store = MEMORY")
 
 
 def _check_rows(connection: sqlite3.Connection, path: str | Path, origin: Origin) -> None:

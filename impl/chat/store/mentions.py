@@ -1,7 +1,7 @@
 """Maintains the table of @mentions, an index that is derived from the messages.
 
-Rows are keyed by username, not user id, so the table depends only on the messages and is not part of the logical state.
-Nodes of earlier releases lack it and still have the same state.
+A name in a text gets a row if it is a user's, and keeps it until the text is erased. The table is not part of the
+logical state: nodes may differ in rows that queries ignore, such as those of a name that was registered later.
 
 Rows are written together with their messages, because every chat list counts mentions. An SQLite trigger would cost
 every message 4 to 8 us, whereas Python rules out a text without ``@`` in under 0.1 us.
@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import re
 import sqlite3
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from itertools import islice
 from typing import Final
 
@@ -38,7 +38,10 @@ TABLES: Final = (
     "CREATE TABLE IF NOT EXISTS follows (applied_index INTEGER NOT NULL) STRICT",
 )
 
-INSERT_MENTION: Final = "INSERT INTO mentions (username, message_id, chat_id, seq) VALUES (?, ?, ?, ?)"
+INSERT_MENTION: Final = """
+    INSERT OR FAIL INTO mentions (message_id, chat_id, seq, username)
+    SELECT ?, ?, ?, username FROM users WHERE username = ?
+"""
 
 MARK_MENTIONS_CURRENT: Final = "UPDATE follows SET applied_index = ?"
 """Marks the mentions as current; part of every transaction that applies entries."""
@@ -51,6 +54,15 @@ def names_in(text: str) -> Iterable[str]:
     return islice(dict.fromkeys(match[1].rstrip("._-").lower() for match in _MENTION.finditer(text)), MAX_MENTIONS)
 
 
+def remove(connection: sqlite3.Connection, selection: str, values: Sequence[int]) -> None:
+    """Delete the mentions in the messages that the SQL after ``FROM messages`` selects. Call it before erasing them."""
+    texts = connection.execute(f"SELECT message_id, text FROM messages {selection} AND instr(text, '@')", values)
+    connection.executemany(
+        "DELETE FROM mentions WHERE username = ? AND message_id = ?",
+        ((name, message_id) for message_id, text in texts for name in names_in(text)),
+    )
+
+
 def rebuild_if_stale(connection: sqlite3.Connection) -> None:
     """Rebuild the mentions from all messages if they are out of date, in the caller's transaction."""
     (index,) = connection.execute("SELECT applied_index FROM progress").fetchone()
@@ -61,7 +73,7 @@ def rebuild_if_stale(connection: sqlite3.Connection) -> None:
         "SELECT message_id, chat_id, seq, text FROM messages WHERE kind IN ('text', 'reply') AND instr(text, '@')"
     )
     connection.executemany(
-        INSERT_MENTION, ((name, *place) for *place, text in with_mentions for name in names_in(text))
+        INSERT_MENTION, ((*place, name) for *place, text in with_mentions for name in names_in(text))
     )
     connection.execute("DELETE FROM follows")
     connection.execute("INSERT INTO follows VALUES (?)", (index,))

@@ -601,7 +601,7 @@ def test_members_that_stay_in_a_partly_deleted_chat_are_caught(monkeypatch):
     def keeps_members(state, *arguments):
         members = state.database.conn.execute("SELECT * FROM members").fetchall()
         reply = erasure.delete_chat(state, *arguments)
-        state.database.conn.executemany("INSERT OR IGNORE INTO members VALUES (?, ?)", members)
+        state.database.conn.executemany("INSERT OR IGNORE INTO members VALUES (?, ?, ?)", members)
         return reply
 
     monkeypatch.setitem(dispatch.HANDLERS, DeleteChat, keeps_members)

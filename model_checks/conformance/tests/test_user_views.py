@@ -233,7 +233,9 @@ def counts_own_messages(right, state, query):
 
 
 def shows_chats_that_were_left(right, state, query):
-    state.database.conn.execute("INSERT OR IGNORE INTO members SELECT chat_id, ? FROM chats", (query.actor,))
+    state.database.conn.execute(
+        "INSERT OR IGNORE INTO members (chat_id, user_id) SELECT chat_id, ? FROM chats", (query.actor,)
+    )
     return right(state, query)
 
 
