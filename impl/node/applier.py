@@ -8,6 +8,9 @@ the GIL and must reacquire it from the busy node (3x slower for 512 messages). L
 worker, one call at a time, while other entries and queries wait. Everything goes there if ``Application.may_block`` is
 set or the disk may be hanging, because any statement can read uncached pages.
 
+*Turns.* A turn applies one batch of entries, and then answers at most ``max_turn_queries`` short queries and one long
+query, oldest first. So however many long queries wait, an entry or a short query waits for only one of them.
+
 *Batching.* Writes wait for their entries only on the leader, so followers batch entries briefly unless a query arrives.
 
 *Commits.* A response is sent as soon as its entry is applied, since a quorum has it. The transaction stays open for
@@ -25,6 +28,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import InitVar, dataclass
+from functools import partial
 from itertools import islice
 from typing import Any, Generic, TypeVar, cast
 
@@ -34,7 +38,7 @@ import trio
 
 from impl.node.admission_control import count_within_bytes
 from impl.node.disk_io import RETRY_S, DiskMonitor, RunBlocking
-from impl.node.futures import DeadlineExceeded, Future, Futures, Tokens
+from impl.node.futures import Future, Futures, Tokens
 from impl.node.service import NotDone
 from impl.node.state_machine import Application, StateMachine
 from impl.raft.events import Token
@@ -68,6 +72,19 @@ class _WaitingQuery(msgspec.Struct, frozen=True, order=True):
     future: Future[Any]
 
 
+def _is_due(heap: list[_WaitingQuery], index: int) -> bool:
+    return bool(heap) and heap[0].index <= index
+
+
+def _take_due(heap: list[_WaitingQuery], index: int, count: int) -> list[_WaitingQuery]:
+    """Remove and return up to ``count`` queries whose read index is at most ``index``, and drop abandoned ones."""
+    due: list[_WaitingQuery] = []
+    while len(due) < count and _is_due(heap, index):
+        if (waiting := heapq.heappop(heap)).future.is_open:
+            due.append(waiting)
+    return due
+
+
 @dataclass(eq=False, repr=False)
 class Applier(Generic[M]):
     """Owns the state machine, and runs the committed entries, queries and jobs that are queued for it."""
@@ -90,7 +107,8 @@ class Applier(Generic[M]):
         self._entries: deque[Entry] = deque()
         self._last_index = 0  # of the last entry received
         self._snapshot: Base | None = None  # to be restored before the entries
-        self._queries: list[_WaitingQuery] = []  # a heap by read index
+        self._queries: list[_WaitingQuery] = []  # a heap of the short ones, by read index; includes abandoned ones
+        self._long_queries: list[_WaitingQuery] = []  # likewise
         self._jobs: deque[tuple[Callable[[M], Any], Callable[[Any], None], Future[tuple[Any]]]] = deque()
         self._wake = Wakeup()
         self._has_delayed = trio.Event()  # set while entries wait for a batch
@@ -112,7 +130,7 @@ class Applier(Generic[M]):
         """Apply committed entries now or queue them. With ``may_delay`` they may wait to form a larger batch."""
         self._last_index = entries[-1].index
         is_inline = not may_delay and len(entries) <= self._limits.max_inline_entries and self._is_idle
-        if is_inline and not self._entries and not self._queries and self._can_run_inline(()):
+        if is_inline and not self._entries and not self._counters.waiting_queries and self._can_run_inline(()):
             try:
                 replies = self.machine.apply(entries, commit=False)
             except self.storage_errors:
@@ -121,7 +139,7 @@ class Applier(Generic[M]):
                 self._after_apply(entries, replies)
                 return
         self._entries.extend(entries)
-        if not may_delay or self._queries or len(self._entries) >= self._limits.max_apply_entries:
+        if not may_delay or self._counters.waiting_queries or len(self._entries) >= self._limits.max_apply_entries:
             self._wake.notify()
         else:
             self._has_delayed.set()
@@ -146,15 +164,18 @@ class Applier(Generic[M]):
                 reply = self.machine.query(query)
                 self._counters.queries += 1
                 return reply
-        with self._futures.open(deadline) as future:
-            heapq.heappush(self._queries, _WaitingQuery(index, future.token, query, future))
-            self._wake.notify()
-            try:
+        heap = self._queries if self._application.is_short(query) else self._long_queries
+        index = max(index, self.machine.applied_index)  # stale reads must not overtake the others forever
+        self._counters.waiting_queries += 1
+        try:
+            with self._futures.open(deadline) as future:
+                heapq.heappush(heap, _WaitingQuery(index, future.token, query, future))
+                self._wake.notify()
                 return await future.wait()
-            except (trio.Cancelled, DeadlineExceeded):  # the index may never be reached
-                self._queries = [waiting for waiting in self._queries if waiting.token != future.token]
-                heapq.heapify(self._queries)
-                raise
+        finally:
+            self._counters.waiting_queries -= 1
+            if len(heap) > 2 * self._counters.waiting_queries:  # most are abandoned; their index may never be reached
+                heap[:] = sorted(waiting for waiting in heap if waiting.future.is_open)
 
     async def between_batches(self, job: Callable[[M], T], release: Callable[[T], None] = lambda _: None) -> T:
         """Run a short job on the worker thread with exclusive access to the state machine. If the caller is cancelled,
@@ -210,9 +231,12 @@ class Applier(Generic[M]):
         sizes_bytes = [len(entry.payload) for entry in islice(self._entries, self._limits.max_apply_entries)]
         count = count_within_bytes(sizes_bytes, self._limits.max_apply_bytes)
         entries = [self._entries.popleft() for _ in range(count)]
-        if self._entries:
+        await self._apply(entries, self._queries, self._limits.max_turn_queries)
+        if self._long_queries:
+            await self._apply((), self._long_queries, 1)
+        index = self.machine.applied_index
+        if self._entries or _is_due(self._queries, index) or _is_due(self._long_queries, index):
             self._wake.notify()
-        await self._apply(entries)
         if self.machine.uncommitted and (self._commit_is_due or self._jobs):
             await self._retry_while_disk_full(lambda: self._run_blocking(self.machine.commit))
             self._committed.set()
@@ -225,12 +249,13 @@ class Applier(Generic[M]):
             else:
                 release(result)
 
-    async def _apply(self, entries: Sequence[Entry]) -> None:
-        """Apply entries, then answer the queries whose read index has been reached."""
+    async def _apply(self, entries: Sequence[Entry], heap: list[_WaitingQuery], count: int) -> None:
+        """Apply entries, then answer at most ``count`` of the queries in ``heap`` whose read index has been reached."""
         reachable = entries[-1].index if entries else self.machine.applied_index
-        if not entries and not self._is_due(reachable):
+        if not entries and not _is_due(heap, reachable):
             return
-        queries, replies, answers = await self._retry_while_disk_full(lambda: self._try_to_apply(entries, reachable))
+        attempt = partial(self._try_to_apply, entries, heap, reachable, count)
+        queries, replies, answers = await self._retry_while_disk_full(attempt)
         if entries:
             self._after_apply(entries, replies)
         self._deliver_results(queries, answers)
@@ -243,16 +268,16 @@ class Applier(Generic[M]):
         self._on_applied(entries, replies)
 
     async def _try_to_apply(
-        self, entries: Sequence[Entry], reachable: int
+        self, entries: Sequence[Entry], heap: list[_WaitingQuery], reachable: int, count: int
     ) -> tuple[list[_WaitingQuery], Sequence[Any], list[Any]]:
-        queries = self._take_due(reachable)
+        queries = _take_due(heap, reachable, count)
         try:
             if self._can_run_inline([waiting.query for waiting in queries]):
                 return queries, *self._apply_and_query(entries, queries)
             return queries, *await self._run_blocking(self._apply_and_query, entries, queries)
         except BaseException:
             for waiting in queries:
-                heapq.heappush(self._queries, waiting)
+                heapq.heappush(heap, waiting)
             raise
 
     @property
@@ -289,25 +314,17 @@ class Applier(Generic[M]):
     async def _serve_queries_until(self, time_s: float) -> None:
         """Until ``time_s``, answer queries that need no unapplied entries and reject the rest, as the disk is full."""
         while trio.current_time() < time_s:
-            queries = self._take_due(self.machine.applied_index)
-            while self._queries:  # reject before awaiting: new arrivals may be answerable
-                heapq.heappop(self._queries).future.put(
+            queries = sorted(self._queries + self._long_queries)
+            del self._queries[:], self._long_queries[:]
+            while queries and queries[-1].index > self.machine.applied_index:
+                queries.pop().future.put(
                     NotDone("disk-full", "this node's disk is full, so it cannot catch up for the read; try another")
                 )
-            self._deliver_results(queries, (await self._run_blocking(self._apply_and_query, (), queries))[1])
+            for waiting in queries:
+                self._deliver_results([waiting], (await self._run_blocking(self._apply_and_query, (), [waiting]))[1])
             with trio.move_on_at(time_s):
                 await self._wake.wait()
         self._wake.notify()  # for entries and jobs that arrived meanwhile
-
-    def _is_due(self, index: int) -> bool:
-        return bool(self._queries) and self._queries[0].index <= index
-
-    def _take_due(self, index: int) -> list[_WaitingQuery]:
-        """Remove and return the queries whose read index is at most ``index``."""
-        due = []
-        while self._is_due(index):
-            due.append(heapq.heappop(self._queries))
-        return due
 
     def _deliver_results(self, queries: Sequence[_WaitingQuery], answers: Sequence[Any]) -> None:
         for waiting, answer in zip(queries, answers, strict=True):
@@ -333,4 +350,4 @@ class Applier(Generic[M]):
         self.machine.close()
 
     def statistics(self) -> ApplierStatistics:
-        return msgspec.structs.replace(self._counters, backlog=len(self._entries), waiting_queries=len(self._queries))
+        return msgspec.structs.replace(self._counters, backlog=len(self._entries))

@@ -82,10 +82,14 @@ class Limits:
     """Writes per transaction: enough to amortize the commit."""
     commit_period_s: float = 0.25
     """Maximum time that a transaction stays open."""
+    max_turn_queries: int = 32
+    """Short queries that the applier answers between two batches of entries. It also answers one long query."""
     max_items_in_place: int = 100
     """The most items in a query result that is computed on the event loop."""
     max_scanned_in_place: int = 1000
     """The most messages that such a query may scan to count unread ones."""
+    max_query_instructions: int = 30_000
+    """SQLite instructions, about 3 ms, after which a list is read on a thread instead of holding the state machine."""
 
     # --- the log and snapshots ----------------------------------------------------------------------------------------
 
@@ -138,7 +142,13 @@ class Limits:
     recent_bytes: int = 16 * 1024 * 1024
     """Memory budget for recent messages: a few seconds on a busy node."""
     dispatch_batch: int = 32
-    """Changes dispatched per step. Each takes up to 1 ms for 1,000 subscribers to one chat."""
+    """Changes dispatched before their subscribers are woken, so that one write to a client carries several."""
+    fan_out_batch: int = 1000
+    """Deliveries to a subscriber, or updates of the chats that it follows, per step: about 1 ms."""
+    catch_up_rows: int = 1000
+    """Messages that one step of a catch-up scans, and chats that it lists: about 1 ms each."""
+    catch_up_chats: int = 100
+    """Chats that one step of a catch-up searches: 3 ms if all are long and have unread messages."""
     wake_batch: int = 64
     """Subscribers woken per step. Writing to one takes about 20 us."""
     leaderless_s: float = 3.0
@@ -158,6 +168,8 @@ class Limits:
 
     # --- HTTP ---------------------------------------------------------------------------------------------------------
 
+    encode_batch: int = 250
+    """Items of a complete list that are encoded per step: about 2 ms."""
     token_cache_ttl_s: float = 15 * 60.0
     """The time after which a cached token is looked up again."""
     token_cache_size: int = 10_000

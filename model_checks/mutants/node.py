@@ -55,8 +55,8 @@ def _ignoring_limit(original: Original, self: Subscriber, limit: int = 0) -> Any
     return original(self)
 
 
-def _without_logouts(original: Original, self: Dispatcher, change: Change, to_wake: dict[Subscriber, None]) -> None:
-    original(self, msgspec.structs.replace(change, logged_out=[]), to_wake)
+def _without_logouts(original: Original, self: Dispatcher, change: Change) -> Any:
+    return original(self, msgspec.structs.replace(change, logged_out=[]))
 
 
 def _demo_bug(name: str, *replaces: Replacement, source: str = "") -> Bug:

@@ -31,8 +31,10 @@ HARMLESS: dict[str, tuple[float, ...]] = {
     "max_batch_delay_s": (0.001, 0.5),  # the longer time makes larger batches
     "commit_entries": (1, 5),
     "commit_period_s": (0.02, 3.0),  # the longer time leaves more to roll back
+    "max_turn_queries": (1, 2),
     "max_items_in_place": (0, 3),
     "max_scanned_in_place": (0,),
+    "max_query_instructions": (400, 1500),
     "segment_bytes": (1024, 4096),
     "snapshot_pause_s": (0.05, 0.3),
     "max_erase_s": (4.0,),
@@ -51,12 +53,16 @@ HARMLESS: dict[str, tuple[float, ...]] = {
     "search_page_time_s": (0.0,),
     "recent_bytes": (1, 1500, 6000),
     "dispatch_batch": (1, 2),
+    "fan_out_batch": (1, 3),
+    "catch_up_rows": (2, 10),
+    "catch_up_chats": (1, 2),
     "wake_batch": (1,),
     "session_recheck_s": (1.5,),  # a subscriber that is checked in every round of presence may miss them all
     "queue_events": (0, 1, 3),
     "read_events": (2, 5),
     "skip_events": (4, 10),
     "stream_keep_alive_s": (0.5,),
+    "encode_batch": (1, 2),
     "token_cache_ttl_s": (0.05, 1.0),
     "token_cache_size": (1, 2),
     "keep_alive_max_requests": (1, 5),

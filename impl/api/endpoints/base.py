@@ -17,6 +17,7 @@ from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.http.limits import LOGIN_LIMIT_PER_ACCOUNT, LOGIN_LIMIT_PER_ADDRESS
 from impl.node.environment import Environment
 from impl.node.service import ClusterService, Consistency
+from impl.runtime.steps import in_steps
 
 Expected = TypeVar("Expected")
 Item = TypeVar("Item")
@@ -65,6 +66,13 @@ class EndpointGroup:
         """Execute a command whose reply must have the expected type. Raises ``Problem`` for a rejection."""
         reply = await self._service.execute(command, timeout_s=self._request_timeout_s, consistency=consistency)
         return expect(command, reply, expected)
+
+    async def _encode_list(self, empty: schemas.Body, items: Sequence[Item], encode: Callable[[Item], bytes]) -> bytes:
+        """Encode, in steps, the response ``empty`` with these items in its only list."""
+        steps = in_steps(items, self._context.environment.limits.encode_batch)
+        pieces = [b",".join(map(encode, step)) async for step in steps]
+        before, after = empty.model_dump_json().encode().split(b"[]")
+        return b"".join((before, b"[", b",".join(pieces), b"]", after))
 
 
 class UnexpectedReply(Exception):

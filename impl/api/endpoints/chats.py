@@ -80,17 +80,17 @@ class ChatEndpoints(EndpointGroup):
     @Operation("GET", "/v1/users/me/chats")
     async def chats(
         self, actor: Caller, page: ListPage, consistency: ConsistencyParameter
-    ) -> schemas.ChatList | schemas.ChatPage:
+    ) -> Annotated[bytes, schemas.ChatList, schemas.ChatPage]:
         """List the caller's chats. Paginated responses include unread counts."""
         if page is None:
             listed = await self._execute(commands.ListChats(actor), commands.Chats, consistency)
-            chats = tuple(schemas.ListedChat(**schemas.listed(chat)) for chat in listed.items)
-            return schemas.ChatList(items=chats, as_of=listed.as_of)
+            empty = schemas.ChatList(items=(), as_of=listed.as_of)
+            return await self._encode_list(empty, listed.items, schemas.listed_chat)
         extended = commands.Page(page.after, page.limit + 1)
         reply = await self._execute(commands.ListOwnChats(actor, extended), commands.OwnChats, consistency)
         items = tuple(map(schemas.own_chat, reply.items[: page.limit]))
         cursor = items[-1].chat_id if len(reply.items) > page.limit else None
-        return schemas.ChatPage(items=items, as_of=reply.as_of, next=cursor)
+        return schemas.ChatPage(items=items, as_of=reply.as_of, next=cursor).model_dump_json().encode()
 
     @Operation(
         "POST", "/v1/chats", status=201, problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED, problems.UNKNOWN_CHAT)
@@ -147,14 +147,15 @@ class ChatEndpoints(EndpointGroup):
     @Operation("GET", "/v1/chats/{chat}/members", problems=(problems.NOT_A_MEMBER,))
     async def members(
         self, actor: Caller, chat: ChatId, page: ListPage, consistency: ConsistencyParameter
-    ) -> schemas.MemberList | schemas.MemberPage:
+    ) -> Annotated[bytes, schemas.MemberList, schemas.MemberPage]:
         """List the members of a chat."""
         reply = await self._execute(commands.ListMembers(actor, chat, one_more(page)), commands.Members, consistency)
-        items = tuple(str(user_id) for user_id in reply.user_ids)
-        if page is None:
-            return schemas.MemberList(items=items, as_of=reply.as_of)
-        cursor = items[page.limit - 1] if len(items) > page.limit else None
-        return schemas.MemberPage(items=items[: page.limit], as_of=reply.as_of, next=cursor)
+        user_ids = reply.user_ids if page is None else reply.user_ids[: page.limit]
+        empty = schemas.MemberList(items=(), as_of=reply.as_of)
+        if page is not None:
+            cursor = str(user_ids[-1]) if len(reply.user_ids) > page.limit else None
+            empty = schemas.MemberPage(**dict(empty), next=cursor)
+        return await self._encode_list(empty, user_ids, schemas.listed_id)
 
     @Operation("PUT", "/v1/chats/{chat}/members/me", problems=(problems.NOT_INVITED,))
     async def join(self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId) -> ChatChange:

@@ -67,8 +67,8 @@ class SubscriptionEndpoints(EndpointGroup):
                     await subscriber.wait()
                     events = await self._read(subscriber)
             assert not isinstance(events, Gap)
-            has_more = subscriber.is_readable and not subscriber.has_left_chat
-            return schemas.event_page([event.encoded(schemas.event) for event in events], subscriber.position, has_more)
+            items = [event.encoded(schemas.event) for event in events]
+            return schemas.event_page(items, subscriber.position, subscriber.has_more)
         finally:
             subscriber.close()
 

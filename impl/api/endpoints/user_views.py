@@ -28,7 +28,7 @@ class UserViewEndpoints(EndpointGroup):
     @Operation("GET", "/v1/chats/{chat}", problems=(problems.NOT_A_MEMBER,))
     async def chat(self, actor: Caller, chat: ChatId, consistency: ConsistencyParameter) -> schemas.OwnChat:
         """Get one of the caller's chats, with unread counts."""
-        await self._run(commands.ListRoles(actor, chat), consistency)  # rejects non-members
+        await self._run(commands.ListRoles(actor, chat, commands.Page(0, 1)), consistency)  # rejects non-members
         query = commands.ListOwnChats(actor, commands.Page(chat - 1, 1))
         reply = await self._execute(query, commands.OwnChats, consistency)
         found = next((item for item in reply.items if item.chat_id == chat), None)
@@ -39,15 +39,15 @@ class UserViewEndpoints(EndpointGroup):
     @Operation("GET", "/v1/chats/{chat}/roles", problems=(problems.NOT_A_MEMBER,))
     async def roles(
         self, actor: Caller, chat: ChatId, page: ListPage, consistency: ConsistencyParameter
-    ) -> schemas.Roles | schemas.RolePage:
+    ) -> Annotated[bytes, schemas.Roles, schemas.RolePage]:
         """Get a chat's owner and moderators."""
         reply = await self._execute(commands.ListRoles(actor, chat, one_more(page)), commands.Roles, consistency)
         owner = str(reply.owner) if reply.owner else None
+        empty = schemas.Roles(owner=owner, moderators=(), as_of=reply.as_of)
         moderators, cursor = cut(reply.moderators, page, int)
-        found = schemas.Roles(owner=owner, moderators=tuple(map(str, moderators)), as_of=reply.as_of)
-        if page is None:
-            return found
-        return schemas.RolePage(**dict(found), next=str(cursor) if cursor else None)
+        if page is not None:
+            empty = schemas.RolePage(**dict(empty), next=str(cursor) if cursor else None)
+        return await self._encode_list(empty, moderators, schemas.listed_id)
 
     @Operation("PUT", "/v1/users/me/profile")
     async def set_profile(self, actor: Writer, body: schemas.NewProfile) -> schemas.Done:

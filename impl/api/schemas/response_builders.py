@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from impl.api.schemas.responses import Cluster, MemberState, OwnChat, Status
+from impl.api.schemas.responses import Cluster, ListedChat, MemberState, OwnChat, Status
 from impl.chat import commands
 from impl.chat.snowflake import unix_ms
 from impl.node.service import ClusterView, NodeStatus
@@ -47,6 +47,15 @@ def listed(chat: commands.ChatSummary | commands.OwnChat) -> dict[str, Any]:
         "topic": chat.topic,
         "user_id": other,
     }
+
+
+def listed_chat(chat: commands.ChatSummary) -> bytes:
+    """Encode one chat of a complete list as JSON (schema ``ListedChat``)."""
+    return ListedChat(**listed(chat)).model_dump_json().encode()
+
+
+def listed_id(user_id: int) -> bytes:
+    return b'"%d"' % user_id
 
 
 def own_chat(chat: commands.OwnChat) -> OwnChat:

@@ -291,6 +291,8 @@ class CatchUp(msgspec.Struct, frozen=True, array_like=True, tag=40):
     position: int  # the id of the last message seen
     limit: int
     only_chat: int = 0  # 0: all chats of the actor
+    cursor: replies.Cursor | None = None  # of the previous reply; not for clients
+    listed: int = 0  # the reply lists the actor's chats with greater ids; not for clients
 
 
 WriteOnChat: TypeAlias = Join | Leave | MakePrivate | Invite | Manage | Describe | Send | SendAbout

@@ -215,6 +215,15 @@ class Event(msgspec.Struct, frozen=True, array_like=True, gc=False):
     message: Message
 
 
+class Cursor(msgspec.Struct, frozen=True, array_like=True):
+    """The state of a ``CatchUp`` between two steps; see ``impl.chat.store.catch_up``."""
+
+    phase: Literal["scan", "search", "tail"] = "scan"  # "tail": scan, and do not search again
+    horizon: int = 0  # the last id that the search covers
+    searched: int = 0  # the id of the last chat that it has visited
+    heads: tuple[int, ...] = ()  # the oldest ids that it has found, ascending
+
+
 class Missed(msgspec.Struct, frozen=True, array_like=True, tag=40):
     """The reply to ``CatchUp``: messages that a subscriber has not seen yet, and the position to continue from."""
 
@@ -223,7 +232,9 @@ class Missed(msgspec.Struct, frozen=True, array_like=True, tag=40):
     is_all: bool
     last_id: int  # the position of a subscriber that has seen everything
     index: int = 0  # of the last log entry that was applied when this was read; 0 for clients
-    chats: tuple[int, ...] = ()  # the chats of which the user is a member; empty for clients
+    chats: tuple[int, ...] = ()  # if ``is_all``: a page of the chats of which the user is a member; empty for clients
+    has_more_chats: bool = False
+    cursor: Cursor | None = None  # for the next ``CatchUp``; None for clients
 
 
 class Granted(msgspec.Struct, frozen=True, array_like=True, tag=53):

@@ -34,6 +34,7 @@ from impl.chat.commands.batch_entry import BATCH_SCHEMA, BatchEntry, can_batch, 
 from impl.chat.commands.replies import hides_outcome, masks_stored_response
 from impl.chat.node.auth_bootstrap import AuthBootstrap
 from impl.chat.node.data_directory import DATABASE, is_disk_full, open_configured
+from impl.chat.node.large_queries import MAY_BE_LARGE, LargeQueries
 from impl.chat.node.maintenance import LogEraser, advance_log_time, run_checkpoints
 from impl.chat.node.stamps import Stamper
 from impl.chat.node.version_gate import VersionGate
@@ -119,6 +120,7 @@ class ChatNode:
         self._auth: AuthBootstrap = AuthBootstrap(raft, environment, opened.snapshots)
         self._erasure = LogEraser(raft, clock_ms)
         self._search = SearchWorker(raft.applier, environment)
+        self._large_queries = LargeQueries(raft, environment.thread_pool(1))
         self._batches = RequestKind(
             BATCH_KIND,
             self.write_batch,
@@ -183,9 +185,12 @@ class ChatNode:
         deadline = current_time() + timeout_s
         if is_write(command):
             return self.raft.execute(command, deadline)
-        if consistency == "stale" and self._auth.confirms_trust and not isinstance(command, QueryInSession):
-            return self.raft.query(command, consistency, deadline, self._auth.stale_index)
-        return self.raft.query(command, consistency, deadline)
+        query: Any = command
+        in_session = isinstance(query, QueryInSession)
+        source = self._large_queries if type(query.command if in_session else query) in MAY_BE_LARGE else self.raft
+        if consistency == "stale" and self._auth.confirms_trust and not in_session:
+            return source.query(query, consistency, deadline, self._auth.stale_index)
+        return source.query(query, consistency, deadline)
 
     async def execute_many(self, commands: Sequence[Write], *, timeout_s: float) -> Sequence[Outcome]:
         """Execute writes in one log entry if all members support that; see ``impl.chat.service.execute_many``."""

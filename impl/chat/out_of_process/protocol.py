@@ -17,6 +17,7 @@ from typing import Any, Final, Generic, TypeAlias, TypeVar
 import msgspec
 
 from impl.chat.commands import FoundMessages, Query, Reply
+from impl.chat.rules.dispatch import WithinBudget
 from impl.chat.search_index import SearchQuery
 from impl.chat.state_machine import OutOfOrder, StateMachineStatistics
 from impl.chat.store.change_log import Change
@@ -25,7 +26,7 @@ from impl.chat.store.logical_state import UnusableEntry
 from impl.node.state_machine import SnapshotAbandoned
 from impl.raft.messages import Entry
 
-VERSION: Final = 1
+VERSION: Final = 2
 """Version of the frames and of the state machine's semantics. Both sides must match."""
 
 CREDIT_BYTES: Final = 64 * 1024
@@ -62,9 +63,9 @@ class Apply(msgspec.Struct, array_like=True, tag=2):
 
 
 class RunQuery(msgspec.Struct, array_like=True, tag=3):
-    """Run a query after all entries sent so far. The response is ``QueryResult``."""
+    """Run a query after all entries sent so far, or after ``Read`` on its view. The response is ``QueryResult``."""
 
-    query: Query
+    query: Query | WithinBudget
 
 
 class Commit(msgspec.Struct, array_like=True, tag=4):

@@ -31,6 +31,7 @@ from impl.chat.commands.batch_entry import is_batch_entry
 from impl.chat.out_of_process import protocol
 from impl.chat.out_of_process.protocol import Channel, Disconnected, Request, Response
 from impl.chat.out_of_process.server import address_of
+from impl.chat.rules.dispatch import WithinBudget
 from impl.chat.search_index import SearchQuery
 from impl.chat.state_machine import BaseStateMachine, ChatStateMachine, EntryReply, OutOfOrder, StateMachineStatistics
 from impl.chat.store.change_log import ChangeLog
@@ -290,7 +291,7 @@ class StateMachineProxy(BaseStateMachine):
         self.changes.add(applied.changes)
         self._cache_status(applied.status)
 
-    def query(self, query: Query) -> Reply:
+    def query(self, query: Query | WithinBudget) -> Reply:
         reply: Reply = self._call(protocol.RunQuery(query)).reply
         return reply
 
@@ -402,7 +403,15 @@ class ReaderProxy:
             raise sqlite3.OperationalError("the state machine process exited") from error
         return found
 
-    def _call(self, request: protocol.Search | None = None) -> Any:
+    def query(self, query: Query) -> Reply:
+        """Answer one query in the state-machine process. Raises ``sqlite3.Error``."""
+        try:
+            reply: Reply = self._call(protocol.RunQuery(query)).reply
+        except Disconnected as error:
+            raise sqlite3.OperationalError("the state machine process exited") from error
+        return reply
+
+    def _call(self, request: Request | None = None) -> Any:
         if self._channel is None:
             raise Disconnected
         return self._channel.call(request)

@@ -27,7 +27,7 @@ import structlog
 from impl.chat.out_of_process import protocol
 from impl.chat.out_of_process.protocol import Channel, Disconnected, Request, Response
 from impl.chat.search_index import SearchIndex
-from impl.chat.state_machine import ChatStateMachine
+from impl.chat.state_machine import ChatStateMachine, query_reader
 from impl.chat.store.database import StateUnusable
 from impl.chat.store.snapshots import StateSnapshot
 from impl.runtime.log_config import configure_logging
@@ -183,6 +183,8 @@ class StateMachineServer:
                     while isinstance(request := channel.receive(), protocol.Search):
                         channel.send(protocol.SearchResult(self._index.answer(state, request.query)))
                         yield
+                    if isinstance(request, protocol.RunQuery):
+                        channel.send(protocol.QueryResult(query_reader(state, request.query)))
             except Disconnected:
                 raise
             except Exception as error:  # re-raised in the node

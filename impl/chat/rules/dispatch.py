@@ -59,6 +59,15 @@ OPEN_TO_ALL: Final = (commands.Join, commands.Leave)
 REVEAL_LENGTH: Final = (Rejected, commands.Unchanged)
 """Replies that could reveal the length of a chat to a caller who is not a member."""
 
+OVER_BUDGET: Final = Rejected("over-budget", 0)
+
+
+class WithinBudget(msgspec.Struct, frozen=True, array_like=True, tag=41):
+    """Wraps a query so that its reply is ``OVER_BUDGET`` if it needs more than about this many SQLite instructions."""
+
+    query: commands.Query
+    instructions: int
+
 
 def advance_time(progress: Progress, proposed_id: int) -> None:
     """Advance the replicated clock by the time that has passed between the latest leader timestamp seen so far and the
@@ -163,20 +172,22 @@ def query(state: State, query: commands.Query) -> Reply:
     return rejection or redact(state, request, _run_unstored(state, request))
 
 
-def is_short(query: commands.Query, limits: Limits = DEFAULT_LIMITS) -> bool:
-    """Return whether a query is cheap enough to run on the event loop."""
-    _, request = in_session(query)
+def is_short(query: commands.Query | WithinBudget, limits: Limits = DEFAULT_LIMITS) -> bool:
+    """Return whether a query is cheap enough to run on the event loop. One that is not listed here is long."""
+    _, request = in_session(query.query if isinstance(query, WithinBudget) else query)
     match request:
         case commands.ReadMessages(limit=limit) | commands.ReadAround(limit=limit):
             return limit <= limits.max_items_in_place
-        case commands.ListMembers(page=page) | commands.ListChats(page=page):
+        case commands.ListMembers(page=page) | commands.ListChats(page=page) | commands.ListRoles(page=page):
             return page is not None and page.limit <= limits.max_items_in_place
         case commands.ListOwnChats(page=page):
             return page.limit * user_views.UNREAD_WINDOW <= limits.max_scanned_in_place
         case commands.LookUpUsers(user_ids=user_ids):
             return len(user_ids) <= limits.max_items_in_place
+        case commands.CatchUp(cursor=cursor):
+            return cursor is None  # later steps take turns with those of all other subscribers
         case _:
-            return True
+            return isinstance(request, commands.FindUser | commands.MaySearch | commands.AccountQuery)
 
 
 def _run_unstored(state: State, query: commands.PlainQuery | commands.MoveMarker) -> Reply:

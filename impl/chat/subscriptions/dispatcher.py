@@ -2,7 +2,7 @@
 
 A subscriber has a *position*, the id of the last message that it read. Ids follow log order, so a
 position is valid on every node. A *live* subscriber gets new messages in its queue. A new one, or one whose queue
-overflows, is *behind*: it reads from the state machine (``impl.chat.store.change_log``) at its own pace until it has
+overflows, is *behind*: it reads from the state machine (``impl.chat.store.catch_up``) at its own pace until it has
 caught up. Slow readers thus block nobody and lose nothing. The first read is linearizable, so a client that switches
 nodes sees no gap and an ended session cannot open a stream.
 
@@ -12,13 +12,16 @@ again. This includes readers that cannot receive now, such as a WebSocket withou
 (``Subscriber.needs_auth_check``).
 
 *Limits.* Each message is shared by all queues and encoded once. Only ``recent_bytes`` are kept; a subscriber that needs
-an older message falls behind. Subscribers are woken ``wake_batch`` at a time, yielding in between.
+an older message falls behind. Every loop over subscribers or over a user's chats runs in steps. A subscriber that has
+caught up follows its chats a page at a time and is live after the last page. Its chats are unfollowed in the
+background, so the index by chat may hold subscribers that no longer follow that chat.
 """
 
 from __future__ import annotations
 
+import math
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from itertools import groupby
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final
@@ -31,6 +34,7 @@ from impl.chat.store.change_log import Change
 from impl.chat.subscriptions.presence import Presence
 from impl.chat.subscriptions.subscriber import RunQuery, SharedMessage, Subscriber
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
+from impl.runtime.steps import in_steps
 
 if TYPE_CHECKING:
     from impl.chat.out_of_process.proxy import AnyMachine
@@ -60,13 +64,15 @@ class Dispatcher:
         self.limits = limits
         self.query = query
         self.close_reason = ""
+        self.is_dispatching = False  # some messages of a log entry may not be queued yet
         self.presence = Presence(self)
         self._machine = machine
         self._needs_sessions = machine.needs_sessions
         self._subscribers: dict[Subscriber, None] = {}
         self._has_subscribers = trio.Event()  # wakes ``keep_alive`` when a subscriber arrives
-        self._by_chat: dict[int, dict[Subscriber, None]] = {}  # live subscribers by chat
-        self._by_user: dict[int, dict[Subscriber, None]] = {}  # live subscribers by user
+        self._by_chat: dict[int, dict[Subscriber, None]] = {}
+        self._by_user: dict[int, dict[Subscriber, None]] = {}
+        self._unfollowed: deque[tuple[Subscriber, set[int]]] = deque()  # to be removed from ``_by_chat``
         self._recent: deque[tuple[SharedMessage, int]] = deque()  # with their sizes in bytes
         self._recent_bytes = 0
         self._pending: deque[Change] = deque()
@@ -101,6 +107,7 @@ class Dispatcher:
         subscriber = Subscriber(self, user_id, session_id, position, only_chat, skips=skips)
         subscriber.end_reason = self.close_reason
         self._subscribers[subscriber] = None
+        self._by_user.setdefault(user_id, {})[subscriber] = None
         if wants_presence:
             self.presence.add(subscriber)
         self._has_subscribers.set()
@@ -139,11 +146,12 @@ class Dispatcher:
             leader_seen_at = now if has_leader() else leader_seen_at
             if now - leader_seen_at >= self.limits.leaderless_s:
                 self.end_all("no-leader")
-            idle = [subscriber for subscriber in self._subscribers if subscriber.needs_keep_alive]
-            for subscriber in idle:
-                if now - subscriber.authorized_at >= self.limits.session_recheck_s:
-                    self._reauthorize(subscriber)
-            self.wake(idle)
+            async for subscribers in in_steps([*self._subscribers], self.limits.fan_out_batch):
+                idle = [subscriber for subscriber in subscribers if subscriber.needs_keep_alive]
+                for subscriber in idle:
+                    if now - subscriber.authorized_at >= self.limits.session_recheck_s:
+                        self._reauthorize(subscriber)
+                self.wake(idle)
 
     # --- changes of the state machine --------------------------------------------------------------------------------
 
@@ -172,63 +180,66 @@ class Dispatcher:
         while True:
             await self._has_work.wait()
             self._has_work = trio.Event()
-            to_wake, self._to_wake = {**self._to_wake, **dict.fromkeys(self.dispatch())}, {}
-            for number, subscriber in enumerate(to_wake, 1):
-                subscriber.wake()
-                if not number % self.limits.wake_batch:
-                    await trio.lowlevel.checkpoint()
+            async for changed in in_steps(self.dispatch(), self.limits.fan_out_batch):
+                self._to_wake.update(dict.fromkeys(filter(None, changed)))
+            to_wake, self._to_wake = self._to_wake, {}
+            async for subscribers in in_steps(to_wake, self.limits.wake_batch):
+                for subscriber in subscribers:
+                    subscriber.wake()
+            self._unfollow(self.limits.fan_out_batch)
+            if self._pending or self._unfollowed:
+                self._has_work.set()
 
-    def dispatch(self) -> Iterable[Subscriber]:
-        """Deliver up to ``dispatch_batch`` pending changes to subscribers' queues. Return the subscribers to wake."""
-        to_wake: dict[Subscriber, None] = {}
-        for _ in range(min(len(self._pending), self.limits.dispatch_batch)):
+    def dispatch(self) -> Iterator[Subscriber | None]:
+        """Deliver up to ``dispatch_batch`` pending changes to subscribers' queues. After each small piece of work,
+        yield the subscriber to wake, if any. Other tasks may run at each of these points."""
+        for _ in range(self.limits.dispatch_batch):
+            if not self._pending:
+                break
             change = self._pending.popleft()
             if change.index > self._dispatched_index:  # else applied again, after a transaction was rolled back
-                self._dispatched_index = change.index
-                self._dispatch_change(change, to_wake)
-        if self._pending:
-            self._has_work.set()
-        return to_wake
+                self._dispatched_index, self.is_dispatching = change.index, True
+                yield from self._dispatch_change(change)
+                self.is_dispatching = False
 
-    def _dispatch_change(self, change: Change, to_wake: dict[Subscriber, None]) -> None:
-        if change.logged_out:
-            for subscriber in [one for one in self._subscribers if one.user_id in change.logged_out]:
+    def _dispatch_change(self, change: Change) -> Iterator[Subscriber | None]:
+        for user_id in dict.fromkeys(change.logged_out):
+            for subscriber in [*self._by_user.get(user_id, ())]:
                 self._reauthorize(subscriber)
-                to_wake[subscriber] = None
+                yield subscriber
         self.presence.on_change(change)
         for chat_id, user_id in change.joined:
-            for subscriber in self._affected(change, user_id):
-                if subscriber.only_chat in (0, chat_id):
-                    subscriber.drop(chat_id)
-                    self._enter(subscriber, chat_id)
-        left = [
-            (subscriber, chat_id) for chat_id, user_id in change.left for subscriber in self._affected(change, user_id)
-        ]
-        for subscriber, chat_id in left:
-            subscriber.drop(chat_id)
+            yield from self._update(change, user_id, chat_id, self._join)
+        for chat_id, user_id in change.left:
+            yield from self._update(change, user_id, chat_id, Subscriber.drop)
         for chat_id, events in groupby(change.events, key=attrgetter("chat_id")):
-            self._deliver(chat_id, events, to_wake)
-        for subscriber, chat_id in left:
-            if chat_id in subscriber.chats:
-                self._leave(subscriber, chat_id)
-                if self.presence.on_leave(subscriber, chat_id):
-                    to_wake[subscriber] = None
+            yield from self._deliver(chat_id, events)
+        for chat_id, user_id in change.left:
+            yield from self._update(change, user_id, chat_id, self._leave)
 
-    def _deliver(self, chat_id: int, events: Iterable[Event], to_wake: dict[Subscriber, None]) -> None:
+    def _update(
+        self, change: Change, user_id: int, chat_id: int, update: Callable[[Subscriber, int], None]
+    ) -> Iterator[Subscriber | None]:
+        """Pass a change of membership to the user's subscribers that began to follow their chats before it."""
+        for subscriber in [*self._by_user.get(user_id, ())]:
+            if subscriber.index < change.index and subscriber.only_chat in (0, chat_id):
+                update(subscriber, chat_id)
+            yield subscriber if subscriber.presence_updates else None
+        yield None
+
+    def _deliver(self, chat_id: int, events: Iterable[Event]) -> Iterator[Subscriber | None]:
         """Append consecutive messages of one chat to the queues of its subscribers that have caught up."""
         audience = self._by_chat.get(chat_id)
         if audience:
             live = [SharedMessage(chat_id, event.message) for event in events]
             for event in live:
                 self._retain(event)
-            self._delivered += len(live) * len(audience)
-            to_wake.update(audience)
-            for subscriber in [subscriber for subscriber in audience if not subscriber.put(live)]:
-                self.fall_behind(subscriber)
-
-    def _affected(self, change: Change, user_id: int) -> list[Subscriber]:
-        """Return the user's caught-up subscribers whose last read of the state machine predates ``change``."""
-        return [subscriber for subscriber in self._by_user.get(user_id, ()) if subscriber.index < change.index]
+            for subscriber in [*audience]:
+                if subscriber.is_live and chat_id in subscriber.chats:
+                    self._delivered += len(live)
+                    if not subscriber.put(live):
+                        self.fall_behind(subscriber)
+                yield subscriber
 
     def _retain(self, event: SharedMessage) -> None:
         assert event.message is not None
@@ -242,16 +253,16 @@ class Dispatcher:
 
     # --- called by subscribers ---------------------------------------------------------------------------------------
 
-    def follow(self, subscriber: Subscriber, missed: Missed) -> bool:
-        """Switch a subscriber that has caught up to delivery through its queue. Return False if it must first read from
-        the state machine again, for example because newer changes were already dispatched."""
+    def follow(self, subscriber: Subscriber, missed: Missed) -> None:
+        """Make a subscriber that has caught up follow a page of its chats, and after the last page switch it to
+        delivery through its queue. Do nothing if newer changes were already dispatched: it must then read again."""
         if missed.index < self._dispatched_index or (subscriber.only_chat and not missed.chats):
-            return False
-        subscriber.is_live, subscriber.index = True, missed.index
-        self._by_user.setdefault(subscriber.user_id, {})[subscriber] = None
+            return
+        self._unfollow(len(missed.chats))  # so that reconnecting clients cannot outrun the background task
         for chat_id in missed.chats:
             self._enter(subscriber, chat_id)
-        return True
+            subscriber.listed = chat_id
+        subscriber.is_live, subscriber.index = not missed.has_more_chats, min(subscriber.index, missed.index)
 
     def _reauthorize(self, subscriber: Subscriber) -> None:
         """Empty a subscriber's queue and flag it, so that its access rights are checked again before it gets more."""
@@ -260,27 +271,42 @@ class Dispatcher:
 
     def fall_behind(self, subscriber: Subscriber) -> None:
         """Stop queuing messages for a subscriber, which must then fetch them from the state machine to catch up."""
-        if subscriber.is_live:
-            self._fallen_behind += 1
-            self._forget(subscriber)
-            subscriber.drop()
+        self._fallen_behind += subscriber.is_live
+        self._forget(subscriber)
+        subscriber.drop()
 
     def remove(self, subscriber: Subscriber) -> None:
         """Unregister a closed subscriber. Idempotent."""
         self._subscribers.pop(subscriber, None)
+        _discard(self._by_user, subscriber.user_id, subscriber)
         self.presence.remove(subscriber)
-        if subscriber.is_live:
-            self._forget(subscriber)
+        subscriber.wake = lambda: None  # its connection is closed
+        self._forget(subscriber)
         if not self._subscribers:
             self._machine.changes.is_enabled = False
             self._machine.changes.take()
 
     def _forget(self, subscriber: Subscriber) -> None:
-        subscriber.is_live = False
-        _discard(self._by_user, subscriber.user_id, subscriber)
-        for chat_id in subscriber.chats:
-            _discard(self._by_chat, chat_id, subscriber)
-        subscriber.chats = set()
+        if subscriber.chats:
+            self._unfollowed.append((subscriber, subscriber.chats))
+            self._has_work.set()
+        subscriber.is_live, subscriber.chats, subscriber.listed, subscriber.index = False, set(), 0, math.inf
+
+    def _unfollow(self, count: int) -> None:
+        """Remove up to ``count`` outdated entries from the index of subscribers by chat."""
+        for _ in range(count):
+            if not self._unfollowed:
+                break
+            subscriber, chats = self._unfollowed[0]
+            if (chat_id := chats.pop()) not in subscriber.chats:
+                _discard(self._by_chat, chat_id, subscriber)
+                self.presence.on_unfollow(chat_id)
+            if not chats:
+                self._unfollowed.popleft()
+
+    def _join(self, subscriber: Subscriber, chat_id: int) -> None:
+        subscriber.drop(chat_id)
+        self._enter(subscriber, chat_id)
 
     def _enter(self, subscriber: Subscriber, chat_id: int) -> None:
         subscriber.chats.add(chat_id)
@@ -288,22 +314,25 @@ class Dispatcher:
         self.presence.on_follow(subscriber, chat_id)
 
     def _leave(self, subscriber: Subscriber, chat_id: int) -> None:
-        subscriber.chats.remove(chat_id)
-        _discard(self._by_chat, chat_id, subscriber)
+        if chat_id in subscriber.chats:
+            subscriber.chats.remove(chat_id)
+            _discard(self._by_chat, chat_id, subscriber)
+            self.presence.on_leave(subscriber, chat_id)
 
-    def users(self) -> set[int]:
+    def users(self) -> Iterable[int]:
         """Return the ids of the subscribed users."""
-        return {subscriber.user_id for subscriber in self._subscribers}
+        return self._by_user.keys()
 
-    def live_in(self, chat_id: int) -> Iterable[Subscriber]:
-        """Return the subscribers of a chat that have caught up and receive its messages through their queues."""
-        return self._by_chat.get(chat_id, ())
+    def followers_of(self, chat_id: int) -> Iterable[Subscriber]:
+        """Return the subscribers that follow a chat."""
+        return [subscriber for subscriber in self._by_chat.get(chat_id, ()) if chat_id in subscriber.chats]
 
     def statistics(self) -> SubscriptionStatistics:
         return SubscriptionStatistics(len(self._subscribers), self._delivered, self._fallen_behind)
 
 
 def _discard(index: dict[int, dict[Subscriber, None]], key: int, subscriber: Subscriber) -> None:
-    del index[key][subscriber]
-    if not index[key]:
-        del index[key]
+    subscribers = index.get(key, {})
+    subscribers.pop(subscriber, None)
+    if not subscribers:
+        index.pop(key, None)

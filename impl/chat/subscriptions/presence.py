@@ -22,6 +22,7 @@ from impl.chat.commands import ListMembers, Members, Page
 from impl.chat.store.change_log import Change
 from impl.chat.subscriptions.subscriber import ChatPresence, Subscriber, Subscriptions
 from impl.node.service import NotDone
+from impl.runtime.steps import in_steps
 
 ROUND_S: Final = 1.0
 """Interval between rounds, and so the minimum interval between updates of a chat."""
@@ -87,21 +88,23 @@ class Presence:
         self._is_needed.set()
 
     def remove(self, subscriber: Subscriber) -> None:
-        if subscriber in self._audience:
-            del self._audience[subscriber]
-            self._mark_dirty(subscriber.chats)
+        self._audience.pop(subscriber, None)
+
+    def on_unfollow(self, chat_id: int) -> None:
+        """Schedule a check of whether a chat's last update is still needed."""
+        if chat_id in self._last:
+            self._mark_dirty((chat_id,))
 
     def on_follow(self, subscriber: Subscriber, chat_id: int) -> None:
         """Start sending a chat's presence updates to a subscriber."""
         if subscriber in self._audience:
             self._dirty_chats[chat_id] = True
 
-    def on_leave(self, subscriber: Subscriber, chat_id: int) -> bool:
+    def on_leave(self, subscriber: Subscriber, chat_id: int) -> None:
         """Queue an empty ``ChatPresence`` when a subscriber loses access to a chat, because no message announces a
-        deleted chat. Return False if the subscriber does not receive presence updates."""
+        deleted chat."""
         if subscriber in self._audience:
             subscriber.presence_updates[chat_id] = ChatPresence(chat_id, (), ())
-        return subscriber in self._audience
 
     def on_change(self, change: Change) -> None:
         """Clear the typing status of new messages' authors, and schedule updates for chats whose members changed."""
@@ -164,7 +167,9 @@ class Presence:
         here = frozenset([user_id for one in known for user_id in one.here])
         typing = frozenset([pair for one in known for pair in one.typing])
         if here != self._online:
-            self._mark_dirty(chat_id for subscriber in self._audience for chat_id in subscriber.chats)
+            followed = (chat_id for subscriber in [*self._audience] for chat_id in [*subscriber.chats])
+            async for chat_ids in in_steps(followed, self._dispatcher.limits.fan_out_batch):
+                self._mark_dirty(chat_ids)
         self._mark_dirty(chat_id for chat_id, _ in typing ^ self._typing_now)
         self._online, self._typing_now = here, typing
         for chat_id in [*islice(self._dirty_chats, CHATS_PER_ROUND)]:
@@ -172,7 +177,7 @@ class Presence:
 
     async def _publish_chat(self, chat_id: int, *, is_new: bool) -> None:
         last = self._last.pop(chat_id, None)
-        audience = [subscriber for subscriber in self._dispatcher.live_in(chat_id) if subscriber in self._audience]
+        audience = [subscriber for subscriber in self._dispatcher.followers_of(chat_id) if subscriber in self._audience]
         if not audience:
             return
         reader = audience[0]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import NamedTuple, Protocol
@@ -9,7 +10,7 @@ from typing import NamedTuple, Protocol
 import msgspec
 import trio
 
-from impl.chat.commands import CatchUp, ListMembers, Message, Missed, Rejected, Reply
+from impl.chat.commands import CatchUp, Cursor, ListMembers, Message, Missed, Rejected, Reply
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 RunQuery = Callable[[CatchUp | ListMembers, int, bool], Awaitable[Reply]]
@@ -70,15 +71,16 @@ class Subscriptions(Protocol):
 
     query: RunQuery
     limits: Limits
+    is_dispatching: bool
 
     @property
     def last_id(self) -> int: ...
-    def follow(self, subscriber: Subscriber, missed: Missed) -> bool: ...
+    def follow(self, subscriber: Subscriber, missed: Missed) -> None: ...
     def fall_behind(self, subscriber: Subscriber) -> None: ...
     def remove(self, subscriber: Subscriber) -> None: ...
     def wake(self, subscribers: Iterable[Subscriber]) -> None: ...
-    def users(self) -> set[int]: ...
-    def live_in(self, chat_id: int) -> Iterable[Subscriber]: ...
+    def users(self) -> Iterable[int]: ...
+    def followers_of(self, chat_id: int) -> Iterable[Subscriber]: ...
 
 
 class Subscriber:
@@ -90,7 +92,6 @@ class Subscriber:
         self.user_id = user_id
         self.session_id = session_id
         self.only_chat = only_chat
-        self.has_left_chat = False  # the user is no longer a member of ``only_chat``
         self.position = position
         """The id of the last message read. Resuming from it misses nothing."""
         self.end_reason = ""
@@ -98,8 +99,9 @@ class Subscriber:
         self.needs_auth_check = False
         """Whether access may have been revoked. The next ``read`` or ``check`` finds out."""
         self.is_live = False
-        self.chats: set[int] = set()  # the chats that it follows while it is live
-        self.index = 0  # log index up to which it caught up from the state
+        self.chats: set[int] = set()  # the chats that it follows: all of the user's once it is live
+        self.listed = 0  # the id of the last chat that it has been told to follow
+        self.index = math.inf  # the log index after which changes of membership update ``chats``
         self.wake: Callable[[], object] = lambda: None
         """Called when there may be something to read."""
         self.authorized_at = trio.current_time()
@@ -111,6 +113,8 @@ class Subscriber:
         self._dispatcher = dispatcher
         self._limits = dispatcher.limits
         self._has_begun = False
+        self._cursor: Cursor | None = None
+        self._is_all = False  # the last read of the state left no message unread
         self._skips = skips
         self._behind = 0  # messages read from the state since it was last live
         self._queue: deque[SharedMessage] = deque()
@@ -135,23 +139,24 @@ class Subscriber:
             gap = Gap(self.position, self._dispatcher.last_id)
             self.position, self._behind = gap.position, 0
             return gap
-        reply = await self._read_state(limit)
-        self._has_begun = True
-        self.position = reply.position
-        self.has_left_chat = bool(self.only_chat) and reply.is_all and not reply.chats
-        if reply.is_all and self._dispatcher.follow(self, reply):
-            self._behind = 0
-        else:
-            self._behind += len(reply.events)
-        return [SharedMessage(event.chat_id, event.message) for event in reply.events]
+        while True:  # other tasks run between the steps, because a query with a cursor waits for its turn
+            listed = self.listed
+            reply = await self._read_state(limit, self._cursor)
+            self._has_begun = True
+            self.position, self._cursor, self._is_all = reply.position, reply.cursor, reply.is_all
+            if reply.is_all and listed == self.listed:  # else it has fallen behind meanwhile
+                self._dispatcher.follow(self, reply)
+            self._behind = 0 if self.is_live else self._behind + len(reply.events)
+            if reply.events or reply.is_all:
+                return [SharedMessage(event.chat_id, event.message) for event in reply.events]
 
     async def check(self) -> None:
         """Check that the user may still read, without consuming messages. Raises ``Ended`` or ``NotDone``."""
-        await self._read_state(1)
+        await self._read_state(1, Cursor())
 
-    async def _read_state(self, limit: int) -> Missed:
+    async def _read_state(self, limit: int, cursor: Cursor | None) -> Missed:
         self.needs_auth_check = False
-        query = CatchUp(self.user_id, self.position, limit, self.only_chat)
+        query = CatchUp(self.user_id, self.position, limit, self.only_chat, cursor, self.listed)
         reply = await self._dispatcher.query(query, self.session_id, not self._has_begun)
         if isinstance(reply, Rejected):
             raise Ended(reply.reason)
@@ -163,6 +168,11 @@ class Subscriber:
     def is_readable(self) -> bool:
         """Whether ``read`` may return something."""
         return bool(self._queue) or not self.is_live or bool(self.end_reason)
+
+    @property
+    def has_more(self) -> bool:
+        """Whether messages may be waiting behind those that ``read`` has just returned."""
+        return bool(self._queue) or self._dispatcher.is_dispatching if self.is_live else not self._is_all
 
     @property
     def needs_keep_alive(self) -> bool:
@@ -189,7 +199,10 @@ class Subscriber:
     def drop(self, chat_id: int | None = None) -> None:
         """Discard unread messages and presence updates, for one chat or for all."""
         self._queue = deque(event for event in self._queue if chat_id not in (None, event.chat_id))
-        self.presence_updates = {one: new for one, new in self.presence_updates.items() if chat_id not in (None, one)}
+        if chat_id is None:
+            self.presence_updates = {}
+        else:
+            self.presence_updates.pop(chat_id, None)
 
     def close(self) -> None:
         self._dispatcher.remove(self)

@@ -8,17 +8,22 @@ import resource
 import sqlite3
 from collections.abc import Sequence
 from functools import partial
+from itertools import pairwise
 
 import pytest
 import trio
 import trio.testing
 
 from impl.chat.commands import (
+    CatchUp,
     Chats,
     CreateUser,
+    Cursor,
     FindUser,
     ListChats,
+    ListCustomDigests,
     ListMembers,
+    ListRoles,
     LookUpUsers,
     Page,
     Query,
@@ -38,7 +43,7 @@ from impl.node.applier import (
     Applier,
 )
 from impl.node.disk_io import HANGS_AFTER_S, DiskMonitor
-from impl.node.futures import Tokens
+from impl.node.futures import Future, Tokens
 from impl.node.service import NotDone
 from impl.node.tests.chatting import application
 from impl.node.tests.inline_workers import InlineRunner
@@ -343,6 +348,71 @@ async def test_a_client_that_leaves_takes_its_query_along_and_no_other(places, a
         nursery.cancel_scope.cancel()
 
 
+async def test_an_entry_or_a_short_query_waits_for_at_most_one_long_query(autojump_clock):
+    step_s, answered = 0.01, []
+    task = Task(InlineRunner(step_s))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(task.applier.run)
+        for _ in range(20):
+            nursery.start_soon(until_answered, task, ListChats(1), 0, answered)
+        await trio.sleep(2.5 * step_s)
+        task.applier.take([ANN])
+        await task.applier.query(FindUser("ann"), 1)
+        assert len(answered) <= 3
+        await task.applier.query(ListChats(1), 1)
+        assert len(answered) == 20, "long queries are answered in order"
+        nursery.cancel_scope.cancel()
+
+
+async def test_stale_long_queries_do_not_starve_a_linearizable_one(autojump_clock):
+    task = Task(InlineRunner(0.01))
+
+    async def keep_asking():
+        while True:
+            await task.applier.query(ListChats(1), 0)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(task.applier.run)
+        task.applier.take([ANN])
+        for _ in range(3):
+            nursery.start_soon(keep_asking)
+        await trio.sleep(0.1)
+        with trio.fail_after(0.1):
+            await task.applier.query(ListChats(1), 1)
+        nursery.cancel_scope.cancel()
+
+
+async def test_queries_that_become_due_together_are_answered_over_several_turns(autojump_clock):
+    task, count, totals = Task(), 4 * DEFAULT_LIMITS.max_turn_queries, [0]
+
+    class Totals(trio.abc.Instrument):
+        def after_task_step(self, _):
+            totals.append(task.applier.statistics().queries)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(task.applier.run)
+        for _ in range(count):
+            nursery.start_soon(task.applier.query, FindUser("ann"), 1)
+        await trio.testing.wait_all_tasks_blocked()
+        trio.lowlevel.add_instrument(Totals())
+        task.applier.take([ANN])
+        await trio.testing.wait_all_tasks_blocked()
+        nursery.cancel_scope.cancel()
+    assert totals[-1] == count
+    assert max(after - before for before, after in pairwise(totals)) == DEFAULT_LIMITS.max_turn_queries
+
+
+async def test_abandoned_queries_are_dropped_in_linear_time(autojump_clock, monkeypatch):
+    task, count, looks, is_open = Task(), 500, [], Future.is_open.fget
+    monkeypatch.setattr(Future, "is_open", property(lambda future: looks.append(1) or is_open(future)))
+    with trio.move_on_after(1):
+        async with trio.open_nursery() as clients:
+            for index in range(count):
+                clients.start_soon(task.applier.query, FindUser("ann"), 1 + index)
+    assert task.applier._queries == []
+    assert len(looks) <= 3 * count
+
+
 class AloneInTheWorker(InlineRunner):
     """Work takes a while here, and nobody else may touch the state machine meanwhile: SQLite would refuse it."""
 
@@ -438,6 +508,9 @@ MANY = DEFAULT_LIMITS.max_items_in_place + 1
         (ListMembers(1, 1, Page(0, MANY - 1)), ListMembers(1, 1, Page(0, MANY))),
         (ListChats(1, Page(0, MANY - 1)), ListChats(1, Page(0, MANY))),
         (ListChats(1, Page(0, 1)), ListChats(1)),
+        (ListRoles(1, 1, Page(0, 1)), ListRoles(1, 1)),
+        (CatchUp(1, 0, 1), CatchUp(1, 0, 1, cursor=Cursor())),
+        (FindUser("ann"), ListCustomDigests()),
         (LookUpUsers(1, tuple(range(1, MANY))), LookUpUsers(1, tuple(range(1, MANY + 1)))),
     ],
     ids=lambda query: type(query).__name__,

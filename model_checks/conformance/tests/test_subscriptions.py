@@ -93,7 +93,7 @@ class World:
         elif what == "replace":
             self.subscriptions.resync()
         elif what == "tell":
-            self.subscriptions.dispatch()
+            list(self.subscriptions.dispatch())
         elif what == "log out":
             user = self.users[number]
             self.write(account_types.EndSession(user, self.sessions[user]))
@@ -117,7 +117,7 @@ class World:
 
     async def read(self, subscriber):
         """What is read is what follows in the specification; and if nothing is read, nothing follows."""
-        self.subscriptions.dispatch()
+        list(self.subscriptions.dispatch())
         state = self.lockstep.state.chat
         position = min(subscriber.position, state.last_id)
         wanted = events_after(state, subscriber.user_id, position, subscriber.only_chat or None)
@@ -146,7 +146,7 @@ async def run(program):
     world = World()
     for step in program:
         await world.step(*step)
-    world.subscriptions.dispatch()
+    list(world.subscriptions.dispatch())
     for subscriber in list(world.listeners):
         while subscriber in world.listeners and subscriber.is_readable:
             await world.read(subscriber)

@@ -84,7 +84,7 @@ def test_correct_nodes_serve_every_kind_of_subscriber():
         (STREAM, [wrap(Subscriber, "_catch_up", refusing)], "wrong-refusal", "session-ended"),
         (STREAM, [wrap(Dispatcher, "keep_alive", ending("no-leader"))], "wrong-refusal", "no-leader"),
         (STREAM, [wrap(Dispatcher, "keep_alive", ending("stopping"))], "wrong-refusal", "stopping"),
-        (STREAM, [wrap(Dispatcher, "dispatch", lambda original, self: original(self) and ())], "late-delivery", "has"),
+        (STREAM, [wrap(Dispatcher, "dispatch", lambda original, self: [*original(self)][:0])], "late-delivery", "has"),
         (STREAM, [wrap(Dispatcher, "remove", nothing)], "leaked-subscriber", "node 1"),
         (PRESENCE, [wrap(Presence, "on_follow", showing_a_stranger)], "wrong-presence", "contradicts the members"),
         (PRESENCE, [wrap(Presence, "set_typing", nothing)], "wrong-presence", "online and typing"),

@@ -1,0 +1,67 @@
+"""Lists that exceed the budget of a query are read from a fixed view, on a thread."""
+
+import sqlite3
+
+import pytest
+
+from impl.chat import commands
+from impl.chat.out_of_process.tests.in_thread import InThread, opened
+from impl.chat.rules.dispatch import OVER_BUDGET, WithinBudget
+from impl.chat.state_machine import ChatStateMachine
+from impl.node.service import NotDone
+from impl.node.tests.chatting import chatting
+from impl.node.tests.scripted_cluster import ask
+from impl.raft.messages import Entry
+from impl.runtime.limits import Limits
+
+TINY_BUDGET = Limits(max_query_instructions=8)
+
+
+async def test_a_list_beyond_the_budget_is_complete_and_current(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1, limits=TINY_BUDGET) as chat:
+        node, ann, page = chat.leader, chat.user, commands.Page(0, 9)
+        bob = (await ask(node, commands.CreateUser("t", "bob"))).user_id
+        await ask(node, commands.Join(bob, chat.chat, "t"))
+        for number, query in enumerate(
+            (
+                commands.ListChats(ann),
+                commands.ListOwnChats(ann, page),
+                commands.ListMembers(ann, chat.chat),
+                commands.ListRoles(ann, chat.chat),
+                commands.ListMentions(ann, 1 << 62, 9),
+            )
+        ):
+            await ask(node, commands.Send(bob, chat.chat, f"m{number}", "@ann"))
+            assert node.raft.machine.query(WithinBudget(query, 8)) == OVER_BUDGET
+            assert node.raft.machine.uncommitted, "the interruption keeps the open transaction"
+            assert await node.execute(query, timeout_s=3) == node.raft.machine.query(query)
+
+
+async def test_a_view_that_cannot_be_opened_fails_the_query_and_not_the_node(tmp_path, virtual_clock, monkeypatch):
+    def failing(_):
+        raise sqlite3.OperationalError("unable to open database file")
+
+    async with chatting(tmp_path, 1, limits=TINY_BUDGET) as chat:
+        monkeypatch.setattr(ChatStateMachine, "open_reader", failing)
+        with pytest.raises(NotDone):
+            await chat.leader.execute(commands.ListChats(chat.user), timeout_s=3)
+        await chat.send(chat.leader, "still there")
+
+
+def test_a_state_machine_process_keeps_the_budget_and_answers_from_a_view(tmp_path):
+    path = tmp_path / "chat.db"
+    machine = opened(InThread(path), path)
+
+    def apply(command):
+        entry = Entry(machine.applied_index + 1, 1, commands.encode_command(command))
+        return machine.apply([entry], commit=False)[0]
+
+    ann = apply(commands.CreateUser("t", "ann", 1 << 22)).user_id
+    apply(commands.CreateChat(ann, "a", "tea"))
+    query = commands.ListChats(ann)
+    assert machine.query(WithinBudget(query, 8)) == OVER_BUDGET
+    before, reader = machine.query(WithinBudget(query, 8000)), machine.open_reader()
+    apply(commands.CreateChat(ann, "b", "cake"))
+    assert reader.query(query) == before != machine.query(query)
+    reader.close()
+    machine.close()
