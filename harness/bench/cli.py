@@ -199,7 +199,7 @@ def compare_command(
 
 @bench_app.command("peers")
 def peers_command(
-    workload: Workloads = "send,read",
+    workload: Workloads = "send,send-one-connection,read",
     clients: Clients = "1,16,64,256",
     seconds: Seconds = 5.0,
     warm_up: WarmUp = 1.0,

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import ssl
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 import httpx2
@@ -175,13 +175,16 @@ def tmpfs_warning(directory: Path | None, mounts: Path = MOUNTS) -> str:
 
 
 @contextmanager
-def temporary_cluster(count: int, directory: Path | None, *, trust_proxy: bool = False) -> Iterator[list[str]]:
+def temporary_cluster(
+    count: int, directory: Path | None, *, trust_proxy: bool = False, options: Mapping[str, Any] | None = None
+) -> Iterator[list[str]]:
     """Run a new cluster on loopback, with its data in ``directory``, until the block ends. Yields the nodes' URLs.
 
-    With ``trust_proxy``, the nodes trust ``X-Forwarded-For`` from this machine, and require login.
+    With ``trust_proxy``, the nodes trust ``X-Forwarded-For`` from this machine, and require login. ``options``
+    are further node options.
     """
     with tempfile.TemporaryDirectory(prefix="telegraft-load-", dir=directory) as folder:
-        options = {"proxies": ["127.0.0.1"]} if trust_proxy else {}
+        options = {**(options or {}), **({"proxies": ["127.0.0.1"]} if trust_proxy else {})}
         cluster = prepare_direct(Path(folder), nodes=count, name="load", options=options)
         for node in cluster.nodes.values():
             node.command = node_command(node.config_path)

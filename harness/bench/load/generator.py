@@ -1,7 +1,8 @@
 """The load generator: many clients in one thread, fast enough that the system under test never waits for it.
 
 One selector loop does the minimum per response: read, record the latency, get the next request, write. That takes about
-50 µs, mostly in system calls. A client has at most one request in flight, and one connection to each node it uses.
+50 µs, mostly in system calls. A client has at most one request in flight, and one connection to each node it uses,
+unless the workload makes all clients share one.
 
 In a *closed loop*, a client sends its next request as soon as it has a response. In an *open loop*, requests are due at
 a fixed rate, and latency counts from the time a request was due, which avoids coordinated omission. Requests that
@@ -24,7 +25,8 @@ from dataclasses import dataclass, field
 from time import perf_counter
 from typing import Any, ClassVar, NamedTuple, TypeAlias
 
-from harness.bench.load.http1 import connect_tls, message_length, retry_after_s
+from harness.bench.load.codecs import Codec
+from harness.bench.load.http1 import connect_tls, retry_after_s
 from harness.run.machine_load import cpu_times_of
 
 Address: TypeAlias = tuple[str, int]
@@ -55,10 +57,6 @@ MAX_RUN_QUEUE_WAIT = 0.1
 """Above this fraction of time spent waiting for a CPU, the machine counts as busy."""
 
 READ, WRITE = selectors.EVENT_READ, selectors.EVENT_WRITE
-
-ERRORS = {200: "done in part", 503: "not done", 504: "unknown"}
-"""Error kinds by the status of an unsuccessful response. Other statuses are counted as refusals."""
-
 
 BUCKETS_PER_DOUBLING = 128
 """Histogram resolution: exact up to 256 µs, and within 0.4% above."""
@@ -119,7 +117,12 @@ class Workload:
     """Supplies the load generator's requests. ``leader`` is the current leader's index in the list of nodes."""
 
     per_request: ClassVar[int] = 1  # messages or reads in each request
+    shares_connections = False  # whether all clients use one connection to each node
     leader = 0
+
+    def new_codec(self, node: int) -> Codec:
+        """Return the protocol state for a new connection to a node; by default for HTTP/1.1."""
+        return Codec()
 
     def next_request(self, client: int) -> RawRequest:
         raise NotImplementedError
@@ -172,14 +175,15 @@ class Stats:
 
 @dataclass(slots=True, eq=False)
 class _Connection:
-    """One client's connection to one node."""
+    """A connection to one node."""
 
-    client: _Client
+    pool: dict[int, _Connection]  # holds it under ``node``
     node: int
     socket: socket.socket
+    codec: Codec
     events: int = WRITE  # the events to wait for; at first, that it is connected
-    received: bytes = b""
-    unsent: bytes = b""
+    holds_requests: bool = True  # while it connects or its responses are handled; the requests then share a write
+    has_sent: bool = False  # any byte since the latest request began
 
 
 @dataclass(slots=True, eq=False)
@@ -187,11 +191,10 @@ class _Client:
     """One simulated client and its request in flight."""
 
     number: int
-    connections: dict[int, _Connection] = field(default_factory=dict)
+    connections: dict[int, _Connection]
     in_use: _Connection | None = None  # the connection on which it waits for a response
     began_s: float = 0.0
     command: Any = None
-    sent: bool = False
 
 
 class Generator:
@@ -212,7 +215,8 @@ class Generator:
         self._hosts = [host for host, _ in addresses]
         self._tls = tls
         self._workload = workload
-        self._clients = [_Client(number) for number in range(clients)]
+        shared: dict[int, _Connection] = {}
+        self._clients = [_Client(number, shared if workload.shares_connections else {}) for number in range(clients)]
         self._interval_s = 1 / rate if rate else 0.0
         self._timeout_s = timeout_s
         self._on_exchange = on_exchange
@@ -241,10 +245,10 @@ class Generator:
             self._loop_until(self._measured_from_s + seconds, on_tick)
             self._finish(perf_counter(), run_queue_wait_s() - waited_s)
             self._loop_until(perf_counter() + DRAIN_S, on_tick)
+            self._measuring = True  # so that the unanswered requests count
             for client in self._clients:
                 if client.in_use is not None:
-                    self.stats.errors["no answer"] += 1
-                    self._abandon(client, perf_counter(), "no answer")
+                    self._abandon(client.in_use, perf_counter(), "no answer")
         finally:
             for client in self._clients:
                 for connection in client.connections.values():
@@ -294,7 +298,7 @@ class Generator:
                     self._receive(key.data, woke_s)
 
     def _receive(self, connection: _Connection, woke_s: float) -> None:
-        client = connection.client
+        codec = connection.codec
         try:
             data = connection.socket.recv(RECEIVE_BYTES)
         except BlockingIOError:
@@ -304,43 +308,39 @@ class Generator:
         now_s = perf_counter()
         self._lag_s += now_s - woke_s
         self._reads += 1
-        if client.in_use is not connection:  # the node closed an idle connection
-            self._close(connection)
-            return
-        if connection.received:
-            data = connection.received + data if data else b""
-        try:
-            end = message_length(data)
-        except ValueError:  # including InvalidHttp
-            self._abandon(client, now_s, "no HTTP")
-            return
         if not data:
-            self._abandon(client, now_s, "broken connection")
-        elif end == 0:
-            connection.received = data
-        else:
-            connection.received = b""
+            self._abandon(connection, now_s, "broken connection")
+            return
+        try:
+            responses = codec.receive(data)
+        except (ValueError, KeyError):  # malformed, or the response to no request
+            self._abandon(connection, now_s, "no HTTP")
+            return
+        if codec.is_ending:
+            self._close(connection)
+        connection.holds_requests = True
+        for client, response in responses:
             client.in_use = None
-            is_success = self._workload.is_success(data)
-            self._record_response(client, data, now_s, is_success)
-            if data.find(b"onnection: close", 0, data.find(b"\r\n\r\n")) >= 0:
-                self._close(connection)
-            if is_success:
-                self._next(client, now_s)
-            else:
-                self._backing_off.append((now_s + retry_after_s(data), client))
+            self._handle_response(client, codec, response, now_s)
+        connection.holds_requests = False
+        if codec.unsent and not codec.is_ending:
+            self._write(connection)
 
-    def _record_response(self, client: _Client, data: bytes, now_s: float, is_success: bool) -> None:
-        stats = self.stats
+    def _handle_response(self, client: _Client, codec: Codec, response: bytes, now_s: float) -> None:
+        """Record a response, and let its client continue: at once after a success, otherwise after a pause."""
+        stats, is_success = self.stats, self._workload.is_success(response)
         stats.responses += 1
         if self._measuring:
             if is_success:
                 stats.times.record(int((now_s - client.began_s) * 1e6))
             else:
-                status = int(data[9:12])
-                stats.errors[ERRORS.get(status) or f"refused ({status})"] += 1
+                stats.errors[codec.error_kind(response)] += 1
         if self._on_exchange is not None:
-            self._on_exchange(Exchange(client.number, client.command, client.began_s, now_s, data))
+            self._on_exchange(Exchange(client.number, client.command, client.began_s, now_s, response))
+        if is_success:
+            self._next(client, now_s)
+        else:
+            self._backing_off.append((now_s + retry_after_s(response), client))
 
     # --- requests ------------------------------------------------------------------------------------------------
 
@@ -367,26 +367,25 @@ class Generator:
     def _start(self, client: _Client, began_s: float) -> None:
         node, data, client.command = self._workload.next_request(client.number)
         client.began_s = began_s
-        client.sent = False
-        existing = client.connections.get(node)
-        client.in_use = connection = existing or self._open(client, node)
-        connection.unsent = data
-        if existing:  # a new connection sends once it is connected
+        client.in_use = connection = client.connections.get(node) or self._open(client, node)
+        connection.has_sent = False
+        connection.codec.send(data, client)
+        if not connection.holds_requests:
             self._write(connection)
 
     def _write(self, connection: _Connection) -> None:
-        """Send as much of the request as the socket accepts, and wait to send the rest."""
-        client, data = connection.client, connection.unsent
+        """Send as much as the socket accepts, and wait to send the rest."""
+        codec, connection.holds_requests = connection.codec, False
         try:
-            sent = connection.socket.send(data)
+            sent = connection.socket.send(codec.unsent)
         except BlockingIOError:
             sent = 0
         except OSError:
-            self._abandon(client, perf_counter(), "broken connection" if client.sent else "no connection")
+            self._abandon(connection, perf_counter(), "broken connection" if connection.has_sent else "no connection")
             return
-        client.sent = client.sent or sent > 0
-        connection.unsent = data[sent:]
-        events = READ | WRITE if connection.unsent else READ
+        connection.has_sent = connection.has_sent or sent > 0
+        codec.unsent = codec.unsent[sent:]
+        events = READ | WRITE if codec.unsent else READ
         if events != connection.events:
             connection.events = events
             self._selector.modify(connection.socket, events, connection)
@@ -401,7 +400,8 @@ class Generator:
             sock = connect_tls(self._tls, self._hosts[node], family, address)
         sock.setblocking(False)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        connection = client.connections[node] = _Connection(client, node, sock)
+        codec = self._workload.new_codec(node)
+        connection = client.connections[node] = _Connection(client.connections, node, sock, codec)
         if self._tls is None:
             with contextlib.suppress(OSError):  # in progress; a failure shows on the first send
                 sock.connect(address)
@@ -411,23 +411,24 @@ class Generator:
     def _close(self, connection: _Connection) -> None:
         self._selector.unregister(connection.socket)
         connection.socket.close()
-        del connection.client.connections[connection.node]
+        del connection.pool[connection.node]
 
-    def _abandon(self, client: _Client, now_s: float, error_kind: str) -> None:
-        """Give up on the client's request, close its connection and add the error to the statistics."""
-        assert client.in_use is not None
-        self._close(client.in_use)
-        client.in_use = None
-        if self._measuring:
-            self.stats.errors[error_kind] += 1
-        if self._on_exchange is not None:
-            self._on_exchange(Exchange(client.number, client.command, client.began_s, now_s, b"", client.sent))
-        self._backing_off.append((now_s, client))
+    def _abandon(self, connection: _Connection, now_s: float, error_kind: str) -> None:
+        """Close a connection, and add an error to the statistics for each of its requests in flight."""
+        self._close(connection)
+        for client in connection.codec.waiting.values():
+            client.in_use = None
+            if self._measuring:
+                self.stats.errors[error_kind] += 1
+            if self._on_exchange is not None:
+                exchange = Exchange(client.number, client.command, client.began_s, now_s, b"", connection.has_sent)
+                self._on_exchange(exchange)
+            self._backing_off.append((now_s, client))
 
     def _tick(self, now_s: float) -> None:
         for client in self._clients:
             if client.in_use is not None and now_s - client.began_s > self._timeout_s:
-                self._abandon(client, now_s, "timeout")
+                self._abandon(client.in_use, now_s, "timeout")
         backing_off, self._backing_off = self._backing_off, []
         for until_s, client in backing_off:
             if until_s <= now_s:

@@ -1,8 +1,8 @@
 """Runs the same loads on Telegraft, etcd and PySyncObj, each with three nodes on loopback, and compares them.
 
-etcd is called through its JSON gateway, so that one generator drives all systems, and stores each message under a new
-key. It keeps its defaults: writes are synced by a majority, and reads are linearizable. PySyncObj, unlike the others,
-responds before its memory-mapped journal is synced, and has no linearizable reads.
+One generator drives all systems. etcd is called through gRPC, as its own clients do, and stores each message under a
+new key. It keeps its defaults: writes are synced by a majority, and reads are linearizable. PySyncObj, unlike the
+others, responds before its memory-mapped journal is synced, and has no linearizable reads.
 """
 
 from __future__ import annotations
@@ -11,7 +11,6 @@ import os
 import secrets
 import tempfile
 import time
-from base64 import b64encode
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from functools import partial
@@ -23,8 +22,9 @@ import trio
 
 from harness.bench.framework import BenchmarkError, InputError, Table, format_number, python
 from harness.bench.load.cluster import Endpoints, fetch, temporary_cluster
+from harness.bench.load.codecs import Codec, GrpcCodec
 from harness.bench.load.generator import Address, RawRequest, Workload
-from harness.bench.load.http1 import encode_http, message_body
+from harness.bench.load.http1 import encode_http
 from harness.bench.load.results import Load, LoadRun, Row, summarize_loads
 from harness.bench.load.runner import System, telegraft_system
 from harness.bench.load.workloads import PAGE, TEXT
@@ -36,6 +36,17 @@ from harness.systems.adapters.etcd import Etcd
 from harness.systems.system import Site
 
 NODES = 3
+
+TARGETS = {
+    Load("send", 1): 1.0,
+    **{Load("send", clients): 1.5 for clients in (16, 64, 256)},
+    Load("send-one-connection", 64): 2.0,
+    Load("read", 64): 2.0,
+}
+"""The least that Telegraft's throughput should be, divided by etcd's."""
+
+OPTIONS = {"user_writes_per_s": 1_000_000}
+"""etcd has no rate limit, so Telegraft's is raised until one user cannot reach it. It is still computed."""
 
 ETCD_HINT = (
     "etcd was not found. Install it with one of these:\n"
@@ -121,33 +132,41 @@ def etcd_endpoints(addresses: Sequence[Address]) -> Endpoints:
     return Endpoints(tuple(range(1, len(addresses) + 1)), tuple(addresses), leader)
 
 
+def _field(number: int, value: bytes) -> bytes:
+    """Encode a Protocol Buffers field of at most 127 bytes."""
+    return b"%c%c%b" % (number << 3 | 2, len(value), value)
+
+
 class EtcdPut(Workload):
-    """A workload that stores one value per request at etcd's leader. Keys and values are sent as base64 in JSON."""
+    """A workload that stores one value per request at etcd's leader."""
+
+    method = "/etcdserverpb.KV/Put"
 
     def __init__(self, endpoints: Endpoints) -> None:
         self._hosts = endpoints.hosts
-        self._run = secrets.token_hex(4)
+        self._run = secrets.token_hex(4).encode()
         self._puts = 0
-        value = b64encode(TEXT.encode()).decode()
-        self._put = [_request(host, "put", f'{{"key":"{_KEY}","value":"{value}"}}') for host in self._hosts]
+        self._value = _field(2, TEXT.encode())
+
+    def new_codec(self, node: int) -> Codec:
+        return GrpcCodec(self._hosts[node], self.method)
 
     def put(self, node: int) -> RawRequest:
         """Return a request that stores a value under a new key."""
         self._puts += 1
-        key = b64encode(f"{self._run}/{self._puts:012}".encode())
-        return RawRequest(node, self._put[node].replace(_KEY.encode(), key))
+        return RawRequest(node, _field(1, b"%b/%012d" % (self._run, self._puts)) + self._value)
 
     def next_request(self, client: int) -> RawRequest:
         return self.put(self.leader)
 
+    def is_success(self, response: bytes) -> bool:
+        return bool(response)
 
-_KEY = "k" * len(b64encode(b"12345678/123456789012"))
-"""Placeholder for the key in a request template. All keys have this length."""
 
+class EtcdPutOnOneConnection(EtcdPut):
+    """A workload of puts whose clients share one connection, as the goroutines that use one Go client do."""
 
-def _request(host: str, operation: str, body: str) -> bytes:
-    headers = {"Host": host, "Content-Type": "application/json"}
-    return encode_http("POST", f"/v3/kv/{operation}", headers, body.encode())
+    shares_connections = True
 
 
 class EtcdPutAnywhere(EtcdPut):
@@ -160,21 +179,26 @@ class EtcdPutAnywhere(EtcdPut):
 class EtcdRange(EtcdPut):
     """A workload of linearizable reads at etcd's leader, each of as many values as a page of messages has."""
 
+    method = "/etcdserverpb.KV/Range"
+
     def __init__(self, endpoints: Endpoints) -> None:
         super().__init__(endpoints)
-        first, end = (b64encode(f"{self._run}{mark}".encode()).decode() for mark in "/0")  # "0" follows "/"
-        body = f'{{"key":"{first}","range_end":"{end}","limit":"{PAGE}"}}'
-        self._range = [_request(host, "range", body) for host in self._hosts]
-        for _ in range(PAGE):
-            fetch(endpoints.addresses[endpoints.leader], "POST", "/v3/kv/put", message_body(self.put(0).data))
+        self._range = _field(1, self._run + b"/") + _field(2, self._run + b"0") + b"\x18%c" % PAGE  # "0" follows "/"
+        for number in range(PAGE):
+            put = {"key": b"%b/%012d" % (self._run, number), "value": TEXT.encode()}  # bytes are encoded as base64
+            fetch(endpoints.addresses[endpoints.leader], "POST", "/v3/kv/put", msgspec.json.encode(put))
 
     def next_request(self, client: int) -> RawRequest:
-        return RawRequest(self.leader, self._range[self.leader])
+        return RawRequest(self.leader, self._range)
+
+    def is_success(self, response: bytes) -> bool:
+        return response.count(self._run) == PAGE
 
 
 ETCD_WORKLOADS: Mapping[str, Callable[[Endpoints], Workload]] = {
     "send": EtcdPut,
     "send-anywhere": EtcdPutAnywhere,
+    "send-one-connection": EtcdPutOnOneConnection,
     "read": EtcdRange,
     "batch": EtcdPut,
 }
@@ -238,6 +262,7 @@ class Comparison(msgspec.Struct, frozen=True):
     ratio: float | None
     pysyncobj: SystemResult | None  # if it is installed and supports the workload
     doubt: str
+    bound: float | None = None  # the target for ``ratio``, if the load has one
 
 
 @contextmanager
@@ -245,7 +270,7 @@ def running_systems(program: str, loads: Sequence[Load], directory: Path | None)
     """Run a cluster of each system, prepared for the loads, until the block ends. ``program`` is etcd's path."""
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="telegraft-peers-", dir=directory)))
-        ours = telegraft_system(stack.enter_context(temporary_cluster(NODES, folder)), loads)
+        ours = telegraft_system(stack.enter_context(temporary_cluster(NODES, folder, options=OPTIONS)), loads)
         endpoints = stack.enter_context(running_etcd(program, folder))
         names = {load.workload for load in loads}
         workloads = {name: ETCD_WORKLOADS[name](endpoints) for name in names}
@@ -272,6 +297,7 @@ def compare(runs: Sequence[tuple[str, LoadRun]]) -> list[Comparison]:
             ratio=round(our.per_s / their.per_s, 2) if their.per_s else None,
             pysyncobj=third.get((our.workload, our.clients)),
             doubt=our.doubt or their.doubt,
+            bound=TARGETS.get(Load(our.workload, our.clients)),
         )
         for our, their in zip(ours, theirs, strict=True)
     ]
@@ -282,7 +308,7 @@ def _result(row: Row) -> SystemResult:
 
 
 def peers_table(rows: Sequence[Comparison]) -> Table:
-    headings = ("workload", "clients", "ours/s", "p50 ms", "p99", "etcd/s", "p50 ms", "p99", "ratio", "PySyncObj/s")
+    headings = ("workload", "clients", "ours/s", "p50 ms", "p99", "etcd/s", "p50 ms", "p99", "ratio", "target")
     lines = []
     for row in rows:
         sides = {"ours": row.ours, "etcd": row.etcd}
@@ -290,6 +316,7 @@ def peers_table(rows: Sequence[Comparison]) -> Table:
         for side in sides.values():
             cells += [f"{side.per_s:,.0f}", format_number(side.p50_ms), format_number(side.p99_ms)]
         errors = ", ".join(f"{side.errors:,} ({name})" for name, side in sides.items() if side.errors)
-        lines.append([*cells, format_number(row.ratio), f"{row.pysyncobj.per_s:,.0f}" if row.pysyncobj else "", errors])
+        cells += [format_number(row.ratio), f"{row.bound:.1f}" if row.bound else ""]
+        lines.append([*cells, f"{row.pysyncobj.per_s:,.0f}" if row.pysyncobj else "", errors])
     warnings = [f"{row.workload}, {row.clients} clients: {row.doubt}." for row in rows if row.doubt]
-    return Table((*headings, "errors"), lines, warnings)
+    return Table((*headings, "PySyncObj/s", "errors"), lines, warnings)

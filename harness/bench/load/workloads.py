@@ -11,11 +11,13 @@ from typing import ClassVar
 
 from harness.bench.load.accounts import Account, Setup, run_concurrently
 from harness.bench.load.cluster import Endpoints
+from harness.bench.load.codecs import Codec, WebSocketCodec
 from harness.bench.load.generator import RawRequest, Workload
 from harness.bench.load.http1 import encode_http
+from harness.chat.workloads.websocket_client import HANDSHAKE_HEADERS
 from impl.chat.commands import ReadMessages, Send
 from impl.client.credentials import user_header
-from impl.client.requests import Request, events_request, request_of, requests_of_many
+from impl.client.requests import Request, events_request, get, ignore_body, request_of, requests_of_many
 from impl.http.limits import TEXT_MAX_CHARACTERS
 
 TEXT = "x" * 100
@@ -77,11 +79,21 @@ class RequestTemplates:
         """Return a request for a chat's event stream."""
         return RawRequest(node, self._encode(events_request(user, None, chat), node, user))
 
+    def open_socket(self, node: int, user: int) -> bytes:
+        """Return the handshake of a WebSocket."""
+        return self._encode(get("/v1/socket", user, ignore_body)._replace(headers=HANDSHAKE_HEADERS), node, user)
+
+    def frame(self, node: int, chat: int, text: str) -> RawRequest:
+        """Return the text of a WebSocket frame that sends one message with a new transaction id."""
+        self._sent += 1
+        message = f'{{"chat_id":"{chat}","txn_id":"{self._run}{self._sent}","text":"{text}"}}'
+        return RawRequest(node, b'{"messages":[%b]}' % message.encode())
+
     def _encode(self, request: Request, node: int, user: int) -> bytes:
         """Encode a client request for a node, authenticated by the user's token or else by the user header."""
         token = self.tokens.get(user)
         credentials = {"Authorization": f"Bearer {token}"} if token else user_header(user)
-        headers = {"Host": self._hosts[node], **request.headers, **credentials}
+        headers = {**request.headers, "Host": self._hosts[node], **credentials}
         return encode_http(request.method, request.path, headers, request.body)
 
     def _build_send_template(self, node: int, user: int, chat: int, text: str) -> list[bytes]:
@@ -166,6 +178,21 @@ class SendLarge(SendToLeader):
     """A workload that sends messages of the maximum length."""
 
     text = "x" * TEXT_MAX_CHARACTERS
+
+
+class SendOnWebSocket(_OneChat):
+    """A workload whose clients share one user's WebSocket to the leader, and send one message per frame."""
+
+    shares_connections = True
+
+    def new_codec(self, node: int) -> Codec:
+        return WebSocketCodec(self._requests.open_socket(node, next(self._users)))
+
+    def next_request(self, client: int) -> RawRequest:
+        return self._requests.frame(self.leader, self._chat, TEXT)
+
+    def is_success(self, response: bytes) -> bool:
+        return response.startswith(b'{"outcomes":[{"status":201,')
 
 
 class SendAnywhere(_OneChat):
@@ -290,6 +317,7 @@ WORKLOADS: Mapping[str, Callable[[Endpoints, str], ChatWorkload]] = {
     WITH_LOGINS: SendDuringLogins,
     "send-anywhere": SendAnywhere,
     "send-follower": SendThroughFollower,
+    "send-one-connection": SendOnWebSocket,
     "read": Read,
     "read-follower": ReadAtFollower,
     "mixed": Mixed,

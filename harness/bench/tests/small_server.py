@@ -25,15 +25,18 @@ def head_of(stream):
 
 
 @contextlib.contextmanager
-def served(answer_to, port=0):
+def served(answer_to, port=0, serve_http2=None):
     """The address of a server. ``answer_to`` gets each whole request and returns the bytes of its answer, None to end
-    the connection. It is called by one thread for each connection."""
+    the connection. It is called by one thread for each connection. ``serve_http2`` takes over HTTP/2 connections."""
     listener = socket.create_server(("127.0.0.1", port))
     threads = []
 
     def serve(connection):
         with contextlib.suppress(OSError), connection, connection.makefile("rb") as stream:  # the client may have gone
             while head := head_of(stream):
+                if head.startswith(b"PRI * "):
+                    serve_http2(connection, stream)
+                    return
                 found = LENGTH.search(head)
                 reply = answer_to(head + stream.read(int(found[1]) if found else 0))
                 if reply is None:

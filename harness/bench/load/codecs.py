@@ -1,0 +1,154 @@
+"""The client side of the load generator's protocols: HTTP/1.1, WebSocket and gRPC.
+
+A codec frames requests that are already encoded, and matches responses to them. It performs no I/O, and implements only
+what a load needs, so that each protocol costs the generator about the same.
+"""
+
+from __future__ import annotations
+
+import re
+import struct
+from typing import Any, Final
+
+from harness.bench.load.http1 import message_length
+
+ERRORS: Final = {200: "done in part", 503: "not done", 504: "unknown"}
+"""Error kinds by the status of an unsuccessful response. Other statuses are counted as refusals."""
+
+
+class Codec:
+    """The state of one HTTP/1.1 connection, with one request in flight. Subclasses allow several."""
+
+    def __init__(self) -> None:
+        self.unsent = b""  # the caller removes what it has sent
+        self.waiting: dict[int, Any] = {}  # the client of each request in flight, by the request's number
+        self.is_ending = False  # the server takes no further request
+        self._received = b""
+
+    def send(self, request: bytes, client: Any) -> None:
+        """Add a client's request to ``unsent``."""
+        self.unsent, self.waiting[0] = request, client
+
+    def receive(self, data: bytes) -> list[tuple[Any, bytes]]:
+        """Return the responses that this data completes, each after its client. Raises ``ValueError``."""
+        if not self.waiting:
+            raise ValueError("a response without a request")
+        self._received = data = self._received + data
+        if not message_length(data):
+            return []
+        self._received = b""
+        self.is_ending = data.find(b"onnection: close", 0, data.find(b"\r\n\r\n")) >= 0
+        return [(self.waiting.pop(0), data)]
+
+    def error_kind(self, response: bytes) -> str:
+        """Return the name under which an unsuccessful response is counted."""
+        return _error_kind(int(response[9:12]))
+
+
+def _error_kind(status: int) -> str:
+    return ERRORS.get(status) or f"refused ({status})"
+
+
+class WebSocketCodec(Codec):
+    """A WebSocket (RFC 6455) whose server answers text frames in order. Requests have 126 to 65,535 bytes."""
+
+    def __init__(self, handshake: bytes) -> None:
+        super().__init__()
+        self.unsent = handshake
+        self._held: bytes | None = b""  # frames that wait for the handshake; None once it is complete
+        self._sent = self._answered = 0
+
+    def send(self, request: bytes, client: Any) -> None:
+        self.waiting[self._sent] = client
+        self._sent += 1
+        frame = struct.pack(">BBHI", 0x81, 0xFE, len(request), 0) + request  # the server unmasks even with a key of 0
+        if self._held is None:
+            self.unsent += frame
+        else:
+            self._held += frame
+
+    def receive(self, data: bytes) -> list[tuple[Any, bytes]]:
+        data, at, responses = self._received + data, 0, []
+        if self._held is not None and b"\r\n\r\n" in data:
+            if not data.startswith(b"HTTP/1.1 101"):
+                raise ValueError("the handshake was refused")
+            at, self.unsent, self._held = data.index(b"\r\n\r\n") + 4, self._held, None
+        while self._held is None and at + 2 <= len(data):
+            start, length = at + 2, data[at + 1]
+            if length == 126:
+                start, length = at + 4, int.from_bytes(data[at + 2 : at + 4])
+            if start + length > len(data):
+                break
+            if data[at] == 0x81:  # text; a ping needs no answer, and a close is followed by the end of the stream
+                responses.append((self.waiting.pop(self._answered), data[start : start + length]))
+                self._answered += 1
+            at = start + length
+        self._received = data[at:]
+        return responses
+
+    def error_kind(self, response: bytes) -> str:
+        return _error_kind(int(re.findall(rb'"status": ?([0-9]+)', response)[0]))
+
+
+_DATA, _HEADERS, _RST_STREAM, _SETTINGS, _PING, _WINDOW_UPDATE = 0, 1, 3, 4, 6, 8
+_END_STREAM = _ACK = 1
+_END_HEADERS = 4
+_FRAME_HEAD = struct.Struct(">IBI")  # the length and type, the flags, and the stream
+_WINDOW_BYTES = 1 << 30
+
+
+def _frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
+    return _FRAME_HEAD.pack(len(payload) << 8 | kind, flags, stream) + payload
+
+
+class GrpcCodec(Codec):
+    """An HTTP/2 connection (RFC 9113) for unary calls of one gRPC method, with small requests and responses.
+
+    Like etcd's Go client, it sends the headers once and then refers to them by index (RFC 7541). It decodes none: a
+    unary call has a response message only if it succeeds, so the response to a failed call is returned as empty.
+    """
+
+    def __init__(self, host: str, method: str) -> None:
+        super().__init__()
+        self.unsent = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + _frame(_SETTINGS, 0, 0, b"")
+        fields = {":path": method, ":authority": host, "content-type": "application/grpc", "te": "trailers"}
+        self._headers = b"".join(
+            b"\x40%c%b%c%b" % (len(name), name.encode(), len(value), value.encode()) for name, value in fields.items()
+        )
+        self._stream = -1
+        self._messages: dict[int, bytes] = {}  # by stream, until it ends
+        self._acknowledgments = b""  # sent with the next request, which saves a system call
+        self._window_bytes = 0  # granted to the server and not used yet
+
+    def send(self, request: bytes, client: Any) -> None:
+        self._stream = stream = self._stream + 2
+        self.waiting[stream] = client
+        if self._window_bytes < _WINDOW_BYTES // 2:
+            self._window_bytes += _WINDOW_BYTES
+            self.unsent += _frame(_WINDOW_UPDATE, 0, 0, _WINDOW_BYTES.to_bytes(4))
+        head = _frame(_HEADERS, _END_HEADERS, stream, b"\x83\x86" + self._headers)  # POST, http
+        body = _frame(_DATA, _END_STREAM, stream, len(request).to_bytes(5) + request)
+        self.unsent += self._acknowledgments + head + body
+        self._acknowledgments, self._headers = b"", b"\xc1\xc0\xbf\xbe"
+
+    def receive(self, data: bytes) -> list[tuple[Any, bytes]]:
+        data, at, responses = self._received + data, 0, []
+        while (start := at + _FRAME_HEAD.size) <= len(data):
+            word, flags, stream = _FRAME_HEAD.unpack_from(data, at)
+            kind, end = word & 0xFF, start + (word >> 8)
+            if end > len(data):
+                break
+            if kind == _DATA:
+                self._messages[stream] = self._messages.get(stream, b"") + data[start:end]
+                self._window_bytes -= end - start
+            elif (kind == _HEADERS and flags & _END_STREAM) or (kind == _RST_STREAM and stream in self.waiting):
+                message = self._messages.pop(stream, b"")[5:]
+                responses.append((self.waiting.pop(stream), message if kind == _HEADERS else b""))
+            elif kind in (_SETTINGS, _PING) and not flags & _ACK:
+                self._acknowledgments += _frame(kind, _ACK, 0, data[start:end] if kind == _PING else b"")
+            at = end
+        self._received = data[at:]
+        return responses
+
+    def error_kind(self, response: bytes) -> str:
+        return "failed call"
