@@ -7,28 +7,30 @@ cost no credits.
 
 After authentication, the application hands the connection to ``WebSocket`` (see ``impl.http.asgi``). One task reads and
 executes frames in order, and another writes new messages.
+
+*Coalescing.* The frames of one read are executed as one batch, and each gets its own response. Nothing is read in the
+meantime, which bounds the work in flight, keeps the order across a change of leader, and lets the next batch form.
 """
 
 from __future__ import annotations
 
 import base64
 import hashlib
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from typing import Final
+from itertools import islice
+from typing import Any, Final, cast
 
+import msgspec
 import trio
 from pydantic import TypeAdapter, ValidationError
-from wsproto.connection import Connection, ConnectionState, ConnectionType
-from wsproto.events import BytesMessage, CloseConnection, Event, Ping, TextMessage
-from wsproto.frame_protocol import CloseReason
-from wsproto.utilities import RemoteProtocolError
+from wsproto.frame_protocol import CloseReason, Frame, FrameProtocol, Opcode, ParseFailed
 
 from impl.api import error_mapping, schemas
 from impl.api.event_stream import encode_presence
 from impl.api.request_body import validation_problem
 from impl.chat.subscriptions.subscriber import Ended, Gap, Subscriber
-from impl.http.limits import BATCH_MAX_BYTES
+from impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
 from impl.http.problems import Problem
 from impl.http.stream import ClientStream
 from impl.node.service import NotDone, OutcomeUnknown
@@ -51,7 +53,11 @@ class WebSocket:
         self._subscriber = subscriber
         self._send = send
         self._credits = 0
-        self._frames = Connection(ConnectionType.SERVER)
+        self._frames = FrameProtocol(client=False, extensions=[])
+        self._is_closed = False  # a close frame was written
+        self._text = ""  # the incomplete message so far
+        self._batch: list[schemas.NewMessages] = []  # received and not yet executed
+        self._batch_messages = 0
         self._write_lock = trio.Lock()  # serializes writes
 
     async def run(self, stream: ClientStream, head: bytes) -> None:
@@ -71,54 +77,91 @@ class WebSocket:
             await task(stream)
         scope.cancel()
 
-    async def _write(self, stream: ClientStream, event: Event) -> None:
-        """Write a frame. Once either side has sent a close frame, only the reply to the client's close is written."""
+    async def _write(self, stream: ClientStream, frames: bytes | bytearray, *, is_last: bool = False) -> None:
+        """Write encoded frames, unless a close frame was written before."""
         async with self._write_lock:
-            is_close_reply = self._frames.state is ConnectionState.REMOTE_CLOSING and isinstance(event, CloseConnection)
-            if self._frames.state is ConnectionState.OPEN or is_close_reply:
-                await stream.send(self._frames.send(event))
+            if not self._is_closed:
+                self._is_closed = is_last
+                await stream.send(bytes(frames))
+
+    async def _write_texts(self, stream: ClientStream, *texts: bytes) -> None:
+        await self._write(stream, b"".join([self._frames.send_data(text.decode("utf-8")) for text in texts]))
+
+    async def _close(self, stream: ClientStream, code: int, reason: str = "") -> None:
+        await self._write(stream, self._frames.close(code, reason or None), is_last=True)
 
     # --- from the client ---------------------------------------------------------------------------------------------
 
     async def _receive_frames(self, stream: ClientStream) -> None:
-        text = ""
         while data := await stream.receive():
+            self._frames.receive_bytes(data)
             try:
-                self._frames.receive_data(data)
-                for event in self._frames.events():
-                    if isinstance(event, Ping | CloseConnection):
-                        await self._write(stream, event.response())
-                        if isinstance(event, CloseConnection):
-                            return
-                    elif isinstance(event, TextMessage):
-                        text += event.data
-                        if len(text) > BATCH_MAX_BYTES:
-                            await self._write(stream, CloseConnection(CloseReason.MESSAGE_TOO_BIG))
-                            return
-                        if event.message_finished:
-                            await self._execute(stream, text)
-                            text = ""
-                    elif isinstance(event, BytesMessage):
-                        await self._write(stream, CloseConnection(CloseReason.UNSUPPORTED_DATA, "send text"))
-                        return
-            except RemoteProtocolError as error:
-                await self._write(stream, error.event_hint or CloseConnection(CloseReason.PROTOCOL_ERROR))
+                for frame in self._frames.received_frames():
+                    await self._take_frame(stream, frame)
+            except ParseFailed as error:
+                await self._execute_batch(stream)
+                await self._close(stream, error.code, str(error))
                 return
+            await self._execute_batch(stream)
 
-    async def _execute(self, stream: ClientStream, text: str) -> None:
-        """Execute the request in a frame and send the response."""
-        try:
-            frame = _frame.validate_json(text)
-            if isinstance(frame, schemas.Credits):
-                self._credits += frame.credits
-                self._subscriber.wake()
+    async def _take_frame(self, stream: ClientStream, frame: Frame) -> None:
+        """Handle one frame. Raises ``ParseFailed`` with the code and the reason if the WebSocket must close."""
+        if frame.opcode is Opcode.TEXT:
+            assert isinstance(frame.payload, str)
+            self._text += frame.payload
+            if len(self._text) > BATCH_MAX_BYTES:
+                raise ParseFailed("", CloseReason.MESSAGE_TOO_BIG)
+            if frame.message_finished:
+                text, self._text = self._text, ""
+                await self._take_request(stream, text)
                 return
-            response = await self._send(frame)
+        elif frame.opcode is Opcode.BINARY:
+            raise ParseFailed("send text", CloseReason.UNSUPPORTED_DATA)
+        elif frame.opcode is Opcode.PING:
+            await self._write(stream, self._frames.pong(cast("bytes", frame.payload)))
+        elif frame.opcode is Opcode.CLOSE:  # the reply repeats the code and the reason
+            code, reason = cast("tuple[CloseReason, str]", frame.payload)
+            raise ParseFailed(reason, code)
+        await trio.lowlevel.checkpoint()  # one read may hold thousands of frames
+
+    async def _take_request(self, stream: ClientStream, text: str) -> None:
+        """Add a frame's messages to the batch, or grant its credits, or respond that it is invalid."""
+        try:
+            request = _frame.validate_json(text)
         except ValidationError as error:
-            response = _frame_problem(error).body()
+            await self._execute_batch(stream)
+            await self._write_texts(stream, _frame_problem(error).body())
+            return
+        if isinstance(request, schemas.Credits):
+            self._credits += request.credits
+            self._subscriber.wake()
+            await trio.lowlevel.checkpoint()
+            return
+        if self._batch_messages + len(request.messages) > BATCH_MAX_MESSAGES:
+            await self._execute_batch(stream)
+        self._batch.append(request)
+        self._batch_messages += len(request.messages)
+
+    async def _execute_batch(self, stream: ClientStream) -> None:
+        requests, self._batch, self._batch_messages = self._batch, [], 0
+        if requests:
+            await self._execute(stream, requests)
+
+    async def _execute(self, stream: ClientStream, requests: Sequence[schemas.NewMessages]) -> None:
+        """Execute requests as one, and write the response that each would have had by itself."""
+        messages = tuple([message for request in requests for message in request.messages])
+        try:
+            response = await self._send(requests[0].model_copy(update={"messages": messages}))
         except (Problem, NotDone, OutcomeUnknown) as error:
-            response = error_mapping.problem_of(error).body()
-        await self._write(stream, TextMessage(response.decode("utf-8")))
+            if isinstance(error, Problem) and len(requests) > 1:  # such as the rate limit, which may admit some
+                for request in requests:
+                    await self._execute(stream, [request])
+                return
+            responses = [error_mapping.problem_of(error).body()] * len(requests)
+        else:
+            outcomes = iter(_decode_outcomes(response)["outcomes"])
+            responses = [schemas.sent_batch(islice(outcomes, len(request.messages))) for request in requests]
+        await self._write_texts(stream, *responses)
 
     # --- to the client -----------------------------------------------------------------------------------------------
 
@@ -133,27 +176,28 @@ class WebSocket:
                         self._credits -= len(events)
                         items = [event.encoded(schemas.event) for event in events]
                         page = schemas.event_page(items, subscriber.position, subscriber.is_readable)
-                        await self._write(stream, TextMessage(page.decode("utf-8")))
+                        await self._write_texts(stream, page)
                         subscriber.last_write_at = trio.current_time()
                 elif subscriber.needs_auth_check:
                     await subscriber.check()
                 elif subscriber.presence_updates:
                     presence, subscriber.presence_updates = subscriber.presence_updates, {}
                     text = b'{"people":[%b]}' % b",".join([encode_presence(one) for one in presence.values()])
-                    await self._write(stream, TextMessage(text.decode("ascii")))
+                    await self._write_texts(stream, text)
                     subscriber.last_write_at = trio.current_time()
                 elif subscriber.needs_keep_alive:
-                    await self._write(stream, Ping())
+                    await self._write(stream, self._frames.ping())
                     subscriber.last_write_at = trio.current_time()
                 else:
                     woken = trio.Event()
                     subscriber.wake = woken.set
                     await woken.wait()
         except (Ended, NotDone) as end:
-            await self._write(stream, CloseConnection(CloseReason.NORMAL_CLOSURE, end.reason))
+            await self._close(stream, CloseReason.NORMAL_CLOSURE, end.reason)
 
 
 _frame: TypeAdapter[schemas.NewMessages | schemas.Credits] = TypeAdapter(schemas.NewMessages | schemas.Credits)
+_decode_outcomes: Callable[[bytes], Any] = msgspec.json.Decoder(dict[str, list[msgspec.Raw]]).decode
 
 
 def _frame_problem(error: ValidationError) -> Problem:
