@@ -40,6 +40,7 @@ class Request(NamedTuple):
     is_write: bool
     decode: Decode
     has_txn_id: bool = False  # so the server recognizes a retry
+    send: commands.Send | None = None  # the message, if the request may join a batch
 
 
 class Response(NamedTuple):
@@ -56,7 +57,8 @@ class Unsendable(ValueError):
 def request_of(command: Command, consistency: Consistency = "linearizable") -> Request:
     """Return the request that executes a command; ``consistency`` applies to queries. Raises ``Unsendable``."""
     fields = msgspec.structs.asdict(command)
-    return build_request(type(command), fields.get("actor"), fields | {"consistency": consistency})
+    request = build_request(type(command), fields.get("actor"), fields | {"consistency": consistency})
+    return request._replace(send=command) if type(command) is commands.Send else request
 
 
 def build_request(

@@ -17,7 +17,8 @@ would exceed the deadline. It ignores the header on a 503, because the header co
 a fraction of one.
 
 *Batches.* The response to ``send_many`` holds an outcome for each message. Messages that failed or have an unknown
-outcome are retried together, in order and with their original transaction ids.
+outcome are retried together, in order and with their original transaction ids. Concurrent single sends
+share requests too; see ``impl.client.coalescing``.
 
 Clients derived from each other share their connections and the cached leader. Many tasks may use a client concurrently.
 """
@@ -40,6 +41,7 @@ import trio
 from impl.chat.commands import ChatCommand, Command, Posted, Rejected, Reply, Send
 from impl.chat.commands.replies import hides_outcome, masks_stored_response
 from impl.client import outcomes
+from impl.client.coalescing import Result, SendCoalescer
 from impl.client.connections import open_http
 from impl.client.credentials import Credentials, user_header
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
@@ -171,6 +173,7 @@ class RetryingClient:
         self._nodes = NodeSelector(nodes)
         self._http = open_http(attempt_timeout_s, transport, tls=tls)
         self._calls = CallCounters()
+        self._coalescer = SendCoalescer()
         self._rng = rng or random.SystemRandom()
         self._txn_ids = _txn_ids(self._rng)
         self._readers = ReaderSelector(readers, self._nodes.urls, self._rng) if readers else None
@@ -295,15 +298,26 @@ class RetryingClient:
         await trio.sleep(max(BACKOFF_MIN_S, min(left_s, pause_s)))
         return trio.current_time() < deadline  # the sleep may have taken longer than requested
 
-    async def _attempt(self, request: Request, url: str, left_s: float) -> tuple[Attempt, str | None]:
+    async def _attempt(self, request: Request, url: str, left_s: float) -> Result:
         """Send one request to one node. Return the result and the URL of the leader that the node reported."""
-        timeout_s = max(min(self._attempt_timeout_s, left_s), 0.0)  # left_s may be negative
+        deadline = trio.current_time() + min(self._attempt_timeout_s, left_s)
+        if request.send is None:
+            return await self._exchange(url, [request], deadline)
+        key = url, self.token or request.actor
+        return await self._coalescer.attempt(key, request, deadline, partial(self._exchange, url))
+
+    async def _exchange(self, url: str, requests: Sequence[Request], deadline: float) -> Result:
+        """Make one HTTP request: the given one, or the batch for several sends."""
+        request = requests[0]
+        if len(requests) > 1:
+            ((_, request),) = requests_of_many([one.send for one in requests if one.send])
+        timeout_s = max(deadline - trio.current_time(), 0.0)  # the deadline may have passed
         # Waiting for a free connection, and connecting, time out well before the attempt does. A request that fails
         # there was not sent.
         before_sending_s = min(self._connect_timeout_s, timeout_s / 3)
         leader = None
-        attempt = outcomes.of_timeout(timeout_s)
-        with trio.move_on_after(timeout_s):
+        attempt = outcomes.of_timeout(round(timeout_s, 3))
+        with trio.move_on_at(deadline):
             try:
                 response = await self._http.request(
                     request.method,

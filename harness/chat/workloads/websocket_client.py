@@ -60,6 +60,7 @@ class Socket:
 
     def __init__(self, stream: ByteStream) -> None:
         self.status = 0  # of a rejected handshake
+        self.headers: list[tuple[bytes, bytes]] = []  # of an accepted one
         self._stream = stream
         self._frames = Connection(ConnectionType.CLIENT)
         self._events: deque[Event] = deque()
@@ -80,6 +81,7 @@ class Socket:
             raise SocketClosed(f"no WebSocket was opened: {status or 'no response'}")
         if not all(re.search(pattern, head) for pattern in ACCEPTANCE):
             raise RemoteProtocolError(f"invalid response to the handshake: {head!r}")
+        self.headers = re.findall(rb"\n([^:]+): ([^\r]*)", head)
         self._receive_data(frames)
 
     async def send_json(self, frame: Any) -> None:

@@ -36,7 +36,7 @@ from harness.simulation.checks.committed_log import (
     outcome_of,
     shortened,
 )
-from harness.simulation.cluster.http_transport import INTERCEPTOR, Send
+from harness.simulation.cluster.http_transport import INTERCEPTOR, Send, uses_socket
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Event, Journal
 from harness.simulation.runtime.network import Socket
@@ -46,6 +46,7 @@ from impl.chat import commands
 from impl.chat.secrets import digest_of
 from impl.client import outcomes
 from impl.client.client import Client
+from impl.client.coalescing import Result
 from impl.client.errors import NotDone, RequestInvalid, RequestRejected
 from impl.client.requests import Request
 from impl.client.retry_loop import SendOutcome
@@ -58,6 +59,8 @@ from spec.chat.sessions import password_of
 COVERAGE = (
     *(f"attempt: {outcome}" for outcome in ("done", "refused", "not done", "unknown")),
     "retry answered from a stored response",
+    "sends coalesced by the client",
+    "messages sent on a WebSocket",
     "unknown outcome that committed",
     "unknown outcome that did not commit",
 )
@@ -238,7 +241,7 @@ class AttemptChecker:
                 self._asked[_key(command)].append(part)
         for call in _CALLS.get():
             call += attempt.parts
-        if _is_specified(name) and name not in _MULTI_STEP and "before" not in q.query:
+        if _is_specified(name) and name not in _MULTI_STEP and "before" not in q.query and not uses_socket(request):
             steps = 3 if "Authorization" in request.headers else 1  # the token is looked up, and its use recorded
             self._check_in_time(attempt, steps * self._cluster.limits.request_timeout_s, 0.0)
         return attempt
@@ -464,19 +467,37 @@ class CheckedClient(Client):
     def __init__(self, journal: Journal, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
         self._journal = journal
+        self._shares: dict[int, list[tuple[list[_Part], int]]] = {}
+        """For each request in progress, by its ``id``, the batches that carried it and its position in each."""
 
     async def _retry(self, request: Request, timeout_s: float, only: str | None) -> tuple[outcomes.Attempt, int, int]:
-        with _collected_attempts() as parts:
+        def check(result: object) -> None:
+            shared = [part for batch, at in self._shares[id(request)] for part in batch[at : at + 1]]
+            self._check_conclusion(result, [*parts, *shared] if request.is_write else ())
+
+        self._shares[id(request)] = []
+        with _collected_attempts(_CALLS.get()) as parts:
             try:
                 result = await super()._retry(request, timeout_s, only)
+                check(result[0].value)
             except (NotDone, RequestInvalid) as error:
-                self._check_conclusion(error, parts if request.is_write else ())
+                check(error)
                 raise
-        self._check_conclusion(result[0].value, parts if request.is_write else ())
+            finally:
+                del self._shares[id(request)]
         return result
 
+    async def _exchange(self, url: str, requests: Sequence[Request], deadline: float) -> Result:
+        if len(requests) == 1:
+            return await super()._exchange(url, requests, deadline)
+        self._journal.coverage["sends coalesced by the client"] += 1
+        with _collected_attempts(()) as parts:  # each part belongs to another call
+            for position, request in enumerate(requests):
+                self._shares[id(request)].append((parts, position))
+            return await super()._exchange(url, requests, deadline)
+
     async def _send_batch(self, sends: Sequence[commands.Send], request: Request) -> list[SendOutcome]:
-        with _collected_attempts() as parts:
+        with _collected_attempts(_CALLS.get()) as parts:
             results = await super()._send_batch(sends, request)
         for send, result in zip(sends, results, strict=True):
             fields = send.chat_id, send.txn_id, send.text
@@ -501,9 +522,9 @@ class CheckedClient(Client):
 
 
 @contextmanager
-def _collected_attempts() -> Iterator[list[_Part]]:
+def _collected_attempts(outer: tuple[list[_Part], ...]) -> Iterator[list[_Part]]:
     parts: list[_Part] = []
-    token = _CALLS.set((*_CALLS.get(), parts))
+    token = _CALLS.set((*outer, parts))
     try:
         yield parts
     finally:

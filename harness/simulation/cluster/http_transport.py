@@ -2,12 +2,16 @@
 
 The transport of httpx2 takes a fifth of a run's CPU time, and reads the real clock to expire idle connections. Most
 runs therefore use a small HTTP/1.1 client that raises the same exceptions; the others use httpx2's without expiry.
+
+Some batches travel on a WebSocket instead, one message per frame, so that the checks of HTTP attempts cover that too.
 """
 
 from __future__ import annotations
 
+import json
 import math
 import ssl
+import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from contextvars import ContextVar
@@ -18,16 +22,21 @@ import httpx2
 import trio
 from starlette.routing import compile_path
 
+from harness.chat.workloads.websocket_client import Socket, SocketClosed
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.runtime.scheduler import Process
 from impl.api.openapi import OPERATIONS, template
 from impl.api.routing import Operation
 from impl.client.connections import LIMITS
+from impl.http.header_formats import USER_HEADER
 from impl.http.parser import Body, ChunkedBody, Malformed
 
 HTTPX_SEED_PERIOD = 6
 """One seed in this many uses the transport of httpx2."""
+
+SOCKET_PERIOD = 3
+"""One batch in this many travels on a WebSocket."""
 
 Send: TypeAlias = Callable[[httpx2.Request], Awaitable[httpx2.Response]]
 Interceptor: TypeAlias = Callable[[httpx2.Request, Operation, dict[str, str], Send], Awaitable[httpx2.Response]]
@@ -44,14 +53,14 @@ def new_transport(
 ) -> httpx2.AsyncBaseTransport:
     """Return a transport with its own connections, which belong to ``process`` or else to the caller's."""
     if plan.seed % HTTPX_SEED_PERIOD != HTTPX_SEED_PERIOD - 1:
-        return _ObservedTransport(SmallTransport(tls), journal, process)
+        return _ObservedTransport(SmallTransport(tls), journal, process, tls)
     limits = httpx2.Limits(
         max_connections=LIMITS.max_connections,
         max_keepalive_connections=LIMITS.max_keepalive_connections,
         keepalive_expiry=None,
     )
     inner = httpx2.AsyncHTTPTransport(verify=tls or _NO_TLS, limits=limits, trust_env=False)
-    return _ObservedTransport(inner, journal, process)
+    return _ObservedTransport(inner, journal, process, tls)
 
 
 def find_operation(method: str, path: str) -> tuple[Operation | None, dict[str, str]]:
@@ -62,20 +71,52 @@ def find_operation(method: str, path: str) -> tuple[Operation | None, dict[str, 
     return None, {}
 
 
+def uses_socket(request: httpx2.Request) -> bool:
+    """Return whether a request is a batch that is sent on a WebSocket."""
+    is_batch = (request.method, request.url.path) == ("POST", "/v1/messages") and "is_invalid" not in request.extensions
+    return is_batch and zlib.crc32(request.content) % SOCKET_PERIOD == 0
+
+
 class _ObservedTransport(httpx2.AsyncBaseTransport):
     """Passes requests to the interceptor, and counts the successful responses by route."""
 
-    def __init__(self, inner: httpx2.AsyncBaseTransport, journal: Journal, process: Process | None) -> None:
-        self._inner, self._journal, self._process = inner, journal, process
+    def __init__(
+        self, inner: httpx2.AsyncBaseTransport, journal: Journal, process: Process | None, tls: ssl.SSLContext | None
+    ) -> None:
+        self._inner, self._journal, self._process, self._tls = inner, journal, process, tls
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
-        send, intercept = self._inner.handle_async_request, INTERCEPTOR.get()
+        send = self._send_on_socket if uses_socket(request) else self._inner.handle_async_request
+        intercept = INTERCEPTOR.get()
         operation, path = find_operation(request.method, request.url.path)
         with self._process.entered() if self._process else nullcontext():
             response = await (intercept(request, operation, path, send) if operation and intercept else send(request))
         if operation is not None and not response.is_error:
             self._journal.coverage[f"route: {operation.method} {template(operation.path)}"] += 1
         return response
+
+    async def _send_on_socket(self, request: httpx2.Request) -> httpx2.Response:
+        """Send a batch as one frame per message on a new WebSocket, and join the responses into one."""
+        connection, messages = _Connection([]), json.loads(request.content)["messages"]
+        token = request.headers.get("Authorization", "").removeprefix("Bearer ")
+        with connection.socket:
+            with _translated(request.extensions["timeout"]["connect"], httpx2.ConnectTimeout, httpx2.ConnectError):
+                await connection.connect(request.url, self._tls)
+            socket = Socket(connection.stream)
+            try:
+                with _translated(None, httpx2.ReadTimeout, httpx2.ReadError):
+                    await socket.open(int(request.headers.get(USER_HEADER, 0)), "/v1/socket?since=0", token=token)
+                    for message in messages:
+                        await socket.send_json({"messages": [message]})
+                    frames = [json.loads(await socket.receive_text()) for _ in messages]
+            except SocketClosed as closed:
+                if not socket.status:
+                    raise httpx2.ReadError(str(closed)) from closed
+        if socket.status:  # the handshake was refused
+            return await self._inner.handle_async_request(request)
+        self._journal.coverage["messages sent on a WebSocket"] += 1
+        outcomes = [frame.get("outcomes", [frame])[0] for frame in frames]
+        return httpx2.Response(200, headers=socket.headers, json={"outcomes": outcomes})
 
     async def aclose(self) -> None:
         await self._inner.aclose()
@@ -105,10 +146,10 @@ class _Connection(httpx2.AsyncByteStream):
 
     async def connect(self, url: httpx2.URL, tls: ssl.SSLContext | None) -> None:
         await self.socket.connect((url.host, url.port))
-        self._stream: trio.abc.Stream = trio.SocketStream(self.socket)
+        self.stream: trio.abc.Stream = trio.SocketStream(self.socket)
         if url.scheme == "https":
-            self._stream = trio.SSLStream(self._stream, tls or _NO_TLS, server_hostname=url.host, https_compatible=True)
-            await self._stream.do_handshake()
+            self.stream = trio.SSLStream(self.stream, tls or _NO_TLS, server_hostname=url.host, https_compatible=True)
+            await self.stream.do_handshake()
 
     async def exchange(self, request: httpx2.Request, timeouts: dict[str, float | None]) -> httpx2.Response:
         """Send a request, and return the response as soon as its headers have arrived."""
@@ -117,7 +158,7 @@ class _Connection(httpx2.AsyncByteStream):
         lines += [*map(b": ".join, request.headers.raw), b"", request.content]
         # A server may respond and close before it has read the whole request.
         with suppress(httpx2.WriteError), _translated(timeouts.get("write"), httpx2.WriteTimeout, httpx2.WriteError):
-            await self._stream.send_all(b"\r\n".join(lines))
+            await self.stream.send_all(b"\r\n".join(lines))
         data = b""
         while b"\r\n\r\n" not in data:
             data += await self._receive(may_end=False)
@@ -134,7 +175,7 @@ class _Connection(httpx2.AsyncByteStream):
 
     async def _receive(self, *, may_end: bool) -> bytes:
         with _translated(self._read_timeout_s, httpx2.ReadTimeout, httpx2.ReadError):
-            data = bytes(await self._stream.receive_some())
+            data = bytes(await self.stream.receive_some())
         if not data and not may_end:
             raise httpx2.RemoteProtocolError("the server disconnected before its response was complete")
         return data

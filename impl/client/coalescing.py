@@ -1,0 +1,121 @@
+"""Lets one user's concurrent sends to one node share a batch request.
+
+Only *attempts* are shared. Each call keeps its own retry loop, deadline and transaction id, and gets the outcome of its
+own message. There is no background task: the first call of a batch makes the request for all. If that call is
+cancelled or times out, the others have lost one attempt, with an unknown outcome, and retry.
+
+A send leaves at once if no other is in flight. Otherwise it waits for the previous request, for ``MAX_WAIT_S`` at most,
+and the sends that arrive meanwhile join it. If a node refuses a whole batch, because one message is invalid, the rate
+limit is near or its release has no batches, each message is sent by itself.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Hashable, Sequence
+from dataclasses import dataclass, field
+from typing import TypeAlias
+
+import trio
+
+from impl.chat.commands import Rejected
+from impl.client import outcomes
+from impl.client.outcomes import Attempt, AttemptOutcome
+from impl.client.requests import Request
+from impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
+
+MAX_WAIT_S = 0.02
+"""The longest wait for the previous request, which may be stuck: several round trips on a busy node."""
+
+MIN_TIMEOUT_S = 5 * MAX_WAIT_S
+"""An attempt with less time is made alone: it cannot afford to wait, and would cut short the attempts of others."""
+
+MESSAGE_OVERHEAD_BYTES = 32
+"""A message takes at most this much more in a batch than in the path and the body of its own request."""
+
+Result: TypeAlias = tuple[Attempt, str | None]
+"""The result of an attempt, and the URL of the leader that the node reported."""
+
+Exchange: TypeAlias = Callable[[Sequence[Request], float], Awaitable[Result]]
+"""Makes one HTTP request for one or more sends, by a deadline."""
+
+_INTERRUPTED: Result = Attempt(AttemptOutcome.UNKNOWN, "timeout", "no response to a request shared with others"), None
+
+
+@dataclass(eq=False)
+class _Member:
+    """One send of a batch."""
+
+    request: Request
+    result: Result | None = None  # None: the batch has had no effect for it
+    is_waiting: bool = True
+
+
+@dataclass(eq=False)
+class _Batch:
+    """The sends that share one request."""
+
+    members: list[_Member] = field(default_factory=list)
+    size_bytes: int = 0
+    is_open: bool = True
+    done: trio.Event = field(default_factory=trio.Event)
+
+    def join(self, member: _Member) -> bool:
+        """Add a send, unless the batch is full or has left. Return whether it was added."""
+        size_bytes = len(member.request.path) + len(member.request.body or b"") + MESSAGE_OVERHEAD_BYTES
+        is_full = len(self.members) == BATCH_MAX_MESSAGES or self.size_bytes + size_bytes > BATCH_MAX_BYTES
+        if self.members and (is_full or not self.is_open):
+            return False
+        self.members.append(member)
+        self.size_bytes += size_bytes
+        return True
+
+
+class SendCoalescer:
+    """Groups the attempts of concurrent sends into batches."""
+
+    def __init__(self) -> None:
+        self._latest: dict[Hashable, _Batch] = {}  # until it is done
+
+    async def attempt(self, key: Hashable, request: Request, deadline: float, exchange: Exchange) -> Result:
+        """Make one attempt of a send, together with others that have the same ``key``: the node and the caller."""
+        if deadline - trio.current_time() < MIN_TIMEOUT_S:
+            return await exchange([request], deadline)
+        member, previous = _Member(request), self._latest.get(key)
+        if previous is not None and previous.join(member):
+            try:
+                with trio.move_on_at(deadline):
+                    await previous.done.wait()
+            finally:
+                member.is_waiting = False
+        else:
+            batch = self._latest[key] = _Batch()
+            batch.join(member)
+            try:
+                if previous is not None:
+                    with trio.move_on_after(MAX_WAIT_S):
+                        await previous.done.wait()
+                await trio.lowlevel.checkpoint()  # lets the tasks that are ready join
+                await _send(batch, deadline, exchange)
+            finally:
+                batch.is_open = False
+                batch.done.set()
+                if self._latest.get(key) is batch:
+                    del self._latest[key]
+        return member.result or await exchange([request], deadline)
+
+
+async def _send(batch: _Batch, deadline: float, exchange: Exchange) -> None:
+    """Make one request for the sends that are still waiting, and set the result of each."""
+    batch.is_open = False
+    members = [member for member in batch.members if member.is_waiting]
+    for member in members:
+        member.result = _INTERRUPTED
+    attempt, leader = await exchange([member.request for member in members], deadline)
+    is_refused = attempt.outcome is AttemptOutcome.INVALID or attempt.wait_s or isinstance(attempt.value, Rejected)
+    for position, member in enumerate(members):
+        if len(members) > 1 and is_refused:
+            member.result = None
+        elif len(members) > 1 and attempt.outcome is AttemptOutcome.REPLY:
+            member.result = outcomes.of_response(member.request, *attempt.value[position]), leader
+        else:
+            member.result = attempt, leader
