@@ -46,7 +46,7 @@ INSERT_MENTION: Final = """
 MARK_MENTIONS_CURRENT: Final = "UPDATE follows SET applied_index = ?"
 """Marks the mentions as current; part of every transaction that applies entries."""
 
-_MENTION = re.compile(r"(?<![a-z0-9._-])@([a-z0-9][a-z0-9._-]*)", re.ASCII | re.IGNORECASE)
+_MENTION = re.compile(r"@(?<![a-z0-9._-]@)([a-z0-9][a-z0-9._-]*)", re.ASCII | re.IGNORECASE)  # "@" first is faster
 
 
 def names_in(text: str) -> Iterable[str]:

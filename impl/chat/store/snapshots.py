@@ -340,8 +340,9 @@ NEW_SUFFIX: Final = ".new"
 SCRATCH_SUFFIX: Final = ".verify"
 """The infix of ``chat.db.verify.new``, the copy that ``impl.chat.recovery.verify`` builds."""
 
-IMPORT_CACHE_KIB: Final = 16 * 1024
-"""The size of the page cache during an import, and of the memory in which each thread sorts the keys of an index."""
+IMPORT_CACHE_KIB: Final = 2 * 1024
+"""The size of the page cache during an import, and of the memory in which each thread sorts the keys of an index. More
+is slower, because it no longer fits the CPU's cache."""
 
 SORTER_THREADS: Final = 2
 """SQLite's helper threads for an index whose keys do not fit in that memory. They do not affect the result."""
@@ -349,7 +350,7 @@ SORTER_THREADS: Final = 2
 ROWS_PER_INSERT: Final = 32
 """Rows per statement, which halves the cost of a row. More gain nothing."""
 
-SPARSE_INDEXES: Final = ("moves", "departures", "removals", "edits", "moved")
+SPARSE_INDEXES: Final = ("moves", "departures", "removals", "edits", "edits_with_text", "moved")
 """The indexes of few messages. Filling them during an import costs less than scanning the table for each."""
 
 
@@ -384,7 +385,7 @@ def prepare_state(
     """Build a database from a snapshot to replace the one at ``path``, which is not accessed and may be in use.
 
     ``blocks`` is the stream in chunks of any size, or None for the initial state. Only one call may run for a ``path``
-    at a time. It needs under 100 MB of memory, and disk space for the new database and the keys of its largest index.
+    at a time. It needs a few dozen MB of memory, and disk space for the new database and the keys of its largest index.
 
     Raises ``SnapshotUnusable``, ``sqlite3.Error``, ``OSError`` or whatever ``blocks`` raises, and then leaves no file
     behind.
@@ -534,7 +535,7 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
             raise SnapshotUnusable(f"the rows in {block.location} are out of order: take a new snapshot")
         with _storing(block.location):
             _insert(connection, table, rows)
-        digest.update(encode_rows(rows).data)
+        digest.update(block.content[1 + _ARRAY.size :])
         counts[table_number] += len(rows)
         last_row = rows[-1] if rows else last_row
     if footer is None:
@@ -558,8 +559,8 @@ def _insert(connection: sqlite3.Connection, table: LogicalTable, rows: list[tupl
     """Insert the rows ``ROWS_PER_INSERT`` at a time, and the remainder one by one."""
     grouped = len(rows) - len(rows) % ROWS_PER_INSERT
     if grouped:
-        values, width = [*chain.from_iterable(rows[:grouped])], ROWS_PER_INSERT * len(table.columns)
-        groups = (values[start : start + width] for start in range(0, len(values), width))
+        values = chain.from_iterable(rows[:grouped])
+        groups = zip(*[values] * (ROWS_PER_INSERT * len(table.columns)), strict=True)
         connection.executemany(table.insert(ROWS_PER_INSERT), groups)
     connection.executemany(table.insert(1), rows[grouped:])
 

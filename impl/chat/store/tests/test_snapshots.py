@@ -2,6 +2,7 @@
 
 import hashlib
 import sqlite3
+import struct
 import threading
 from contextlib import suppress
 from pathlib import Path
@@ -410,7 +411,10 @@ def signed(*blocks: tuple[int, list[tuple[object, ...]]]) -> list[bytes]:
     encode = msgspec.msgpack.encode
     return [
         encode_block(HEADER, encode(Header(MAGIC, SNAPSHOT_FORMAT, "", 0, *progress))),
-        *(encode_block(ROWS, bytes((number,)), encode(rows)) for number, rows in blocks),
+        *(
+            encode_block(ROWS, struct.pack(">BBI", number, 0xDD, len(rows)), encode_rows(rows).data)
+            for number, rows in blocks
+        ),
         encode_block(FOOTER, encode(Footer(tuple(counts), digest.hexdigest()))),
     ]
 
