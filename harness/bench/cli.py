@@ -12,7 +12,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Collection, Iterator, Sequence
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import contextmanager, nullcontext, redirect_stdout, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -102,9 +102,12 @@ def show(table: Table, as_json: bool, document: object) -> None:
         table.print()
 
 
+def figures_document(figures: Sequence[Figure], **more: Any) -> dict[str, Any]:
+    return {"figures": [figure.to_json() for figure in figures], "summary": summary(figures), **more}
+
+
 def show_figures(figures: Sequence[Figure], as_json: bool, **more: Any) -> None:
-    document = {"figures": [figure.to_json() for figure in figures], "summary": summary(figures), **more}
-    show(figure_table(figures), as_json, document)
+    show(figure_table(figures), as_json, figures_document(figures, **more))
 
 
 def require_folder(folder: Path | None, option: str, hint: str = "Choose an existing folder.") -> None:
@@ -311,6 +314,47 @@ def core_command(
         if trials:
             figures += failover.figures(Path(folder), trials, log=log)
     show_figures(figures, json, quick=quick)
+
+
+@bench_app.command("growth")
+def growth_command(
+    messages: Annotated[
+        int | None, typer.Option("--messages", min=1, help="The last size. Default 1,000,000, or 2,000 with --quick.")
+    ] = None,
+    minutes: Annotated[float, typer.Option("--minutes", min=0, help="Stop filling after this time.")] = 60.0,
+    nodes: Annotated[int, typer.Option("--nodes", min=1, max=9, help="Nodes to start.")] = 1,
+    copy_limit: Annotated[
+        int, typer.Option("--copy-limit", min=0, help="The largest size at which to add a node and to restore.")
+    ] = 1_000_000,
+    baseline: Annotated[
+        Path | None,
+        typer.Option("--baseline", exists=True, dir_okay=False, help="Another release's `telegraft` to compare with."),
+    ] = None,
+    rounds: Annotated[int, typer.Option("--rounds", min=1, max=100, help="Repetitions of that comparison.")] = 3,
+    json: JsonOption = False,
+    quick: Quick = False,
+    directory: Directory = None,
+) -> None:
+    """Fill a temporary cluster, and measure CPU time, RSS, backup, restore and search as its history grows."""
+    from harness.bench import growth
+    from harness.cluster.fault_interface import NodeFailed
+
+    require_disk(directory)
+    messages = messages or (2000 if quick else growth.TARGET_SIZE)
+    plan = growth.Plan(messages, minutes, nodes, copy_limit, baseline, rounds, quick)
+    figures: list[Figure] = []
+    sizes: list[int] = []
+    with exit_on_error(NodeFailed), tempfile.TemporaryDirectory(prefix="telegraft-bench-", dir=directory) as folder:
+
+        def report(size: int, found: list[Figure]) -> None:
+            found = [msgspec.structs.replace(one, name=f"{size:,} messages: {one.name}") for one in found]
+            figures.extend(found)
+            sizes.append(size)
+            with redirect_stdout(sys.stderr if json else sys.stdout):
+                figure_table(found).print()
+
+        growth.measure(plan, Path(folder), report)
+    show(Table((), (), [f"in all: {summary(figures)}"]), json, figures_document(figures, sizes=sizes, quick=quick))
 
 
 @bench_app.command("model")

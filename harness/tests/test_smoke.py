@@ -200,6 +200,13 @@ def test_load_benchmarks(shell):
     shell.run(f"bench peers {short} --rounds 1", exit_code=0 if executables.find("etcd") else 2)  # 2: how to get etcd
 
 
+@pytest.mark.smoke("bench growth")
+def test_growth_benchmark(shell):
+    found = shell.json("bench growth --quick --messages 300")
+    assert found["sizes"] == [300]
+    assert {"300 messages: new node", "300 messages: backup"} < {figure["name"] for figure in found["figures"]}
+
+
 @pytest.mark.smoke("bench core", "bench model", "bench check")
 def test_quick_benchmarks(shell):
     for line in ("core --trials 1", "model", "check --only reading"):

@@ -1,0 +1,303 @@
+"""``telegraft bench growth``: fills a temporary cluster, and measures at each size what must not grow with the history.
+
+CPU time is counted from the start of each fill until the nodes are idle again, and summed over all fills so far. It
+thus includes snapshots and indexing for search, however rare or late, but not the measurements between the fills.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import socket
+import statistics
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from functools import partial
+from itertools import accumulate, count, product
+from pathlib import Path
+from random import Random
+from typing import Any, NamedTuple
+
+import msgspec
+import trio
+
+from harness.bench.framework import BenchmarkError, Figure, interleave, python, run, timed
+from harness.bench.load.cluster import discover, fetch_counters, host_header
+from harness.bench.load.generator import Address
+from harness.bench.load.http1 import encode_http, message_body, message_length
+from harness.chat.cluster import Cluster, Node, prepare_direct, prepare_node, url
+from harness.cluster.node import HOST
+from harness.cluster.ports import free_ports
+from impl.cli.dev_cluster import node_command
+from impl.runtime.config import load_config
+
+FIRST_SIZE, TARGET_SIZE = 100_000, 1_000_000
+"""The number of messages that CPU time is compared with, and the one at which another release is compared."""
+
+USERS, CHATS, CHATS_PER_USER = 2000, 500, 5
+WORDS, TEXTS, MENTION_SHARE = 30_000, 20_000, 0.03
+
+BATCH = 200
+CONNECTIONS = 3
+"""Batches in flight: enough to keep a node busy."""
+
+DELETED_TEXTS = 100
+PAUSE_S = 0.05
+
+TIMEOUT_S = 900.0
+"""How long a request is retried, or the nodes may stay busy."""
+
+IDLE_S, IDLE_SHARE = 0.5, 0.1
+"""Nodes are idle once each uses less than this share of a core for this long."""
+
+THIS_RELEASE = tuple(python("-m", "impl"))
+
+_unused_ids = count(10)
+
+
+class Plan(NamedTuple):
+    """The options of a run. New nodes and restores are measured up to ``copy_limit`` messages."""
+
+    messages: int
+    minutes: float
+    nodes: int
+    copy_limit: int
+    baseline: Path | None
+    rounds: int
+    quick: bool
+
+    @property
+    def sizes(self) -> list[int]:
+        """The numbers of messages at which to measure: powers of ten, and the last."""
+        first = BATCH * 5 if self.quick else FIRST_SIZE
+        return [*(size for power in range(9) if (size := first * 10**power) < self.messages), self.messages]
+
+
+def call(address: Address, method: str, path: str, user: str = "", body: object = None) -> tuple[Any, int]:
+    """Send a request until it succeeds. Return the decoded response, and the number of 503s before it."""
+    headers = {"Host": host_header(address), "Content-Type": "application/json", "Idempotency-Key": os.urandom(8).hex()}
+    content = None if body is None else msgspec.json.encode(body)
+    request = encode_http(method, path, headers | ({"Telegraft-User": user} if user else {}), content)
+    deadline_s, refusals = time.monotonic() + TIMEOUT_S, 0
+    while True:
+        response = b""
+        with socket.create_connection(address, TIMEOUT_S) as connection:
+            connection.sendall(request)
+            while not message_length(response) and (data := connection.recv(1 << 16)):
+                response += data
+        if not message_length(response):
+            raise BenchmarkError(f"{host_header(address)} closed the connection during {method} {path}")
+        status, answer = int(response[9:12]), msgspec.json.decode(message_body(response))
+        status = max([status, *(outcome["status"] for outcome in answer.get("outcomes", ()))])
+        if status < 300:
+            return answer, refusals
+        if status not in (429, 503, 504) or time.monotonic() > deadline_s:
+            raise BenchmarkError(f"{method} {path} returned {status}: {str(answer)[:300]}")
+        refusals += status == 503
+        time.sleep(PAUSE_S)
+
+
+class Population:
+    """Users, their chats and the texts that they send. All users are in the first chat, which gets a fifth of the
+    messages, and the first user is in all chats."""
+
+    def __init__(self, address: Address, scale: float) -> None:
+        """Create this fraction of ``USERS`` and ``CHATS`` through the node at ``address``."""
+        self._call = partial(call, address)
+        self._random = random = Random(1)
+        self.users = [self.new_user(f"user{number}") for number in range(int(USERS * scale))]
+        create = partial(self._call, "POST", "/v1/chats", self.users[0])
+        self.chats = [create({"name": f"chat {number}"})[0]["chat_id"] for number in range(int(CHATS * scale))]
+        self._chats_of = {user: random.sample(self.chats[1:], CHATS_PER_USER) for user in self.users}
+        members = [(user, chat) for user in self.users for chat in (self.chats[0], *self._chats_of[user])]
+        with ThreadPoolExecutor(16) as pool:
+            list(pool.map(lambda member: self.join(*member), members))
+        syllables = [*map("".join, product("bdfghklmnprstvz", "aeiou"))]
+        self.words = ["".join(random.choices(syllables, k=len(str(rank)) // 2 + 1)) for rank in range(WORDS)]
+        self._weights = [*accumulate(1 / rank for rank in range(1, WORDS + 1))]  # Zipf's law
+        self._texts = [self._text() for _ in range(int(TEXTS * scale))]
+        self._txn_ids = count()
+        self.sent = 0
+
+    def _text(self) -> str:
+        random = self._random
+        mention = f"@user{random.randrange(len(self.users))} " if random.random() < MENTION_SHARE else ""
+        words = random.choices(self.words, cum_weights=self._weights, k=67)  # of at least 3 characters with the space
+        return (mention + " ".join(words))[: random.randint(20, 200)]
+
+    def new_user(self, name: str) -> str:
+        return str(self._call("POST", "/v1/users", "", {"username": name})[0]["user_id"])
+
+    def join(self, user: str, chat: str) -> None:
+        self._call("PUT", f"/v1/chats/{chat}/members/me", user)
+
+    def send(self, user: str, chats: Sequence[str]) -> None:
+        """Send a batch with one message for each item of ``chats``."""
+        items = zip(chats, self._random.choices(self._texts, k=len(chats)), self._txn_ids, strict=False)
+        messages = [{"chat_id": chat, "txn_id": f"growth-{number:011}", "text": text} for chat, text, number in items]
+        self._call("POST", "/v1/messages", user, {"messages": messages})
+
+    def fill(self, size: int, deadline_s: float) -> None:
+        """Send batches until ``size`` messages are sent in all, or, after the first ones, until the deadline."""
+        starts = iter(range(self.sent, size, BATCH))
+
+        def work(_: int) -> int:
+            sent = 0
+            for start in starts:
+                user, number = self._random.choice(self.users), min(BATCH, size - start)
+                own = self._random.choices(self._chats_of[user], k=number - number // 5)
+                self.send(user, self.chats[:1] * (number // 5) + own)
+                sent += number
+                if time.monotonic() > deadline_s:
+                    break
+            return sent
+
+        with ThreadPoolExecutor(CONNECTIONS) as pool:
+            try:
+                self.sent += sum(pool.map(work, range(CONNECTIONS)))
+            finally:
+                deadline_s = 0  # ends the other threads after an error or an interrupt
+
+
+def measure(plan: Plan, folder: Path, report: Callable[[int, list[Figure]], None]) -> None:
+    """Run the benchmark in ``folder``, and pass each size and its figures to ``report``. Raises ``BenchmarkError``,
+    ``NodeFailed`` and ``OSError``."""
+    deadline_s = time.monotonic() + plan.minutes * 60
+    cluster = prepare_direct(folder, nodes=plan.nodes, name="growth", options={"user_writes_per_s": 0})
+    with _running(cluster, THIS_RELEASE) as nodes:
+        leader = nodes[trio.run(discover, [*cluster.client_urls().values()]).leader]
+        population = Population(leader.http, 0.02 if plan.quick else 1)
+        reader, chat = population.users[0], population.chats[0]
+        cpu_s = first_us = 0.0
+        for size in plan.sizes:
+            leaver = population.new_user(f"leaver{size}")
+            population.join(leaver, chat)
+            population.send(leaver, [chat] * DELETED_TEXTS)
+            cpu_s -= _cpu_s_once_idle(nodes)
+            population.fill(size, deadline_s)
+            search = partial(call, leader.http, "GET", f"/v1/search?text={population.words[500]}&limit=20", reader)
+            search_s, (_, refusals) = timed(search)
+            cpu_s += _cpu_s_once_idle(nodes)
+            sent = population.sent
+            cpu_us = cpu_s / sent * 1e6
+            first_us = first_us or cpu_us
+            figures = [
+                Figure("CPU time per message", cpu_us, "µs"),
+                Figure("CPU time per message / that at the first size", cpu_us / (first_us or 1), "", target=1.2),
+                Figure("disk per message", _disk_bytes(leader.data_dir) / sent, "bytes"),
+                Figure("first search", search_s, "s"),
+                Figure("503s before the first search", refusals, "", target=0),
+            ]
+            read = partial(call, method="GET", path=f"/v1/chats/{chat}/messages?limit=1", user=reader)
+            figures += _copy_figures(plan, size, leader, folder, read)
+            delete_s, _ = timed(partial(call, leader.http, "DELETE", "/v1/users/me/messages", leaver))
+            figures.append(Figure(f"deleting a user's {DELETED_TEXTS} texts", delete_s * 1000, "ms", target=100))
+            figures.append(Figure("peak RSS", max(map(_peak_rss_mb, nodes)), "MB", "below", 300))
+            report(sent, figures)
+            if time.monotonic() > deadline_s:
+                return
+
+
+def _copy_figures(plan: Plan, size: int, leader: Node, folder: Path, read: Callable[[Address], object]) -> list[Figure]:
+    """Measure a new node, a backup and a restore. The node comes first, so that the backup's snapshot is no help."""
+    figures = []
+    if size <= plan.copy_limit:
+        seconds, rss_mb = _add_node(THIS_RELEASE, leader, folder, read)
+        figures += [Figure("new node", seconds, "s"), Figure("peak RSS of the new node", rss_mb, "MB", "below", 300)]
+    backup = folder / "backup"
+    seconds = _command(THIS_RELEASE, "backup", backup, "--cluster", url(leader.http, None))
+    figures.append(Figure("backup", seconds, "s", detail=f"{backup.stat().st_size / 1e6:,.0f} MB"))
+    if size <= plan.copy_limit:
+        with _restored(THIS_RELEASE, backup, read) as (_, seconds):
+            figures.append(Figure("restore and first start", seconds, "s"))
+    if plan.baseline is not None and size == min(TARGET_SIZE, plan.messages):
+
+        def both(program: tuple[str, ...]) -> tuple[float, float]:
+            with _restored(program, backup, read) as (node, restore_s):
+                return restore_s, _add_node(program, node, folder, read)[0]
+
+        samples = interleave((THIS_RELEASE, (str(plan.baseline.absolute()),)), both, plan.rounds)
+        for position, name in enumerate(("restore and first start", "new node of a restored cluster")):
+            ours, theirs = (statistics.median(one[position] for one in taken) for taken in samples.values())
+            detail = f"{theirs:.1f} s / {ours:.1f} s"
+            figures.append(Figure(f"{name}, baseline / this release", theirs / ours, "", "at least", 2, detail))
+    backup.unlink()
+    return figures
+
+
+def _add_node(
+    program: Sequence[str], leader: Node, folder: Path, read: Callable[[Address], object]
+) -> tuple[float, float]:
+    """Add a learner and remove it again. Return the seconds until its first linearizable read, and its peak RSS."""
+    http, peer = ((HOST, port) for port in free_ports(2))
+    node_id, cluster = next(_unused_ids), ("--cluster", url(leader.http, None))
+    with tempfile.TemporaryDirectory(dir=folder) as home:
+        node = prepare_node(Path(home), node_id, http, peer, {"cluster": load_config(leader.config_path).cluster})
+        _command(program, "init", "--join", "--config", node.config_path)
+        with _running(Cluster({node_id: node}), program):
+            seconds = _command(program, "member", "add", url(http, None), "--learner", *cluster)
+            seconds += timed(partial(read, http))[0]
+            rss_mb = _peak_rss_mb(node)
+            _command(program, "member", "remove", node_id, *cluster)
+    return seconds, rss_mb
+
+
+@contextmanager
+def _restored(program: Sequence[str], backup: Path, read: Callable[[Address], object]) -> Iterator[tuple[Node, float]]:
+    """Restore a backup as a cluster of one node. Yield the running node, and the seconds until its first read."""
+    with tempfile.TemporaryDirectory(dir=backup.parent) as home:
+        cluster, start_s = prepare_direct(Path(home), nodes=1, name="restored"), time.perf_counter()
+        _command(program, "restore", backup, "--config", cluster.nodes[1].config_path)
+        with _running(cluster, program) as (node,):
+            read(node.http)
+            yield node, time.perf_counter() - start_s
+
+
+@contextmanager
+def _running(cluster: Cluster, program: Sequence[str]) -> Iterator[list[Node]]:
+    """Run a cluster's nodes with this ``telegraft`` command until the block ends, and yield them."""
+    for node in cluster.nodes.values():
+        node.command = [*program, *node_command(node.config_path)[len(THIS_RELEASE) :]]
+    try:
+        trio.run(cluster.start)
+        yield [*cluster.nodes.values()]
+    finally:
+        cluster.kill_now()  # their data is deleted anyway
+
+
+def _command(program: Sequence[str], *arguments: object) -> float:
+    """Run a ``telegraft`` command without the variables that would override its configuration. Return its seconds."""
+    unset = [f"-u{name}" for name in os.environ if name.startswith("TELEGRAFT_")]
+    return run(f"telegraft {arguments[0]}", ["env", *unset, *program, *map(str, arguments)]).seconds
+
+
+def _cpu_s_once_idle(nodes: Sequence[Node]) -> float:
+    """Wait until the nodes have finished their background work, and return the CPU time that they have used."""
+    before_s = -float("inf")
+    for _ in range(int(TIMEOUT_S / IDLE_S)):
+        used_s = sum(fetch_counters(node.http).cpu_s or 0 for node in nodes)
+        if 0 <= used_s - before_s < IDLE_S * IDLE_SHARE * len(nodes):
+            return used_s
+        before_s = used_s
+        time.sleep(IDLE_S)
+    raise BenchmarkError(f"the nodes are still busy {TIMEOUT_S:g} s after the last request")
+
+
+def _peak_rss_mb(node: Node) -> float:
+    """Return a node's peak RSS, or its current RSS where the system does not report that."""
+    assert node.process is not None
+    with suppress(OSError):
+        if match := re.search(r"VmHWM:\s*(\d+) kB", Path(f"/proc/{node.process.pid}/status").read_text()):
+            return int(match[1]) * 1024 / 1e6
+    return (fetch_counters(node.http).memory_bytes or 0) / 1e6
+
+
+def _disk_bytes(folder: Path) -> int:
+    total = 0
+    for path in folder.rglob("*"):
+        with suppress(FileNotFoundError):  # the node is running
+            total += path.stat().st_size
+    return total

@@ -1,0 +1,33 @@
+"""The sizes and the data of ``telegraft bench growth``."""
+
+import math
+
+import pytest
+
+from harness.bench import growth
+
+
+@pytest.mark.parametrize(
+    ("messages", "sizes"),
+    [(5, [5]), (100_000, [100_000]), (1_000_000, [100_000, 1_000_000]), (3_000_000, [100_000, 1_000_000, 3_000_000])],
+)
+def test_the_sizes_are_powers_of_ten_and_the_last(messages, sizes):
+    assert growth.Plan(messages, 1, 1, 0, None, 1, quick=False).sizes == sizes
+
+
+def test_a_fill_sends_distinct_messages_up_to_the_size_or_the_deadline(monkeypatch):
+    sent = []
+
+    def call(address, method, path, user="", body=None):
+        sent.extend(body["messages"] if path == "/v1/messages" else ())
+        return {"user_id": str(body), "chat_id": str(body)}, 0
+
+    monkeypatch.setattr(growth, "call", call)
+    population = growth.Population(("127.0.0.1", 1), 0.02)
+    for size in (450, 1001):
+        population.fill(size, math.inf)
+        assert population.sent == len(sent) == len({message["txn_id"] for message in sent}) == size
+    assert all(20 <= len(message["text"]) <= 200 for message in sent)
+    assert any(message["text"].startswith("@user") for message in sent)
+    population.fill(100_000, 0)
+    assert 1001 < population.sent == len(sent) <= 1001 + growth.CONNECTIONS * growth.BATCH
