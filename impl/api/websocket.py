@@ -24,7 +24,7 @@ from typing import Any, Final, cast
 import msgspec
 import trio
 from pydantic import TypeAdapter, ValidationError
-from wsproto.frame_protocol import CloseReason, Frame, FrameProtocol, Opcode, ParseFailed
+from wsproto.frame_protocol import CloseReason, Frame, Opcode, ParseFailed
 
 from impl.api import error_mapping, schemas
 from impl.api.event_stream import encode_presence
@@ -33,6 +33,7 @@ from impl.chat.subscriptions.subscriber import Ended, Gap, Subscriber
 from impl.http.limits import BATCH_MAX_BYTES, BATCH_MAX_MESSAGES
 from impl.http.problems import Problem
 from impl.http.stream import ClientStream
+from impl.http.websocket_frames import ServerFrames
 from impl.node.service import NotDone, OutcomeUnknown
 
 _GUID: Final = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
@@ -53,7 +54,7 @@ class WebSocket:
         self._subscriber = subscriber
         self._send = send
         self._credits = 0
-        self._frames = FrameProtocol(client=False, extensions=[])
+        self._frames = ServerFrames()
         self._is_closed = False  # a close frame was written
         self._text = ""  # the incomplete message so far
         self._batch: list[schemas.NewMessages] = []  # received and not yet executed
@@ -85,7 +86,7 @@ class WebSocket:
                 await stream.send(bytes(frames))
 
     async def _write_texts(self, stream: ClientStream, *texts: bytes) -> None:
-        await self._write(stream, b"".join([self._frames.send_data(text.decode("utf-8")) for text in texts]))
+        await self._write(stream, b"".join(map(self._frames.text, texts)))
 
     async def _close(self, stream: ClientStream, code: int, reason: str = "") -> None:
         await self._write(stream, self._frames.close(code, reason or None), is_last=True)
@@ -94,10 +95,12 @@ class WebSocket:
 
     async def _receive_frames(self, stream: ClientStream) -> None:
         while data := await stream.receive():
-            self._frames.receive_bytes(data)
             try:
-                for frame in self._frames.received_frames():
-                    await self._take_frame(stream, frame)
+                for frame in self._frames.read(data):
+                    if isinstance(frame, str):
+                        await self._take_request(stream, frame)
+                    else:
+                        await self._take_frame(stream, frame)
             except ParseFailed as error:
                 await self._execute_batch(stream)
                 await self._close(stream, error.code, str(error))
@@ -105,7 +108,7 @@ class WebSocket:
             await self._execute_batch(stream)
 
     async def _take_frame(self, stream: ClientStream, frame: Frame) -> None:
-        """Handle one frame. Raises ``ParseFailed`` with the code and the reason if the WebSocket must close."""
+        """Handle an unusual frame. Raises ``ParseFailed`` with the code and the reason if the WebSocket must close."""
         if frame.opcode is Opcode.TEXT:
             assert isinstance(frame.payload, str)
             self._text += frame.payload
