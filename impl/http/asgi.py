@@ -219,6 +219,7 @@ class LazyApplication:
         self._is_built.set()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        await self._is_built.wait()
+        if self._app is None:  # a needless wait would move every request into one unbounded batch of trio's
+            await self._is_built.wait()
         assert self._app is not None
         await self._app(scope, receive, send)

@@ -88,7 +88,7 @@ class WorkerThread(Worker):
     def _start(self) -> Readable:
         if self._is_done is None:
             self._done, self._signal_done = os.pipe()
-            self._is_done = Readable(self._done)
+            self._is_done = Readable(self._done, is_urgent=True)
             threading.Thread(target=self._run, name=self._name, daemon=True).start()
         return self._is_done
 

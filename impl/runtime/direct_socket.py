@@ -7,6 +7,7 @@ none registers its own implementation with ``direct_socket.register``.
 from __future__ import annotations
 
 import os
+import select
 import socket
 from collections.abc import Awaitable
 from functools import partial, singledispatch
@@ -19,6 +20,9 @@ from impl.runtime.event_loop import Readable
 
 class DirectSocket(Protocol):
     """Non-blocking access to a trio socket. Do not use it once the socket is closed: its descriptor may be reused."""
+
+    is_urgent: bool
+    """Whether the socket is served ahead of clients when the node is busy. Set it before the first wait."""
 
     def read(self, max_bytes: int, /) -> bytes:
         """Return received bytes, or ``b""`` at the end of the stream. Raises ``BlockingIOError`` if there are none."""
@@ -40,6 +44,10 @@ class DirectSocket(Protocol):
         """Wake the waiting task, if any. Call this before closing the socket."""
         ...
 
+    def has_ended(self) -> bool:
+        """Return whether the other side has closed the connection or its sending half, even if data is unread."""
+        ...
+
 
 class _Descriptor(Readable):
     """The ``DirectSocket`` of an operating system socket."""
@@ -57,6 +65,11 @@ class _Descriptor(Readable):
             return trio.socket.from_stdlib_socket(listener.accept()[0])
         finally:
             listener.detach()  # the trio socket still owns the descriptor
+
+    def has_ended(self) -> bool:
+        poll = select.poll()
+        poll.register(self.file, getattr(select, "POLLRDHUP", select.POLLHUP))  # only Linux has the former
+        return bool(poll.poll(0))
 
 
 @singledispatch

@@ -18,6 +18,10 @@ tested with. With any other release, without epoll, and in simulations, this mod
 
 *Batching.* Responses to clients are sent immediately. Tasks that serve many clients wait for a ``Wakeup`` and resume
 only after all pending input is read, so the requests that arrived in the meantime enter the log as one batch.
+
+*Priority.* Hundreds of clients may be ready at once, and a heartbeat must not wait for them all. Whenever the loop or
+trio has been busy for ``URGENT_INTERVAL_S``, the node's own work runs before the next task: urgent files (peers and
+worker threads) first, then the alarm and the tasks that wait for a ``Wakeup``.
 """
 
 from __future__ import annotations
@@ -40,8 +44,11 @@ TRIO_RELEASES = ("0.35.",)
 """Version prefixes of the trio releases whose internals this module supports."""
 
 READ_TURN_S = 0.02
-"""Time limit for reading pending input before other tasks run: a small fraction of an election timeout, and enough for
-short requests from 256 clients."""
+"""Time limit for reading pending input, or for resuming woken tasks, before trio runs: a small fraction of an election
+timeout, and enough for short requests from 256 clients."""
+
+URGENT_INTERVAL_S = 0.01
+"""How long other tasks may run before the node's own work gets a turn: one tick, by default."""
 
 MAX_EVENTS_PER_POLL = 16
 """The maximum number of events per epoll call. The kernel reports the remaining ones first in the next call."""
@@ -92,6 +99,14 @@ def install() -> bool:
 def _current_loop() -> InnerLoop | None:
     loop: InnerLoop | None = getattr(_run, "inner_loop", None)
     return loop
+
+
+async def next_turn() -> None:
+    """Let other tasks run. Unlike after a trio checkpoint, hundreds of tasks that do this resume in bounded turns."""
+    await trio.lowlevel.checkpoint()
+    if (loop := _current_loop()) is not None:
+        loop.woken.append(trio.lowlevel.current_task())
+        await _wait_for_trio(lambda _: trio.lowlevel.Abort.FAILED)
 
 
 class Waiter(Generic[T]):
@@ -163,11 +178,13 @@ class Wakeup(Waiter[bool]):
 class Readable(Waiter[bool]):
     """Lets one task at a time wait until a file is readable."""
 
-    __slots__ = ("_loop", "file", "is_watched")
+    __slots__ = ("_loop", "file", "is_urgent", "is_watched")
 
-    def __init__(self, file: int) -> None:
+    def __init__(self, file: int, *, is_urgent: bool = False) -> None:
         super().__init__()
         self.file = file
+        self.is_urgent = is_urgent
+        """Whether the file is served ahead of clients when the node is busy. Set it before the first wait."""
         self.is_watched = False
         """Whether the loop's epoll watches the file."""
         self._loop = _current_loop()
@@ -243,6 +260,9 @@ class InnerLoop(trio.abc.Instrument):
         self._epoll = select.epoll()
         self._trio_epoll = self._runner.io_manager._epoll.fileno()
         self._epoll.register(self._trio_epoll, select.EPOLLIN)
+        self._urgent_epoll = select.epoll()  # the urgent files, which ``_epoll`` has too
+        self._urgent_at_s = 0.0  # when the node's own work is next due, on ``perf_counter``
+        self._urgent_turns = 0
         self._watched: dict[int, Readable] = {}  # the latest for each file descriptor
         self.woken: deque[Any] = deque()
         """The tasks to be resumed soon."""
@@ -259,6 +279,9 @@ class InnerLoop(trio.abc.Instrument):
         """Register a file with epoll. It is unregistered when it becomes readable with no task waiting."""
         with suppress(FileExistsError):
             self._epoll.register(readable.file, select.EPOLLIN)
+        if readable.is_urgent:
+            with suppress(FileExistsError):
+                self._urgent_epoll.register(readable.file, select.EPOLLIN)
         self._watched[readable.file] = readable
         readable.is_watched = True
 
@@ -272,18 +295,30 @@ class InnerLoop(trio.abc.Instrument):
         self.is_running = False
         self._context.__dict__.pop("task", None)
 
+    def after_task_step(self, task: trio.lowlevel.Task) -> None:
+        """Run the node's own work between two of trio's tasks, if it is due."""
+        if time.perf_counter() > self._urgent_at_s:
+            self.is_running = True
+            self._run_urgent()
+            self.is_running, self._context.task = False, task
+
     def _run(self, timeout_s: float) -> bool:
         """Run tasks until trio has work. Return whether trio must poll for events immediately instead of blocking."""
         runner, woken, woken_last = self._runner, self.woken, self.woken_last
         ready = self._epoll.poll(0, MAX_EVENTS_PER_POLL)
         has_run = False
         while True:
+            if len(ready) < MAX_EVENTS_PER_POLL and not woken and not runner.runq:  # there is no backlog
+                self._urgent_at_s = time.perf_counter() + URGENT_INTERVAL_S
             if (alarm := self.alarm) is not None and alarm.at_s <= current_time():
                 alarm.wake(True, last=True)
             has_run = has_run or bool(ready or woken or woken_last)
             is_due = self._read(ready) if ready else False
+            end_s = time.perf_counter() + READ_TURN_S
             while woken or woken_last:
                 self._step_task((woken or woken_last).popleft())
+                if time.perf_counter() > end_s:
+                    return True
             if is_due or not timeout_s or runner.runq:
                 return has_run
             wait_s = runner.clock.deadline_to_sleep_time(runner.deadlines.next_deadline())
@@ -301,11 +336,14 @@ class InnerLoop(trio.abc.Instrument):
         woken, end_s = self.woken, time.perf_counter() + READ_TURN_S
         is_due = False
         while ready:
+            urgent_turns = self._urgent_turns
             for file, _ in ready:
                 if file == self._trio_epoll:
                     is_due = True
                     continue
                 readable = self._watched[file]
+                if readable.is_urgent and urgent_turns != self._urgent_turns:
+                    continue  # it may have been read since the poll
                 if (task := readable.task) is not None:
                     readable.task = task._abort_func = None
                     readable.value = True
@@ -314,7 +352,7 @@ class InnerLoop(trio.abc.Instrument):
                     readable.is_watched = False
                     with suppress(OSError):
                         self._epoll.unregister(file)
-            while woken:
+            while woken and time.perf_counter() <= end_s:
                 self._step_task(woken.popleft())
             if is_due or time.perf_counter() > end_s:
                 return True
@@ -323,8 +361,26 @@ class InnerLoop(trio.abc.Instrument):
             ready = self._epoll.poll(0, MAX_EVENTS_PER_POLL)
         return False
 
+    def _run_urgent(self) -> None:
+        """Resume the tasks of urgent files, and then the others of the node. Thus a node that was stalled reads its
+        peers' messages before its alarm counts the time."""
+        self._urgent_at_s = math.inf
+        self._urgent_turns += 1
+        for file, _ in self._urgent_epoll.poll(0):
+            if (readable := self._watched[file]).task is not None:
+                task, readable.task = readable.task, None
+                task._abort_func, readable.value = None, True
+                self._step_task(task)
+        if (alarm := self.alarm) is not None and alarm.at_s <= current_time():
+            alarm.wake(True, last=True)
+        for _ in range(len(self.woken_last)):
+            self._step_task(self.woken_last.popleft())
+        self._urgent_at_s = time.perf_counter() + URGENT_INTERVAL_S
+
     def _step_task(self, task: Any) -> None:
-        """Run a task until it suspends or exits."""
+        """Run a task until it suspends or exits, after the node's own work if that is due."""
+        if time.perf_counter() > self._urgent_at_s:
+            self._run_urgent()
         self._context.task = task
         waited_in_inner_loop = task.custom_sleep_data is _WAIT
         task.custom_sleep_data = None

@@ -335,6 +335,8 @@ class _Reader:
     def __init__(self, stream: PeerStream) -> None:
         self._stream = stream
         self._direct = _direct(stream)
+        if self._direct is not None:
+            self._direct.is_urgent = True
 
     async def next(self) -> bytes:
         """Return the next bytes, or ``b""`` once the stream has ended for any reason.

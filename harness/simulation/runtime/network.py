@@ -142,6 +142,7 @@ class Socket(trio.socket.SocketType):
     type = socket.SOCK_STREAM
     proto = 0
     did_shutdown_SHUT_WR = False
+    is_urgent = False
 
     def __init__(self, network: Network, process: Process) -> None:
         self.process = process
@@ -234,6 +235,9 @@ class Socket(trio.socket.SocketType):
 
     def is_readable(self) -> bool:
         return bool(self._received or self._has_fin or self._errno or self._backlog or self._is_closed)
+
+    def has_ended(self) -> bool:
+        return bool(self._has_fin or self._errno)
 
     def read(self, max_bytes: int, /) -> bytes:
         if self._received and self.peer is not None:
