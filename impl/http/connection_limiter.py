@@ -6,13 +6,20 @@ limit, otherwise any. A connection that just became idle may have a request in t
 ``IDLE_MIN_S``. A new connection waits up to ``SLOT_TIMEOUT_S`` and is then rejected.
 
 Streams (open-ended responses) are cheaper and have their own, larger pool, so neither kind can starve the other.
+
+A client may close its connection while its request is in progress. The request still runs to its end, because the
+client may have closed only its sending half, but the connection moves to the pool of streams as soon as its slot is
+needed. Requests therefore pay nothing for watching their connections.
 """
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 
 import trio
+
+from impl.http.stream import ClientStream
 
 IDLE_MIN_S = 0.5
 """Minimum idle time before eviction: longer than a request takes to arrive."""
@@ -31,7 +38,7 @@ class NoFreeSlot(Exception):
 class Slot:
     """One open connection as the connection limiter tracks it: its client address and whether it is idle."""
 
-    def __init__(self, stream: trio.abc.AsyncResource, address: str, limiter: ConnectionLimiter) -> None:
+    def __init__(self, stream: ClientStream, address: str, limiter: ConnectionLimiter) -> None:
         self.stream = stream
         self.limiter = limiter
         self.address = address
@@ -51,6 +58,7 @@ class ConnectionLimiter:
         self._stream_addresses: Counter[str] = Counter()
         self._taken: dict[Slot, None] = {}
         self._addresses: Counter[str] = Counter()
+        self._swept_s = -math.inf
         self.evicted = 0
         """The number of idle connections closed to admit new ones."""
         self.peak_streams_per_address = 0
@@ -72,10 +80,12 @@ class ConnectionLimiter:
             return f"The address {address or 'of this client'} has {self._for_address:,} connections open"
         return f"The node has {self._count:,} connections open" if len(self._taken) >= self._count else ""
 
-    async def take(self, stream: trio.abc.AsyncResource, address: str) -> Slot:
+    async def take(self, stream: ClientStream, address: str) -> Slot:
         """Admit a new connection and return the ``Slot`` that counts it against the limits. Raises ``NoFreeSlot``."""
         with trio.move_on_after(SLOT_TIMEOUT_S):
             while self.refusal_reason(address):
+                if self._free_abandoned():
+                    continue
                 idle = self._longest_idle(address if self._is_at_limit(address) else None)
                 if idle is not None and idle.since + IDLE_MIN_S <= trio.current_time():
                     await self._evict(idle)
@@ -90,6 +100,8 @@ class ConnectionLimiter:
 
     def convert_to_stream(self, slot: Slot) -> str:
         """Count a connection against the stream limits instead. Return "", or else which of those limits is reached."""
+        if slot in self._streams:
+            return ""
         if self._stream_addresses[slot.address] >= self._streams_for_address:
             return f"The address {slot.address or 'of this client'} has {self._streams_for_address:,} streams open"
         if len(self._streams) >= self._streams_max:
@@ -123,6 +135,16 @@ class ConnectionLimiter:
                 await trio.aclose_forcefully(slot.stream)
         others = (slot.since for slot in self._taken if slot.is_idle and slot.since > since)
         return min(others, default=trio.current_time())
+
+    def _free_abandoned(self) -> bool:
+        """Free the slots of requests whose clients have closed the connection, and return whether there were any.
+        Looks at most once in half of ``POLL_S``, since each slot takes a system call."""
+        now, taken = trio.current_time(), len(self._taken)
+        if now >= self._swept_s + POLL_S / 2:
+            self._swept_s = now
+            for slot in [slot for slot in self._taken if not slot.is_idle and slot.stream.has_ended()]:
+                self.convert_to_stream(slot)
+        return len(self._taken) < taken
 
     def _is_at_limit(self, address: str) -> bool:
         return self._addresses[address] >= self._for_address

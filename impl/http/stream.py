@@ -96,6 +96,10 @@ class ClientStream(trio.abc.AsyncResource):
         except OSError:
             return b""
 
+    def has_ended(self) -> bool:
+        """Return whether the client is known to have closed the connection or its sending half. Reads nothing."""
+        return self._is_closed or (self._direct is not None and self._direct.has_ended())
+
     async def send(self, data: bytes) -> None:
         """Send ``data``. Raises ``trio.BrokenResourceError`` if the client disconnects or reads too slowly."""
         try:

@@ -9,6 +9,9 @@ from impl.http.connection_limiter import IDLE_MIN_S, SLOT_TIMEOUT_S, ConnectionL
 class Connection(trio.abc.AsyncResource):
     is_closed = False
 
+    def has_ended(self):
+        return self.is_closed
+
     async def aclose(self):
         self.is_closed = True
         await trio.lowlevel.checkpoint()
