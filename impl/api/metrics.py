@@ -80,6 +80,7 @@ def _node(node: ChatStatistics, status: NodeStatus) -> Iterator[Metric]:
         "telegraft_server_term": ("The term of this node.", raft.term),
         "telegraft_server_proposals_pending": ("Entries in the log and not committed.", raft.uncommitted_entries),
         "telegraft_server_apply_backlog": ("Committed entries to be applied.", applier.backlog),
+        "telegraft_server_search_backlog": ("Messages to be indexed for search (estimate).", node.search_backlog),
         "telegraft_server_open_requests": ("Requests in progress.", node.requests.open),
         "telegraft_server_listeners": ("Current subscribers.", node.subscriptions.subscribers),
         "telegraft_server_snapshot_index": ("Last index in the newest snapshot.", snapshots.newest_index),

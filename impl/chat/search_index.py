@@ -1,58 +1,85 @@
 """Full-text search over all chats, with a node-local index that is not replicated.
 
-Indexing is lazy: ``answer`` indexes new messages in batches, about 27,000 per second without slowing writes, and
-searches once it has caught up. It reads a consistent view of the state through a separate connection, so results show
-the messages that the user could read at that moment, as last edited and without deleted ones.
+The index only proposes candidates. It maps each word that a message has ever had to the message's id, and holds no
+texts. The state decides whether a candidate still exists, has the words as last edited, and may be read. So the index
+is only appended to, and a deletion costs it nothing.
 
-Texts and queries are tokenized by the specification's rules (``words_in``). FTS5 only splits at spaces, and query words
-are quoted so that none acts as syntax. A rare combination of words could scan the whole index, so it is searched in
-*windows*, newest first; after ``search_page_time_s`` the result carries a cursor to continue from.
+*Words.* The specification defines them (``words_in``). FTS5's ``ascii`` tokenizer applies the same rules to ASCII, so
+only other texts are normalized in Python. A batch is read and inserted as JSON, because a call per row would have to
+win the GIL back from the busy node each time. Query words are quoted so that none acts as syntax.
 
-Most deletions are messages and are indexed like any other. After a chat or all of a user's texts are deleted, the index
-is reconciled with the state (``_purge_erased``). The file may be deleted while no node uses it, and is rebuilt if it is
-damaged or belongs to another state.
+*Windows.* FTS5 intersects words until it finds a match, whatever range of ids the query has. So each message also has
+a word that names its *window* of consecutive messages, and one query covers one window. After ``search_page_time_s``
+the result carries a cursor to continue from.
+
+*Erasure.* The words of deleted texts stay in the file until it is replaced: FTS5 would keep them in its segments even
+if their rows were deleted. Once the oldest deletion has expired, a replacement is built in a second file while the
+first serves searches. Both may be deleted while no node uses them, and are rebuilt if damaged or of another state.
 """
 
 from __future__ import annotations
 
 import re
+import shutil
 import sqlite3
-import threading
 import time
 import unicodedata
 from collections.abc import Callable
-from contextlib import closing, suppress
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
+import msgspec
+import structlog
+
 from impl.chat.commands import Found, FoundMessages, Message
-from impl.chat.store.cache import IS_EMPTY
 from impl.chat.store.database import AUXILIARY_SUFFIXES, IN_MEMORY, Connect, make_private
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 SUFFIX: Final = "-search"
-"""The index is ``chat.db-search``, next to ``chat.db``."""
+NEXT_SUFFIX: Final = "-search-next"
+"""The index is ``chat.db-search``, next to ``chat.db``, and its replacement is built in ``chat.db-search-next``."""
 
-VERSION: Final = 2
+VERSION: Final = 3
 """``user_version`` of the file. A file with any other is rebuilt: raise it when the rules for words change."""
 
 MAX_WORDS: Final = 32
 """Limit on words per query."""
 
+READ_MESSAGES: Final = 250
+"""Messages per read from the state, by which a batch can exceed ``search_index_bytes``: at most 4 MB of text."""
+
+MIN_FREE_BYTES: Final = 64 * 1024 * 1024
+"""The disk space that building an index leaves to the log and the state."""
+
+WINDOW_MARK: Final = "\u00a7"
+"""Begins the word that names a window. No word of a text contains it."""
+
 TABLES: Final = (
-    # Deleted messages have no row.
-    "CREATE VIRTUAL TABLE texts USING fts5 (words, tokenize = 'ascii', detail = none, columnsize = 0)",
-    "CREATE TABLE edits (message_id INTEGER PRIMARY KEY, edit_id INTEGER NOT NULL) STRICT",
+    "CREATE VIRTUAL TABLE texts USING fts5 (words, content = '', tokenize = 'ascii', detail = none, columnsize = 0)",
+    # Write a batch as one segment. Merge seldom and incrementally: a crisis merge rewrites a whole level at once.
+    "INSERT INTO texts (texts, rank) VALUES ('hashsize', 8000000), ('automerge', 8), ('crisismerge', 64)",
     "CREATE TABLE windows (first_id INTEGER PRIMARY KEY, messages INTEGER NOT NULL) STRICT",
-    "CREATE TABLE taken (cluster TEXT NOT NULL, group_number INTEGER NOT NULL, last_id INTEGER NOT NULL,"
-    " forgotten INTEGER NOT NULL) STRICT",
+    """
+    CREATE TABLE progress (
+        origin     TEXT NOT NULL,
+        began_id   INTEGER NOT NULL,  -- the state's last id and last erasure when the file was created
+        erasure    INTEGER NOT NULL,
+        last_id    INTEGER NOT NULL,
+        indexed    INTEGER NOT NULL,
+        deleted_ms INTEGER
+    ) STRICT
+    """,
 )
 
 _ACCENTS = re.compile("[\u0300-\u036f]")
 _WITHOUT_SPACES = re.compile(
-    "[\u0e00-\u0eff\u1000-\u109f\u1780-\u17ff\u3040-\u30ff\u3400-\u4dbf\u4e00-\u9fff\uf900-\ufaff\U00020000-\U0003ffff]"
+    "([\u0e00-\u0eff\u1000-\u109f\u1780-\u17ff\u3040-\u30ff\u3400-\u4dbf\u4e00-\u9fff\uf900-\ufaff\U00020000-\U0003ffff])"
 )
-_ASCII_WORD = re.compile("[a-z0-9]+")
+_MARK_OR_SYMBOL = re.compile(r"[^\w\x01-\x7f]")  # and NUL, at which SQLite's JSON functions end a string
+_WORD = re.compile(r"[^\x00-/:-@\[-`{-\x7f]+")  # as for FTS5: all but the ASCII characters that are not alphanumeric
+
+log = structlog.get_logger()
 
 
 class SearchQuery(NamedTuple):
@@ -64,13 +91,32 @@ class SearchQuery(NamedTuple):
     limit: int
 
 
+class IndexStatus(NamedTuple):
+    """How far an index has followed the state."""
+
+    indexed: int = 0
+    backlog: int = 0
+    """The messages that remain to be indexed: an estimate, but 0 only if there are none."""
+    deleted_ms: int | None = None
+    """The leader timestamp at which the index first held the words of a deleted text; None if it holds none."""
+
+    @property
+    def percent(self) -> int:
+        return 100 * self.indexed // (self.indexed + self.backlog) if self.backlog else 100
+
+
 def words_in(text: str) -> frozenset[str]:
     """Return the words of a text, normalized for comparison."""
-    if text.isascii():  # the same result, much faster
-        return frozenset(_ASCII_WORD.findall(text.lower()))
-    plain = _without_accents(_without_accents(text).casefold())
-    spaced = _WITHOUT_SPACES.sub(lambda found: f" {found[0]} ", unicodedata.normalize("NFC", plain))
-    return frozenset("".join(c if c.isalnum() or unicodedata.category(c)[0] == "M" else " " for c in spaced).split())
+    return frozenset(_WORD.findall(text.lower() if text.isascii() else _normalized(text)))
+
+
+def _normalized(text: str) -> str:
+    """Return a text in which FTS5 finds the words of this one."""
+    if text.isascii():
+        return text.replace("\0", " ")
+    plain = unicodedata.normalize("NFC", _without_accents(_without_accents(text).casefold()))
+    spaced = " ".join(_WITHOUT_SPACES.split(plain))
+    return _MARK_OR_SYMBOL.sub(lambda found: found[0] if unicodedata.category(found[0])[0] == "M" else " ", spaced)
 
 
 def _without_accents(text: str) -> str:
@@ -78,7 +124,7 @@ def _without_accents(text: str) -> str:
 
 
 class SearchIndex:
-    """One node's search index. Calls from any thread are serialized."""
+    """One node's search index. Use it from one thread at a time."""
 
     def __init__(
         self,
@@ -88,142 +134,65 @@ class SearchIndex:
         timer_s: Callable[[], float] = time.monotonic,
     ) -> None:
         """Place the index next to the file ``database``, or in memory if that is None. It is opened on first use."""
-        self._path = None if database is None else database.with_name(database.name + SUFFIX)
-        self._limits, self._connect_file, self._timer_s = limits, connect, timer_s
-        self._connection: sqlite3.Connection | None = None
-        self._lock = threading.RLock()  # shutdown may close the index during a search
+        self._current, self._next = (
+            _IndexFile(database and database.with_name(database.name + suffix), limits, connect)
+            for suffix in (SUFFIX, NEXT_SUFFIX)
+        )
+        self._limits, self._timer_s = limits, timer_s
 
     def close(self) -> None:
-        """Close the index after any running search. Idempotent."""
-        with self._lock:
-            if self._connection is not None:
-                self._connection.close()
-                self._connection = None
+        """Close the files. The next step opens them again."""
+        self._current.close()
+        self._next.close()
 
-    def answer(self, state: sqlite3.Connection, query: SearchQuery) -> FoundMessages | None:
-        """Index a batch of new messages, then run the search. Return None if more remain to be indexed: call again.
+    def step(
+        self, state: sqlite3.Connection, query: SearchQuery | None, expired_ms: int = 0
+    ) -> tuple[FoundMessages | None, IndexStatus]:
+        """Index a batch of new messages. If none remain, run the query; or, without one, work on the replacement if a
+        deletion is older than the leader timestamp ``expired_ms``. Return the results, if any, and the status.
 
-        ``state`` must be a consistent view. Raises ``sqlite3.Error``; the next call rebuilds a damaged file.
+        ``state`` must be a consistent view, and is used up. Raises ``sqlite3.Error`` and ``OSError``; the next call
+        rebuilds a damaged file.
         """
-        with self._lock:
-            try:
-                connection = self._connection = self._connection or self._open(state)
-                return self._find(connection, state, query) if self._catch_up(connection, state) else None
-            except sqlite3.DatabaseError as error:
-                self.close()
-                if not isinstance(error, sqlite3.OperationalError):
-                    self._remove()
-                raise
-
-    # --- the file ----------------------------------------------------------------------------------------------
-
-    def _open(self, state: sqlite3.Connection) -> sqlite3.Connection:
-        """Open the search index if it was built from the chat database ``state``; otherwise create an empty index."""
-        origin = state.execute("SELECT cluster, group_number FROM origin").fetchone()
-        connection = self._connect()
         try:
-            if connection.execute("PRAGMA user_version").fetchone() == (VERSION,):
-                *stored_origin, last_id = connection.execute(
-                    "SELECT cluster, group_number, last_id FROM taken"
-                ).fetchone()
-                exists = state.execute("SELECT 1 FROM messages WHERE message_id = ?", (last_id,)).fetchone()
-                if tuple(stored_origin) == origin and (exists or not last_id):
-                    return connection
-        except sqlite3.DatabaseError:
-            pass
-        connection.close()
-        self._remove()
-        connection = self._connect()
-        with connection:
-            connection.execute("BEGIN")
-            for statement in TABLES:
-                connection.execute(statement)
-            connection.execute("INSERT INTO taken VALUES (?, ?, 0, ?)", (*origin, _last_erasure(state)))
-            connection.execute(f"PRAGMA user_version = {VERSION}")
-        return connection
+            if self._current.open(state):
+                self._next.remove()  # the new file knows of no deletion that would get this one replaced
+            status = self._current.extend(state, keeps_view=query is not None)
+            if status.backlog:
+                return None, status
+            if query is not None:
+                return self._find(self._current.connection, state, query), status
+            if status.deleted_ms is not None and status.deleted_ms < expired_ms:
+                self._extend_replacement(state)
+            return None, self._current.status
+        except sqlite3.DatabaseError as error:
+            self.close()
+            if not isinstance(error, sqlite3.OperationalError):
+                self._current.remove()
+            raise
 
-    def _connect(self) -> sqlite3.Connection:
-        if self._path is None:
-            return sqlite3.connect(IN_MEMORY, check_same_thread=False)
-        make_private(self._path)
-        connection = self._connect_file(self._path, check_same_thread=False)
-        with suppress(sqlite3.DatabaseError):  # corruption is reported again on the first read
-            connection.execute("PRAGMA locking_mode = EXCLUSIVE")  # avoids memory mapping
-            connection.execute("PRAGMA journal_mode = WAL")
-            connection.execute("PRAGMA synchronous = NORMAL")
-        return connection
+    def _extend_replacement(self, state: sqlite3.Connection) -> None:
+        state.execute("BEGIN")  # a new view
+        try:
+            self._next.open(state)
+            if not self._next.extend(state).backlog:
+                self._current.replace_with(self._next)
+                log.info("replaced the search index to erase the words of deleted texts")
+        except (sqlite3.Error, OSError):
+            self._next.remove()
+            self._current.remove()  # there may be no space for both, and erasure comes before searching
+            raise
 
-    def _remove(self) -> None:
-        if self._path is not None:
-            for suffix in ("", *AUXILIARY_SUFFIXES):
-                self._path.with_name(self._path.name + suffix).unlink(missing_ok=True)
-
-    # --- indexing ----------------------------------------------------------------------------------------------
-
-    def _catch_up(self, connection: sqlite3.Connection, state: sqlite3.Connection) -> bool:
-        """Index the next ``search_index_batch`` messages. Returns whether none are left."""
-        last_id, forgotten = connection.execute("SELECT last_id, forgotten FROM taken").fetchone()
-        if forgotten != _last_erasure(state):
-            self._purge_erased(connection, state)
-        rows = state.execute(
-            "SELECT message_id, chat_id, kind, text FROM messages WHERE message_id > ? ORDER BY message_id LIMIT ?",
-            (last_id, self._limits.search_index_batch),
-        ).fetchall()
-        if rows:
-            with connection:
-                for row in rows:
-                    _index_message(connection, state, *row)
-                _extend_window(connection, rows[0][0], len(rows), self._limits.search_window_messages)
-                connection.execute("UPDATE taken SET last_id = ?", (rows[-1][0],))
-        return len(rows) < self._limits.search_index_batch
-
-    def _purge_erased(self, connection: sqlite3.Connection, state: sqlite3.Connection) -> None:
-        """Remove erased texts from the index."""
-        texts = state.execute(
-            f"SELECT message_id, {IS_EMPTY} FROM messages WHERE kind IN ('text', 'reply') ORDER BY message_id"
-        )
-        with closing(texts):  # an unfinished query keeps the read transaction, even after ``state`` is closed
-            row, gone, emptied = texts.fetchone(), [], []
-            for (message_id,) in connection.execute("SELECT rowid FROM texts ORDER BY rowid"):
-                while row is not None and row[0] < message_id:
-                    row = texts.fetchone()
-                if row is None or row[0] != message_id:
-                    gone.append((message_id,))
-                elif row[1]:
-                    emptied.append((message_id,))
-        (last_id,) = connection.execute("SELECT last_id FROM taken").fetchone()
-        (last_left,) = state.execute(
-            "SELECT max(message_id) FROM messages WHERE message_id <= ?", (last_id,)
-        ).fetchone()
-        with connection:
-            connection.executemany("DELETE FROM texts WHERE rowid = ?", gone + emptied)
-            connection.executemany("DELETE FROM edits WHERE message_id = ?", gone)
-            for (message_id,) in emptied:
-                edit = connection.execute("SELECT edit_id FROM edits WHERE message_id = ?", (message_id,)).fetchone()
-                _index_text(connection, message_id, "" if edit is None else _edit_text(state, edit[0]))
-            connection.execute("UPDATE taken SET forgotten = ?, last_id = ?", (_last_erasure(state), last_left or 0))
-
-    # --- searching ---------------------------------------------------------------------------------------------
-
-    def _find(self, connection: sqlite3.Connection, state: sqlite3.Connection, query: SearchQuery) -> FoundMessages:
+    def _find(self, index: sqlite3.Connection, state: sqlite3.Connection, query: SearchQuery) -> FoundMessages:
         deadline = self._timer_s() + self._limits.search_page_time_s
         (users,) = state.execute("SELECT users FROM progress").fetchone()
-        memberships = state.execute("SELECT chat_id FROM members WHERE user_id = ?", (query.actor,))
-        readable = frozenset(chat_id for (chat_id,) in memberships)
         items: list[Found] = []
-        match = " ".join(f'"{word}"' for word in sorted(query.words))
+        words = [f'"{word}"' for word in sorted(query.words)]
         before = query.before
-        windows = connection.execute("SELECT first_id FROM windows WHERE first_id < ? ORDER BY 1 DESC", (before,))
-        for (first_id,) in windows.fetchall():
-            hits = connection.execute(
-                """
-                SELECT texts.rowid, edit_id FROM texts LEFT JOIN edits ON message_id = texts.rowid
-                WHERE texts MATCH ? AND texts.rowid >= ? AND texts.rowid < ? ORDER BY texts.rowid DESC
-                """,
-                (match, first_id, before),
-            )
-            for message_id, edit_id in hits:
-                found = _message(state, message_id, edit_id, readable)
+        while first_id := _next_window(index, words, before):
+            match = " ".join([*words, f'"{WINDOW_MARK}{first_id}"'])
+            for (message_id,) in index.execute(_CANDIDATES, (match, before)):
+                found = _message(state, message_id, query)
                 items += [] if found is None else [found]
                 if len(items) == query.limit or self._timer_s() > deadline:
                     return FoundMessages(tuple(items), message_id, users)
@@ -233,50 +202,206 @@ class SearchIndex:
         return FoundMessages(tuple(items), 0, users)
 
 
-def _index_message(
-    connection: sqlite3.Connection, state: sqlite3.Connection, message_id: int, chat_id: int, kind: str, text: str
-) -> None:
-    number, _, remark = text.partition(" ")
-    if kind in ("text", "reply"):
-        _index_text(connection, message_id, text if kind == "text" else remark)
-    elif kind in ("edit", "delete"):
-        select = "SELECT message_id FROM messages WHERE chat_id = ? AND seq = ?"
-        (about,) = state.execute(select, (chat_id, int(number))).fetchone()
-        exists = connection.execute("DELETE FROM texts WHERE rowid = ?", (about,)).rowcount
-        if kind == "edit" and exists:
-            _index_text(connection, about, remark)
-            connection.execute("INSERT OR REPLACE INTO edits VALUES (?, ?)", (about, message_id))
+_CANDIDATES: Final = "SELECT rowid FROM texts WHERE texts MATCH ? AND rowid < ? ORDER BY rowid DESC"
 
 
-def _index_text(connection: sqlite3.Connection, message_id: int, text: str) -> None:
-    connection.execute("INSERT INTO texts (rowid, words) VALUES (?, ?)", (message_id, " ".join(words_in(text))))
+def _next_window(index: sqlite3.Connection, words: list[str], before: int) -> int | None:
+    """Return the first id of the newest window that may have all the words below ``before``; None if none does."""
+    newest = min(index.execute(f"{_CANDIDATES} LIMIT 1", (word, before)).fetchone() or (0,) for word in words)
+    first_id: int | None = index.execute("SELECT max(first_id) FROM windows WHERE first_id <= ?", newest).fetchone()[0]
+    return first_id
 
 
-def _extend_window(connection: sqlite3.Connection, first_id: int, messages: int, window_messages: int) -> None:
-    newest = connection.execute("SELECT first_id, messages FROM windows ORDER BY first_id DESC LIMIT 1").fetchone()
-    if newest is None or newest[1] >= window_messages:
-        newest = first_id, 0
-    connection.execute("INSERT OR REPLACE INTO windows VALUES (?, ?)", (newest[0], newest[1] + messages))
-
-
-def _edit_text(state: sqlite3.Connection, message_id: int) -> str:
-    """Return the text of an edit, without the number of the message that it refers to."""
-    (text,) = state.execute("SELECT text FROM messages WHERE message_id = ?", (message_id,)).fetchone()
-    return str(text.partition(" ")[2])
-
-
-def _last_erasure(state: sqlite3.Connection) -> int:
-    """Return the log index of the last ``DeleteChat`` or ``ForgetTexts`` that deleted texts, or 0."""
-    return int(state.execute("SELECT coalesce(max(log_index), 0) FROM forgotten").fetchone()[0])
-
-
-def _message(state: sqlite3.Connection, message_id: int, edit_id: int | None, readable: frozenset[int]) -> Found | None:
-    """Return a message with its latest edit applied, or None if its chat is not in ``readable``."""
-    select = "SELECT chat_id, seq, message_id, kind, author, txn_id, text FROM messages WHERE message_id = ?"
-    chat_id, seq, _, kind, author, txn_id, text = state.execute(select, (message_id,)).fetchone()
-    if chat_id not in readable:
+def _message(state: sqlite3.Connection, message_id: int, query: SearchQuery) -> Found | None:
+    """Return a message as last edited, or None unless it exists, has the query's words and is in the user's chats."""
+    row = state.execute(
+        """
+        SELECT chat_id, seq, kind, author, txn_id, text, (
+            SELECT edit.text FROM messages AS edit INDEXED BY edits
+            WHERE edit.chat_id = messages.chat_id AND edit.kind = 'edit' AND CAST(edit.text AS INTEGER) = +messages.seq
+            ORDER BY edit.message_id DESC LIMIT 1
+        )
+        FROM messages JOIN members USING (chat_id) WHERE message_id = ? AND user_id = ? AND kind IN ('text', 'reply')
+        """,
+        (message_id, query.actor),
+    ).fetchone()
+    if row is None:
         return None
-    if edit_id is not None:
-        remark = _edit_text(state, edit_id)
-        text = remark if kind == "text" else f"{text.partition(' ')[0]} {remark}"
-    return Found(chat_id, Message(seq, message_id, kind, author, txn_id, text))
+    chat_id, seq, kind, author, txn_id, text, edit = row
+    remark = _remark(kind, text) if edit is None else _remark("edit", edit)
+    text = remark if kind == "text" else f"{text.partition(' ')[0]} {remark}"
+    message = Message(seq, message_id, kind, author, txn_id, text)
+    return Found(chat_id, message) if query.words <= words_in(remark) else None
+
+
+def _remark(kind: str, text: str) -> str:
+    """Return a message's text without the number of the message that it refers to."""
+    return text if kind == "text" else text.partition(" ")[2]
+
+
+class _IndexFile:
+    """One file of the index, or one in memory if ``path`` is None."""
+
+    connection: sqlite3.Connection
+
+    def __init__(self, path: Path | None, limits: Limits, connect: Connect) -> None:
+        self._path, self._limits, self._connect_file = path, limits, connect
+        self._is_open = self._is_building = False
+        self.status = IndexStatus()
+
+    def open(self, state: sqlite3.Connection) -> bool:
+        """Open the file if it was built from this node's state, and otherwise create it. Return whether it is new."""
+        if self._is_open:
+            return False
+        origin = repr(state.execute("SELECT cluster, group_number, incarnation FROM origin").fetchone())
+        last_id, stamp_ms, erasure = state.execute(_STATE_PROGRESS).fetchone()
+        self._connect()
+        is_new = True
+        with suppress(sqlite3.DatabaseError):
+            if self.connection.execute("PRAGMA user_version").fetchone() == (VERSION,):
+                is_new = self.connection.execute("SELECT origin FROM progress").fetchone() != (origin,)
+        if is_new:
+            self.remove()
+            self._connect()
+        with self.connection as index:
+            index.execute("BEGIN")
+            if is_new:
+                for statement in (*TABLES, f"PRAGMA user_version = {VERSION}"):
+                    index.execute(statement)
+                index.execute("INSERT INTO progress VALUES (?, ?, ?, 0, 0, NULL)", (origin, last_id, erasure))
+            # After a power loss the state may be behind. What it replays is indexed again; what it lacks is erased.
+            index.execute("DELETE FROM windows WHERE first_id > ?", (last_id,))
+            index.execute(
+                "UPDATE progress SET last_id = ?1, began_id = min(began_id, ?1), deleted_ms = coalesce(deleted_ms, ?2)"
+                " WHERE last_id > ?1",
+                (last_id, stamp_ms),
+            )
+        return is_new
+
+    def _connect(self) -> None:
+        if self._path is not None:
+            make_private(self._path)
+        self.connection = self._connect_file(self._path or IN_MEMORY, check_same_thread=False)
+        self._is_open = True
+        with suppress(sqlite3.DatabaseError):  # corruption is reported again on the first read
+            self.connection.execute("PRAGMA locking_mode = EXCLUSIVE")  # avoids memory mapping
+            self.connection.execute("PRAGMA journal_mode = WAL")
+            self.connection.execute("PRAGMA synchronous = NORMAL")
+            self.connection.execute("PRAGMA temp_store = MEMORY")
+
+    def close(self) -> None:
+        if self._is_open:
+            self.connection.close()
+            self._is_open = False
+
+    def remove(self) -> None:
+        self.close()
+        self.status = IndexStatus()
+        if self._path is not None:
+            for suffix in (*AUXILIARY_SUFFIXES, ""):
+                self._path.with_name(self._path.name + suffix).unlink(missing_ok=True)
+
+    def replace_with(self, other: _IndexFile) -> None:
+        """Give this file's name to the other one, and close both."""
+        other.connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()  # ``close`` would hide a failure
+        other.close()
+        self.remove()
+        self.status = other.status
+        if self._path is not None and other._path is not None:
+            other._path.rename(self._path)
+
+    def extend(self, state: sqlite3.Connection, *, keeps_view: bool = False) -> IndexStatus:
+        """Index the next batch. End the view first, so that it does not pin the state's -wal file while the index is
+        written, unless ``keeps_view`` is set and no messages remain."""
+        began_id, erasure, after, indexed, deleted_ms = self.connection.execute(
+            "SELECT began_id, erasure, last_id, indexed, deleted_ms FROM progress"
+        ).fetchone()
+        batch = _read_batch(state, after, self._limits)
+        _, stamp_ms, last_erasure = state.execute(_STATE_PROGRESS).fetchone()
+        if deleted_ms is None and (last_erasure != erasure or batch.last_deletion_id > began_id):
+            deleted_ms = stamp_ms
+        indexed += batch.messages
+        status = IndexStatus(indexed, self._backlog(state, batch, indexed), deleted_ms)
+        if status.backlog or not keeps_view:
+            state.rollback()
+        if status.backlog and self._path is not None and shutil.disk_usage(self._path.parent).free < MIN_FREE_BYTES:
+            raise sqlite3.OperationalError(f"the disk has less than {MIN_FREE_BYTES >> 20} MiB free")
+        with self.connection as index:  # writes nothing if nothing has changed
+            if batch.messages:
+                _insert(index, batch, after + 1, self._limits.search_window_messages)
+            index.execute(
+                "UPDATE progress SET last_id = ?, indexed = ?, deleted_ms = ?", (batch.last_id, indexed, deleted_ms)
+            )
+        is_building = self._is_building or status.backlog > self._limits.search_max_backlog
+        if is_building and (not self._is_building or status.percent // 10 != self.status.percent // 10):
+            log.info("building the search index", percent=status.percent, remaining=status.backlog)
+        self.status, self._is_building = status, is_building and status.backlog > 0
+        return status
+
+    def _backlog(self, state: sqlite3.Connection, batch: _Batch, indexed: int) -> int:
+        """Estimate how many messages follow the batch. They are counted only when the last estimate is used up."""
+        if not state.execute("SELECT 1 FROM messages WHERE message_id > ? LIMIT 1", (batch.last_id,)).fetchone():
+            return 0
+        if self.status.backlog > batch.messages:
+            return self.status.backlog - batch.messages
+        most = self._limits.search_max_backlog + 1
+        count = "SELECT count(*) FROM (SELECT 1 FROM messages WHERE message_id > ? LIMIT ?)"
+        if (backlog := int(state.execute(count, (batch.last_id, most)).fetchone()[0])) < most:
+            return backlog
+        lengths = "SELECT total((SELECT max(seq) FROM messages WHERE chat_id = chats.chat_id)) FROM chats"
+        return max(int(state.execute(lengths).fetchone()[0]) - indexed, most)
+
+
+_STATE_PROGRESS: Final = "SELECT last_id, stamp_ms, (SELECT coalesce(max(log_index), 0) FROM forgotten) FROM progress"
+
+
+class _Batch(msgspec.Struct):
+    """Consecutive messages, read from the state."""
+
+    last_id: int
+    messages: int = 0
+    last_deletion_id: int = 0
+    texts: dict[int, str] = {}  # normalized, by message id; an edit counts for the message that it changes
+
+
+def _read_batch(state: sqlite3.Connection, after: int, limits: Limits) -> _Batch:
+    batch, size_bytes = _Batch(after), 0
+    while batch.messages < limits.search_index_batch and size_bytes < limits.search_index_bytes:
+        count, last_id, *columns = state.execute(
+            """
+            SELECT count(*), max(message_id), json_group_array(kind), json_group_array(text), json_group_array(coalesce(
+                (SELECT message_id FROM messages
+                 WHERE new.kind = 'edit' AND chat_id = new.chat_id AND seq = CAST(new.text AS INTEGER)),
+                message_id
+            ))
+            FROM (SELECT * FROM messages WHERE message_id > ? ORDER BY message_id LIMIT ?) AS new
+            """,
+            (batch.last_id, min(READ_MESSAGES, limits.search_index_batch - batch.messages)),
+        ).fetchone()
+        if not count:
+            break
+        batch.messages, batch.last_id, size_bytes = batch.messages + count, last_id, size_bytes + len(columns[1])
+        for kind, text, message_id in zip(*map(msgspec.json.decode, columns), strict=True):
+            if kind == "text":
+                batch.texts[message_id] = _normalized(text)
+            elif kind in ("reply", "edit"):
+                batch.texts[message_id] = f"{batch.texts.get(message_id, '')} {_normalized(_remark(kind, text))}"
+            elif kind == "delete":
+                batch.last_deletion_id = message_id
+    return batch
+
+
+def _insert(index: sqlite3.Connection, batch: _Batch, first_id: int, window_messages: int) -> None:
+    window = index.execute("SELECT first_id, messages FROM windows ORDER BY first_id DESC LIMIT 1").fetchone()
+    if window is None or window[1] >= window_messages:
+        window = first_id, 0
+    index.execute("INSERT OR REPLACE INTO windows VALUES (?, ?)", (window[0], window[1] + batch.messages))
+    texts = dict(sorted(batch.texts.items()))  # FTS5 begins a new segment whenever the id does not increase
+    index.execute(
+        """
+        INSERT INTO texts (rowid, words)
+        SELECT id, value || iif(id >= ?2, ?3, ?4 || (SELECT max(first_id) FROM windows WHERE first_id <= id))
+        FROM (SELECT CAST(key AS INTEGER) AS id, value FROM json_each(?1))
+        """,
+        (msgspec.json.encode(texts).decode(), window[0], f" {WINDOW_MARK}{window[0]}", f" {WINDOW_MARK}"),
+    )

@@ -129,8 +129,14 @@ class Limits:
     while the database is read. The limit doubles after each abandoned snapshot until one completes, because the log
     cannot be compacted otherwise. It never exceeds the free disk space, which the database may need to absorb the -wal
     file."""
-    search_index_batch: int = 1000
-    """The number of messages indexed for search per call: about 50 ms, and at most 16 MB of text."""
+    search_index_period_s: float = 2.0
+    """How long committed messages wait to be indexed for search together. A search indexes them at once."""
+    search_index_batch: int = 10_000
+    """The number of messages indexed per step: about 0.1 s."""
+    search_index_bytes: int = 1024 * 1024
+    """The amount of text after which a step reads no more messages."""
+    search_max_backlog: int = 100_000
+    """A search is refused if more messages than this remain to be indexed: about a second of work."""
     search_window_messages: int = 20_000
     """The number of messages in a search window, which takes a few milliseconds to search for any combination of
     words."""

@@ -48,7 +48,9 @@ HARMLESS: dict[str, tuple[float, ...]] = {
     "max_buffered_bytes": (1, 300),
     "checkpoint_bytes": (1, 128 * 1024),
     "max_wal_bytes": (1, 256 * 1024),
+    "search_index_period_s": (0.1, 0.4),
     "search_index_batch": (3, 10),
+    "search_index_bytes": (1,),
     "search_window_messages": (1, 5),
     "search_page_time_s": (0.0,),
     "recent_bytes": (1, 1500, 6000),
@@ -79,6 +81,7 @@ REFUSING: dict[str, tuple[float, ...]] = {
     "max_wait_s": (0.03, 0.3),
     "peer_queue_bytes": (200, 400, 2000),
     "snapshot_wal_bytes": (0,),
+    "search_max_backlog": (0, 5),
     "leaderless_s": (0.5,),
     "connections_max": (6, 9),  # more than the subscribers, whose long polls can hold a slot each
     "address_connections_max": (5,),

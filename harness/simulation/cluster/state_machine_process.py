@@ -74,7 +74,7 @@ class SimulatedProcess(Process):
         self._must_die = must_die
         self._ends: list[_End] = []
 
-    def connect(self) -> socket.socket:
+    def connect_if_running(self) -> socket.socket:
         def step() -> None:
             machine = self.server.machine
             uncommitted = machine and machine.uncommitted

@@ -32,7 +32,7 @@ class InMemoryService:
 
     async def search(self, question, *, timeout_s):
         with closing(self.machine.open_reader()) as state:
-            return self.index.answer(state, question)
+            return self.index.step(state, question)[0]
 
     def status(self):
         return msgspec.structs.replace(STATUS, needs_sessions=self.machine.needs_sessions)

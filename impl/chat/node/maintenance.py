@@ -32,10 +32,11 @@ MAX_IDLE_MS: Final = LOG_TIME_STEP_MS - 2 * int(LOG_TIME_CHECK_S * 1000)
 PROPOSAL_TIMEOUT_S: Final = 5.0
 
 
-async def run_checkpoints(node: Node[AnyMachine]) -> None:
-    """Background task: checkpoint the database on a worker thread when due, while entries are being applied."""
+async def run_checkpoints(node: Node[AnyMachine], on_commit: Callable[[], None]) -> None:
+    """Background task: after commits, call ``on_commit``, and checkpoint the database on a worker thread when due."""
     while True:
         await node.applier.wait_for_commit()
+        on_commit()
         if node.machine.needs_checkpoint:
             await node.run_blocking(node.machine.checkpoint)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 import structlog
@@ -36,15 +36,15 @@ from impl.chat.node.auth_bootstrap import AuthBootstrap
 from impl.chat.node.data_directory import DATABASE, is_disk_full, open_configured
 from impl.chat.node.large_queries import MAY_BE_LARGE, LargeQueries
 from impl.chat.node.maintenance import LogEraser, advance_log_time, run_checkpoints
+from impl.chat.node.search_worker import SearchWorker
 from impl.chat.node.stamps import Stamper
 from impl.chat.node.version_gate import VersionGate
 from impl.chat.rules.dispatch import is_short
-from impl.chat.search_index import SearchIndex, SearchQuery
+from impl.chat.search_index import SearchQuery
 from impl.chat.service import Outcome, execute_each
 from impl.chat.state_machine import StateMachineStatistics
 from impl.chat.store.database import is_corruption
 from impl.chat.subscriptions.dispatcher import Dispatcher, SubscriptionStatistics
-from impl.node.applier import Applier
 from impl.node.environment import Environment
 from impl.node.node import Network, Node, NodeStatistics
 from impl.node.request_routing import RequestKind
@@ -53,9 +53,6 @@ from impl.node.state_machine import Application
 from impl.raft.messages import NOBODY
 from impl.runtime.config import NodeConfig
 from impl.runtime.event_loop import current_time
-
-if TYPE_CHECKING:
-    from impl.chat.out_of_process.proxy import AnyMachine, ReaderProxy
 
 BATCH_KIND = 4
 PRESENCE_KIND = 100
@@ -72,6 +69,7 @@ class ChatStatistics(NodeStatistics, frozen=True):
 
     machine: StateMachineStatistics
     subscriptions: SubscriptionStatistics
+    search_backlog: int = 0  # messages that the search index lacked after its last step
 
 
 class ChatNode:
@@ -111,7 +109,7 @@ class ChatNode:
             record_peer=lambda hello: self._auth.record_peer(hello),
             on_peer=lambda hello: self._versions.on_peer(hello),
             on_applied=self.subscriptions.applied,
-            on_restored=self.subscriptions.resync,
+            on_restored=self._on_restored,
         )
         self.raft = raft = Node(config, environment, opened, application)
         self._clock_ms = clock_ms
@@ -119,7 +117,7 @@ class ChatNode:
         self._versions: VersionGate = VersionGate(raft.driver, config.node_id, has_program=has_program)
         self._auth: AuthBootstrap = AuthBootstrap(raft, environment, opened.snapshots)
         self._erasure = LogEraser(raft, clock_ms)
-        self._search = SearchWorker(raft.applier, environment)
+        self._search = SearchWorker(raft.applier, environment, self._erasure.age_ms)
         self._large_queries = LargeQueries(raft, environment.thread_pool(1))
         self._batches = RequestKind(
             BATCH_KIND,
@@ -151,7 +149,8 @@ class ChatNode:
             self._auth.run,
             self._erasure.run,
             partial(advance_log_time, raft, self._clock_ms),
-            partial(run_checkpoints, raft),
+            partial(run_checkpoints, raft, self._search.notify),
+            self._search.run,
             self._stop_process_on_exit,
         )
         try:
@@ -164,6 +163,10 @@ class ChatNode:
         finally:
             self._search.close()
             raft.close()
+
+    def _on_restored(self) -> None:
+        self.subscriptions.resync()
+        self._search.notify()
 
     async def _stop_process_on_exit(self) -> None:
         """On cancellation, abort the plug-in or state-machine process, if any, so that it cannot block shutdown."""
@@ -226,7 +229,10 @@ class ChatNode:
         """Return the counters of the node, the state machine and the subscriptions."""
         common = msgspec.structs.asdict(self.raft.statistics())
         return ChatStatistics(
-            **common, machine=self.raft.machine.statistics(), subscriptions=self.subscriptions.statistics()
+            **common,
+            machine=self.raft.machine.statistics(),
+            subscriptions=self.subscriptions.statistics(),
+            search_backlog=self._search.status.backlog,
         )
 
     def _to_entry(self, command: Write | BatchEntry) -> bytes:
@@ -264,58 +270,3 @@ class ChatNode:
 def _hides_outcome(write: Write, reply: Reply) -> bool:
     command = write.command if isinstance(write, WriteInSession) else write
     return hides_outcome(reply, has_txn_id=hasattr(command, "txn_id"))
-
-
-class SearchWorker:
-    """Updates and queries the search index on its own thread, so that searches do not block the state machine.
-
-    Searches run one at a time, so a user who searches constantly delays only other searches. If a search times out
-    while it is indexing new messages, the next one continues from there.
-    """
-
-    def __init__(self, applier: Applier[AnyMachine], environment: Environment) -> None:
-        self._applier = applier
-        self._run_blocking = environment.thread_pool(1)
-        self._index = SearchIndex(
-            applier.machine.path, environment.limits, environment.connect_database, environment.timer_s
-        )
-        self._lock = trio.Lock()
-
-    async def search(self, query: SearchQuery, deadline: float) -> FoundMessages:
-        """Return a page of search results that reflects all entries applied before the call. Raises ``NotDone``."""
-        with trio.move_on_at(deadline):
-            async with self._lock:
-                while True:
-                    state = await self._applier.between_batches(_open_reader, _release)
-                    if isinstance(state, sqlite3.Error):
-                        raise NotDone("search-failed", f"cannot open the state for searching: {state}")
-                    try:
-                        found = await self._run_blocking(self._answer, state, query)
-                    except sqlite3.Error as error:
-                        raise NotDone("search-failed", f"the search index cannot be used now: {error}") from error
-                    finally:
-                        state.close()
-                    if found is not None:
-                        return found
-        raise NotDone("indexing", "the search timed out behind indexing or other searches; retry to continue")
-
-    def _answer(self, state: sqlite3.Connection | ReaderProxy, query: SearchQuery) -> FoundMessages | None:
-        if isinstance(state, sqlite3.Connection):
-            return self._index.answer(state, query)
-        return state.answer(query)  # the process that has the state has the index, too
-
-    def close(self) -> None:
-        self._index.close()
-
-
-def _open_reader(machine: AnyMachine) -> sqlite3.Connection | ReaderProxy | sqlite3.Error:
-    """Return a read-only view of the current state, or the SQLite error: raising it here would stop the node."""
-    try:
-        return machine.open_reader()
-    except sqlite3.Error as error:
-        return error
-
-
-def _release(state: sqlite3.Connection | ReaderProxy | sqlite3.Error) -> None:
-    if not isinstance(state, sqlite3.Error):
-        state.close()

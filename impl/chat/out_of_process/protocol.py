@@ -4,7 +4,7 @@ A frame is a 4-byte length and a MessagePack array whose first item is the type.
 responses in order. Only ``Apply`` is pipelined, up to a *credit* of unacknowledged entry bytes. The credit fits the
 socket buffers, so the two sides cannot deadlock on writes.
 
-A connection starts with ``Release`` (the main connection) or ``Read`` (a reader).
+A connection starts with ``Release`` (the main connection), ``Read`` (a reader) or ``Search`` (one step).
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ import msgspec
 
 from impl.chat.commands import FoundMessages, Query, Reply
 from impl.chat.rules.dispatch import WithinBudget
-from impl.chat.search_index import SearchQuery
+from impl.chat.search_index import IndexStatus, SearchQuery
 from impl.chat.state_machine import OutOfOrder, StateMachineStatistics
 from impl.chat.store.change_log import Change
 from impl.chat.store.database import Origin, StateDamaged, StateUnusable
@@ -80,18 +80,21 @@ class Pin(msgspec.Struct, array_like=True, tag=6):
     """Asks the state-machine process to commit and keep a fixed view of the state for a later ``Read`` request. The
     response is ``Pinned``."""
 
-    is_snapshot: bool  # True: for export; False: for search
+    is_snapshot: bool  # True: for export; False: for a query
 
 
 class Read(msgspec.Struct, array_like=True, tag=7):
     """Asks to read the fixed view of the state that a ``Pin`` request created. The response is a series of
-    ``SnapshotBlock`` frames, or a ``SearchResult`` for each later ``Search``."""
+    ``SnapshotBlock`` frames, or a ``QueryResult`` for the following ``RunQuery``."""
 
     number: int
 
 
 class Search(msgspec.Struct, array_like=True, tag=8):
-    query: SearchQuery
+    """Asks for one ``SearchIndex.step`` on the state as last committed. The response is ``SearchResult``."""
+
+    query: SearchQuery | None
+    expired_ms: int
 
 
 class HasSessions(msgspec.Struct, array_like=True, tag=9):
@@ -141,7 +144,8 @@ class SnapshotBlock(msgspec.Struct, array_like=True, tag=6):
 
 
 class SearchResult(msgspec.Struct, array_like=True, tag=7):
-    found: FoundMessages | None  # None: indexing is incomplete, retry
+    found: FoundMessages | None
+    status: IndexStatus
 
 
 class Failed(msgspec.Struct, array_like=True, tag=8):

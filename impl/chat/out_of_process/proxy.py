@@ -19,7 +19,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, closing, suppress
 from itertools import islice
 from pathlib import Path
 from typing import Any, Final, TypeAlias, TypeVar
@@ -32,7 +32,7 @@ from impl.chat.out_of_process import protocol
 from impl.chat.out_of_process.protocol import Channel, Disconnected, Request, Response
 from impl.chat.out_of_process.server import address_of
 from impl.chat.rules.dispatch import WithinBudget
-from impl.chat.search_index import SearchQuery
+from impl.chat.search_index import IndexStatus, SearchQuery
 from impl.chat.state_machine import BaseStateMachine, ChatStateMachine, EntryReply, OutOfOrder, StateMachineStatistics
 from impl.chat.store.change_log import ChangeLog
 from impl.chat.store.database import Origin, StateUnusable
@@ -67,13 +67,19 @@ class Process:
         self._child: subprocess.Popen[bytes] | None = None
         self._has_warned = False  # its absence has been logged
 
+    def connect_if_running(self) -> socket.socket:
+        """Connect to the process. Thread-safe. Raises ``OSError`` if it is not listening."""
+        with ExitStack() as on_failure:
+            connection = on_failure.enter_context(socket.socket(socket.AF_UNIX))
+            connection.connect(address_of(self._database))
+            on_failure.pop_all()
+        return connection
+
     def connect(self) -> socket.socket:
         """Connect to the process. Raises ``OSError`` if it is not listening, ``StateUnusable`` if the child failed."""
-        connection = socket.socket(socket.AF_UNIX)
         try:
-            connection.connect(address_of(self._database))
+            connection = self.connect_if_running()
         except OSError:
-            connection.close()
             if self._is_child:
                 self._start()
             elif not self._has_warned:
@@ -131,6 +137,7 @@ class StateMachineProxy(BaseStateMachine):
         self._process = process
         self._program = program
         self._channel: Channel[Response] | None = None
+        self._search_channel: Channel[Response] | None = None  # of the last ``search_step``
         self._is_open = False  # the process has the database open
         self._credit_bytes = 0
         self.progress = StateMachineStatistics(0, 0, 0, 0, 0, 0)  # this and the next three: see ``_cache_status``
@@ -214,8 +221,9 @@ class StateMachineProxy(BaseStateMachine):
             self._cancel_timeout = self._process.set_timeout(SHUTDOWN_TIMEOUT_S, self._abort_channel)
 
     def _abort_channel(self) -> None:
-        if self._channel is not None:
-            self._channel.abort()
+        for channel in (self._channel, self._search_channel):
+            if channel is not None:
+                channel.abort()
 
     def close(self) -> None:
         """Commit the open transaction, and stop the state-machine process if this node started it. Idempotent."""
@@ -337,7 +345,7 @@ class StateMachineProxy(BaseStateMachine):
         return self._pin(is_snapshot=True)
 
     def open_reader(self) -> ReaderProxy:
-        """Return a fixed view of the current state, for searching. The caller must close it promptly."""
+        """Return a fixed view of the current state, for one query. The caller must close it promptly."""
         return self._pin(is_snapshot=False)
 
     def _pin(self, *, is_snapshot: bool) -> ReaderProxy:
@@ -352,6 +360,17 @@ class StateMachineProxy(BaseStateMachine):
             with suppress(Disconnected):  # the next call reports it
                 channel.send(protocol.Read(pinned.number))
         return ReaderProxy(channel, pinned.applied_index)
+
+    def search_step(self, query: SearchQuery | None, expired_ms: int) -> tuple[FoundMessages | None, IndexStatus]:
+        """Run ``SearchIndex.step`` in the process, on a connection of its own, while another thread may use the proxy.
+        Raises ``sqlite3.Error`` and ``OSError``."""
+        self._search_channel = channel = Channel(self._process.connect_if_running(), protocol.response_decoder)
+        with closing(channel):
+            try:
+                result = channel.call(protocol.Search(query, expired_ms))
+            except (Disconnected, StateUnusable) as error:
+                raise sqlite3.OperationalError("the state machine process exited or closed the database") from error
+        return result.found, result.status
 
     def mark_corrupt(self) -> None:
         """Mark the database as corrupt if the process is connected, so that the next start rebuilds it."""
@@ -372,7 +391,7 @@ class StateMachineProxy(BaseStateMachine):
 
 
 class ReaderProxy:
-    """A fixed view of the other process's state, for one export or for searches. Use it in one thread and close it."""
+    """A fixed view of the other process's state, for one export or query. Use it in one thread and close it."""
 
     def __init__(self, channel: Channel[Response] | None, applied_index: int) -> None:
         """Wrap a connection for reading the state-machine process's state; ``channel`` is None if connecting failed."""
@@ -394,14 +413,6 @@ class ReaderProxy:
         finally:
             self.close()
         return total
-
-    def answer(self, query: SearchQuery) -> FoundMessages | None:
-        """Run a search in the state-machine process. Return the results, or None if messages remain to be indexed."""
-        try:
-            found: FoundMessages | None = self._call(protocol.Search(query)).found
-        except Disconnected as error:
-            raise sqlite3.OperationalError("the state machine process exited") from error
-        return found
 
     def query(self, query: Query) -> Reply:
         """Answer one query in the state-machine process. Raises ``sqlite3.Error``."""

@@ -5,8 +5,8 @@ and the node resends from there. On disconnect the open transaction is *rolled b
 the last responses. So no entry is lost or applied twice, and the file never holds an entry whose response the node
 lacks.
 
-No other process can read the open database (``impl.chat.store.database``), so snapshots and searches read a pinned
-state over additional connections.
+No other process can read the open database (``impl.chat.store.database``), so snapshots, large queries
+and searches use additional connections.
 """
 
 from __future__ import annotations
@@ -79,7 +79,10 @@ class StateMachineServer:
         with closing(channel), suppress(Disconnected):
             request = channel.receive()
             if isinstance(request, protocol.Read):
-                yield from self._serve_reader(channel, request.number)
+                self._serve_reader(channel, request.number)
+                return
+            if isinstance(request, protocol.Search):
+                channel.send(self._respond(request))
                 return
             with self._main_lock:
                 try:
@@ -126,6 +129,9 @@ class StateMachineServer:
             case protocol.MarkCorrupt():
                 machine.mark_corrupt()
                 return protocol.Done()
+            case protocol.Search(query, expired_ms):
+                with machine.read_committed() as state:
+                    return protocol.SearchResult(*self._index.step(state, query, expired_ms))
             case protocol.Pin(is_snapshot):
                 number = secrets.randbits(NUMBER_BITS)  # must not collide with a previous process's numbers
                 self._pinned[number] = machine.open_snapshot() if is_snapshot else machine.open_reader()
@@ -170,7 +176,7 @@ class StateMachineServer:
             state.close()
         self._index.close()
 
-    def _serve_reader(self, channel: Channel[Request], number: int) -> Iterator[None]:
+    def _serve_reader(self, channel: Channel[Request], number: int) -> None:
         state = self._pinned.pop(number, None)
         if state is None:
             return  # it was pinned by a previous process
@@ -179,12 +185,8 @@ class StateMachineServer:
                 if isinstance(state, StateSnapshot):
                     state.write_to(lambda block: channel.send(protocol.SnapshotBlock(block)))
                     channel.send(protocol.SnapshotBlock(b""))
-                else:
-                    while isinstance(request := channel.receive(), protocol.Search):
-                        channel.send(protocol.SearchResult(self._index.answer(state, request.query)))
-                        yield
-                    if isinstance(request, protocol.RunQuery):
-                        channel.send(protocol.QueryResult(query_reader(state, request.query)))
+                elif isinstance(request := channel.receive(), protocol.RunQuery):
+                    channel.send(protocol.QueryResult(query_reader(state, request.query)))
             except Disconnected:
                 raise
             except Exception as error:  # re-raised in the node

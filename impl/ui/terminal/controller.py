@@ -296,7 +296,7 @@ class Controller:
             self.notify("Usage: /find WORDS")
             return
         while True:
-            page = await self.chats.retry(self._client.search, words, before=before, limit=1)
+            page = await self._client.search(words, before=before, limit=1)  # an error says how far indexing is
             if page.items or not page.next:
                 break
             before = page.next

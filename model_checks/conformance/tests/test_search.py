@@ -90,7 +90,7 @@ class Program:
         found, before = [], EVER
         while before:
             state = self.lockstep.machine.open_reader()
-            page = self.index.answer(state, SearchQuery(actor, words_in(text), before, limit))
+            page, _ = self.index.step(state, SearchQuery(actor, words_in(text), before, limit))
             state.close()
             if page is not None:
                 assert len(page.items) <= limit
@@ -182,7 +182,7 @@ def test_an_unusable_index_file_is_rebuilt(program, damage):
             file.write_bytes(b"x" * 9000)
         case _:  # of a state that was put back meanwhile
             with search.sqlite3.connect(file) as connection:
-                connection.execute("UPDATE taken SET last_id = last_id + 1000")
+                connection.execute("UPDATE progress SET last_id = last_id + 1000")
             connection.close()
     program.search(program.user(0), "tea")
     assert program.found == 2
@@ -194,7 +194,7 @@ def test_a_search_ends_in_time_though_it_has_found_nothing(program):
     for number in range(9):
         program.step("text", True, True, 0, number % 8)
     state = program.lockstep.machine.open_reader()
-    page = program.index.answer(state, SearchQuery(program.user(0), words_in("tea"), EVER, 9))
+    page, _ = program.index.step(state, SearchQuery(program.user(0), words_in("tea"), EVER, 9))
     state.close()
     assert page.items == ()
     assert page.next

@@ -92,6 +92,8 @@ UNCHECKED = {
     "max_wal_bytes": "a threshold that the last transaction may exceed",
     "snapshot_wal_bytes": "doubles after each abandoned snapshot",
     "search_index_batch": "the work of one step, not the size of a collection",
+    "search_index_bytes": "a threshold that the last read may exceed",
+    "search_max_backlog": "a threshold for refusing a search",
     "search_window_messages": "the work of one step",
     "dispatch_batch": "the work of one step",
     "max_turn_queries": "the work of one step",

@@ -8,6 +8,7 @@ from contextlib import suppress
 import pytest
 import trio
 
+from impl.chat import state_machine
 from impl.chat.search_index import SearchQuery, words_in
 from impl.chat.state_machine import ChatStateMachine
 from impl.http.header_formats import ID_MAX
@@ -27,13 +28,13 @@ async def search(chat, timeout_s):
 
 @pytest.mark.parametrize("request_", [backup, search])
 async def test_a_request_that_times_out_closes_its_connection(request_, tmp_path, virtual_clock, monkeypatch):
-    opened, open_snapshot, open_reader = [], ChatStateMachine.open_snapshot, ChatStateMachine.open_reader
+    opened, open_snapshot, open_reader = [], ChatStateMachine.open_snapshot, state_machine.open_reader
 
     def recorded(method):
         return lambda machine: opened.append(method(machine)) or opened[-1]
 
     monkeypatch.setattr(ChatStateMachine, "open_snapshot", recorded(open_snapshot))
-    monkeypatch.setattr(ChatStateMachine, "open_reader", recorded(open_reader))
+    monkeypatch.setattr(state_machine, "open_reader", recorded(open_reader))
     async with chatting(tmp_path, 1) as chat:
         chat.cluster.machines[1].disk_delay_s = 0.1
         for step in range(8):

@@ -4,15 +4,18 @@ import sqlite3
 from functools import partial
 
 import pytest
+import trio
+from structlog.testing import capture_logs
 
 from impl.chat import search_index
-from impl.chat.commands import MaySearch, Rejected
+from impl.chat.commands import CreateChat, DeleteChat, ForgetTexts, MaySearch, Rejected, Send, SendAbout
 from impl.chat.out_of_process import server
 from impl.chat.search_index import SearchIndex, SearchQuery, words_in
 from impl.chat.state_machine import ChatStateMachine
 from impl.http.header_formats import ID_MAX
 from impl.node.service import NotDone
-from impl.node.tests.chatting import chatting
+from impl.node.tests.chatting import OFTEN, chatting
+from impl.node.tests.scripted_cluster import ask
 from impl.runtime.limits import Limits
 
 
@@ -43,9 +46,127 @@ async def test_what_cannot_be_searched_now_is_not_done(tmp_path, virtual_clock, 
         def fail(*_):
             raise sqlite3.OperationalError("unable to open database file")
 
-        for of, name in ((search_index.SearchIndex, "answer"), (ChatStateMachine, "open_reader")):
+        for of, name in ((search_index.SearchIndex, "step"), (ChatStateMachine, "read_committed")):
             with monkeypatch.context() as broken:
                 broken.setattr(of, name, fail)
                 with pytest.raises(NotDone, match="unable to open"):
                     await found(chat.leader, chat.user, "tea")
         assert await found(chat.leader, chat.user, "tea") == ["tea"]
+
+
+@pytest.fixture
+def steps(monkeypatch):
+    """The query of each step of any index; None for the background's."""
+    queries, step = [], SearchIndex.step
+    monkeypatch.setattr(SearchIndex, "step", lambda *arguments: queries.append(arguments[2]) or step(*arguments))
+    return queries
+
+
+def in_index_files(machine, word):
+    return any(word in file.read_bytes() for file in machine.database_dir.glob("chat.db-search*"))
+
+
+@pytest.mark.usefixtures("everywhere")
+async def test_the_index_keeps_up_without_a_search_and_then_rests(tmp_path, virtual_clock, steps):
+    async with chatting(tmp_path, 1) as chat:
+        await chat.send_many(chat.leader, "tea ", 10)
+        await trio.sleep(3)
+        assert chat.leader._search.status == (11, 0, None)
+        await trio.sleep(10)
+        assert steps == [None]
+
+
+async def test_background_steps_force_no_commit(tmp_path, virtual_clock, steps):
+    async with chatting(tmp_path, 1, limits=Limits(commit_period_s=10.0)) as chat:
+        await chat.send(chat.leader, "tea")
+        await trio.sleep(3)
+        assert steps
+        assert chat.leader.raft.machine.uncommitted
+
+
+async def test_a_node_that_installs_a_snapshot_indexes_it(tmp_path, virtual_clock):
+    async with chatting(tmp_path, limits=Limits(search_index_period_s=0.1), **OFTEN) as chat:
+        late = chat.followers[0]
+        await chat.cluster.stop(late)
+        await chat.send_many(chat.leader, "tea ", 90)
+        node = await chat.cluster.start(late)
+        await trio.sleep(2)
+        assert node.statistics().applier.restored
+        assert node._search.status == (91, 0, None)
+
+
+async def test_a_rebuild_reports_its_progress(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1, limits=Limits(search_index_batch=5, search_max_backlog=3)) as chat:
+        await chat.send_many(chat.leader, "tea ", 19)
+        with capture_logs() as lines:
+            with pytest.raises(NotDone, match="25% done, about 15 messages to go") as refused:
+                await found(chat.leader, chat.user, "tea")
+            assert refused.value.reason == "indexing"
+            assert chat.leader.statistics().search_backlog == 15
+            await trio.sleep(3)
+        assert [line["percent"] for line in lines if "search index" in line["event"]] == [25, 50, 75, 100]
+        assert chat.leader.statistics().search_backlog == 0
+
+
+@pytest.mark.parametrize("error", [sqlite3.OperationalError("database or disk is full"), TypeError("a bug")])
+async def test_a_failing_index_is_retried_ever_more_seldom(error, tmp_path, virtual_clock, monkeypatch):
+    attempts = []
+
+    def fail(*_):
+        attempts.append(None)
+        raise error
+
+    async with chatting(tmp_path, 1, limits=Limits(search_index_period_s=0.1)) as chat:
+        with monkeypatch.context() as broken, capture_logs():
+            broken.setattr(SearchIndex, "step", fail)
+            for number in range(20):
+                await chat.send(chat.leader, f"tea {number}")
+                await trio.sleep(0.3)
+        assert 3 <= len(attempts) <= 6
+        await trio.sleep(7)
+        assert chat.leader._search.status.indexed == 21
+
+
+async def test_a_user_with_many_searches_delays_another_by_one_page(tmp_path, virtual_clock, steps):
+    async with chatting(tmp_path, 1) as chat:
+        chat.cluster.machines[1].disk_delay_s = 0.01
+
+        async def search(user):
+            await chat.leader.search(SearchQuery(user, words_in("tea"), ID_MAX, 9), timeout_s=3.0)
+
+        async with trio.open_nursery() as nursery:
+            for _ in range(20):
+                nursery.start_soon(search, chat.user)
+            await trio.sleep(0.25)
+            steps.clear()
+            await search(1)
+            assert [query.actor for query in steps].index(1) <= 1
+        assert not chat.leader._search._user_locks
+
+
+@pytest.mark.usefixtures("everywhere")
+@pytest.mark.parametrize("deleted", ["message", "chat", "user's texts"])
+async def test_deleted_words_leave_the_files_in_time_despite_a_restart(deleted, tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1, limits=Limits(max_erase_s=4.0, search_index_period_s=0.2)) as chat:
+        other = (await ask(chat.leader, CreateChat(chat.user, "t-other", "other"))).chat_id
+        await ask(chat.leader, Send(chat.user, other, "t-1", "xylophone"))
+        await ask(chat.leader, SendAbout(chat.user, other, "t-2", "edit", 2, "quagmire"))
+        await trio.sleep(1)
+        machine = chat.cluster.machines[1]
+        assert in_index_files(machine, b"xylophone")
+        assert in_index_files(machine, b"quagmire")
+        deletions = {
+            "message": SendAbout(chat.user, other, "t-3", "delete", 2, ""),
+            "chat": DeleteChat(chat.user, other),
+            "user's texts": ForgetTexts(chat.user, chat.user, 0),
+        }
+        await ask(chat.leader, deletions[deleted])
+        await chat.send(chat.leader, "tea")
+        assert await found(chat.leader, chat.user, "quagmire") == []
+        await chat.cluster.stop(1)
+        node = await chat.cluster.start(1)
+        await trio.sleep(3)
+        assert not in_index_files(machine, b"xylophone")
+        assert not in_index_files(machine, b"quagmire")
+        assert node._search.status.deleted_ms is None
+        assert await found(node, chat.user, "tea") == ["tea"]

@@ -17,7 +17,7 @@ class InThread(Process):
         self._connections = []
         self._threads = []
 
-    def connect(self):
+    def connect_if_running(self):
         ours, theirs = socket.socketpair()
         self._connections.append(theirs)
         self._threads.append(threading.Thread(target=self.server.serve, args=[theirs], daemon=True))

@@ -4,7 +4,7 @@ import { Chat } from "./chat.js";
 import { EventStream } from "./event_stream.js";
 import { Outbox } from "./outbox.js";
 import { formatDay, h, promptText, reuseIfEqual, setChildren, showToast } from "./dom.js";
-import { isChatLost, newTransactionId } from "./cluster.js";
+import { isChatLost, newTransactionId, NoResponse } from "./cluster.js";
 import { showAccount } from "./account_dialog.js";
 
 export class ChatList {
@@ -109,9 +109,22 @@ export class ChatList {
   async search() {
     const text = this.words.value.trim();
     if (!text) return this.draw();
-    this.list.replaceChildren(h("p", { className: "empty" }, "Searching …"));
-    const { items } = await this.cluster.request("GET", `/v1/search?text=${encodeURIComponent(text)}&limit=50`);
-    if (this.words.value.trim() !== text) return;
+    const isCurrent = () => this.words.value.trim() === text;
+    const show = (note) => isCurrent() && this.list.replaceChildren(h("p", { className: "empty", role: "status" }, note));
+    show("Searching …");
+    let [items, next, progress] = [[], null, null];
+    const onRetry = ({ reason, detail }) => reason === "indexing" && show((progress = detail));
+    try {
+      do { // a page that ran out of time may be empty
+        const path = `/v1/search?text=${encodeURIComponent(text)}&limit=50${next ? `&before=${next}` : ""}`;
+        ({ items, next } = await this.cluster.request("GET", path, { onRetry }));
+      } while (next && !items.length && isCurrent());
+    } catch (error) {
+      if (progress && error instanceof NoResponse) return; // the progress stays on display
+      show("The search failed.");
+      throw error;
+    }
+    if (!isCurrent()) return;
     const found = items.filter((item) => this.chats.has(item.chat_id)).map((item) =>
       h(
         "a",

@@ -78,9 +78,9 @@ export class Cluster {
 
   /**
    * Return the response to a request. A write is retried under the same transaction id until a node reports its outcome,
-   * so it takes effect only once.
+   * so it takes effect only once. ``onRetry`` receives each problem that leads to a retry.
    */
-  async request(method, path, { body, transaction, timeout_ms = 20_000, signal } = {}) {
+  async request(method, path, { body, transaction, timeout_ms = 20_000, signal, onRetry } = {}) {
     const writes = method !== "GET";
     const headers = this.headers({
       ...(body && { "Content-Type": "application/json" }),
@@ -101,6 +101,7 @@ export class Cluster {
         if (response.ok) return content;
         if (response.status < 500 && response.status !== 429) throw new RequestRejected(response.status, content);
         if (response.status === 429 && timeout_ms < 60_000) throw new RequestRejected(response.status, content);
+        onRetry?.(content);
         this.next(); // this node may be partitioned
       } catch (error) {
         if (error instanceof RequestRejected || signal?.aborted) throw error;

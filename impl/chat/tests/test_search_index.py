@@ -1,0 +1,213 @@
+"""The search index: the work of its steps, its words, and what happens when it fails."""
+
+import shutil
+import sqlite3
+import sys
+import threading
+
+import pytest
+
+from impl.chat import search_index
+from impl.chat.search_index import SearchIndex, SearchQuery, words_in
+from impl.chat.snowflake import ID_MAX
+from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store.tests.test_read_transactions import pinned_pages
+from impl.runtime.limits import Limits
+
+USER = 1
+
+
+class Indexed:
+    """A state whose rows are written directly, and its index. ``work`` counts SQLite's instructions for both."""
+
+    def __init__(self, folder, texts, **limits):
+        folder.mkdir(exist_ok=True)
+        self.machine, self.folder, self.work, self.last_id = ChatStateMachine.open(folder / "chat.db"), folder, 0, 0
+        self.index = SearchIndex(self.machine.path, Limits(**limits), self.connect, lambda: 0.0)
+        self.write(f"INSERT INTO chats VALUES (1, 'tea'); INSERT INTO members (chat_id, user_id) VALUES (1, {USER})")
+        self.add(texts)
+
+    def count(self):
+        self.work += 1
+
+    def connect(self, *arguments, **options):
+        connection = sqlite3.connect(*arguments, **options)
+        connection.set_progress_handler(self.count, 1)
+        return connection
+
+    def write(self, script):
+        self.machine.database.conn.executescript(script)
+
+    def add(self, texts):
+        rows = [*enumerate(texts, self.last_id + 1)]
+        self.last_id += len(rows)
+        self.machine.database.conn.executemany("INSERT INTO messages VALUES (?1, 1, ?1, 'text', 1, '', ?2)", rows)
+        self.write(f"UPDATE progress SET last_id = {self.last_id}")
+
+    def erase(self, message_id):
+        self.write(
+            f"UPDATE messages SET text = '' WHERE message_id = {message_id};"
+            "INSERT INTO forgotten SELECT coalesce(max(log_index), 0) + 1 FROM forgotten"
+        )
+
+    def step(self, query=None, expired_ms=0):
+        with self.machine.read_committed() as state:
+            state.set_progress_handler(self.count, 1)
+            return self.index.step(state, query, expired_ms)
+
+    def search(self, text):
+        while (page := self.step(SearchQuery(USER, words_in(text), ID_MAX, 9))[0]) is None:
+            pass
+        return [item.message.message_id for item in page.items]
+
+    def files(self):
+        return b"".join(file.read_bytes() for file in sorted(self.folder.glob("chat.db-search*")))
+
+    def close(self):
+        self.index.close()
+        self.machine.close()
+
+
+@pytest.fixture
+def indexed(tmp_path):
+    made = []
+    yield lambda *arguments, **limits: made.append(Indexed(tmp_path / str(len(made)), *arguments, **limits)) or made[-1]
+    for one in made:
+        one.close()
+
+
+def test_a_search_after_an_erasure_costs_the_same_with_more_messages_windows_and_chats(indexed):
+    work = []
+    for size in (100, 1000):
+        both = indexed(["rare tea", "rare tea", *["tea"] * size], search_index_batch=20, search_window_messages=20)
+        both.write(f"INSERT INTO members (chat_id, user_id) SELECT seq + 1, {USER} FROM messages")
+        both.search("tea")
+        both.index._current.connection.executescript("INSERT INTO texts (texts) VALUES ('optimize')")  # one segment
+        both.erase(2)
+        both.work = 0
+        assert both.search("rare tea") == [1]
+        work.append(both.work)
+    assert work[1] < 1.1 * work[0]
+
+
+def test_a_page_reads_one_window_of_words_that_never_meet(indexed):
+    both = indexed(["odd even", *["odd", "even"] * 50], search_index_batch=10, search_window_messages=10)
+    assert both.search("odd even") == [1]
+    statements = []
+    both.index._current.connection.set_trace_callback(statements.append)
+    both.index._timer_s = iter(range(9)).__next__
+    page, _ = both.step(SearchQuery(USER, words_in("odd even"), 91, 9))
+    assert (page.items, page.next) == ((), 81)
+    assert sum('"even" "odd" "\u00a781"' in statement for statement in statements) == 1
+
+
+def test_a_batch_is_bounded_in_bytes_and_takes_few_calls(indexed):
+    both = indexed(["tea " * 100] * 1000, search_index_bytes=150_000)
+    assert both.step()[1] == (500, 500, None)
+    statements = []
+    both.index._current.connection.set_trace_callback(statements.append)
+    assert both.step()[1] == (1000, 0, None)
+    assert len([statement for statement in statements if not statement.startswith("--")]) < 10
+
+
+def test_a_step_without_news_writes_nothing(indexed):
+    both = indexed(["tea"])
+    both.step()
+    before = both.files()
+    both.step()
+    assert both.search("tea") == [1]
+    assert both.files() == before
+
+
+@pytest.mark.long
+def test_the_index_splits_texts_as_queries_are_split(indexed):
+    characters = [*map(chr, range(0x250)), *"\u0301\u093f\u2028\u3000\u8336\ufdfa\uff21\U0001f375", chr(sys.maxunicode)]
+    texts = [f"A{number}{character}b{number}" for number, character in enumerate(characters)]
+    both = indexed(texts)
+    for message_id, text in enumerate(texts, 1):
+        assert message_id in both.search(text), ascii(text)
+
+
+def test_a_replacement_is_built_in_steps_while_searches_go_on(indexed):
+    both = indexed(["xylophone", "quagmire", *["tea"] * 8], search_index_batch=3)
+    both.search("tea")
+    both.erase(1)
+    assert both.step()[1] == (10, 0, 0)
+    assert not (both.folder / "chat.db-search-next").exists()
+    both.step(expired_ms=1)
+    both.erase(2)  # the replacement has it already
+    both.write("UPDATE progress SET stamp_ms = 5")
+    both.index.close()
+    for _ in range(3):
+        assert b"xylophone" in both.files()
+        assert len(both.search("tea")) == 8
+        _, status = both.step(expired_ms=1)
+    assert b"xylophone" not in both.files()
+    assert status.deleted_ms == 5
+    while both.step(expired_ms=6)[1].deleted_ms is not None:
+        pass
+    assert b"quagmire" not in both.files()
+
+
+def test_a_deleted_index_takes_its_replacement_along(indexed):
+    both = indexed(["xylophone", "quagmire", *["tea"] * 8], search_index_batch=3)
+    both.search("tea")
+    both.erase(1)
+    both.step(expired_ms=1)
+    both.erase(2)
+    both.index.close()
+    (both.folder / "chat.db-search").unlink()
+    both.search("tea")
+    assert b"quagmire" not in both.files()
+
+
+def test_a_nearly_full_disk_stops_a_build_but_not_erasure(indexed, monkeypatch):
+    both = indexed(["xylophone", *["tea"] * 8], search_index_batch=3)
+    both.search("tea")
+    both.erase(1)
+    monkeypatch.setattr(shutil, "disk_usage", lambda path, real=shutil.disk_usage: real(path)._replace(free=2**20))
+    for _ in range(2):
+        with pytest.raises(sqlite3.OperationalError, match="MiB free"):
+            both.step(expired_ms=1)
+        assert b"xylophone" not in both.files()
+        assert b"tea" not in both.files()
+
+
+def test_an_index_that_is_ahead_of_the_state_is_kept(indexed):
+    both = indexed(["tea"] * 9, search_index_batch=2, search_window_messages=2)
+    both.search("tea")
+    both.index.close()
+    both.write("DELETE FROM messages WHERE message_id > 5; UPDATE progress SET last_id = 5")
+    both.last_id = 5
+    assert both.step()[1].backlog == 0
+    both.add(["milk tea"] * 4)
+    assert both.search("milk") == [9, 8, 7, 6]
+    assert both.search("tea") == [*range(9, 0, -1)]
+
+
+def test_the_state_is_not_pinned_while_the_index_is_written_nor_after_a_failure(indexed, monkeypatch):
+    both, pinned = indexed(["tea"]), []
+
+    def fail(*_):
+        pinned.append(pinned_pages(both.machine))
+        raise sqlite3.OperationalError("disk I/O error")
+
+    monkeypatch.setattr(search_index, "_insert", fail)
+    with pytest.raises(sqlite3.OperationalError):
+        both.step()
+    with pytest.raises(sqlite3.OperationalError) as failure:
+        both.search("tea")
+    assert pinned[0] == 0
+    assert pinned_pages(both.machine) == 0, failure  # its traceback is still alive
+
+
+def test_closing_the_state_waits_for_a_view_and_refuses_later_ones(indexed):
+    machine = indexed([]).machine
+    closer = threading.Thread(target=machine.close)
+    with machine.read_committed():
+        closer.start()
+        closer.join(0.05)
+        assert closer.is_alive()
+    closer.join()
+    with pytest.raises(sqlite3.OperationalError, match="closed"), machine.read_committed():
+        pass
