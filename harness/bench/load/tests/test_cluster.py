@@ -21,7 +21,6 @@ from harness.bench.load.cluster import (
     tmpfs_warning,
 )
 from harness.bench.load.generator import Stats
-from harness.bench.load.http1 import message_length
 from harness.bench.load.results import Load, NodeUsage, summarize_loads, summarize_run
 from harness.bench.load.runner import (
     run_checked_load,
@@ -152,15 +151,17 @@ def forgetting(history):
     return history
 
 
-def answers(address, asks):
+def answers(address, asks, codec):
     """What the server at this address answers to one request after the other."""
     with socket.create_connection(address, 60) as connection:
         for request in asks:
-            connection.sendall(request.data)
-            answer = b""
-            while not message_length(answer):
-                answer += connection.recv(1 << 16)
-            yield answer
+            codec.send(request.data, None)
+            while codec.waiting:
+                connection.sendall(codec.unsent)
+                codec.unsent = b""
+                data = connection.recv(1 << 16)
+                assert data, "the connection was closed"
+                yield from (answer for _, answer in codec.receive(data))
 
 
 @pytest.mark.long
@@ -174,7 +175,8 @@ def test_a_real_node_does_what_every_workload_asks(tmp_path, monkeypatch):
         system = telegraft_system(urls, loads)
         for name, workload in system.workloads.items():
             asks = [workload.next_request(number % 2) for number in range(4)]
-            found = list(answers(parse_url(urls[0]), asks))
+            found = list(answers(parse_url(urls[0]), asks, workload.new_codec(0)))
+            assert len(found) == len(asks)
             assert all(map(workload.is_success, found)), (name, found)
             sent = [request.command.txn_id for request in asks if isinstance(request.command, commands.Send)]
             assert len(set(sent)) == len(sent)
