@@ -137,10 +137,12 @@ async def test_a_user_with_many_searches_delays_another_by_one_page(tmp_path, vi
         async with trio.open_nursery() as nursery:
             for _ in range(20):
                 nursery.start_soon(search, chat.user)
-            await trio.sleep(0.25)
+            while not steps:
+                await trio.sleep(0.005)
             steps.clear()
             await search(1)
             assert [query.actor for query in steps].index(1) <= 1
+        assert len(steps) == 20
         assert not chat.leader._search._user_locks
 
 
