@@ -23,6 +23,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+from structlog.testing import capture_logs
 from typer.testing import CliRunner
 
 from harness.run.run_folder import load_params
@@ -39,6 +40,10 @@ from impl.chat.commands import (
     ReadMessages,
 )
 from impl.chat.node.node import ChatNode
+from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store.database import Origin, open_read_only
+from impl.chat.store.migration import FORMAT_3_SCHEMA
+from impl.chat.store.tests.test_database import copy_of
 from impl.cli.app import build
 from impl.cli.restore import restore
 from impl.node.tests.scripted_cluster import ScriptedCluster, ask
@@ -149,6 +154,43 @@ async def test_the_log_replays_to_the_stored_state(released: Path, tmp_path: Pat
     async with StoredCluster(tmp_path / "group").running() as group:
         await group.settled()
         assert len(set(group.digests().values())) == 1
+
+
+@pytest.mark.long
+def test_the_migration_can_be_interrupted_at_any_statement(released: Path, tmp_path: Path):
+    """The files are copied before each statement, as a crash would leave them. Every copy opens with the same state,
+    and with the schema of a new database."""
+    unpack(released / "group.tar.xz", tmp_path)
+    path = tmp_path / "group" / "node-1" / "data" / "chat.db"
+    with open_read_only(path) as connection:
+        origin = Origin(*connection.execute("SELECT cluster, group_number, incarnation FROM origin").fetchone())
+    copies: list[Path] = []
+
+    def crash(statement: str) -> None:
+        if statement.startswith(("COMMIT", "ALTER", "UPDATE", "DELETE", "CREATE INDEX leavable", "PRAGMA wal_check")):
+            copies.append(copy_of(path, tmp_path / f"crash-{len(copies)}"))
+
+    def connect(*arguments, **options) -> sqlite3.Connection:
+        connection = sqlite3.connect(*arguments, **options)
+        connection.set_trace_callback(crash)
+        return connection
+
+    def contents(machine: ChatStateMachine):
+        with closing(machine):
+            names = {name for (name,) in machine.database.conn.execute("SELECT name FROM sqlite_schema")}
+            assert names >= FORMAT_3_SCHEMA.keys()
+            tables = (
+                machine.database.conn.execute(f"SELECT * FROM {one}").fetchall() for one in ("members", "mentions")
+            )
+            return machine.digest(), *tables
+
+    with capture_logs() as events:
+        wanted = contents(ChatStateMachine.open(path, origin, connect=connect))
+        assert contents(ChatStateMachine.open(path, origin)) == wanted
+    assert [event.get("creating") for event in events] == [*FORMAT_3_SCHEMA, None]
+    assert len(copies) > 2 * len(FORMAT_3_SCHEMA)
+    for copy in copies:
+        assert contents(ChatStateMachine.open(copy, origin)) == wanted
 
 
 async def test_a_backup(released: Path, tmp_path: Path, virtual_clock):

@@ -110,6 +110,9 @@ class Limits:
 
     # --- the chat's database ------------------------------------------------------------------------------------------
 
+    step_units: int = 250
+    """The work of one log entry of a large deletion (``impl.chat.rules.steps``): a few milliseconds. The leader writes
+    it into the entry, so replicas need not agree on it."""
     max_cached_members: int = 100_000
     """The limit on cached memberships and chat lengths: about 20 MB. A full cache is cleared."""
     max_cached_page_characters: int = 8_000_000

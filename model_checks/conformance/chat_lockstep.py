@@ -21,6 +21,7 @@ import msgspec
 from impl.chat import commands as impl
 from impl.chat.rules import accounts as impl_accounts
 from impl.chat.rules import erasure as impl_erasure
+from impl.chat.rules import steps as impl_steps
 from impl.chat.rules import user_views as impl_user_views
 from impl.chat.rules.accounts import EVERY_NAME, SELECT_SESSION
 from impl.chat.rules.idempotency import body_of, scope_of
@@ -86,6 +87,7 @@ def _assert_same_declarations() -> None:
         assert getattr(spec_sessions, limit) == getattr(impl_accounts, limit)
     for limit in ("DELETE_LIMIT", "ERASE_SCAN_LIMIT"):
         assert getattr(erasure, limit) == getattr(impl_erasure, limit)
+    assert (erasure.LEAVE_UNITS, erasure.BYTES_PER_UNIT) == (impl_steps.LEAVE_UNITS, impl_steps.BYTES_PER_UNIT)
     for limit in ("UNREAD_WINDOW", "MENTION_SCAN_LIMIT"):
         assert getattr(user_views, limit) == getattr(impl_user_views, limit)
     assert spec.RETENTION_MS == RETENTION_MS
@@ -205,6 +207,8 @@ def implemented_state(machine: ChatStateMachine) -> LogicalState:
         )
         moderators = _users_in(connection, "roles", chat_id, "role = 'moderator'")
         members = _users_in(connection, "members", chat_id)
+        if connection.execute("SELECT 1 FROM implicit_guests WHERE chat_id = ?", (chat_id,)).fetchone():
+            guests = members.union(guests or ())
         topics = connection.execute("SELECT topic FROM topics WHERE chat_id = ?", (chat_id,)).fetchone() or ("",)
         chats.append(spec.Chat(chat_id, name, log, members, guests, owner, moderators, *topics))
     ((last_id, time_ms, stamp_ms),) = connection.execute("SELECT last_id, time_ms, stamp_ms FROM progress").fetchall()
@@ -259,6 +263,8 @@ class Lockstep:
         self.state = accounts.initial()
         self.last_index = machine.applied_index
         self.term = 1
+        self.step_limit = 0
+        """The step limit that the leader gives to the next entries; 0 as in earlier releases."""
         self.agrees = True
         """Whether the last comparison succeeded; after a divergence neither side can be used any more."""
         assert self.last_index == 0, "lockstep begins with an empty database"
@@ -275,7 +281,7 @@ class Lockstep:
             assert not isinstance(reply, tuple)  # each step has an entry of its own
             wanted: account_types.Reply | None = None
             if step is not None:
-                self.state, decided = accounts.apply(self.state, step)
+                self.state, decided = accounts.apply(self.state, step, self.step_limit)
                 wanted = accounts.visible_reply(self.state, step, decided)
             self._compare(f"entry {entry.index}, {step}", wanted, None if reply is None else to_spec(reply))
             expected.append(wanted)
@@ -304,7 +310,8 @@ class Lockstep:
         if step is None:
             self.term += 1
             return Entry(self.last_index, self.term, b"")
-        return Entry(self.last_index, self.term, impl.encode_command(to_impl(step)))
+        command = impl.with_step_limit(cast("impl.Write", to_impl(step)), self.step_limit)
+        return Entry(self.last_index, self.term, impl.encode_command(command))
 
     def _compare(self, what: str, wanted: object, found: object) -> None:
         if not same(wanted, found):

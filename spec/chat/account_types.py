@@ -245,7 +245,7 @@ class Done(NamedTuple):
 
 
 class DoneInPart(NamedTuple):
-    """Response: a batched deletion is unfinished, so repeat the command (``ForgetTexts`` with ``after=next``)."""
+    """Response: only one step of the work is done, so repeat the command (``ForgetTexts`` with ``after=next``)."""
 
     next: int
 

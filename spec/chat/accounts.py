@@ -28,9 +28,12 @@ creating a user of that name. The user leaves its chats, and those it owns get a
 id that no longer belongs to a user. The name is never reused, because people would mistake the new user for the old one
 and old texts mention it; the service keeps a digest of the name for this purpose.
 
-*Deletion.* A chat is deleted with all its messages, and users may erase everything they wrote. Both proceed in bounded
-batches, one per command, so they work for chats of any length: the caller repeats the command until it returns
-``Done``. The first batch of a chat deletion removes all members and prevents joining.
+*Deletion.* A chat is deleted with all its messages, and users may erase everything they wrote.
+
+*Steps.* Deleting a chat, erasing a user's texts, closing an account and deleting a message with its edits can be any
+amount of work. The leader therefore gives such a command a *step limit*. A command that exceeds it does a part of the
+work and returns ``DoneInPart``, which is never stored for retries, and the caller repeats it. The first step of a chat
+deletion makes the chat private.
 
 *Retries.* These commands are idempotent and have no transaction ids: the secret identifies a repeated login, and the
 hash a repeated password change.
@@ -78,7 +81,9 @@ from spec.chat.account_types import (
 from spec.chat.erasure import (
     close_account,
     delete_chat,
+    excess_edits,
     forget_texts,
+    without_texts,
 )
 from spec.chat.sessions import (
     is_open,
@@ -99,7 +104,7 @@ def initial() -> State:
     return State()
 
 
-def apply(state: State, command: Command) -> tuple[State, Reply]:
+def apply(state: State, command: Command, step_limit: int = 0) -> tuple[State, Reply]:
     """Return the new state and the response for any command, without side effects. Queries leave the state as is."""
     request = command.command if isinstance(command, InSession) else command
     if isinstance(request, chat.Write | AccountWrite | PersonalWrite):
@@ -127,7 +132,7 @@ def apply(state: State, command: Command) -> tuple[State, Reply]:
     if isinstance(request, AccountQuery):
         return state, query(state, request)
     if isinstance(request, AccountWrite):
-        return write(state, request, session_id)
+        return write(state, request, session_id, step_limit)
     if isinstance(request, PersonalQuery):
         return state, personal.query(state.personal, state.chat, request)
     if isinstance(request, PersonalWrite):
@@ -136,6 +141,10 @@ def apply(state: State, command: Command) -> tuple[State, Reply]:
     changed, reply = chat.apply(state.chat, request)
     if isinstance(reply, chat.Users):
         return state, personal.with_profiles(state.personal, reply)
+    if isinstance(request, chat.SendAbout) and request.kind == "delete" and changed.last_id > state.chat.last_id:
+        edits = excess_edits(state, request, step_limit)
+        if edits:
+            return without_texts(state, edits), DoneInPart(0)
     return state._replace(chat=changed), reply
 
 
@@ -149,7 +158,7 @@ def visible_reply(state: State, command: Command, reply: Reply) -> Reply:
     return chat.visible_reply(state.chat, request, reply)
 
 
-def write(state: State, command: AccountWrite, session_id: int) -> tuple[State, Reply]:
+def write(state: State, command: AccountWrite, session_id: int, step_limit: int = 0) -> tuple[State, Reply]:
     """Apply a write that passed the session checks. ``session_id`` is 0 outside a session."""
     if isinstance(command, Register):
         create = chat.CreateUser(command.txn_id, command.username, command.proposed_id)
@@ -195,11 +204,11 @@ def write(state: State, command: AccountWrite, session_id: int) -> tuple[State, 
     if isinstance(command, MakeToken):
         return make_token(state, command)
     if isinstance(command, CloseAccount):
-        return close_account(state, command)
+        return close_account(state, command, step_limit)
     if isinstance(command, DeleteChat):
-        return delete_chat(state, command)
+        return delete_chat(state, command, step_limit)
     if isinstance(command, ForgetTexts):
-        return forget_texts(state, command)
+        return forget_texts(state, command, step_limit)
     if isinstance(command, EndSession):
         return remove_session(state, command.actor, command.session_id), Done()
     if isinstance(command, EndOtherSessions):

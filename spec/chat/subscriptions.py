@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from spec.chat import Chat, Message, State, affected_members
+from spec.chat import Chat, Message, State, affected_members, departing_user
 
 
 class Event(NamedTuple):
@@ -38,8 +38,8 @@ def events_after(state: State, user_id: int, position: int, only_chat: int | Non
 
 def visible(chat: Chat, user_id: int) -> tuple[Message, ...]:
     """Return the messages of a chat that a subscriber receives: all since joining or, for a former member, only the
-    message that ended the membership."""
+    last message that ended a membership. The deletion of a chat removes members without a message."""
     membership_changes = [message for message in chat.messages if user_id in affected_members(message)]
     if user_id in chat.members:
         return chat.messages[membership_changes[-1].seq - 1 :]
-    return tuple(membership_changes[-1:])
+    return tuple(message for message in membership_changes if departing_user(message) == user_id)[-1:]

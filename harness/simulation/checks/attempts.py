@@ -52,6 +52,7 @@ from impl.client.requests import Request
 from impl.client.retry_loop import SendOutcome
 from impl.http import header_formats, problems
 from impl.raft import Core
+from impl.runtime.limits import DEFAULT_LIMITS
 from spec import chat
 from spec.chat import account_types as account
 from spec.chat.sessions import password_of
@@ -61,6 +62,7 @@ COVERAGE = (
     "retry answered from a stored response",
     "sends coalesced by the client",
     "messages sent on a WebSocket",
+    "write done in several steps",
     "unknown outcome that committed",
     "unknown outcome that did not commit",
 )
@@ -75,6 +77,9 @@ _GUARDS = (problems.REACHABLE.type, problems.FOREIGN_PAGE.type)
 
 _MULTI_STEP = {"create_chat", "chat", "search", *api_model.CHECKED_PASSWORDS, *api_model.NEW_PASSWORDS}
 """The endpoints that take several steps, each with its own timeout."""
+
+_DELETIONS = {"delete", "delete_chat", "forget_own_messages", "forget_messages", "close_account"}
+"""The endpoints that do so if a run has a small step limit."""
 
 
 @dataclass(eq=False)
@@ -241,7 +246,14 @@ class AttemptChecker:
                 self._asked[_key(command)].append(part)
         for call in _CALLS.get():
             call += attempt.parts
-        if _is_specified(name) and name not in _MULTI_STEP and "before" not in q.query and not uses_socket(request):
+        has_steps = name in _DELETIONS and self._cluster.limits.step_units < DEFAULT_LIMITS.step_units
+        if (
+            _is_specified(name)
+            and name not in _MULTI_STEP
+            and not has_steps
+            and "before" not in q.query
+            and not uses_socket(request)
+        ):
             steps = 3 if "Authorization" in request.headers else 1  # the token is looked up, and its use recorded
             self._check_in_time(attempt, steps * self._cluster.limits.request_timeout_s, 0.0)
         return attempt
@@ -347,6 +359,9 @@ class AttemptChecker:
             session_id, secret = header_formats.read_token(found["token"])
             found["token"] = session_id, digest_of(secret)
         writes, chat_id = self._writes_of(part), getattr(part.commands[0], "chat_id", 0)
+        steps = [write for write in writes if isinstance(write.reply, account.DoneInPart)]
+        writes = [write for write in writes if write not in steps]  # only the last step may be reported
+        self._journal.coverage["write done in several steps"] += bool(steps and part.outcome == "done")
         wanted = [api_model.response_to_write(attempt.question, write) for write in writes]
         matching = [write for write, one in zip(writes, wanted, strict=True) if _matches(found, one)]
         answers = f"node {attempt.node_id} answers {name_of(part.commands[0])} with"
@@ -454,11 +469,11 @@ def _is_specified(endpoint: str) -> bool:
 
 def _allows(part: _Part, write: CommittedWrite) -> bool:
     """Return whether what the client was told, if anything, leaves room for this committed write."""
-    if part.outcome in ("done", "unknown") or isinstance(write.reply, account.DoneInPart):
+    if part.outcome in ("done", "unknown"):
         return True
     if part.outcome == "not done":
         return False
-    return isinstance(write.reply, chat.Rejected) or len(part.commands) > 1
+    return isinstance(write.reply, chat.Rejected | account.DoneInPart) or len(part.commands) > 1
 
 
 class CheckedClient(Client):

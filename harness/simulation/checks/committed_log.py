@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Event, Journal
-from impl.chat.commands import in_session
+from impl.chat.commands import WriteInSteps, in_session
 from impl.chat.state_machine import writes_of
 from impl.raft import Core
 from impl.raft.events import Effects
@@ -40,6 +40,7 @@ class CommittedWrite(NamedTuple):
     command: Any
     reply: Any
     proposed_s: float
+    step_limit: int = 0
 
     def __str__(self) -> str:
         return f"{name_of(self.command)} (entry {self.log_index})"
@@ -93,10 +94,10 @@ def contrast(found: Any, wanted: Any) -> tuple[str, Callable[[Any], str]]:
     return f"{label}{show(found)}, but the specification requires {show(wanted)}", show
 
 
-def execute(state: State, session_id: int, command: Any) -> tuple[State, Any]:
+def execute(state: State, session_id: int, command: Any, step_limit: int = 0) -> tuple[State, Any]:
     """Run a command on the specification. Return the new state, and the reply as the caller sees it."""
     command = InSession(session_id, command) if session_id else command
-    state, reply = accounts.apply(state, command)
+    state, reply = accounts.apply(state, command, step_limit)
     return state, accounts.visible_reply(state, command, reply)
 
 
@@ -191,7 +192,7 @@ class CommittedLog:
 
     def _fail_reply(self, node_id: int, write: CommittedWrite, found: Any) -> None:
         def answer(state: State) -> Any:
-            return execute(state, write.session_id, write.command)[1]
+            return execute(state, write.session_id, write.command, write.step_limit)[1]
 
         def scope(one: CommittedWrite) -> list[Any]:
             return [getattr(one.command, name, None) for name in ("txn_id", "chat_id", "actor", "username")]
@@ -210,12 +211,13 @@ class CommittedLog:
             batch, proposed_s = writes_of(entry), self._proposed_s[entry.index, entry.term]
             if batch.proposed_id <= state.chat.last_id:  # its ids could carry into the group bits
                 self._journal.fail("stamp-order", f"the stamp of entry {entry.index} is not above all earlier ids")
-            for session_id, plain in map(in_session, batch.commands):
+            for wrapped in batch.commands:
+                session_id, plain = in_session(wrapped)
                 command = to_spec(plain)._replace(proposed_id=batch.proposed_id)
-                state, reply = self._execute(state, session_id, command)
-                writes.append(
-                    CommittedWrite(entry.index, len(self.writes) + len(writes), session_id, command, reply, proposed_s)
-                )
+                limit = wrapped.step_limit if isinstance(wrapped, WriteInSteps) else 0
+                state, reply = self._execute(state, session_id, command, limit)
+                position = len(self.writes) + len(writes)
+                writes.append(CommittedWrite(entry.index, position, session_id, command, reply, proposed_s, limit))
         self.entries.append(entry)
         self.states.append(state)
         self.writes += writes
@@ -224,12 +226,13 @@ class CommittedLog:
             for observe in self.on_write:
                 observe(write)
 
-    def _execute(self, state: State, session_id: int, command: Any) -> tuple[State, Any]:
+    def _execute(self, state: State, session_id: int, command: Any, step_limit: int) -> tuple[State, Any]:
         """Run a write. The specification scans all stored responses, so it gets only the one that can concern it."""
         if not isinstance(command, chat.WriteOnChat):
-            return execute(state, session_id, command)
+            return execute(state, session_id, command, step_limit)
         scope, others = chat.scope_of(command), state.chat.responses
-        state, reply = execute(_with_responses(state, self._responses.get(scope, ())), session_id, command)
+        state = _with_responses(state, self._responses.get(scope, ()))
+        state, reply = execute(state, session_id, command, step_limit)
         self._responses[scope] = state.chat.responses
         return _with_responses(state, others), reply
 

@@ -6,8 +6,6 @@ the same response after the same delay. Each node rate-limits attempts per accou
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from impl.api import schemas
 from impl.api.auth.password_strength import guessable_pieces
 from impl.api.auth.sessions import session_id_of
@@ -166,24 +164,17 @@ class AccountEndpoints(EndpointGroup):
     @Operation("DELETE", "/v1/users/me/messages")
     async def forget_own_messages(self, actor: Caller) -> schemas.Done:
         """Erase the text of all of the caller's messages, in all chats."""
-        return await self._run_incrementally(lambda after: commands.ForgetTexts(actor, actor, after))
+        return await self._done(commands.ForgetTexts(actor, actor, 0))
 
     @Operation("DELETE", "/v1/users/{user}/messages", problems=(problems.NOT_AN_ADMINISTRATOR,))
     async def forget_messages(self, actor: Caller, user_id: UserId) -> schemas.Done:
         """Erase the text of all of a user's messages, even if the account is closed. Administrators only."""
-        return await self._run_incrementally(lambda after: commands.ForgetTexts(actor, user_id, after))
+        return await self._done(commands.ForgetTexts(actor, user_id, 0))
 
     @Operation("DELETE", "/v1/chats/{chat}", problems=(problems.NOT_ALLOWED,))
     async def delete_chat(self, actor: Caller, chat: ChatId) -> schemas.Done:
         """Delete a chat and its messages. Owner and administrators only."""
-        return await self._run_incrementally(lambda _: commands.DeleteChat(actor, chat))
-
-    async def _run_incrementally(self, next_step: Callable[[int], commands.Command]) -> schemas.Done:
-        """Execute a long operation as a series of commands, each resuming where the last stopped, until it is done."""
-        reply = await self._run(next_step(0))
-        while isinstance(reply, commands.DoneInPart):
-            reply = await self._run(next_step(reply.next))
-        return schemas.Done()
+        return await self._done(commands.DeleteChat(actor, chat))
 
     @Operation("PUT", "/v1/users/{user}/password", problems=(problems.NOT_AN_ADMINISTRATOR,))
     async def reset_password(self, actor: Caller, user_id: UserId, body: schemas.AnotherPassword) -> schemas.Done:

@@ -8,15 +8,17 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TypeVar
 
+import msgspec
+
 from impl.api import error_mapping, schemas
 from impl.api.auth.passwords import Passwords
 from impl.api.rate_limiter import RateLimiter
-from impl.chat.commands import Command, Page, Reply
+from impl.chat.commands import Command, DoneInPart, ForgetTexts, Page, Reply
 from impl.chat.service import ChatService
 from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.http.limits import LOGIN_LIMIT_PER_ACCOUNT, LOGIN_LIMIT_PER_ADDRESS
 from impl.node.environment import Environment
-from impl.node.service import ClusterService, Consistency
+from impl.node.service import ClusterService, Consistency, NotDone, OutcomeUnknown
 from impl.runtime.steps import in_steps
 
 Expected = TypeVar("Expected")
@@ -53,7 +55,7 @@ class EndpointGroup:
     async def _run(self, command: Command, consistency: Consistency = "linearizable") -> Reply:
         """Execute a command and return its reply. Raises ``Problem`` for a rejection."""
         reply = await self._service.execute(command, timeout_s=self._request_timeout_s, consistency=consistency)
-        return error_mapping.accepted(command, reply)
+        return error_mapping.accepted(command, await self._finish(command, reply))
 
     async def _done(self, command: Command) -> schemas.Done:
         """Execute a command whose reply carries no information. Raises ``Problem`` for a rejection."""
@@ -65,7 +67,18 @@ class EndpointGroup:
     ) -> Expected:
         """Execute a command whose reply must have the expected type. Raises ``Problem`` for a rejection."""
         reply = await self._service.execute(command, timeout_s=self._request_timeout_s, consistency=consistency)
-        return expect(command, reply, expected)
+        return expect(command, await self._finish(command, reply) if type(reply) is DoneInPart else reply, expected)
+
+    async def _finish(self, command: Command, reply: Reply) -> Reply:
+        """Repeat a command that has done one step of its work until it has done all, and return the last reply."""
+        try:
+            while isinstance(reply, DoneInPart):
+                if isinstance(command, ForgetTexts):
+                    command = msgspec.structs.replace(command, after=reply.next)
+                reply = await self._service.execute(command, timeout_s=self._request_timeout_s)
+        except NotDone as error:
+            raise OutcomeUnknown(f"a part of the work is done; repeat the request to finish it ({error})") from error
+        return reply
 
     async def _encode_list(self, empty: schemas.Body, items: Sequence[Item], encode: Callable[[Item], bytes]) -> bytes:
         """Encode, in steps, the response ``empty`` with these items in its only list."""

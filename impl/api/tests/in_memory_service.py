@@ -5,11 +5,12 @@ from contextlib import closing
 import msgspec
 
 from impl.api.tests.fake_service import STATUS
-from impl.chat.commands import Write, encode_command, stamped
+from impl.chat.commands import Write, encode_command, stamped, with_step_limit
 from impl.chat.search_index import SearchIndex
 from impl.chat.snowflake import TIME_SHIFT
 from impl.chat.state_machine import ChatStateMachine
 from impl.raft.messages import Entry
+from impl.runtime.limits import DEFAULT_LIMITS
 from impl.tests.cleanup import closed_after_test
 
 
@@ -20,13 +21,14 @@ class InMemoryService:
         self.machine = closed_after_test(ChatStateMachine.open(":memory:"))
         self.index = closed_after_test(SearchIndex(None))
         self.now_ms = 1_000_000
+        self.step_limit = DEFAULT_LIMITS.step_units
         self.consistencies = []
 
     async def execute(self, command, *, timeout_s, consistency="linearizable"):
         if not isinstance(command, Write):
             self.consistencies.append(consistency)
             return self.machine.query(command)
-        payload = encode_command(stamped(command, self.now_ms << TIME_SHIFT))
+        payload = encode_command(stamped(with_step_limit(command, self.step_limit), self.now_ms << TIME_SHIFT))
         (reply,) = self.machine.apply([Entry(self.machine.applied_index + 1, 1, payload)])
         return reply
 

@@ -477,3 +477,23 @@ def test_other_passwords_are_not(password):
 async def test_a_password_out_of_bounds_is_refused(app, password):
     body = b'{"username":"ann","password":"%b"}' % password.encode()
     assert (await ask(app, "", "POST", "/v1/users", body)).status == 422
+
+
+async def test_an_interrupted_deletion_has_an_unknown_outcome_and_a_retry_finishes_it(app, service, ann):
+    token = await log_in(app)
+    chat = "/v1/chats/" + (await ask(app, token, "POST", "/v1/chats", b'{"name":"a"}')).json["chat_id"]
+    await ask(app, token, "PUT", f"{chat}/messages/t", b'{"text":"secret"}')
+    for number in range(4):
+        await ask(app, token, "PUT", f"{chat}/messages/e{number}", b'{"text":"secret","kind":"edit","about":2}')
+    service.step_limit, execute, end = 1, service.execute, service.machine.applied_index + 2
+
+    async def until_the_leader_is_lost(command, **options):
+        if service.machine.applied_index == end:
+            raise NotDone("no-leader", "there is no leader")
+        return await execute(command, **options)
+
+    service.execute = until_the_leader_is_lost
+    assert [(await ask(app, token, "DELETE", f"{chat}/messages/2")).status for _ in range(2)] == [504, 503]
+    end = 0
+    assert (await ask(app, token, "DELETE", f"{chat}/messages/2")).json["seq"] == 7
+    assert b"secret" not in stored_by(service)

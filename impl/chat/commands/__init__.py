@@ -32,6 +32,13 @@ class WriteInSession(msgspec.Struct, frozen=True, array_like=True, tag=22):
     command: PlainWrite
 
 
+class WriteInSteps(WriteInSession, frozen=True, array_like=True, tag=42):
+    """Wraps a write so that it does at most ``step_limit`` units of work (``impl.chat.rules.steps``). If more remains,
+    the reply is ``DoneInPart``. Only a leader adds this wrapper, with ``session_id`` 0 if there is no session."""
+
+    step_limit: int
+
+
 class QueryInSession(msgspec.Struct, frozen=True, array_like=True, tag=23):
     """Wraps a query so that it is answered only if the given login session is open and belongs to the acting user."""
 
@@ -48,7 +55,7 @@ Command: TypeAlias = Write | Query
 
 W = TypeVar("W", bound=Write)
 
-_WRITES = frozenset(get_args(Write))  # a set lookup is ten times as fast as ``isinstance`` with a union
+_WRITES = frozenset({*get_args(Write), WriteInSteps})  # a set lookup is ten times as fast as ``isinstance``
 
 
 def is_write(command: Command) -> TypeGuard[Write]:
@@ -74,17 +81,28 @@ def in_session(command: Command) -> tuple[int, PlainWrite | PlainQuery]:
     return 0, command
 
 
+def with_step_limit(command: Write, step_limit: int) -> Write:
+    """Wrap the command in ``WriteInSteps`` if its work depends on the amount of data and the limit is not 0."""
+    session_id, request = in_session(command)
+    is_deletion = type(request) is SendAbout and request.kind == "delete"
+    is_unbounded = is_deletion or type(request) in (CloseAccount, DeleteChat, ForgetTexts, MakePrivate)
+    return WriteInSteps(session_id, request, step_limit) if is_unbounded and step_limit else command
+
+
 class UnknownSchema(ValueError):
     """An entry has a schema version that this release does not know."""
 
 
 _encoder = msgspec.msgpack.Encoder()
-_command_decoder: msgspec.msgpack.Decoder[Command] = msgspec.msgpack.Decoder(Command)
+_command_decoder: msgspec.msgpack.Decoder[Command] = msgspec.msgpack.Decoder(Command | WriteInSteps)
 _reply_decoder: msgspec.msgpack.Decoder[Reply] = msgspec.msgpack.Decoder(Reply)
 
 
 _SESSIONS_SINCE = 2
 """The schema version that introduced the session wrappers."""
+
+STEPS_SINCE = 5
+"""The schema version that introduced ``WriteInSteps``."""
 
 _VERSION_BY_TYPE = {kind: declared.since for kind, declared in DECLARATIONS.items() if not declared.values}
 """The versions of the commands whose type alone decides, which covers nearly all log entries."""
@@ -96,8 +114,8 @@ def schema_of(command: Command) -> int:
     if version is not None:
         return version
     if isinstance(command, IN_SESSION):
-        version = schema_of(command.command)
-        return version if version > _SESSIONS_SINCE else _SESSIONS_SINCE
+        version, since = schema_of(command.command), STEPS_SINCE if type(command) is WriteInSteps else _SESSIONS_SINCE
+        return version if version > since else since
     declared = DECLARATIONS.get(type(command))
     if declared is None:
         return UNKNOWN

@@ -25,9 +25,9 @@ import msgspec
 
 from impl.chat.commands import replies
 
-SCHEMA_VERSION: Final = 4
+SCHEMA_VERSION: Final = 5
 """The newest version that this release knows. Version 2 added accounts, sessions, private chats and messages about
-other messages, version 3 batch entries, and version 4 closed registration."""
+other messages, version 3 batch entries, version 4 closed registration, and version 5 step limits."""
 
 UNKNOWN: Final = SCHEMA_VERSION + 1
 """The version of anything that no release knows."""
@@ -391,8 +391,8 @@ class DeleteChat(msgspec.Struct, frozen=True, array_like=True, tag=37):
     Route("DELETE /v1/users/{user_id}/messages"),
 )
 class ForgetTexts(msgspec.Struct, frozen=True, array_like=True, tag=38):
-    """Erase the texts of a user's messages, scanning a bounded number of messages after the message id ``after``. Only
-    that user and administrators may do so."""
+    """Erase the texts of a user's messages after the message id ``after``; repeat while the reply is ``DoneInPart``.
+    Only that user and administrators may do so."""
 
     actor: int
     user_id: int

@@ -13,12 +13,14 @@ import trio
 
 from impl.chat.commands import (
     SCHEMA_VERSION,
+    STEPS_SINCE,
     CatchUp,
     Command,
     FoundMessages,
     ListMembers,
     QueryInSession,
     Reply,
+    Send,
     UnknownSchema,
     Write,
     WriteInSession,
@@ -29,6 +31,7 @@ from impl.chat.commands import (
     encode_reply,
     is_write,
     stamped,
+    with_step_limit,
 )
 from impl.chat.commands.batch_entry import BATCH_SCHEMA, BatchEntry, can_batch, decode_batch, encode_batch
 from impl.chat.commands.replies import hides_outcome, masks_stored_response
@@ -241,6 +244,8 @@ class ChatNode:
         self._versions.check(command)
         proposed_id = self._stamper.stamp(command)
         if not isinstance(command, BatchEntry):
+            if type(command) is not Send and self._versions.supports(STEPS_SINCE):
+                command = with_step_limit(command, self.raft.limits.step_units)
             return encode_command(stamped(command, proposed_id))
         payload = encode_batch(BatchEntry(command.commands, proposed_id))
         if len(payload) > MAX_ENTRY_BYTES:

@@ -48,6 +48,11 @@ class VersionGate:
                     problem = f"node {member.node_id} has no state machine plug-in: set its option state_machine"
                     raise NotDone("no-state-machine", problem)
 
+    def supports(self, schema: int) -> bool:
+        """Return whether every member supports the schema version."""
+        members = self._driver.core.configuration.members if self._older_peers else ()
+        return all(self._older_peers.get(member.node_id, schema) >= schema for member in members)
+
     def check_schema(self, schema: int) -> None:
         """Raise ``NotDone`` if some member, or this release, does not support the schema version."""
         if schema > SCHEMA_VERSION:

@@ -11,8 +11,10 @@ from typing import Final
 
 from impl.chat import commands
 from impl.chat.commands import Message, Posted, Rejected, Reply, Unchanged
+from impl.chat.rules import steps
 from impl.chat.rules.context import Handlers, Membership, State, user_exists
 from impl.chat.secrets import digest_of
+from impl.chat.snowflake import ID_MAX
 from impl.chat.store.cache import IS_EMPTY
 from impl.chat.store.change_log import read_missed
 from impl.chat.store.database import mark_format_2
@@ -95,8 +97,13 @@ def send_about(
     if command.kind == "delete" and not is_own and not _rank_of(state, command.chat_id, command.actor):
         return Rejected("not-allowed", membership.as_of)
     if command.kind == "delete":
-        state.cache.erase_texts(EDITS_OF, command.chat_id, command.seq)
-        state.cache.erase_texts("WHERE chat_id = ? AND seq = ?", command.chat_id, command.seq)
+        key = command.chat_id, command.seq
+        # The oldest edits go first, so the message reads the same until the last step.
+        last_id = steps.last_of_step(state, "message_id", f"{EDITS_OF} ORDER BY message_id", *key)
+        state.cache.erase_texts(f"{EDITS_OF} AND message_id <= ?", *key, last_id or ID_MAX)
+        if last_id:
+            return commands.DoneInPart(0)
+        state.cache.erase_texts("WHERE chat_id = ? AND seq = ?", *key)
     return _post(state, progress, command, membership, new_id, command.kind, command.text)
 
 
@@ -164,6 +171,10 @@ def leave(state: State, progress: Progress, command: commands.Leave, new_id: int
     if not owner_of(state, command.chat_id):
         return Rejected("not-allowed", membership.as_of)
     _end_membership(state, command.chat_id, command.actor)
+    state.database.conn.execute(
+        "INSERT OR IGNORE INTO guests (chat_id, user_id) SELECT chat_id, ? FROM implicit_guests WHERE chat_id = ?",
+        (command.actor, command.chat_id),
+    )
     return _post(state, progress, command, membership, new_id, "leave", "")
 
 
@@ -175,13 +186,11 @@ def make_private(
         return Rejected("not-allowed", membership.as_of)
     if not connection.execute("INSERT OR IGNORE INTO private_chats (chat_id) VALUES (?)", (chat_id,)).rowcount:
         return Unchanged(membership.as_of)
-    connection.execute(
-        """
-        INSERT INTO guests (chat_id, user_id)
-        SELECT chat_id, user_id FROM members WHERE chat_id = :chat UNION VALUES (:chat, :owner)
-        """,
-        {"chat": chat_id, "owner": owner_of(state, chat_id)},
-    )
+    if steps.exceeds_limit(state, "members WHERE chat_id = ?", chat_id):
+        connection.execute("INSERT INTO implicit_guests (chat_id) VALUES (?)", (chat_id,))
+    else:
+        connection.execute("INSERT INTO guests SELECT chat_id, user_id FROM members WHERE chat_id = ?", (chat_id,))
+    connection.execute("INSERT OR IGNORE INTO guests VALUES (?, ?)", (chat_id, owner_of(state, chat_id)))
     mark_format_2(connection)
     return _post(state, progress, command, membership, new_id, "private", "")
 

@@ -83,6 +83,7 @@ def execute(state: State, progress: Progress, command: Write, scope: bytes, prop
     """Authorize and apply one write, and return its reply. ``scope`` is its idempotency key, and ``proposed_id`` is the
     id that the leader proposed for its entry."""
     session_id, request = in_session(command)
+    state.step_limit = command.step_limit if type(command) is commands.WriteInSteps else 0
     reply: Reply | None = accounts.check_caller(state, progress.time_ms, session_id, request)
     if reply is None:
         if session_id:
@@ -130,7 +131,8 @@ def _execute_once(state: State, progress: Progress, command: Transaction, scope:
     reply = run_transaction(state, progress, command, progress.next_id(proposed_id))
     if isinstance(reply, Rejected):
         progress.rejections += 1
-    idempotency.store_response(state, progress, scope, body, reply)
+    if type(reply) is not commands.DoneInPart:
+        idempotency.store_response(state, progress, scope, body, reply)
     return reply
 
 

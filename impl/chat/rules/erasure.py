@@ -1,7 +1,7 @@
 """Implements the commands that close an account, delete a chat, or erase a user's messages.
 
-One command deletes a bounded number of messages, so that no log entry blocks a node for long. The caller repeats the
-command until everything is deleted.
+Each works in steps (``impl.chat.rules.steps``), so that no log entry blocks a node for long. Without a step limit they
+do what earlier releases did.
 
 No chat message announces these deletions, yet each node's search index still holds the deleted words. The table
 ``forgotten`` therefore holds the index of the last entry that deleted texts, and the search index is cleaned when that
@@ -14,26 +14,30 @@ from typing import Final
 
 from impl.chat import commands
 from impl.chat.commands import Done, Rejected, Reply
-from impl.chat.rules import accounts, chats
+from impl.chat.rules import accounts, chats, steps
 from impl.chat.rules.context import Handlers, State, membership_of, user_exists
-from impl.chat.rules.idempotency import scope_of
+from impl.chat.rules.idempotency import horizon_ms, scope_of
 from impl.chat.secrets import digest_of
 from impl.chat.snowflake import ID_MAX
 from impl.chat.store import mentions
 from impl.chat.store.database import mark_format_2
 from impl.chat.store.logical_state import Progress, storable
+from impl.chat.store.migration import HAS_TEXT
 
 DELETE_LIMIT: Final = 1000
-"""The number of messages that one ``DeleteChat`` deletes: about 10 ms of work."""
+"""The number of messages that one ``DeleteChat`` without a step limit deletes."""
 
 ERASE_SCAN_LIMIT: Final = 10_000
-"""The number of messages that one ``ForgetTexts`` scans: about 10 ms of work."""
+"""The number of messages that one ``ForgetTexts`` without a step limit scans."""
 
-USER_TABLES: Final = ("users", "passwords", "administrators", "markers", "profiles")
+MAX_FORGOTTEN_MEMBERSHIPS: Final = 1000
+"""The most direct chats of a closed account that are dropped from the cache one by one."""
+
+USER_TABLES: Final = ("users", "passwords", "administrators", "profiles")
 """Tables that hold more about a user than the id."""
 
-MEMBER_TABLES: Final = ("members", "guests", "markers", "direct_chats")
-"""Tables whose rows for a chat are deleted together with its members."""
+MEMBER_TABLES: Final = ("implicit_guests", "direct_chats")
+"""Tables whose rows for a chat are deleted together with its last members."""
 
 CHAT_TABLES: Final = ("chats", "private_chats", "roles", "topics")
 """Tables whose rows for a chat are deleted together with its last messages."""
@@ -49,24 +53,38 @@ def close_account(state: State, progress: Progress, command: commands.CloseAccou
         return Rejected("last-administrator", 0)
     if not user_exists(state, user_id):
         return Done()
-    rows = state.database.conn.execute("SELECT chat_id FROM members WHERE user_id = ? ORDER BY chat_id", (user_id,))
-    for (chat_id,) in rows.fetchall():
-        for step in _exit_commands(state, chat_id, user_id):
-            new_id = progress.next_id(command.proposed_id)
-            chats.HANDLERS[type(step)](state, progress, step, new_id, membership_of(state, user_id, chat_id))
-        state.cache.forget_member(chat_id, user_id)  # also in a direct chat, which cannot be left
-    delete_user(state, user_id)
+    if not (
+        _leave_chats(state, progress, user_id, command.proposed_id)
+        and steps.delete_rows(state, "markers WHERE user_id = ?", "user_id, chat_id", user_id)
+        and delete_user(state, progress, user_id)
+    ):
+        return commands.DoneInPart(0)
     progress.users -= 1
     return Done()
 
 
+def _leave_chats(state: State, progress: Progress, user_id: int, proposed_id: int) -> bool:
+    """Make a user leave one step's share of its chats. Return whether only direct chats are left."""
+    count = max(state.step_limit // steps.LEAVE_UNITS, 1) if state.step_limit else ID_MAX - 1
+    rows = state.database.conn.execute(
+        """
+        SELECT chat_id FROM members INDEXED BY leavable
+        WHERE user_id = ? AND NOT is_direct AND chat_id NOT IN (SELECT chat_id FROM direct_chats)
+        ORDER BY chat_id LIMIT ?
+        """,
+        (user_id, count + 1),
+    ).fetchall()
+    for (chat_id,) in rows[:count]:
+        for step in _exit_commands(state, chat_id, user_id):
+            new_id = progress.next_id(proposed_id)
+            chats.HANDLERS[type(step)](state, progress, step, new_id, membership_of(state, user_id, chat_id))
+    return len(rows) <= count
+
+
 def _exit_commands(state: State, chat_id: int, user_id: int) -> tuple[commands.Manage | commands.Leave, ...]:
-    """Return the commands that make a user leave a chat, first passing on its ownership; none for a direct chat."""
-    owner = chats.owner_of(state, chat_id)
-    if not owner:  # a direct chat
-        return ()
+    """Return the commands that make a user leave a chat, first passing on its ownership."""
     leave = commands.Leave(user_id, chat_id, "")
-    if owner == user_id:
+    if chats.owner_of(state, chat_id) == user_id:
         for table in ("roles", "members"):  # all other rows of ``roles`` are moderators, who are members
             select = f"SELECT user_id FROM {table} WHERE chat_id = ? AND user_id != ? ORDER BY user_id LIMIT 1"
             if next_owner := state.database.conn.execute(select, (chat_id, user_id)).fetchone():
@@ -74,20 +92,33 @@ def _exit_commands(state: State, chat_id: int, user_id: int) -> tuple[commands.M
     return (leave,)
 
 
-def delete_user(state: State, user_id: int) -> None:
+def delete_user(state: State, progress: Progress, user_id: int) -> bool:
+    """Delete a user who is only in direct chats. Return False if the step ended before that, within the responses that
+    are stored for the username: anybody can add to those, by trying to register it."""
     connection = state.database.conn
     (name,) = connection.execute("SELECT username FROM users WHERE user_id = ?", (user_id,)).fetchone()
+    state.cache.flush()
+    state.cache.forget_responses()
+    prefix = scope_of(commands.CreateUser("", name))[:-1]  # the scope up to the transaction id
+    responses, scopes = "answers WHERE scope BETWEEN ? AND ?", (prefix, prefix + b"\xff")
+    # Replicas purge expired responses at different times, so those must not affect the reply.
+    if not steps.delete_rows(state, f"{responses} AND time_ms >= ?", "scope", *scopes, horizon_ms(progress)):
+        return False
+    steps.delete_rows(state, responses, "scope", *scopes)
+
     connection.execute("INSERT INTO closed_names (name) VALUES (?)", (digest_of(name),))
     mark_format_2(connection)
     accounts.end_sessions_except(state, user_id, 0)
     for table in USER_TABLES:
         connection.execute(f"DELETE FROM {table} WHERE user_id = ?", (user_id,))
     state.cache.administrators = None
-
-    state.cache.flush()
-    prefix = scope_of(commands.CreateUser("", name))[:-1]  # the scope up to the transaction id
-    connection.execute("DELETE FROM answers WHERE scope BETWEEN ? AND ?", (prefix, prefix + b"\xff"))
-    state.cache.forget_responses()
+    select = f"SELECT chat_id FROM members WHERE user_id = ? ORDER BY chat_id LIMIT {MAX_FORGOTTEN_MEMBERSHIPS}"
+    direct_chats = connection.execute(select, (user_id,)).fetchall()
+    for (chat_id,) in direct_chats:
+        state.cache.forget_member(chat_id, user_id)
+    if len(direct_chats) == MAX_FORGOTTEN_MEMBERSHIPS:
+        state.cache.forget_user(user_id)
+    return True
 
 
 def delete_chat(state: State, progress: Progress, command: commands.DeleteChat, _session_id: int) -> Reply:
@@ -99,14 +130,17 @@ def delete_chat(state: State, progress: Progress, command: commands.DeleteChat, 
     if chats.owner_of(state, chat_id) != command.actor and command.actor not in accounts.load_administrators(state):
         return Rejected("not-allowed", 0)
 
-    members = connection.execute("SELECT user_id FROM members WHERE chat_id = ? ORDER BY user_id", (chat_id,))
-    for (user_id,) in members.fetchall():
-        state.cache.forget_member(chat_id, user_id)
-    for table in MEMBER_TABLES:
-        connection.execute(f"DELETE FROM {table} WHERE chat_id = ?", (chat_id,))
-    connection.execute("DELETE FROM roles WHERE chat_id = ? AND role = 'moderator'", (chat_id,))
-    connection.execute("INSERT OR IGNORE INTO private_chats (chat_id) VALUES (?)", (chat_id,))
-    remaining = max(length - DELETE_LIMIT, 0)
+    if not (
+        _remove_members(state, chat_id)
+        and steps.delete_rows(state, "markers WHERE chat_id = ?", "user_id, chat_id", chat_id)
+    ):
+        mark_format_2(connection)
+        return commands.DoneInPart(0)
+
+    if state.step_limit:
+        remaining = (steps.last_of_step(state, "seq", "WHERE chat_id = ? ORDER BY seq DESC", chat_id) or 1) - 1
+    else:
+        remaining = max(length - DELETE_LIMIT, 0)
     mentions.remove(connection, "WHERE chat_id = ? AND seq > ?", (chat_id, remaining))
     connection.execute("DELETE FROM messages WHERE chat_id = ? AND seq > ?", (chat_id, remaining))
     _record_erasure(state, progress)
@@ -117,23 +151,45 @@ def delete_chat(state: State, progress: Progress, command: commands.DeleteChat, 
     return Done()
 
 
+def _remove_members(state: State, chat_id: int) -> bool:
+    """Make a chat private, and remove one step's share of its members and guests. Return whether none are left."""
+    connection, kept = state.database.conn, None
+    if state.step_limit and chats.owner_of(state, chat_id):  # both users leave a direct chat at once
+        kept = connection.execute(
+            """
+            SELECT user_id FROM members WHERE chat_id = :chat UNION SELECT user_id FROM guests WHERE chat_id = :chat
+            ORDER BY user_id LIMIT 1 OFFSET :limit
+            """,
+            {"chat": chat_id, "limit": state.step_limit},
+        ).fetchone()
+    removed, values = "WHERE chat_id = ? AND user_id <= ?", (chat_id, kept[0] - 1 if kept else ID_MAX)
+    for (user_id,) in sorted(connection.execute(f"DELETE FROM members {removed} RETURNING user_id", values)):
+        state.cache.forget_member(chat_id, user_id)
+    connection.execute(f"DELETE FROM guests {removed}", values)
+    connection.execute(f"DELETE FROM roles {removed} AND role = 'moderator'", values)
+    if connection.execute("INSERT OR IGNORE INTO private_chats (chat_id) VALUES (?)", (chat_id,)).rowcount:
+        connection.execute("INSERT INTO implicit_guests (chat_id) VALUES (?)", (chat_id,))
+    for table in () if kept else MEMBER_TABLES:
+        connection.execute(f"DELETE FROM {table} WHERE chat_id = ?", (chat_id,))
+    return not kept
+
+
 def forget_texts(state: State, progress: Progress, command: commands.ForgetTexts, _session_id: int) -> Reply:
-    connection = state.database.conn
     if command.actor != command.user_id and command.actor not in accounts.load_administrators(state):
         return Rejected("not-an-administrator", 0)
     state.cache.flush()
-    after = min(max(command.after, 0), ID_MAX)
-    following = connection.execute(
-        "SELECT message_id FROM messages WHERE message_id > ? ORDER BY message_id LIMIT ?",
-        (after, ERASE_SCAN_LIMIT + 1),
-    ).fetchall()
-    if not following:
-        return Done()
-    *_, (last_id,) = following[:ERASE_SCAN_LIMIT]
-    own = "WHERE message_id > ? AND message_id <= ? AND author = ? AND kind IN ('text', 'reply', 'edit')"
-    if state.cache.erase_texts(own, after, last_id, storable(command.user_id)):
+    user_id, after = storable(command.user_id), min(max(command.after, 0), ID_MAX)
+    if state.step_limit:
+        own = f"INDEXED BY texts_by_author WHERE {HAS_TEXT} AND author = ? AND message_id > ?"
+        last_id = steps.last_of_step(state, "message_id", f"{own} ORDER BY message_id", user_id, after)
+    else:
+        own = "WHERE kind IN ('text', 'reply', 'edit') AND author = ? AND message_id > ?"
+        select = "SELECT message_id FROM messages WHERE message_id > ? ORDER BY message_id LIMIT 2 OFFSET ?"
+        ends = state.database.conn.execute(select, (after, ERASE_SCAN_LIMIT - 1)).fetchall()
+        last_id = ends[0][0] if len(ends) == 2 else None
+    if state.cache.erase_texts(f"{own} AND message_id <= ?", user_id, after, last_id or ID_MAX):
         _record_erasure(state, progress)
-    return Done() if len(following) <= ERASE_SCAN_LIMIT else commands.DoneInPart(last_id)
+    return commands.DoneInPart(last_id) if last_id else Done()
 
 
 def _record_erasure(state: State, progress: Progress) -> None:

@@ -62,7 +62,7 @@ def scope_of(command: Write) -> bytes:
 def _scope_function(kind: type) -> Callable[[Any], bytes]:
     """Return the function that computes the idempotency key for commands of this type."""
     encode = _encoder.encode
-    if kind is commands.WriteInSession:
+    if issubclass(kind, commands.WriteInSession):
         return lambda command: scope_of(command.command)
     if kind in (commands.CreateUser, commands.Register):
         return lambda command: encode(("user", command.username, command.txn_id))
@@ -75,7 +75,7 @@ def _scope_function(kind: type) -> Callable[[Any], bytes]:
     return lambda command: encode(("chats", command.actor, command.txn_id))  # no chat id equals "chats"
 
 
-_SCOPES: Final = {kind: _scope_function(kind) for kind in get_args(Write)}
+_SCOPES: Final = {kind: _scope_function(kind) for kind in (*get_args(Write), commands.WriteInSteps)}
 
 
 def body_of(command: Transaction) -> bytes:

@@ -132,6 +132,12 @@ class TableCache:
         if self._changes.is_enabled:
             self._changes.current.left.append((chat_id, user_id))
 
+    def forget_user(self, user_id: int) -> None:
+        """Discard all cached memberships, and have the user's subscribers check their access again."""
+        self._members.clear()
+        if self._changes.is_enabled:
+            self._changes.current.logged_out.append(user_id)
+
     def remember_page(self, page_key: tuple[int, int, int], messages: tuple[Message, ...]) -> None:
         """Cache a page of messages. It stays valid until a text is deleted, because nothing else changes messages."""
         size = MESSAGE_CHARACTERS + sum([MESSAGE_CHARACTERS + len(message.text) for message in messages])
@@ -239,12 +245,12 @@ class TableCache:
         """Erase the texts of the messages that the SQL after ``FROM messages`` selects, and return their number.
         References to other messages (sequence numbers) are kept."""
         self.flush()
-        self.forget_pages()
         mentions.remove(self._connection, selection, values)
-        selected = f"SELECT message_id FROM messages {selection}"
-        return self._connection.execute(
-            f"UPDATE messages SET text = {WITHOUT_TEXT} WHERE message_id IN ({selected})", values
-        ).rowcount
+        erase = f"UPDATE messages SET text = {WITHOUT_TEXT} WHERE rowid IN (SELECT rowid FROM messages {selection})"
+        count = self._connection.execute(erase, values).rowcount
+        if count:
+            self.forget_pages()
+        return count
 
     def forget_pages(self) -> None:
         """Discard the cached pages, after texts were deleted."""

@@ -56,9 +56,12 @@ DATABASE_VERSION: Final = 3
 """The file's ``user_version``. Older files are rebuilt: version 1 did not name the node, and version 2 measured log
 time differently."""
 
-LATEST_VERSION: Final = 4
+FORMAT_2_VERSION: Final = 4
 """The ``user_version`` of a file that holds passwords, private chats, roles, topics, read markers or plug-in rows.
 Releases without these features refuse it."""
+
+LATEST_VERSION: Final = 5
+"""The ``user_version`` of a file that has rows in ``implicit_guests``, which releases of format 2 would ignore."""
 
 SQLITE_VERSION_MIN: Final = (3, 37, 0)
 """The first SQLite version with STRICT tables. ``RETURNING`` and ``ON CONFLICT`` without a target need 3.35."""
@@ -429,7 +432,8 @@ def create_tables(connection: sqlite3.Connection, origin: Origin) -> None:
 
 def mark_format_2(connection: sqlite3.Connection) -> None:
     """Mark the file as holding data that earlier releases cannot read, in the caller's transaction."""
-    connection.execute(f"PRAGMA user_version = {LATEST_VERSION}")
+    is_format_3 = connection.execute("SELECT 1 FROM implicit_guests LIMIT 1").fetchone()
+    connection.execute(f"PRAGMA user_version = {LATEST_VERSION if is_format_3 else FORMAT_2_VERSION}")
 
 
 def size_bytes(connection: sqlite3.Connection) -> int:

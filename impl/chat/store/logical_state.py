@@ -104,6 +104,7 @@ FORMAT_2_TABLES: Final = (
     _table("topics", chat_id=int, topic=str),
     _table("forgotten", log_index=int),
     _table("custom_rows", key=str, value=str),
+    _table("implicit_guests", chat_id=int),
 )
 """Tables added by later releases; append new ones at the end. While they are empty, digests and snapshots equal those
 of earlier releases, whose nodes may be in the same cluster."""

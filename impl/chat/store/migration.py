@@ -13,10 +13,11 @@ import structlog
 
 HAS_TEXT: Final = """
     CASE WHEN kind = 'text' THEN text != ''
-         WHEN kind IN ('reply', 'edit') THEN text != substr(text, 1, instr(text, ' ')) END
+         WHEN kind IN ('reply', 'edit') THEN text != CAST(text AS INTEGER) || ' ' END
 """
 """An SQL condition: the message is a text, reply or edit that has not been erased. Files store it, and SQLite uses
-their indexes only for queries with the same expression, so it must not change."""
+their indexes only for queries with the same expression, so it must not change. It calls no function, because SQLite
+would then keep a statement journal for every insert, which costs more than the indexes."""
 
 FORMAT_3_SCHEMA: Final = {
     "texts_by_author": (f"CREATE INDEX texts_by_author ON messages (author) WHERE {HAS_TEXT}",),

@@ -72,12 +72,15 @@ MAGIC: Final = "telegraft chat state"
 
 SNAPSHOT_FORMAT: Final = 2
 
-LATEST_FORMAT: Final = 3
-"""The format of a state that has rows in ``FORMAT_2_TABLES``.
+LATEST_FORMAT: Final = 4
+"""The format of a state that has rows in ``implicit_guests``. Format 3 has the other ``FORMAT_2_TABLES``.
 
 Raise it when a table or a column is added. Format 1, which no release wrote, is refused because it measures log time
 differently.
 """
+
+EARLIEST_FORMATS: Final = {"answers": SNAPSHOT_FORMAT, "implicit_guests": LATEST_FORMAT}
+"""The earliest format that fits a state, by the state's last table; 3 for any other."""
 
 BLOCK_BYTES: Final = 256 * 1024
 """The size at which a block of rows ends."""
@@ -145,10 +148,10 @@ def decode_header(block: Block) -> Header:
         fields = []
     if fields[:1] != [MAGIC]:
         raise SnapshotUnusable(f"{block.location} is not a chat snapshot header")
-    if fields[1:2] not in ([SNAPSHOT_FORMAT], [LATEST_FORMAT]):
+    if fields[1:2] not in [[number] for number in range(SNAPSHOT_FORMAT, LATEST_FORMAT + 1)]:
         raise SnapshotUnusable(
             f"the snapshot has format {fields[1] if len(fields) > 1 else 'none'}, but this release supports formats "
-            f"{SNAPSHOT_FORMAT} and {LATEST_FORMAT}: run the release that wrote it, or a newer one"
+            f"{SNAPSHOT_FORMAT} to {LATEST_FORMAT}: run the release that wrote it, or a newer one"
         )
     with _decoding(f"the header in {block.location} cannot be read"):
         return msgspec.msgpack.decode(block.content, type=Header)
@@ -275,7 +278,7 @@ class StateSnapshot:
             raise ValueError("a snapshot can be read only once: open another one")
         self._started = True
         try:
-            version = SNAPSHOT_FORMAT if self._tables == LOGICAL_TABLES else LATEST_FORMAT  # the earliest that fits
+            version = EARLIEST_FORMATS.get(self._tables[-1].name, 3)
             header = Header(MAGIC, version, self._origin.cluster, self._origin.group, *self.progress)
             yield encode_block(HEADER, msgspec.msgpack.encode(header))
             digest = begin_digest(self.progress)
@@ -512,7 +515,7 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
     progress = ProgressRow(*[getattr(header, name) for name in ProgressRow._fields])
     with _storing("the header"):
         connection.execute(SAVE_PROGRESS, progress)
-    tables = (*LOGICAL_TABLES, *FORMAT_2_TABLES) if header.format == LATEST_FORMAT else LOGICAL_TABLES
+    tables = (*LOGICAL_TABLES, *FORMAT_2_TABLES) if header.format > SNAPSHOT_FORMAT else LOGICAL_TABLES
     counts, digest = [0] * len(tables), begin_digest(progress)
     table_number = 0
     last_row: tuple[Any, ...] = ()  # sorts before every row

@@ -54,6 +54,7 @@ steps = st.lists(
                 "ask",
                 "create user",
                 "time",
+                "step limit",
                 "replica",
             )
         ),
@@ -171,6 +172,8 @@ class Program(BothSides):
                 self.ask(account_types.FindSession(self.session(three)))
                 self.ask(account_types.ListSessions(actor), session)
                 self.ask(account_types.MayOperate(actor), session)
+            case "step limit":
+                self.lockstep.step_limit = (0, 1, 2, 10)[one]
             case "time":
                 self.pass_hours(1 + one, self.session(two))
             case _:
@@ -559,10 +562,11 @@ def keeps_other_sessions(right, state, user_id, session_id):
     pass
 
 
-def keeps_names_in_stored_responses(right, state, user_id):
+def keeps_names_in_stored_responses(right, state, *arguments):
     answers = state.database.conn.execute("SELECT * FROM answers").fetchall()
-    right(state, user_id)
+    is_done = right(state, *arguments)
     state.database.conn.executemany("INSERT OR IGNORE INTO answers VALUES (?, ?, ?, ?, ?)", answers)
+    return is_done
 
 
 def ignores_scopes(right, state, now_ms, session_id, asked):

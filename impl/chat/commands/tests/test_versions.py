@@ -44,6 +44,8 @@ def sample(kind, /, **held):
 
 def known():
     """What nodes of this release know: each command with its arguments, and each kind, with its version."""
+    for name in commands.WriteInSteps.__struct_fields__:
+        yield f"WriteInSteps.{name}", schema_of(commands.WriteInSteps(0, CreateUser("t", "ann"), 1))
     for command in WRITES:
         kinds = KINDS.get(command, ())
         given = {"kind": kinds[0]} if kinds else {}

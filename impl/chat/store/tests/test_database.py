@@ -168,7 +168,7 @@ def test_a_newer_database_is_refused(tmp_path: Path) -> None:
     connection.execute(f"PRAGMA user_version = {LATEST_VERSION + 1}")
     connection.close()
     before = path.read_bytes()
-    with pytest.raises(StateUnusable, match="database version 5, but this release supports versions up to 4: run"):
+    with pytest.raises(StateUnusable, match="database version 6, but this release supports versions up to 5: run"):
         ChatStateMachine.open(path)
     assert path.read_bytes() == before
 
@@ -187,7 +187,7 @@ def test_a_file_that_says_who_may_do_what_is_refused_by_earlier_releases(command
     copy = prepare_state(":memory:", blocks, machine.origin)
     assert copy.database is not None
     for connection in (machine.database.conn, copy.database):
-        assert connection.execute("PRAGMA user_version").fetchone() == (LATEST_VERSION,)
+        assert connection.execute("PRAGMA user_version").fetchone() == (database.FORMAT_2_VERSION,)
     copy.discard()
     machine.close()
 

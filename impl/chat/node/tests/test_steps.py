@@ -1,0 +1,74 @@
+"""Large deletions through the API of a cluster: across a change of leader, and beside a node of an earlier release."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import msgspec
+import pytest
+import trio
+
+from harness.simulation.cluster.machines import SIMULATED_LIMITS
+from impl.api.app import create_app
+from impl.api.tests.asgi import call
+from impl.chat.commands import STEPS_SINCE, CreateChat, ListChats, Rejected
+from impl.node.node import Node
+from impl.node.tests.chatting import chatting
+from impl.node.tests.scripted_cluster import ask
+
+LIMITS = replace(SIMULATED_LIMITS, step_units=1)
+COUNT = 12
+
+
+def entries_after(node, index):
+    """The schema versions of the commands in a node's log."""
+    log = node.raft.driver.core.log
+    return [entry.payload[0] for entry in log.slice(index + 1, log.last_index) if entry.payload]
+
+
+@pytest.mark.parametrize("job", ["texts", "account"])
+async def test_a_deletion_continues_after_its_leader_crashes(tmp_path, virtual_clock, job):
+    async with chatting(tmp_path, limits=LIMITS) as chat:
+        for number in range(COUNT):
+            await ask(chat.leader, CreateChat(chat.user, f"t{number}", "chat"))
+            await chat.send(chat.leader, f"text {number}")
+        follower, begin = chat.cluster.nodes[chat.followers[0]], chat.leader.status().last_index
+
+        async def crash_midway():
+            while chat.leader.status().last_index < begin + COUNT // 2:
+                await trio.sleep(0.0001)
+            assert chat.leader.status().last_index < begin + COUNT
+            await chat.cluster.crash(chat.leader_id)
+
+        request = ("DELETE", "/v1/users/me/messages") if job == "texts" else ("PUT", "/v1/users/me/closed", b"{}")
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(crash_midway)
+            assert (await call(create_app(follower), *request, user=str(chat.user))).status == 200
+        if job == "texts":
+            assert await chat.texts(follower) == [""] * COUNT
+        else:
+            assert await ask(follower, ListChats(chat.user)) == Rejected("unknown-user", 0)
+        await chat.cluster.settled()
+        assert len(set(chat.cluster.digests().values())) == 1
+
+
+async def test_entries_have_a_step_limit_once_all_members_know_it(tmp_path, virtual_clock, monkeypatch):
+    introduce = Node.introduce
+
+    def as_before(node, peer):
+        hello = introduce(node, peer)
+        return hello if node.config.node_id != earlier else msgspec.structs.replace(hello, schema=STEPS_SINCE - 1)
+
+    monkeypatch.setattr(Node, "introduce", as_before)
+    earlier = 0
+    async with chatting(tmp_path, limits=LIMITS) as chat:
+        other, app = chat.followers[0], create_app(chat.leader)
+        for earlier, wanted in ((other, [2]), (0, [STEPS_SINCE] * 3)):
+            await chat.cluster.stop(other)
+            await chat.cluster.start(other)
+            await chat.cluster.settled()
+            await chat.send_many(chat.leader, f"text {earlier} ", 3)
+            begin = chat.leader.status().last_index
+            assert (await call(app, "DELETE", "/v1/users/me/messages", user=str(chat.user))).status == 200
+            assert entries_after(chat.leader, begin) == wanted
+            assert set(await chat.texts(chat.leader)) == {""}

@@ -1,0 +1,52 @@
+"""Divides the work of a command into steps, one for each log entry.
+
+``state.step_limit`` is the entry's limit in *units*, each about the work of deleting a small row. It is 0 in entries of
+earlier releases. A handler with more to do replies ``DoneInPart``, and the caller repeats the command. Progress is kept
+only in the replicated tables, so any leader can apply the next step.
+
+The weights decide what an entry does, so changing one needs a new schema version.
+"""
+
+from __future__ import annotations
+
+from contextlib import closing
+from typing import Final
+
+from impl.chat.rules.context import State
+from impl.chat.store.mentions import MAX_MENTIONS
+
+LEAVE_UNITS: Final = 5
+"""The work of leaving one chat, which may post two messages."""
+
+BYTES_PER_UNIT: Final = 512
+"""The length of text whose erasure counts as one more unit."""
+
+
+def last_of_step(state: State, key: str, selection: str, *values: int) -> int | None:
+    """Return the column ``key`` of the last message that this step erases, or None if it erases all. ``selection`` is
+    the SQL after ``FROM messages``, and must give an order that needs no sorting."""
+    if not state.step_limit:
+        return None
+    units, last = 0, None
+    with closing(state.database.conn.execute(f"SELECT {key}, text FROM messages {selection}", values)) as rows:
+        for following, text in rows:
+            if units >= state.step_limit:
+                return last
+            units += 1 + len(text.encode()) // BYTES_PER_UNIT + min(text.count("@"), MAX_MENTIONS)
+            last = following
+    return None
+
+
+def exceeds_limit(state: State, rows: str, *values: object) -> bool:
+    """Return whether there are more ``rows``, given as the SQL after ``FROM``, than one step handles."""
+    select = f"SELECT 1 FROM {rows} LIMIT 1 OFFSET ?"
+    return bool(state.step_limit and state.database.conn.execute(select, (*values, state.step_limit)).fetchone())
+
+
+def delete_rows(state: State, rows: str, key: str, *values: object) -> bool:
+    """Delete one step's share of ``rows``, the SQL after ``FROM``, in the order of the columns of the unique ``key``.
+    Return whether none are left."""
+    has_more = exceeds_limit(state, rows, *values)
+    delete = f"DELETE FROM {rows.split()[0]} WHERE ({key}) IN (SELECT {key} FROM {rows} ORDER BY {key} LIMIT ?)"
+    state.database.conn.execute(delete, (*values, state.step_limit or -1))
+    return not has_more
