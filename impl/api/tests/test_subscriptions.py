@@ -63,6 +63,17 @@ async def test_a_client_gets_each_message_once_wherever_it_breaks_off(secure, tm
         nursery.cancel_scope.cancel()
 
 
+async def test_an_owner_whose_account_is_closed_gets_the_departure_but_not_the_transfer(autojump_clock):
+    async with subscription_server() as (service, connect):
+        ann, bob = Events(connect()), Events(connect())
+        for events, user in ((ann, service.ann), (bob, service.bob)):
+            await events.listen("/v1/events", user)
+            assert (await events.next())[0] == "position"
+        await service.do(commands.CloseAccount(service.ann, service.ann, ""))
+        assert [(await bob.next())[2]["kind"] for _ in range(2)] == ["owner", "leave"]
+        assert (await ann.next())[2]["kind"] == "leave"
+
+
 async def test_an_idle_stream_is_kept_alive_and_ends_with_the_node(autojump_clock):
     async with subscription_server() as (service, connect):
         events = Events(connect())

@@ -212,8 +212,9 @@ class Dispatcher:
             yield from self._update(change, user_id, chat_id, self._join)
         for chat_id, user_id in change.left:
             yield from self._update(change, user_id, chat_id, Subscriber.drop)
+        left = {*change.left}
         for chat_id, events in groupby(change.events, key=attrgetter("chat_id")):
-            yield from self._deliver(chat_id, events)
+            yield from self._deliver(chat_id, events, left)
         for chat_id, user_id in change.left:
             yield from self._update(change, user_id, chat_id, self._leave)
 
@@ -227,8 +228,11 @@ class Dispatcher:
             yield subscriber if subscriber.presence_updates else None
         yield None
 
-    def _deliver(self, chat_id: int, events: Iterable[Event]) -> Iterator[Subscriber | None]:
-        """Append consecutive messages of one chat to the queues of its subscribers that have caught up."""
+    def _deliver(
+        self, chat_id: int, events: Iterable[Event], left: set[tuple[int, int]]
+    ) -> Iterator[Subscriber | None]:
+        """Append consecutive messages of one chat to the queues of its subscribers that have caught up. A user who has
+        ``left`` the chat gets only the last, which says so."""
         audience = self._by_chat.get(chat_id)
         if audience:
             live = [SharedMessage(chat_id, event.message) for event in events]
@@ -237,7 +241,7 @@ class Dispatcher:
             for subscriber in [*audience]:
                 if subscriber.is_live and chat_id in subscriber.chats:
                     self._delivered += len(live)
-                    if not subscriber.put(live):
+                    if not subscriber.put(live[-1:] if (chat_id, subscriber.user_id) in left else live):
                         self.fall_behind(subscriber)
                 yield subscriber
 
