@@ -34,12 +34,12 @@ class OpenApiEndpoints(EndpointGroup):
     @Operation("GET", PATH, is_public=True, cache_control="no-cache")
     async def openapi(self) -> bytes:
         """Get this OpenAPI document."""
-        return document()
+        return await self._context.environment.thread_pool(1)(document)  # the first call takes 0.1 s
 
     @Operation("GET", "/openapi.json", is_public=True, cache_control="no-cache")
     async def openapi_at_the_root(self) -> bytes:
         """Get this OpenAPI document at the conventional path."""
-        return document()
+        return await self.openapi()
 
 
 ENDPOINT_GROUPS: tuple[type[EndpointGroup], ...] = (

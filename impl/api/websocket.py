@@ -178,7 +178,7 @@ class WebSocket:
                     if events:
                         self._credits -= len(events)
                         items = [event.encoded(schemas.event) for event in events]
-                        page = schemas.event_page(items, subscriber.position, subscriber.is_readable)
+                        page = schemas.event_page(items, subscriber.position, subscriber.has_more)
                         await self._write_texts(stream, page)
                         subscriber.last_write_at = trio.current_time()
                 elif subscriber.needs_auth_check:

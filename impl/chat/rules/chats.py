@@ -16,7 +16,7 @@ from impl.chat.rules.context import Handlers, Membership, State, user_exists
 from impl.chat.secrets import digest_of
 from impl.chat.snowflake import ID_MAX
 from impl.chat.store.cache import IS_EMPTY
-from impl.chat.store.change_log import read_missed
+from impl.chat.store.catch_up import read_missed
 from impl.chat.store.database import mark_format_2
 from impl.chat.store.logical_state import Progress, bounds_of, storable
 from impl.chat.store.migration import HAS_TEXT
@@ -357,8 +357,8 @@ def read_messages(state: State, query: commands.ReadMessages, membership: Member
 
 
 def catch_up(state: State, query: commands.CatchUp) -> Rejected | commands.Missed:
-    found = read_missed(state.database.conn, state.progress, query)
-    if query.only_chat and not found.chats and not found.events:
+    found = read_missed(state.database.conn, state.progress, query, state.cache.limits)
+    if query.only_chat and found.is_all and not found.chats and not found.events:
         return Rejected("not-a-member", 0)
     return found
 

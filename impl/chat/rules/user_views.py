@@ -6,7 +6,7 @@ of members.
 
 from __future__ import annotations
 
-from itertools import islice
+from contextlib import closing
 from typing import Final
 
 import msgspec
@@ -122,22 +122,24 @@ def list_own_chats(state: State, query: commands.ListOwnChats) -> commands.OwnCh
 
 
 def list_mentions(state: State, query: commands.ListMentions) -> commands.FoundMessages:
-    scanned = state.database.conn.execute(
+    rows = state.database.conn.execute(
         f"""
         SELECT EXISTS (SELECT 1 FROM members WHERE members.chat_id = messages.chat_id AND user_id = :user),
                messages.chat_id, messages.seq, message_id, kind, author, txn_id, text
         {FROM_MENTIONS} AND message_id < :before ORDER BY message_id DESC LIMIT {MENTION_SCAN_LIMIT}
         """,
         {"user": query.actor, "before": min(query.before, ID_MAX)},
-    ).fetchall()
-    limit = max(query.limit, 0)
-    readable = (row for row in scanned if row[0])
-    items = tuple(commands.Found(chat_id, Message(*message)) for _, chat_id, *message in islice(readable, limit))
-    if len(items) == limit:
-        before = items[-1].message.message_id if items else 0
-    else:
-        before = scanned[-1][3] if len(scanned) == MENTION_SCAN_LIMIT else 0
-    return commands.FoundMessages(items, before, state.progress.users)
+    )
+    items: list[commands.Found] = []
+    before = 0
+    with closing(rows):
+        for scanned, (is_member, chat_id, *message) in enumerate(rows if query.limit > 0 else (), 1):
+            if is_member:
+                items.append(commands.Found(chat_id, Message(*message)))
+            if len(items) == query.limit or scanned == MENTION_SCAN_LIMIT:
+                before = message[1]
+                break
+    return commands.FoundMessages(tuple(items), before, state.progress.users)
 
 
 HANDLERS: Final[Handlers] = {

@@ -25,6 +25,9 @@ FORMAT_3_SCHEMA: Final = {
         f"CREATE INDEX edits_with_text ON messages (chat_id, CAST(text AS INTEGER)) WHERE kind = 'edit' AND {HAS_TEXT}",
         "DELETE FROM follows",  # has the mentions rebuilt, because earlier releases kept those of erased texts
     ),
+    "joins_and_leaves": (
+        "CREATE INDEX joins_and_leaves ON messages (chat_id, author, kind, seq) WHERE kind = 'join' OR kind = 'leave'",
+    ),
     "markers_by_chat": ("CREATE INDEX markers_by_chat ON markers (chat_id)",),
     "owners": ("CREATE INDEX owners ON roles (chat_id) WHERE role = 'owner'",),
     # Finds the chats that a user can leave. ``is_direct`` is a hint: it stays 0 in rows that an earlier release adds.

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from itertools import islice
+from random import Random
+
 import pytest
 import trio
 from hypothesis import HealthCheck, Phase, given, settings
@@ -167,6 +171,73 @@ def check(examples):
 
 def test_subscribers_read_what_the_specification_says():
     check(QUICK)
+
+
+# --- changes between the steps of a catch-up -------------------------------------------------------------------------
+
+
+class BusyWorld(World):
+    """A world in which chats change, and a part of the changes is dispatched, around every step of a catch-up."""
+
+    def __init__(self, random):
+        super().__init__()
+        self.random, self.is_busy, self.dispatching = random, True, iter(())
+        self.chats += [self.write(chat.CreateChat(self.users[0], f"d{n}", "tea")).chat_id for n in range(4)]
+        steps = {"catch_up_rows": random.choice((2, 4)), "catch_up_chats": random.choice((1, 2, 9))}
+        self.lockstep.machine.set_limits(replace(SMALL_LIMITS, **steps))
+
+    async def change(self, count):
+        for _ in range(count):
+            what = self.random.choice(("send",) * 5 + ("join", "join", "leave", "remove"))
+            await self.step(what, self.random.randrange(USERS), self.random.randrange(len(self.chats)))
+
+    def dispatch(self, steps=None):
+        list(islice(self.dispatching, steps))
+        while not self.subscriptions.is_dispatching and self.subscriptions._pending:
+            self.dispatching = self.subscriptions.dispatch()
+            list(islice(self.dispatching, steps))
+
+    async def ask(self, query, session_id, _as_of_now):
+        await self.change(self.is_busy * self.random.randrange(3))
+        if self.is_busy and self.random.random() < 0.05:
+            self.subscriptions.resync()
+        reply, self.asked_state = self.lockstep.machine.query(query), self.lockstep.state.chat
+        await self.change(self.is_busy and self.random.random() < 0.2)
+        if self.random.random() < 0.5:
+            self.dispatch(self.random.randrange(1, 6))
+        return reply
+
+    async def read(self, subscriber):
+        if subscriber.is_live:
+            self.dispatch()
+        position, self.asked_state = subscriber.position, self.lockstep.state.chat
+        delivered = tuple(Event(event.chat_id, to_spec(event.message)) for event in await subscriber.read())
+        wanted = events_after(self.asked_state, subscriber.user_id, position)
+        assert delivered == wanted[: len(delivered)]
+        assert events_after(self.asked_state, subscriber.user_id, subscriber.position) == wanted[len(delivered) :]
+        assert subscriber.has_more or delivered == wanted
+
+
+async def catch_up_while_busy(seed):
+    world = BusyWorld(Random(seed))
+    await world.change(30)
+    subscriber = world.subscriptions.subscribe(world.users[seed % USERS], position=0)
+    for _ in range(30):
+        await world.read(subscriber)
+        await world.change(world.random.randrange(2))
+    world.is_busy = False
+    world.dispatch()
+    while subscriber.is_readable:
+        await world.read(subscriber)
+    state = world.lockstep.state.chat
+    assert not events_after(state, subscriber.user_id, subscriber.position)
+    assert subscriber.chats == {one.chat_id for one in state.chats if subscriber.user_id in one.members}
+
+
+@pytest.mark.long
+async def test_a_catch_up_in_steps_gives_the_result_of_one_state():
+    for seed in range(40):
+        await catch_up_while_busy(seed)
 
 
 # --- injected bugs ---------------------------------------------------------------------------------------------------
