@@ -7,7 +7,7 @@ Rows are written together with their messages, because every chat list counts me
 every message 4 to 8 us, whereas Python rules out a text without ``@`` in under 0.1 us.
 
 The table ``follows`` holds the applied index up to which the mentions are current. An earlier release does not update
-it, so ``rebuild_if_stale`` rebuilds the mentions after a downgrade and upgrade, as it does after a snapshot import.
+it, so ``rebuild_if_stale`` rebuilds the mentions after a downgrade and upgrade.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import re
 import sqlite3
 from collections.abc import Iterable, Sequence
 from itertools import islice
-from typing import Final
+from typing import Any, Final
 
 MAX_MENTIONS: Final = 50
 """The number of mentions that count in one message."""
@@ -69,11 +69,23 @@ def rebuild_if_stale(connection: sqlite3.Connection) -> None:
     if connection.execute("SELECT applied_index FROM follows").fetchall() == [(index,)]:
         return
     connection.execute("DELETE FROM mentions")
-    with_mentions = connection.execute(
-        "SELECT message_id, chat_id, seq, text FROM messages WHERE kind IN ('text', 'reply') AND instr(text, '@')"
+    columns = "message_id, chat_id, seq, kind, author, txn_id, text"
+    add(connection, connection.execute(f"SELECT {columns} FROM messages WHERE instr(text, '@')"))
+    mark_current(connection, index)
+
+
+def add(connection: sqlite3.Connection, messages: Iterable[tuple[Any, ...]]) -> None:
+    """Record the mentions in these rows of the table ``messages``."""
+    found = (
+        (message_id, chat_id, seq, name)
+        for message_id, chat_id, seq, kind, _, _, text in messages
+        if "@" in text and kind in WITH_MENTIONS
+        for name in names_in(text)
     )
-    connection.executemany(
-        INSERT_MENTION, ((*place, name) for *place, text in with_mentions for name in names_in(text))
-    )
+    connection.executemany(INSERT_MENTION, found)
+
+
+def mark_current(connection: sqlite3.Connection, index: int) -> None:
+    """Record that the mentions are complete up to this applied index."""
     connection.execute("DELETE FROM follows")
     connection.execute("INSERT INTO follows VALUES (?)", (index,))

@@ -477,9 +477,10 @@ def _fill(connection: sqlite3.Connection, blocks: Iterable[bytes] | None, origin
     create_tables(connection, origin)
     with _deferring_indexes(connection):
         digest = digest_of(connection, 0) if blocks is None else _load(connection, blocks, origin)
-        mentions.rebuild_if_stale(connection)
+    progress = progress_of(connection)
+    mentions.mark_current(connection, progress.applied_index)
     connection.execute("COMMIT")
-    return progress_of(connection), digest
+    return progress, digest
 
 
 @contextmanager
@@ -538,6 +539,8 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
             raise SnapshotUnusable(f"the rows in {block.location} are out of order: take a new snapshot")
         with _storing(block.location):
             _insert(connection, table, rows)
+        if table.name == "messages":  # the users, whom they mention, come earlier
+            mentions.add(connection, rows)
         digest.update(block.content[1 + _ARRAY.size :])
         counts[table_number] += len(rows)
         last_row = rows[-1] if rows else last_row

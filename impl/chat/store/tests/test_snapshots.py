@@ -452,7 +452,9 @@ def test_an_import_inserts_many_rows_per_statement_before_it_has_indexes(tmp_pat
     folder = tmp_path / "ann's"
     folder.mkdir()
     rows = [message(number, number) for number in range(1, 10 * ROWS_PER_INSERT + 4)]
-    prepared = prepare_state(folder / "chat.db", signed((MESSAGES, rows)), Origin(), connect=connect)
+    prepared = prepare_state(
+        folder / "chat.db", signed((USERS, [(1, "ann")]), (MESSAGES, rows)), Origin(), connect=connect
+    )
     inserts = [at for at, sql in enumerate(statements) if "INTO messages" in sql]
     assert len(inserts) == 10 + 3
     assert max(at for at, sql in enumerate(statements) if "INDEX messages_by_chat" in sql) > inserts[-1]
@@ -460,6 +462,7 @@ def test_an_import_inserts_many_rows_per_statement_before_it_has_indexes(tmp_pat
     imported, new = ChatStateMachine.open(prepared.path), ChatStateMachine.open(":memory:")
     assert imported.database.conn.execute("PRAGMA temp_store_directory").fetchall() == [(str(folder),)]
     assert imported.digest() == prepared.digest
+    assert imported.database.conn.execute("SELECT count(*) FROM mentions").fetchone() == (len(rows),)
     schemas = [set(one.database.conn.execute("SELECT name, sql FROM sqlite_schema")) for one in (imported, new)]
     assert schemas[0] == schemas[1]
     imported.close()
