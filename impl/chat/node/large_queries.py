@@ -47,7 +47,7 @@ class LargeQueries:
             return reply
         with trio.move_on_at(deadline), suppress(sqlite3.Error):
             async with self._lock:
-                reader = await self._raft.applier.between_batches(_open_reader, lambda late: late and late.close())
+                reader = await self._raft.applier.between_batches(_open_reader, _release)
                 if reader is not None:
                     with closing(reader):
                         return await self._run_blocking(_query, reader, query)
@@ -58,6 +58,11 @@ def _open_reader(machine: AnyMachine) -> sqlite3.Connection | ReaderProxy | None
     with suppress(sqlite3.Error):  # raising it here would stop the node
         return machine.open_reader()
     return None
+
+
+def _release(reader: sqlite3.Connection | ReaderProxy | None) -> None:
+    if reader is not None:
+        reader.close()
 
 
 def _query(reader: sqlite3.Connection | ReaderProxy, query: Query) -> Reply:

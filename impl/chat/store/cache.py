@@ -109,7 +109,7 @@ class TableCache:
         self._responses: dict[bytes, StoredResponse | None] = {}  # by scope, for the transactions of this batch
         self._next_response = 0  # the ``log_index`` of the next response
         self._new_messages: list[MessageRow] = []
-        self._new_mentions: list[tuple[int, int, int, str]] = []
+        self._new_mentions: list[tuple[int, int, int, str, int]] = []
         self._buffered_bytes = 0
         self._new_scopes: set[bytes] = set()  # those of ``_new_responses``
         self._new_responses: list[tuple[int, bytearray, bytearray, bytearray, int]] = []
@@ -222,14 +222,14 @@ class TableCache:
 
     def add_message(self, row: MessageRow) -> None:
         """Buffer a new message and its @mentions for insertion, and record the message for delivery to subscribers."""
-        message_id, chat_id, seq, kind, _, _, text = row
+        message_id, chat_id, seq, kind, author, _, text = row
         if chat_id in self._lengths:
             self._lengths[chat_id] = seq
         self._new_messages.append(row)
         if self._changes.is_enabled:
             self._changes.message(row)
         if "@" in text and kind in WITH_MENTIONS:
-            self._new_mentions += ((message_id, chat_id, seq, name) for name in names_in(text))
+            self._new_mentions += ((message_id, chat_id, seq, name, author) for name in names_in(text))
 
     def add_messages(self, rows: Sequence[MessageRow]) -> None:
         """Buffer one or more messages as ``add_message`` does. All must belong to one chat whose length is cached."""

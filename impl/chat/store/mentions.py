@@ -1,6 +1,6 @@
 """Maintains the table of @mentions, an index that is derived from the messages.
 
-A name in a text gets a row if it is a user's, and keeps it until the text is erased. The table is not part of the
+A name in a text gets a row if it is another user's, and keeps it until the text is erased. The table is not part of the
 logical state: nodes may differ in rows that queries ignore, such as those of a name that was registered later.
 
 Rows are written together with their messages, because every chat list counts mentions. An SQLite trigger would cost
@@ -40,7 +40,7 @@ TABLES: Final = (
 
 INSERT_MENTION: Final = """
     INSERT OR FAIL INTO mentions (message_id, chat_id, seq, username)
-    SELECT ?, ?, ?, username FROM users WHERE username = ?
+    SELECT ?, ?, ?, username FROM users WHERE username = ? AND user_id != ?
 """
 
 MARK_MENTIONS_CURRENT: Final = "UPDATE follows SET applied_index = ?"
@@ -77,8 +77,8 @@ def rebuild_if_stale(connection: sqlite3.Connection) -> None:
 def add(connection: sqlite3.Connection, messages: Iterable[tuple[Any, ...]]) -> None:
     """Record the mentions in these rows of the table ``messages``."""
     found = (
-        (message_id, chat_id, seq, name)
-        for message_id, chat_id, seq, kind, _, _, text in messages
+        (message_id, chat_id, seq, name, author)
+        for message_id, chat_id, seq, kind, author, _, text in messages
         if "@" in text and kind in WITH_MENTIONS
         for name in names_in(text)
     )
