@@ -1,0 +1,395 @@
+"""Every route does bounded work per turn of the event loop and per hold of the state machine.
+
+A real node is filled with data and gets the most expensive requests of each route, once for each of ``SIZES``. None of
+the counts (``work_meter``) may grow with the size. A new route needs a case in ``chat_cases``, and ``fill`` must create
+``size`` of whatever the route reads or changes.
+"""
+
+import json
+from collections.abc import Awaitable, Callable
+from contextlib import asynccontextmanager
+from functools import partial
+from itertools import cycle, islice
+from pathlib import Path
+from types import SimpleNamespace
+from typing import NamedTuple
+
+import pytest
+import trio
+
+from harness.chat.workloads.websocket_client import Socket
+from harness.cluster.ports import free_ports
+from impl.api import openapi
+from impl.api.auth.passwords import Passwords
+from impl.api.tests.subscription_server import Events
+from impl.api.tests.work_meter import Meter
+from impl.chat import commands
+from impl.chat.node import large_queries
+from impl.chat.rules import dispatch, erasure
+from impl.chat.secrets import digest_of
+from impl.chat.subscriptions import presence
+from impl.cli.init import format_node
+from impl.cli.node_process import NodeServer
+from impl.http import limits
+from impl.http.header_formats import ID_MAX, token_of
+from impl.http.tests.memory_net import PlainClient, request_bytes
+from impl.node.environment import Environment
+from impl.runtime import event_loop
+from impl.runtime.config import NodeConfig, parse_address
+from impl.runtime.limits import Limits
+
+SIZES = (260, 2600)
+"""The smaller one fills a page, and exceeds the steps of ``LIMITS``."""
+
+LIMITS = Limits(
+    request_timeout_s=60.0,
+    long_wait_s=60.0,
+    max_wait_s=60.0,
+    max_query_instructions=800,
+    step_units=50,
+    encode_batch=20,
+    fan_out_batch=40,
+    wake_batch=40,
+    catch_up_rows=110,
+    catch_up_chats=20,
+    skip_events=200,
+)
+
+GROWTH, NOISE = 1.5, 800
+"""A count may grow by this factor, as a binary search does, plus the work of background tasks in the same turn."""
+
+KEY_VALUE_STORE = Path(__file__).parents[3] / "docs/examples/kv.py"
+PASSWORD = "plum-orbit-kettle-47"
+PAGE = f"limit={limits.PAGE_MAX_ITEMS}"
+
+
+class Case(NamedTuple):
+    """A request, or a function that uses a stream."""
+
+    route: str  # as in the OpenAPI description
+    target: str  # the path and the query
+    body: object = None
+    caller: str = "ann"
+    status: int = 0  # 0: any success
+    is_large: bool = False  # the result or the effect grows with the data, so the total work may
+    use: Callable[..., Awaitable[None]] | None = None
+
+
+# --- the data --------------------------------------------------------------------------------------------------------
+
+
+async def write_all(node, writes):
+    remaining, replies = iter(writes), []
+    while batch := [*islice(remaining, 200)]:
+        replies += await node.execute_many(batch, timeout_s=60)
+    assert not [reply for reply in replies if isinstance(reply, commands.Rejected | Exception)]
+    return replies
+
+
+async def log_in(node, user, hashed):
+    secret = str(user).ljust(43, "s")
+    (opened,) = await write_all(node, [commands.LogIn(user, hashed, digest_of(secret), "")])
+    return token_of(opened.session_id, secret)
+
+
+async def fill(node, size, hashed):
+    """Create ``size`` of everything, and return the ids and tokens that the cases need.
+
+    Ann and Bob share many small chats and one ``big`` chat, which the ``crowd`` has joined and moderates. Cid is in
+    that chat and in many direct chats. Dan is in one quiet chat, and Eve, the administrator, in none.
+    """
+    write, numbers = partial(write_all, node), range(size)
+    names = ["ann", "bob", "cid", "dan", "eve", *(f"user{n}" for n in numbers)]
+    ids = [reply.user_id for reply in await write(commands.CreateUser("t", name) for name in names)]
+    ann, bob, cid, dan, eve, *crowd = ids
+    created = await write(commands.CreateChat(ann, f"c{n}", "tea") for n in range(size + 2))
+    big, quiet, *chats = [reply.chat_id for reply in created]
+    await write(commands.Join(bob, chat, "join") for chat in (big, *chats))
+    await write([commands.Join(dan, quiet, "join"), *(commands.Join(user, big, "join") for user in (cid, *crowd))])
+    await write(commands.Manage(ann, big, f"role{user}", "moderator", user) for user in crowd)
+    await write(commands.OpenDirect(cid, f"open{user}", user) for user in crowd)
+    (edited,) = await write([commands.Send(ann, big, "edited", "first version")])
+    await write(commands.SendAbout(ann, big, f"edit{n}", "edit", edited.seq, "tea") for n in numbers)
+    await write(commands.SendAbout(cid, big, f"reply{n}", "reply", edited.seq, "tea @ann @cid") for n in numbers)
+    await write(commands.Send(bob, chat, "hello", "tea @ann") for chat in chats)
+    await write(commands.MoveMarker(ann, chat, 1) for chat in chats)
+    await write(commands.MoveMarker(user, big, 1) for user in crowd)
+    *_, last = await write(commands.Send(dan, quiet, f"last{n}", "tea") for n in range(3))
+
+    await write(commands.SetPassword(user, "", hashed) for user in ids)
+    await write(commands.LogIn(user, hashed, f"{n}", "") for n, user in enumerate((*crowd, *[ann, bob, cid] * 45)))
+    await write(commands.MakeToken(user, f"token{n}", "bot", False, 0, 0) for n, user in enumerate([ann, bob] * 45))
+    users = dict(zip(names[:5], ids, strict=False))
+    tokens = {name: await log_in(node, user, hashed) for name, user in users.items()}
+    (spare,) = await write([commands.LogIn(ann, hashed, "spare", "")])
+    for user in crowd:
+        subscriber = node.subscriptions.subscribe(user, position=ID_MAX, only_chat=big)
+        await subscriber.read()
+    await write([commands.SetAdministrator(eve, eve, True)])
+    places = {"big": big, "quiet": quiet, "chats": chats, "edited": edited.seq, "recent": last.message_id - 1}
+    return SimpleNamespace(**users, **places, crowd=crowd, tokens=tokens, session=spare.session_id)
+
+
+async def fill_plugin(node, size, hashed):
+    """Create ``size`` rows, and as many digests."""
+    await write_all(node, (commands.CustomCommand(0, f"{n}", f'{{"put":"{n}","value":1}}') for n in range(size)))
+    (ann,) = await write_all(node, [commands.Register("t", "ann", hashed)])
+    return SimpleNamespace(tokens={"ann": await log_in(node, ann.user_id, hashed)})
+
+
+# --- the cases -------------------------------------------------------------------------------------------------------
+
+
+def case(route, query="", body=None, **options):
+    """Return the case for a route, with the options that name its path parameters filled in."""
+    path = route.partition(" ")[2]
+    values = {name: options.pop(name) for name in [*options] if f"{{{name}}}" in path}
+    return Case(route, path.format(**values) + (f"?{query}" if query else ""), body, **options)
+
+
+def read_events_until(wanted):
+    async def use(stream, target, token):
+        events = Events(stream)
+        assert await events.listen(target, 0, Authorization=f"Bearer {token}") == 200
+        while (await events.next())[0] != wanted:
+            pass
+
+    return use
+
+
+def use_socket(batch):
+    async def use(stream, target, token):
+        socket, received, is_answered = Socket(stream), 0, False
+        await socket.open(0, target, token=token)
+        await socket.send_json({"credits": limits.CREDITS_MAX})
+        await socket.send_json(batch)
+        while received < 300 or not is_answered:
+            frame = json.loads(await socket.receive_text())
+            received, is_answered = received + len(frame.get("items", ())), is_answered or "outcomes" in frame
+
+    return use
+
+
+def chat_cases(data, config):
+    """Return the cases in the order in which they run: reads, other writes, then deletions."""
+    big, user, other = {"chat": data.big}, data.crowd[-1], data.crowd[-2]
+    mentions = " ".join(f"@user{n}" for n in range(50))
+    longest = mentions.ljust(limits.TEXT_MAX_CHARACTERS, "!")
+    new_password, member = {"new": PASSWORD[::-1]}, {"node_id": 1, "incarnation": "1", "peer": config.peer}
+
+    def batch(name):
+        chats = islice(cycle([data.big, *data.chats[:100]]), limits.BATCH_MAX_MESSAGES)
+        messages = [{"chat_id": str(c), "txn_id": f"{name}{n}", "text": mentions[:150]} for n, c in enumerate(chats)]
+        return {"messages": messages}
+
+    return [
+        *(case(f"GET {path}") for path in ("/livez", "/readyz", "/metrics", "/v1/status", "/v1/users/me")),
+        case("GET /openapi.json"),
+        case("GET /v1/openapi.json"),
+        case("GET /v1/sessions"),
+        case("GET /v1/users", "ids=" + ",".join(map(str, data.crowd[: limits.PAGE_MAX_ITEMS]))),
+        case("GET /v1/users", "username=user99"),
+        case("GET /v1/users/{user}", "", user=user),
+        case("GET /v1/users/me/chats", is_large=True),
+        case("GET /v1/users/me/chats", PAGE),
+        case("GET /v1/users/me/mentions", PAGE),
+        case("GET /v1/users/me/mentions", PAGE, caller="cid"),
+        case("GET /v1/chats/{chat}", **big),
+        case("GET /v1/chats/{chat}", caller="cid", **big),
+        case("GET /v1/chats/{chat}/members", is_large=True, **big),
+        case("GET /v1/chats/{chat}/members", PAGE, **big),
+        case("GET /v1/chats/{chat}/roles", is_large=True, **big),
+        case("GET /v1/chats/{chat}/roles", PAGE, **big),
+        case("GET /v1/chats/{chat}/messages", PAGE, **big),
+        case("GET /v1/chats/{chat}/messages", f"before={ID_MAX}&{PAGE}", **big),
+        case("GET /v1/chats/{chat}/messages", f"around={data.edited + 125}&{PAGE}", **big),
+        case("GET /v1/chats/{chat}/messages", caller="dan", status=403, **big),
+        case("GET /v1/search", f"text=tea&{PAGE}", is_large=True),
+        case("GET /v1/sync", "since=0"),
+        case("GET /v1/sync", "since=0", caller="dan"),  # few chats, from far back
+        case("GET /v1/sync", f"since={data.recent}"),  # many chats, little news
+        case("GET /v1/sync", f"since={data.bob}", caller="cid", is_large=True),  # many chats, news among much else
+        case("GET /v1/sync", f"since=0&chat={data.big}", caller="cid"),
+        case("GET /v1/sync", "wait=1", is_large=True),
+        case("GET /v1/events", "since=0", use=read_events_until("gap"), caller="cid", is_large=True),
+        case("GET /v1/events", "people=true", use=read_events_until("people"), is_large=True),
+        case("GET /v1/socket", "since=0&people=true", use=use_socket(batch("socket")), is_large=True),
+        case("PUT /v1/chats/{chat}/typing", **big),
+        case("GET /v1/cluster", caller="eve"),
+        case("GET /v1/cluster/snapshot", "fresh=true", caller="eve"),
+        case("POST /v1/cluster/transfer", "", {"target": 0}, caller="eve", status=409),
+        case(
+            "POST /v1/cluster/changes",
+            body={"expected_index": 0, "expected_term": 0, "members": [member], "voters": [1]},
+            caller="eve",
+        ),
+        case("POST /v1/users", "", {"username": "fay", "password": PASSWORD}),
+        case("POST /v1/sessions", "", {"username": "ann", "password": PASSWORD}),
+        case("POST /v1/tokens", "", {"label": "bot"}),
+        case("PUT /v1/users/me/profile", "", {"name": "Ann", "about": "!" * limits.ABOUT_MAX_CHARACTERS}),
+        case("POST /v1/administrators", "", {"claim": "used up"}, status=403),
+        case("PUT /v1/administrators/{user}", user=user, caller="eve"),
+        case("DELETE /v1/administrators/{user}", user=user, caller="eve"),
+        case("PUT /v1/registration/closed", caller="eve"),
+        case("DELETE /v1/registration/closed", caller="eve"),
+        case("POST /v1/chats", "", {"name": "tea", "is_private": True}),
+        case("PUT /v1/users/{user}/chat", user=data.bob, caller="cid"),
+        case("PUT /v1/chats/{chat}/messages/{txn_id}", "", {"text": longest}, txn_id="long", **big),
+        case(
+            "PUT /v1/chats/{chat}/messages/{txn_id}",
+            body={"text": longest, "kind": "edit", "about": data.edited},
+            txn_id="again",
+            **big,
+        ),
+        case("POST /v1/messages", "", batch("post")),
+        case("PUT /v1/chats/{chat}/marker", "", {"read": data.edited}, **big),
+        case("PUT /v1/chats/{chat}/name", "", {"name": "cake"}, **big),
+        case("PUT /v1/chats/{chat}/topic", "", {"topic": "!" * limits.CHAT_TOPIC_MAX_CHARACTERS}, **big),
+        case("PUT /v1/chats/{chat}/private", **big),
+        case("PUT /v1/chats/{chat}/invitations/{user}", user=data.eve, **big),
+        case("DELETE /v1/chats/{chat}/invitations/{user}", user=data.eve, **big),
+        case("DELETE /v1/chats/{chat}/members/me", caller="cid", **big),
+        case("PUT /v1/chats/{chat}/members/me", caller="cid", **big),
+        case("DELETE /v1/chats/{chat}/members/{user}", user=other, **big),
+        case("DELETE /v1/chats/{chat}/messages/{txn_id}", txn_id=data.edited, is_large=True, **big),
+        case("PUT /v1/chats/{chat}/members/{user}/role", "", {"role": "owner"}, user=data.bob, **big),
+        case("DELETE /v1/sessions/{session}", session=data.session),
+        case("DELETE /v1/sessions"),
+        case("PUT /v1/users/me/password", "", {"old": PASSWORD, **new_password}, caller="bob"),
+        case("DELETE /v1/users/me/messages", caller="bob", is_large=True),
+        case("DELETE /v1/users/me/messages", caller="dan"),
+        case("DELETE /v1/users/{user}/messages", user=data.cid, caller="eve", is_large=True),
+        case("PUT /v1/users/{user}/password", "", new_password, user=data.cid, caller="eve"),
+        case("PUT /v1/users/me/closed", "", {"password": PASSWORD}, is_large=True),
+        case("PUT /v1/users/{user}/closed", user=data.cid, caller="eve", is_large=True),
+        case("DELETE /v1/chats/{chat}", caller="bob", is_large=True, **big),
+    ]
+
+
+def plugin_cases(_data, _config):
+    value = "!" * (limits.BODY_MAX_BYTES - 100)
+    return [
+        case("POST /v1/state-machine/commands", "", {"command": {"put": "7", "value": value}}),
+        case("POST /v1/state-machine/queries", "", {"query": {"get": "7"}}),
+        case("GET /v1/state-machine/digests", is_large=True),
+        case("GET /v1/state-machine/digests", PAGE),
+    ]
+
+
+# --- measuring -------------------------------------------------------------------------------------------------------
+
+
+@asynccontextmanager
+async def running_node(folder, environment, **options):
+    http, peer = (f"127.0.0.1:{port}" for port in free_ports(2))
+    config = NodeConfig(
+        cluster="work", node_id=1, data_dir=folder, http=http, peer=peer, user_writes_per_s=0, **options
+    )
+    format_node(config, join=False)
+    server = NodeServer(config, environment)
+    event_loop.install()
+    async with trio.open_nursery() as nursery:
+        await nursery.start(server.run)
+        await server.build_application()
+        await server.node.raft.driver.leader_known.wait()
+        yield server.node
+        nursery.cancel_scope.cancel()
+
+
+async def send(one, address, token):
+    """Run a case as a client."""
+    async with await trio.open_tcp_stream(*parse_address(address)) as stream:
+        if one.use is not None:
+            return await one.use(stream, one.target, token)
+        body = b"" if one.body is None else json.dumps(one.body).encode()
+        headers = {"Host": address} | ({"Authorization": f"Bearer {token}"} if token else {})
+        answer = await PlainClient(stream).ask(request_bytes(one.route.split()[0], one.target, body, **headers))
+        assert answer.status == one.status or (not one.status and answer.status < 300), (one.route, answer.body)
+        return None
+
+
+async def settle(node, subscribers):
+    """Wait for the work that a request has left behind: commits, deliveries, and the end of its subscription."""
+    dispatcher = node.subscriptions
+    await node.raft.applier.between_batches(lambda machine: machine.commit())
+    while len(dispatcher._subscribers) > subscribers or dispatcher._pending or dispatcher.is_dispatching:
+        await trio.sleep(0.005)
+    while dispatcher._unfollowed or node.raft.applier._futures:
+        await trio.sleep(0.005)
+
+
+async def measure(folder, meter, size, fill, cases_of, **options):
+    """Return each case with its counts."""
+    environment = Environment(connect_database=meter.connect, worker=meter.worker, password_cost=(1, 8), limits=LIMITS)
+    async with running_node(folder, environment, **options) as node:
+        data = await fill(node, size, await Passwords(environment).hashed(PASSWORD))
+        meter.watch(node.raft.machine.database.conn)
+        subscribers, found = node.subscriptions.statistics().subscribers, []
+        for one in cases_of(data, node.config):
+            await settle(node, subscribers)
+            meter.take()
+            with meter.counting("turn"):
+                await trio.to_thread.run_sync(trio.run, send, one, node.config.http, data.tokens.get(one.caller))
+                await settle(node, subscribers)
+            found.append((one, meter.take()))
+    return found
+
+
+@pytest.fixture
+def growth(tmp_path, monkeypatch):
+    """Return a function that runs cases at both sizes, and returns their routes and the counts that grow."""
+    meter, query_reader = Meter(), large_queries.query_reader
+
+    def watched(reader, query):
+        meter.watch(reader)
+        with meter.counting(None):
+            return query_reader(reader, query)
+
+    monkeypatch.setattr(large_queries, "query_reader", watched)
+    monkeypatch.setattr(presence, "ROUND_S", 0.05)
+    monkeypatch.setattr(erasure, "MAX_FORGOTTEN_MEMBERSHIPS", 50)  # a step size that ``Limits`` does not have
+
+    def run(fill, cases_of, **options):
+        folders = {size: tmp_path / f"{cases_of.__name__}-{size}" for size in SIZES}
+        small, large = (trio.run(partial(measure, folders[n], meter, n, fill, cases_of, **options)) for n in SIZES)
+        assert all(counts["calls per turn"] for _, counts in small)
+        return {one.route for one, _ in small}, [
+            f"{one.route.split()[0]} {one.target[:80]} as {one.caller}: {name} grow from {before[name]} to {count}"
+            for (one, before), (_, after) in zip(small, large, strict=True)
+            for name, count in sorted(after.items())
+            if count > GROWTH * before[name] + NOISE and not (one.is_large and name == "instructions in total")
+        ]
+
+    return run
+
+
+@pytest.mark.long
+def test_no_route_works_longer_at_a_time_on_more_data(growth):
+    routes, problems = growth(fill, chat_cases)
+    plugin_routes, plugin_problems = growth(fill_plugin, plugin_cases, state_machine=KEY_VALUE_STORE)
+    paths = json.loads(openapi.document())["paths"]
+    assert routes | plugin_routes == {f"{method.upper()} {path}" for path in paths for method in paths[path]}
+    assert not problems + plugin_problems, "\n".join(problems + plugin_problems)
+
+
+async def fill_users(node, size, _hashed):
+    await write_all(node, (commands.CreateUser("t", f"user{n}") for n in range(size)))
+    return SimpleNamespace(tokens={})
+
+
+@pytest.mark.long
+def test_an_injected_scan_is_found(growth, monkeypatch):
+    def scanning(state, _query):
+        state.database.conn.execute("SELECT username FROM users").fetchall()
+        return commands.Users((), 0)
+
+    def cases(*_):
+        return [case("GET /v1/users", "username=ann"), case("GET /v1/users", "ids=" + ",".join(["1"] * 200))]
+
+    monkeypatch.setitem(dispatch.HANDLERS, commands.FindUser, scanning)
+    monkeypatch.setitem(dispatch.HANDLERS, commands.LookUpUsers, scanning)
+    monkeypatch.setattr(dispatch, "NEED_ACTOR", ())
+    problems = "\n".join(growth(fill_users, cases)[1])
+    for name in ("instructions per turn", "rows per turn", "instructions in total"):
+        assert f"username=ann as ann: {name} grow" in problems
+    assert "instructions per hold grow" in problems, "the long lookup runs on the state machine's thread"
