@@ -133,7 +133,7 @@ def _peers(node: ChatStatistics, network: NetworkStatistics) -> Iterator[Metric]
         ),
         "telegraft_server_member_behind_entries": (
             "A member's replication lag in entries; reported only by the leader.",
-            {peer: node.raft.last_index - progress.match for peer, progress in members},
+            {peer: node.raft.last_index - progress.match + progress.backlog for peer, progress in members},
         ),
         "telegraft_server_member_has_lost_entries": (
             "1 if a member has lost acknowledged entries and must be replaced; reported only by the leader.",

@@ -179,7 +179,10 @@ class ClusterAdmin:
                 if error.reason != "not-caught-up":
                     raise
                 if not is_reported:
-                    self.say(f"node {node_id} has stopped responding: restart it if it has exited; still waiting")
+                    self.say(
+                        f"node {node_id} is applying the log, or has stopped responding: restart it if it has exited; "
+                        "still waiting"
+                    )
                 is_reported = True
                 await trio.sleep(POLL_S)
 

@@ -13,6 +13,9 @@ query, oldest first. So however many long queries wait, an entry or a short quer
 
 *Batching.* Writes wait for their entries only on the leader, so followers batch entries briefly unless a query arrives.
 
+*Backlog.* The queue holds no entries that the core has evicted from memory. A state machine that is so far behind, or
+that replays a long log after a restart, reads its next entries from the log as it needs them.
+
 *Commits.* A response is sent as soon as its entry is applied, since a quorum has it. The transaction stays open for
 ``commit_entries`` or ``commit_period_s``; after a crash, its entries are replayed from the log.
 
@@ -98,6 +101,7 @@ class Applier(Generic[M]):
     _on_applied: Callable[[Sequence[Entry], Sequence[Any]], None]
     _on_restored: Callable[[Base], None]
     _application: Application
+    _read_log: Callable[[int, int], Awaitable[Sequence[Entry]]]  # see ``LogReader.read``
     _limits: Limits = DEFAULT_LIMITS
 
     def __post_init__(self, tokens: Tokens) -> None:
@@ -106,6 +110,7 @@ class Applier(Generic[M]):
         self._futures: Futures[Any] = Futures(tokens)  # of queries and jobs
         self._entries: deque[Entry] = deque()
         self._last_index = 0  # of the last entry received
+        self._queued_index = self.machine.applied_index  # later entries have to be read from the log
         self._snapshot: Base | None = None  # to be restored before the entries
         self._queries: list[_WaitingQuery] = []  # a heap of the short ones, by read index; includes abandoned ones
         self._long_queries: list[_WaitingQuery] = []  # likewise
@@ -126,9 +131,17 @@ class Applier(Generic[M]):
         """Whether a full disk prevents applying entries. Reads that need those entries are then rejected."""
         return self._disk_monitor.is_full_for(WRITER) and self.machine.applied_index < self._last_index
 
-    def take(self, entries: Sequence[Entry], *, may_delay: bool = False) -> None:
-        """Apply committed entries now or queue them. With ``may_delay`` they may wait to form a larger batch."""
+    def take(self, entries: Sequence[Entry], *, may_delay: bool = False, evicted: int = 0) -> None:
+        """Apply committed entries now or queue them. With ``may_delay`` they may wait to form a larger batch. Entries
+        that are skipped, or queued and ``evicted``, are read from the log later."""
         self._last_index = entries[-1].index
+        if self._entries and self._entries[0].index <= evicted and entries[0].index == self._queued_index + 1:
+            self._queued_index = self._entries[0].index - 1
+            self._entries.clear()
+        if entries[0].index > self._queued_index + 1:
+            self._wake.notify()
+            return
+        self._queued_index = self._last_index
         is_inline = not may_delay and len(entries) <= self._limits.max_inline_entries and self._is_idle
         if is_inline and not self._entries and not self._counters.waiting_queries and self._can_run_inline(()):
             try:
@@ -147,7 +160,7 @@ class Applier(Generic[M]):
     def take_snapshot(self, base: Base) -> None:
         """Schedule a restore from the received snapshot whose last entry is ``base``, and drop the queued entries."""
         self._entries.clear()
-        self._last_index = base.index
+        self._last_index = self._queued_index = base.index
         self._snapshot = base
         self._wake.notify()
 
@@ -228,6 +241,10 @@ class Applier(Generic[M]):
             self._wake.notify()
             await self._replace(base)
             return
+        if not self._entries and self._queued_index < self._last_index:
+            await self._refill()
+            if self._snapshot is not None:
+                return  # it has arrived meanwhile, and comes before the entries that are queued now
         sizes_bytes = [len(entry.payload) for entry in islice(self._entries, self._limits.max_apply_entries)]
         count = count_within_bytes(sizes_bytes, self._limits.max_apply_bytes)
         entries = [self._entries.popleft() for _ in range(count)]
@@ -235,7 +252,8 @@ class Applier(Generic[M]):
         if self._long_queries:
             await self._apply((), self._long_queries, 1)
         index = self.machine.applied_index
-        if self._entries or _is_due(self._queries, index) or _is_due(self._long_queries, index):
+        has_more = self._entries or (entries and self._queued_index < self._last_index)
+        if has_more or _is_due(self._queries, index) or _is_due(self._long_queries, index):
             self._wake.notify()
         if self.machine.uncommitted and (self._commit_is_due or self._jobs):
             await self._retry_while_disk_full(lambda: self._run_blocking(self.machine.commit))
@@ -248,6 +266,14 @@ class Applier(Generic[M]):
                 future.put((result,))
             else:
                 release(result)
+
+    async def _refill(self) -> None:
+        """Queue the next entries from the log. It lacks them only if a received snapshot is about to be restored."""
+        first = self._queued_index + 1
+        entries = await self._read_log(first, self._last_index)
+        if entries and first == self._queued_index + 1:
+            self._entries.extend(entries)
+            self._queued_index = entries[-1].index
 
     async def _apply(self, entries: Sequence[Entry], heap: list[_WaitingQuery], count: int) -> None:
         """Apply entries, then answer at most ``count`` of the queries in ``heap`` whose read index has been reached."""
@@ -350,4 +376,5 @@ class Applier(Generic[M]):
         self.machine.close()
 
     def statistics(self) -> ApplierStatistics:
-        return msgspec.structs.replace(self._counters, backlog=len(self._entries))
+        backlog = len(self._entries) + max(self._last_index - self._queued_index, 0)
+        return msgspec.structs.replace(self._counters, backlog=backlog)

@@ -13,6 +13,8 @@ the applied index has lost acknowledged entries and possibly votes.
 
 from __future__ import annotations
 
+import math
+from bisect import bisect_right
 from collections.abc import Callable, Iterable
 from typing import Generic, TypeVar
 
@@ -45,7 +47,7 @@ class OpenDirectory(msgspec.Struct, Generic[M], frozen=True):
     wal: Wal
     hard_state: HardState
     base: Base | None
-    entries: list[Entry]
+    entries: list[Entry]  # of a long log, only the recent ones and an outline of the others
     snapshots: SnapshotStore
     newest: Snapshot | None
     machine: M
@@ -69,7 +71,10 @@ def open_directory(
     state that the application keeps on disk.
     """
     identity = check_owner(disk, config)
-    wal, recovered = Wal.open(disk, config.data_dir, identity, segment_bytes=limits.segment_bytes)
+    max_bytes = math.inf if config.trace_file else limits.max_log_memory_bytes  # a trace starts with all entries
+    wal, recovered = Wal.open(
+        disk, config.data_dir, identity, segment_bytes=limits.segment_bytes, max_memory_bytes=max_bytes
+    )
     try:
         if recovered.torn_bytes:
             log.warning("torn tail removed from the log: a crash interrupted a write", bytes=recovered.torn_bytes)
@@ -110,6 +115,12 @@ def last_index(base: Base | None, entries: list[Entry]) -> int:
     return entries[-1].index if entries else (base.index if base is not None else 0)
 
 
+def term_at(base: Base, entries: list[Entry], index: int) -> int:
+    """Return the term at an index from the base to the last entry."""
+    position = bisect_right(entries, index, key=lambda entry: entry.index)
+    return entries[position - 1].term if position else base.term
+
+
 def log_contains(snapshot: Base, base: Base | None, entries: list[Entry]) -> bool:
     """Return whether the log contains the snapshot's last entry or has already been compacted past that entry."""
     begin = base or Base()
@@ -117,7 +128,7 @@ def log_contains(snapshot: Base, base: Base | None, entries: list[Entry]) -> boo
         return True
     if snapshot.index > last_index(base, entries):
         return False
-    return entries[snapshot.index - begin.index - 1].term == snapshot.term
+    return term_at(begin, entries, snapshot.index) == snapshot.term
 
 
 def reset_log_to(wal: Wal, base: Base, hard_state: HardState) -> tuple[HardState, Base, list[Entry]]:

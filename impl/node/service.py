@@ -66,7 +66,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
     peer: str  # the address at which other nodes reach this one
     url: str  # the address at which clients reach this one
     peers: dict[int, str]  # node id -> HTTP address, this node included
-    refuses_reads: str = ""  # a ``NotDone`` reason if the node serves only stale reads
+    refuses_reads: str = ""  # "disk-full" or "catching-up" if the node serves only stale reads
     # The application fills in the next three fields.
     needs_sessions: bool = False  # callers must log in; otherwise the user id in a request is trusted
     refuses_users: str = ""  # a reason code if the node rejects all user requests
@@ -92,7 +92,7 @@ class MemberView(msgspec.Struct, frozen=True):
     url: str  # client address
     role: str  # "voter", "learner", "joining" (votes once the change is done) or "leaving" (votes until then)
     match_index: int  # last entry known to be durable on the member; 0 if unknown
-    behind: int  # entries by which it lags behind the leader
+    behind: int  # entries that it lacks, plus those that it has not applied while it is catching up
 
 
 class ClusterView(msgspec.Struct, frozen=True):

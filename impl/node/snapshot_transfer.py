@@ -2,7 +2,7 @@
 
 *Sending.* The core requests one chunk per member at a time; a later request replaces a pending one. Each transfer, or
 restart after corruption, first verifies the whole file. If the snapshot is gone, the core gets ``Unreachable`` and
-starts over with the newest.
+starts over with the newest. The same happens if the snapshot is so old that a new one is taken for the member.
 
 *Receiving.* Chunks are stored in arrival order, and progress is reported to the core. If the queue or the disk is full,
 the chunk is dropped and the leader resends it. Once the snapshot is complete and verified, the core resets its log to
@@ -12,7 +12,7 @@ it and has ``applier`` restore the state.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 import msgspec
@@ -60,12 +60,14 @@ class SnapshotTransfers:
     _run_blocking: RunBlocking
     _send: Callable[[Message], object]
     _missing: Callable[[Base, SnapshotMissing], None]  # called when a snapshot cannot be read
+    _renew: Callable[[], Awaitable[bool]]  # see ``Snapshotter.renew``
     _limits: Limits = DEFAULT_LIMITS
 
     def __post_init__(self) -> None:
         self._wanted: dict[NodeId, SendChunk] = {}
         self._transfers: dict[NodeId, _Transfer] = {}  # only those whose snapshot is readable
         self._begun: dict[NodeId, tuple[Base, int]] = {}  # member -> last snapshot sent, byte offset
+        self._renewed_for: set[NodeId] = set()  # members that have got nothing of the snapshot taken for them
         self._send_wake = trio.Event()
         self._received: deque[StoreChunk] = deque()
         self._store_wake = trio.Event()
@@ -100,6 +102,11 @@ class SnapshotTransfers:
             self._send_wake = trio.Event()
             while self._wanted:
                 wanted = self._wanted.pop(next(iter(self._wanted)))
+                if self._may_renew(wanted) and await self._renew():
+                    self._renewed_for.add(wanted.target)
+                    self._wanted.pop(wanted.target, None)
+                    self._driver.post(Unreachable(wanted.target))
+                    continue
                 try:
                     data, total_bytes = await self._run_blocking(
                         self._store.read, wanted.base, wanted.offset, wanted.limit_bytes, self._begins(wanted)
@@ -111,9 +118,16 @@ class SnapshotTransfers:
                     continue
                 end = wanted.offset + len(data)
                 self._begun[wanted.target] = wanted.base, (end if end == total_bytes else wanted.offset)
+                self._renewed_for.discard(wanted.target)
                 self._counters.sent_chunks += 1
                 self._counters.sent_bytes += len(data)
                 self._send(self._message(wanted, data, total_bytes))
+
+    def _may_renew(self, wanted: SendChunk) -> bool:
+        """Return whether a transfer begins, for which no snapshot has been taken yet, while no other is active."""
+        now, others = trio.current_time(), (one for peer, one in self._transfers.items() if peer != wanted.target)
+        is_alone = all(other.ends_s(self._limits) <= now for other in others)
+        return is_alone and self._begins(wanted) and wanted.target not in self._renewed_for
 
     def _begins(self, wanted: SendChunk) -> bool:
         """Return whether a chunk request starts or restarts a snapshot transfer, and is not just a retransmission."""

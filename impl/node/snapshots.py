@@ -1,9 +1,10 @@
 """Takes snapshots, compacts the log, and serves snapshots for backups.
 
 The state is captured between two batches, in about a millisecond, and another thread writes it while entries continue
-to be applied. Each snapshot holds the whole state, so larger ones are taken less often to keep the cost per message
-constant. Once it is durable the log is compacted, except for the last ``keep_entries`` and the entries that a slightly
-lagging member needs; otherwise that member could need one snapshot after another.
+to be applied. Each snapshot holds the whole state, so a large one is taken only once the log has grown in proportion to
+it, which keeps the cost per message constant, or when a member, a backup or erasure needs one. Once it is durable the
+log is compacted, except for the last ``keep_entries`` and the entries that a slightly lagging member needs; otherwise
+that member could need one snapshot after another.
 
 No snapshot is taken during a transfer, because only the newest can be sent. Stalled transfers do not count, so a
 member's full disk cannot make the leader's log grow. If the newest snapshot is found damaged or missing, another is
@@ -15,6 +16,7 @@ removed with the next. A snapshot that does not fit on the disk is dropped and r
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -28,18 +30,24 @@ import trio
 from impl.node.applier import Applier
 from impl.node.disk_io import RunBlocking
 from impl.node.driver import Driver
+from impl.node.log_reader import LogReader
 from impl.node.service import NotDone
 from impl.node.snapshot_transfer import SnapshotTransfers
 from impl.node.state_machine import SnapshotAbandoned, SnapshotSource
 from impl.raft.events import Compact
+from impl.raft.log import ENTRY_OVERHEAD_BYTES
 from impl.raft.messages import Base, Entry
 from impl.runtime.config import NodeConfig
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.errors import DiskFull, SnapshotMissing, StorageFailed
 from impl.storage.snapshots import Snapshot, SnapshotStore
 
-MAX_WRITE_AMPLIFICATION = 4
-"""Maximum snapshot bytes written per byte of entries. The option ``snapshot_bytes`` still bounds the log."""
+LOG_TO_SNAPSHOT_RATIO = 2
+"""The log grows to this multiple of a large snapshot before the next is taken. The state then grows geometrically
+between snapshots, so all of them together cost a small multiple of the last."""
+
+RENEWAL_RATIO = 0.25
+"""From this multiple on, replaying the log takes a member longer than waiting for a new snapshot."""
 
 log = structlog.get_logger()
 
@@ -64,6 +72,7 @@ class Snapshotter:
     _config: NodeConfig
     _driver: Driver
     _applier: Applier[Any]
+    _log_reader: LogReader
     _run_blocking: RunBlocking
     _transfers: SnapshotTransfers
     newest: Snapshot | None
@@ -73,7 +82,7 @@ class Snapshotter:
     def __post_init__(self) -> None:
         self._counted_index = self._applier.applied_index  # the applier's index is ahead while a batch is on the worker
         self._entries_since = self._counted_index - self._newest_index
-        self._bytes_since = 0
+        self._bytes_since = self._log_reader.bytes_between(self._newest_index + 1, self._counted_index)
         self._due = trio.Event()
         self._taking = trio.Lock()
         self._is_lost = False  # the newest snapshot is lost, and not replaced yet
@@ -98,10 +107,23 @@ class Snapshotter:
             self._due.set()
 
     def _is_due(self) -> bool:
-        limit_bytes, newest_bytes = self._config.snapshot_bytes, self.newest.size_bytes if self.newest else 0
-        is_worth_it = newest_bytes <= limit_bytes or self._bytes_since * MAX_WRITE_AMPLIFICATION >= newest_bytes
-        has_enough_entries = self._entries_since >= self._config.snapshot_entries
-        return self._is_lost or self._bytes_since >= limit_bytes or (has_enough_entries and is_worth_it)
+        config, newest_bytes = self._config, self.newest.size_bytes if self.newest else 0
+        if self._entries_since < config.snapshot_entries and self._bytes_since < config.snapshot_bytes:
+            return self._is_lost
+        return newest_bytes <= config.snapshot_bytes or self._log_bytes >= newest_bytes * LOG_TO_SNAPSHOT_RATIO
+
+    @property
+    def _log_bytes(self) -> int:
+        """The size of the entries since the newest snapshot. Their overhead counts, as small ones replay slower."""
+        return self._bytes_since + self._entries_since * ENTRY_OVERHEAD_BYTES
+
+    async def renew(self) -> bool:
+        """Take a snapshot for a member that needs one, if a long log follows the newest. Return whether it was."""
+        before = self.newest
+        if before is None or self._driver.core.durability.disk_full:
+            return False
+        is_long = self._log_bytes >= max(before.size_bytes * RENEWAL_RATIO, self._limits.max_log_memory_bytes)
+        return is_long and await self.take() not in (None, before)
 
     async def take_when_due(self) -> None:
         """Background task: take snapshots as the configured limits require. Raises ``StorageError``."""
@@ -148,7 +170,7 @@ class Snapshotter:
             self._counters.taken += 1
             seconds = self._counters.last_seconds = trio.current_time() - started
             self._set_newest(snapshot)
-            self._driver.post(Compact(base, self._compaction_limit(base.index - self._config.keep_entries)))
+            self._driver.post(Compact(base, self._compaction_limit(self._before_kept(base.index))))
             await self.remove_older()
             log.info("snapshot taken", index=base.index, bytes=snapshot.size_bytes, seconds=seconds)
             return self.newest
@@ -159,23 +181,29 @@ class Snapshotter:
             return None  # only the newest can be sent
         if self.newest is None or self.newest.base.index < index:
             await self.take()
-        reached = self._driver.core.released_index  # after a restart, the newest may be ahead of the state
+        reached = self._applier.applied_index  # after a restart, the newest may be ahead of the state
         return self.newest if index <= self._newest_index <= reached else None
 
     def shorten_log(self, snapshot: Snapshot, index: int) -> None:
         """Discard the log up to ``index``, which ``snapshot`` must cover, regardless of the ``keep_entries`` option."""
         self._driver.post(Compact(snapshot.base, self._compaction_limit(index)))
 
+    def _before_kept(self, last: int) -> int:
+        """Return the index before the entries up to ``last`` that fit both ``keep_entries`` and ``snapshot_bytes``."""
+        lowest, size_of = max(last - self._config.keep_entries, 0), self._log_reader.bytes_between
+        return bisect_left(
+            range(last), True, lowest, key=lambda at: size_of(at + 1, last) <= self._config.snapshot_bytes
+        )
+
     def _compaction_limit(self, end: int) -> int:
         """Return the highest index up to ``end`` that can be compacted. Entries are kept for lagging members, but no
         more than would trigger a snapshot."""
         core, max_entries, max_bytes = self._driver.core, self._config.snapshot_entries, self._config.snapshot_bytes
-        end = max(end, 0)
         served = [progress.match for progress in core.progress.values() if progress.replicating]
         return min(
             match
             for match in (end, *served)
-            if end - match <= max_entries and core.log.bytes_between(match + 1, end) <= max_bytes
+            if end - match <= max_entries and self._log_reader.bytes_between(match + 1, end) <= max_bytes
         )
 
     def _base_at(self, index: int) -> Base | None:

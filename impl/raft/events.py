@@ -13,6 +13,9 @@ the effects. It must keep these rules:
    in ``apply`` are committed and durable here; they are applied in order, once.
 4. The driver transfers snapshots: it reads and sends the parts in ``chunks``, and stores those in ``store``, each of
    which it reports with ``ChunkStored``. It reports a snapshot of its own state machine with ``Compact``.
+5. The core keeps only recent entries in memory (``RaftLog.evicted``). For each member in ``load``, the driver reads the
+   next entries from disk and passes them with ``Loaded``. ``apply`` omits entries that were evicted before the core
+   was created, and the driver reads those too.
 
 Messages may be lost, duplicated, delayed and reordered. Time enters as ``Tick``, chance as its ``entropy``.
 
@@ -124,6 +127,13 @@ class Compact(msgspec.Struct, frozen=True):
     up_to: int
 
 
+class Loaded(msgspec.Struct, frozen=True):
+    """The driver has read these consecutive entries of the log from disk, for a member that lacks them."""
+
+    peer: NodeId
+    entries: tuple[Entry, ...] = ()
+
+
 class ChunkStored(msgspec.Struct, frozen=True):
     """The driver has stored the first ``received_bytes`` of the snapshot that ends at ``base``. The count is 0 if the
     snapshot was damaged and has to be sent again.
@@ -153,6 +163,7 @@ Event: TypeAlias = (
     | Reconfigure
     | Transfer
     | Compact
+    | Loaded
     | ChunkStored
     | DiskSpace
 )
@@ -260,6 +271,7 @@ class Effects(msgspec.Struct):
     completed: list[Completed] = []
     chunks: list[SendChunk] = []
     store: list[StoreChunk] = []
+    load: list[NodeId] = []  # members whose next entry is evicted
     configuration: Configuration | None = None  # in force from now on
 
 

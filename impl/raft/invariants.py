@@ -121,7 +121,7 @@ def configuration_is_in_the_log(core: Core) -> bool:
     base, index = core.log.base, core.configuration_index
     if index <= base.index:
         return index == base.configuration_index and core.configuration == base.configuration
-    return any(entry.kind == CONFIGURATION for entry in core.log.slice(index, index))
+    return index <= core.log.evicted or any(entry.kind == CONFIGURATION for entry in core.log.slice(index, index))
 
 
 def one_open_change(core: Core) -> bool:

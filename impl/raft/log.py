@@ -8,11 +8,14 @@ about the new entries, even if one has the same index and term, because the writ
 
 Three indexes avoid scanning: the start of each term (for conflicts), cumulative payload bytes (a size is a difference
 of totals and cannot drift), and the configurations, of which the last applies whether committed or not.
+
+Old durable entries can be *evicted* from memory. They remain part of the log, with their terms and configurations, but
+only the driver can read them, from disk.
 """
 
 from __future__ import annotations
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Sequence
 from itertools import accumulate
@@ -21,20 +24,39 @@ from impl.raft.configuration import configuration_of
 from impl.raft.events import ProtocolViolation
 from impl.raft.messages import CONFIGURATION, Base, Configuration, Entry
 
+ENTRY_OVERHEAD_BYTES = 200
+"""The memory that an entry takes in addition to its payload."""
+
+
+def outline(entries: Sequence[Entry]) -> list[Entry]:
+    """Return the entries that a log cannot be restored without: the first of each term, and the configurations."""
+    return [
+        entry
+        for position, entry in enumerate(entries)
+        if position == 0 or entry.term != entries[position - 1].term or entry.kind == CONFIGURATION
+    ]
+
 
 class RaftLog:
-    """The in-memory log: the entries from ``base.index + 1`` to ``last_index``, durable up to index ``stable``."""
+    """The entries from ``base.index + 1`` to ``last_index``: durable up to ``stable``, in memory after ``evicted``."""
 
     def __init__(self, entries: Sequence[Entry] = (), base: Base | None = None) -> None:
-        self._total_before = 0  # payload bytes of all entries up to the base, since the log was first made
+        """Restore a log from disk. ``entries`` may begin with an ``outline``; all up to its last gap are evicted."""
+        self._total_before = 0  # payload bytes of all entries up to ``evicted``, since the log was first made
         self._open: deque[tuple[int, int]] = deque()  # (sequence of the batch, last index that it confirms)
         self._reset(base or Base())
         self._extend(entries)
+        if omitted := self.last_index - self.base.index - len(entries):
+            self.evicted += omitted
+            count = bisect_left(range(len(entries)), self.evicted + 1, key=lambda at: entries[at].index - at)
+            self._evict(self.evicted + count)
+            if entries[0].index > self.base.index + 1:
+                self._term_starts.insert(0, (self.base.index + 1, self.base.term))
         self.stable = self.last_index
 
     def _reset(self, base: Base) -> None:
         self.base = base
-        self.last_index = base.index
+        self.evicted = self.last_index = base.index
         self._entries: list[Entry] = []
         self._totals: list[int] = []  # as ``_total_before``, up to each entry
         self._term_starts: list[tuple[int, int]] = []  # (first index, term) of each run of entries of one term
@@ -44,7 +66,7 @@ class RaftLog:
 
     @property
     def last_term(self) -> int:
-        return self._entries[-1].term if self._entries else self.base.term
+        return self._term_starts[-1][1] if self._term_starts else self.base.term
 
     @property
     def configuration(self) -> Configuration:
@@ -79,22 +101,23 @@ class RaftLog:
 
     def term_at(self, index: int) -> int | None:
         """Return the term of the entry at ``index``; None before the last compacted entry or past the log's end."""
-        position = index - self.base.index - 1
-        if position == -1:
-            return self.base.term
-        return self._entries[position].term if 0 <= position < len(self._entries) else None
+        if index > self.evicted:
+            return self._entries[index - self.evicted - 1].term if index <= self.last_index else None
+        if index <= self.base.index:
+            return self.base.term if index == self.base.index else None
+        return self._term_starts[bisect_right(self._term_starts, index, key=lambda start: start[0]) - 1][1]
 
     def slice(self, first: int, last: int) -> tuple[Entry, ...]:
-        """Return the entries from ``first`` to ``last`` inclusive that the log holds; none if first > last."""
-        offset = self.base.index + 1
+        """Return the entries from ``first`` to ``last`` inclusive that are in memory; none if first > last."""
+        offset = self.evicted + 1
         return tuple(self._entries[max(first - offset, 0) : max(last - offset + 1, 0)])
 
     def bytes_between(self, first: int, last: int) -> int:
-        """Return the total payload size of the entries from ``first`` to ``last`` inclusive that the log holds."""
+        """Return the total payload size of the entries from ``first`` to ``last`` inclusive that are in memory."""
         return max(self._total_at(last) - self._total_at(first - 1), 0)
 
     def _total_at(self, index: int) -> int:
-        position = min(index - self.base.index, len(self._entries)) - 1
+        position = min(index - self.evicted, len(self._entries)) - 1
         return self._totals[position] if position >= 0 else self._total_before
 
     def matches(self, index: int, term: int) -> bool:
@@ -147,8 +170,9 @@ class RaftLog:
         before = self.configuration_index
         cut = first <= self.last_index
         if cut:
-            del self._entries[first - self.base.index - 1 :]
-            del self._totals[first - self.base.index - 1 :]
+            self.evicted = min(self.evicted, first - 1)
+            del self._entries[first - self.evicted - 1 :]
+            del self._totals[first - self.evicted - 1 :]
             while self._term_starts and self._term_starts[-1][0] >= first:
                 self._term_starts.pop()
             while self._configurations[-1][0] >= first:
@@ -163,7 +187,7 @@ class RaftLog:
             return
         totals = accumulate([len(entry.payload) for entry in entries], initial=self._total_at(self.last_index))
         next(totals)
-        last_term = self.last_term if self._entries else None
+        last_term = self.last_term if self._term_starts else None
         self._totals.extend(totals)
         self._entries.extend(entries)
         self.last_index = entries[-1].index
@@ -184,18 +208,27 @@ class RaftLog:
         self._drop_before(base)
         return base
 
+    def trim(self, up_to: int, max_bytes: int) -> None:
+        """If the durable entries up to ``up_to`` take more than ``max_bytes`` of memory, evict the older half."""
+        count = up_to - self.evicted
+        if count > 0 and self._totals[count - 1] - self._total_before + count * ENTRY_OVERHEAD_BYTES > max_bytes:
+
+            def leaves_half(index: int) -> bool:
+                return self.bytes_between(index + 1, up_to) + (up_to - index) * ENTRY_OVERHEAD_BYTES <= max_bytes // 2
+
+            self._evict(bisect_left(range(up_to), True, self.evicted, key=leaves_half))
+
+    def _evict(self, index: int) -> None:
+        if (count := index - self.evicted) > 0:
+            self._total_before = self._total_at(index)
+            del self._entries[:count], self._totals[:count]
+            self.evicted = index
+
     def _drop_before(self, base: Base) -> None:
-        count = base.index - self.base.index
-        self._total_before = self._total_at(base.index)
-        del self._entries[:count]
-        del self._totals[:count]
-        run = bisect_right(self._term_starts, base.index, key=lambda start: start[0]) - 1
-        if run >= 0:
-            kept = self._term_starts[run:]
-            kept[0] = (base.index + 1, kept[0][1])
-            if not self._entries or self._entries[0].term != kept[0][1]:
-                kept.pop(0)
-            self._term_starts = kept
+        first, term = base.index + 1, self.term_at(base.index + 1)
+        later = [start for start in self._term_starts if start[0] > first]
+        self._term_starts = [] if term is None else [(first, term), *later]
+        self._evict(base.index)
         self._configurations = [(base.configuration_index, base.configuration)] + [
             found for found in self._configurations if found[0] > base.index
         ]

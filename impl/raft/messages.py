@@ -158,6 +158,8 @@ class AppendEntriesResponse(msgspec.Struct, frozen=True, array_like=True, tag=4)
     incarnation: int = 1
     lease_ms: int = 0
     """For this time after the answer, the sender votes for no other candidate: its own setting of the lease."""
+    backlog: int = 0
+    """While the sender is catching up, the entries that it has not applied, at least 1. Its driver sets this."""
 
 
 class InstallSnapshot(msgspec.Struct, frozen=True, array_like=True, tag=5):
@@ -190,6 +192,8 @@ class InstallSnapshotResponse(msgspec.Struct, frozen=True, array_like=True, tag=
     done: bool
     round: int
     incarnation: int = 1
+    backlog: int = 0
+    """As in ``AppendEntriesResponse``."""
 
 
 class TimeoutNow(msgspec.Struct, frozen=True, array_like=True, tag=7):

@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from collections import deque
 
-from impl.raft.messages import NO_ROUND, Base
+from impl.raft.messages import NO_ROUND, Base, Entry
 from impl.raft.settings import PeerStatistics
 
 
@@ -42,6 +42,8 @@ class Progress:
         self.reachable = True  # no message to it is known to be lost since its last answer
         self.lease_ms = 0  # the longest lease that it waits out; 0 before its first answer in this term
         self.round_acked = 0  # the greatest round of AppendEntries that it has answered in this term
+        self.backlog = 0  # as in its latest response
+        self.loaded: tuple[Entry, ...] = ()  # evicted entries that were read for it, until all are sent
         self.leaving = False  # removed: it is sent the committed change, then nothing
         self.snapshot: Base | None = None  # under way
         self.snapshot_offset = 0  # the bytes of it that have arrived there
@@ -114,6 +116,7 @@ class Progress:
         self.replicating = False
         self.probe_pending = False
         self.snapshot = None
+        self.loaded = ()
         self.next = max(next_index, self.match + 1)
         self._in_flight.clear()
         self._in_flight_bytes = 0
@@ -139,4 +142,5 @@ class Progress:
             snapshot_offset_bytes=self.snapshot_offset if self.snapshot is not None else 0,
             active=self.recent_active,
             has_lost=self.has_lost,
+            backlog=self.backlog,
         )

@@ -48,6 +48,7 @@ class Settings(msgspec.Struct, frozen=True):
     max_uncommitted_bytes: int = DEFAULT_LIMITS.max_uncommitted_bytes
     max_pending_reads: int = DEFAULT_LIMITS.max_pending_reads
     snapshot_chunk_bytes: int = DEFAULT_LIMITS.snapshot_chunk_bytes
+    max_log_memory_bytes: int = DEFAULT_LIMITS.max_log_memory_bytes
 
     def __post_init__(self) -> None:
         if self.voters and self.node_id not in self.voters:
@@ -74,6 +75,7 @@ class PeerStatistics(msgspec.Struct, frozen=True):
     snapshot_offset_bytes: int  # of the snapshot under way, received there; 0 without one
     active: bool  # heard from since the last check of the quorum
     has_lost: bool = False  # entries acknowledged in this term: it stays behind until it is replaced
+    backlog: int = 0  # see ``AppendEntriesResponse``
 
 
 class Statistics(msgspec.Struct, frozen=True):
@@ -84,7 +86,7 @@ class Statistics(msgspec.Struct, frozen=True):
     voted_for: NodeId
     leader_id: NodeId
     commit_index: int
-    first_index: int  # of the log in memory; earlier entries are in snapshots only
+    first_index: int  # of the log; earlier entries are in snapshots only
     last_index: int
     stable_index: int  # durable at this node
     released_index: int  # handed out to be applied

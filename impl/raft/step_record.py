@@ -16,7 +16,7 @@ import msgspec
 
 from impl.raft.configuration import configuration_of
 from impl.raft.core import Core
-from impl.raft.events import ChunkStored, Compact, Effects, Event, Propose, Receive, Reconfigure, Tick
+from impl.raft.events import ChunkStored, Compact, Effects, Event, Loaded, Propose, Receive, Reconfigure, Tick
 from impl.raft.messages import CONFIGURATION, AppendEntries, Base, Configuration, Entry, InstallSnapshot, Message
 from impl.raft.observation import HiddenState, Observed, hidden_state, observed
 
@@ -161,6 +161,7 @@ class TraceEncoder:
     def _message(self, message: Message) -> Json:
         json = {"type": type(message).__name__, **msgspec.structs.asdict(message)}
         del json["group"]
+        json.pop("backlog", None)
         if isinstance(message, AppendEntries):
             json["entries"] = self._entries(message.entries)
         elif isinstance(message, InstallSnapshot):
@@ -189,6 +190,8 @@ class TraceEncoder:
                 }
             case Compact(snapshot, up_to):
                 return {"type": name, "snapshot": (snapshot.index, snapshot.term), "up_to": up_to}
+            case Loaded(peer):
+                return {"type": name, "peer": peer}
             case ChunkStored(base, received_bytes, complete):
                 json = {"type": name, "base": (base.index, base.term), "received_bytes": received_bytes}
                 return {**json, "complete": complete}

@@ -35,6 +35,9 @@ class Limits:
     snapshot_chunk_bytes: int = 1024 * 1024
     """The size of one chunk of a snapshot. The next chunk is sent after the answer to the last, so this bounds memory,
     and appends and heartbeats to other members are not delayed."""
+    max_log_memory_bytes: int = 16 * 1024 * 1024
+    """The memory for committed entries: seconds of writes at full speed. A member or a state machine that is further
+    behind gets its entries from disk."""
 
     # --- requests and admission control -------------------------------------------------------------------------------
 

@@ -25,12 +25,15 @@ torn frame whose payload forges a valid later frame counts as damage: the node d
 
 from __future__ import annotations
 
+import math
+from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from itertools import zip_longest
 from pathlib import Path
 
 import msgspec
 
+from impl.raft.log import ENTRY_OVERHEAD_BYTES, outline
 from impl.raft.messages import Base, Entry, HardState
 from impl.storage.codec import (
     FORMAT_VERSION,
@@ -49,10 +52,11 @@ from impl.storage.codec import (
     frame_seed,
     segment_name,
 )
-from impl.storage.errors import FormatTooNew, FormatTooOld, LogDamaged, WrongIdentity
+from impl.storage.disk import Disk
+from impl.storage.errors import FormatTooNew, FormatTooOld, LogDamaged, WrongIdentity, disk_operation
 from impl.storage.identity import Identity
 from impl.storage.record_validation import Discontinuity, LogEnd
-from impl.storage.segments import Segment, Segments
+from impl.storage.segments import Extent, Segment, Segments
 
 _ZEROS = bytes(64 * 1024)
 
@@ -71,15 +75,21 @@ class Recovery:
 
     After ``run`` the public attributes hold the log. If the log must not be used, ``run`` raises ``LogDamaged``,
     ``FormatTooNew``, ``FormatTooOld`` or ``WrongIdentity``, and the attributes hold the part before the fault. Memory
-    holds the entries after the base, one segment, and the next segment, which is read ahead.
+    holds the entries after the base, one segment, and the next segment, which is read ahead. Whenever the entries
+    exceed ``max_memory_bytes``, all but those of the latest frame are reduced to their ``outline``.
     """
 
     def __init__(
-        self, directory: Path, names: Sequence[str], read: Callable[[Path], bytes], identity: Identity
+        self,
+        directory: Path,
+        names: Sequence[str],
+        read: Callable[[Path], bytes],
+        identity: Identity,
+        max_memory_bytes: float = math.inf,
     ) -> None:
         self.end = LogEnd()
         self.entries: list[Entry] = []
-        self.first_index = 1  # of the first of ``entries``, or of the next one
+        self.first_index = 1  # of the first entry that was read, or of the next one
         self.next_sequence = 1
         self.chain_crc = 0  # the crc from which the next frame, or the next segment, continues
         self.segments = Segments()
@@ -89,6 +99,8 @@ class Recovery:
         self._names = names
         self._read = read
         self._identity = identity
+        self._max_memory_bytes = max_memory_bytes
+        self._memory_bytes = 0  # of the entries read since the last reduction
         self._seed = frame_seed(identity)
         self._broken: tuple[Path, int, str] | None = None  # the invalid frame that ended the previous segment
 
@@ -221,11 +233,17 @@ class Recovery:
         if record.base is not None:
             self._follow_base(record.base, drops=record.drops)
         if record.entries:
-            kept = record.entries[0].index - self.first_index
-            if kept < 0:  # the first of them is in the gap
-                self.first_index, kept = record.entries[0].index, 0
-            del self.entries[kept:]
+            self.first_index = min(self.first_index, record.entries[0].index)  # they may begin in the gap
+            if self.entries and self.entries[-1].index >= record.entries[0].index:
+                del self.entries[self._position(record.entries[0].index) :]
+            size_bytes = sum([len(entry.payload) + ENTRY_OVERHEAD_BYTES for entry in record.entries])
+            self._memory_bytes += size_bytes
+            if self._memory_bytes > self._max_memory_bytes:
+                self.entries, self._memory_bytes = outline(self.entries), size_bytes
             self.entries.extend(record.entries)
+
+    def _position(self, index: int) -> int:
+        return bisect_left(self.entries, index, key=lambda entry: entry.index)
 
     def _follow_base(self, base: Base, *, drops: bool) -> None:
         if drops:
@@ -233,8 +251,25 @@ class Recovery:
         elif base.index < self.first_index:
             return
         else:
-            del self.entries[: base.index + 1 - self.first_index]
+            del self.entries[: self._position(base.index + 1)]
         self.first_index = base.index + 1
+
+
+def read_extent(disk: Disk, directory: Path, seed: int, extent: Extent) -> list[Entry]:
+    """Read the entries of an extent. ``seed`` is the log's ``frame_seed``. Raises ``LogDamaged``, ``StorageFailed``."""
+    path, count = directory / extent.name, extent.last_index - extent.first_index + 1
+    with disk_operation("read", path):
+        data = disk.read_at(path, extent.offset, extent.end - extent.offset)
+    entries: list[Entry] = []
+    offset = 0
+    while len(entries) < count:
+        try:
+            frame = decode_frame(seed, data, offset)
+            entries += decode_record(frame.body).entries
+        except ValueError as problem:
+            raise LogDamaged(path, extent.offset + offset, str(problem)) from problem
+        offset = frame.end
+    return entries[:count]
 
 
 def segment_header(

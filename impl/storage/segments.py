@@ -6,10 +6,13 @@ space, except on copy-on-write file systems (see ``reserved_space``).
 
 Entries are replaced only at the end of the log, so segments hold ascending index ranges. Each range's end is tracked.
 Segments are removed oldest first, once their range ends at or below the base.
+
+A sparse index of *extents* locates entries, so that those that are no longer in memory can be read again.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -27,6 +30,9 @@ RESERVE_BYTES = 64 * 1024
 
 #: The reserve is at most one eighth of a segment.
 RESERVE_PART = 8
+
+#: An extent ends once it covers this fraction of its segment: 256 KiB by default.
+EXTENT_PART = 64
 
 
 class Segment(msgspec.Struct):
@@ -46,11 +52,23 @@ class Segment(msgspec.Struct):
         self.reserve_offset = self.size_bytes - min(RESERVE_BYTES, self.size_bytes // RESERVE_PART)
 
 
+class Extent(msgspec.Struct, gc=False):
+    """Adjacent frames of one segment that hold the entries ``first_index`` to ``last_index``. Any further entries in
+    them have been replaced."""
+
+    name: str  # of the segment
+    offset: int
+    end: int
+    first_index: int
+    last_index: int
+
+
 class Segments:
     """The in-memory list of the log's segment files, oldest first."""
 
     def __init__(self) -> None:
         self.files: list[Segment] = []
+        self._extents: list[Extent] = []
         self.newest: Segment
         """The last segment; unset before the first ``begin``."""
 
@@ -66,7 +84,9 @@ class Segments:
         newest = self.newest
         if drops:
             self._cut(0)
+            self._extents = []
         if entries:
+            self._index(newest.used_bytes + size_bytes, entries[0].index, entries[-1].index)
             if not 0 < newest.last_index < entries[0].index:
                 self._cut(entries[0].index - 1)
             newest.last_index = entries[-1].index
@@ -74,6 +94,29 @@ class Segments:
                 newest.first_index = entries[0].index
         newest.used_bytes += size_bytes
         newest.frames += 1
+
+    def _index(self, end: int, first_index: int, last_index: int) -> None:
+        """Add the newest frame, which ends at offset ``end``, to the last extent or to a new one."""
+        newest, extents = self.newest, self._extents
+        if extents and (last := extents[-1]).last_index >= first_index:
+            self._extents = extents = [extent for extent in extents if extent.first_index < first_index]
+            for extent in extents[-1:]:
+                extent.last_index = first_index - 1
+        elif extents and last.name == newest.name and last.end - last.offset < newest.size_bytes // EXTENT_PART:
+            last.end, last.last_index = end, last_index  # in this order, for a reader in another thread
+            return
+        extents.append(Extent(newest.name, newest.used_bytes, end, first_index, last_index))
+
+    def extents(self, first: int, last: int) -> list[Extent]:
+        """Return the extents with any of the entries from ``first`` to ``last``. Any thread may call this."""
+        extents = self._extents  # only ever appended to, or replaced
+        start = bisect_left(extents, first, key=lambda extent: extent.last_index)
+        return extents[start : bisect_right(extents, last, key=lambda extent: extent.first_index)]
+
+    def forget_oldest(self) -> None:
+        """Record that the oldest segment was removed."""
+        name = self.files.pop(0).name
+        self._extents = [extent for extent in self._extents if extent.name != name]
 
     def _cut(self, last_index: int) -> None:
         for segment in reversed(self.files):

@@ -15,7 +15,8 @@ from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.runtime.network import Socket
 from impl.raft import Core
-from impl.raft.events import Effects, Event, Receive
+from impl.raft.events import Effects, Event, Loaded, Receive
+from impl.raft.log import ENTRY_OVERHEAD_BYTES
 from impl.raft.messages import AppendEntries, Entry
 
 STEPS_PER_SAMPLE = 16
@@ -36,6 +37,8 @@ COVERAGE = (
     "write queued for room in the log",
     "log segment rolled over",
     "database checkpoint",
+    "entries read from disk for a member",
+    "entries read from disk for the state machine",
 )
 
 
@@ -95,7 +98,7 @@ class Bounds:
         if b"overloaded" in data:
             self._journal.coverage["request refused as overloaded"] += 1
 
-    def _on_step(self, process: NodeProcess, core: Core, _: Event, effects: Effects) -> None:
+    def _on_step(self, process: NodeProcess, core: Core, event: Event, effects: Effects) -> None:
         raft, last_index = process.node.raft, core.log.last_index
         if effects.accepted:  # a new leader may inherit more, but must not add to them
             unapplied, uncommitted = last_index - raft.applier.applied_index, last_index - core.commit_index
@@ -108,6 +111,12 @@ class Bounds:
                 size_bytes = core.log.bytes_between(core.commit_index + 1, last)
                 self._check(process, "uncommitted bytes", size_bytes, raft.limits.max_uncommitted_bytes)
             self._journal.coverage["write queued for room in the log"] += bool(raft.driver.write_queue)
+        if effects.apply:  # those that are released together may exceed the limit
+            log, before = core.log, effects.apply[0].index - 1
+            count = len(log._entries) - (last_index - before)
+            size_bytes = log.bytes_between(1, before) + count * ENTRY_OVERHEAD_BYTES
+            self._check(process, "bytes of the log in memory", size_bytes, raft.limits.max_log_memory_bytes)
+        self._journal.coverage["entries read from disk for a member"] |= type(event) is Loaded and bool(effects.send)
         for message in effects.send:
             if type(message) is AppendEntries and message.entries:
                 self._check(process, "entries in one append", len(message.entries), raft.limits.max_entries_per_append)
@@ -130,6 +139,7 @@ class Bounds:
         if len(entries) > raft.limits.max_inline_entries:
             self._check(process, "bytes in one applied batch", _batch_bytes(entries), raft.limits.max_apply_bytes)
         self._sample(process)
+        coverage["entries read from disk for the state machine"] |= entries[0].index <= raft.driver.core.log.evicted
         log = raft.persistence.statistics().log
         coverage["log segment rolled over"] |= log.segments + log.removed_segments > 1
         coverage["database checkpoint"] |= process.state_machine._checkpoints._begun_before > 0

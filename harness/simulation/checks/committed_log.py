@@ -12,13 +12,14 @@ from functools import cache, partial
 from itertools import chain
 from typing import Any, NamedTuple
 
-from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
+from harness.simulation.cluster.machines import DATA_DIR, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Event, Journal
 from impl.chat.commands import WriteInSteps, in_session
 from impl.chat.state_machine import writes_of
 from impl.raft import Core
 from impl.raft.events import Effects
 from impl.raft.messages import NORMAL, Entry
+from impl.storage.recovery import read_extent
 from model_checks.conformance.chat_lockstep import LogicalState, implemented_state, specified_state, to_spec
 from spec import chat
 from spec.chat import accounts
@@ -101,6 +102,16 @@ def execute(state: State, session_id: int, command: Any, step_limit: int = 0) ->
     return state, accounts.visible_reply(state, command, reply)
 
 
+def entries_between(process: NodeProcess, first: int, last: int) -> list[Entry]:
+    """Return the entries from ``first`` to ``last`` that a node's log holds, in memory or on disk."""
+    raft, entries = process.node.raft, []
+    log, wal = raft.driver.core.log, raft.persistence._wal
+    first = max(first, log.base.index + 1)
+    for extent in wal._segments.extents(first, min(last, log.evicted)):
+        entries += read_extent(process.machine.disk, DATA_DIR, wal._seed, extent)
+    return [*(entry for entry in entries if first <= entry.index <= min(last, log.evicted)), *log.slice(first, last)]
+
+
 class CommittedLog:
     """The entries that any node has applied. Without ``is_specified``, nodes are compared only with each other."""
 
@@ -154,7 +165,7 @@ class CommittedLog:
         raft.driver.on_step.append(self._note_proposals)
         self._positions[process] = (applied := raft.machine.applied_index), 0
         if applied > self.last_index:  # a shutdown can interrupt a batch after it was applied, and commits it
-            for entry in raft.driver.core.log.slice(self.last_index + 1, applied):
+            for entry in entries_between(process, self.last_index + 1, applied):
                 self._append(entry)
 
     def _note_proposals(self, _core: Core, _event: object, effects: Effects) -> None:

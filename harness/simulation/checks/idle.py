@@ -11,9 +11,10 @@ from harness.simulation.cluster.machines import DATA_DIR, HTTP_PORT, NodeProcess
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.runtime.scheduler import wait_out
-from impl.node.snapshots import MAX_WRITE_AMPLIFICATION
+from impl.node.snapshots import LOG_TO_SNAPSHOT_RATIO
 from impl.raft import Core
 from impl.raft.events import ChunkStored, Compact, Effects, Event, Persisted, Propose, Read
+from impl.raft.log import ENTRY_OVERHEAD_BYTES
 from impl.raft.messages import NORMAL, Entry
 from impl.storage.codec import decode_segment_header, first_sequence_of
 from impl.storage.initialization import SNAPSHOTS_FOLDER
@@ -53,6 +54,7 @@ class IdleChecker:
 
     def __init__(self, plan: Plan, cluster: SimulatedCluster, journal: Journal) -> None:
         self._cluster, self._journal = cluster, journal
+        self._limits = plan.limits
         self._faults = Counter(fault.kind for fault in plan.faults)
         self._has_wrong_clocks = any(plan.clock_errors_ms)
         self._erases = "max_erase_s" in plan.limits and cluster.machines[1].config().erase_hours > 0
@@ -61,13 +63,16 @@ class IdleChecker:
 
     def _observe(self, process: NodeProcess) -> None:
         process.node.raft.driver.on_step.append(partial(self._count, self._seen[process]))
+        process.node.raft.on_applied.append(partial(self._count_applied, self._seen[process]))
+
+    def _count_applied(self, seen: Counter[object], entries: Sequence[Entry], _: object) -> None:
+        seen["applied"] += len(entries)
+        seen["applied bytes"] += sum(len(entry.payload) for entry in entries)
 
     def _count(self, seen: Counter[object], _: Core, event: Event, effects: Effects) -> None:
         requests = event.proposals if type(event) is Propose else event.tokens if type(event) is Read else ()
         seen[type(event)] += len(requests) or 1
-        for entry in effects.apply:
-            seen["applied"] += 1
-            seen["applied bytes"] += len(entry.payload)
+        seen["transfers"] += sum(chunk.offset == 0 for chunk in effects.chunks)
         if type(event) is Compact:
             seen["covered bytes"] = seen["applied bytes"]
         seen["restores"] += effects.restore is not None
@@ -96,6 +101,7 @@ class IdleChecker:
             ("index of the newest snapshot", snapshots.newest_index, newest),
             ("size of the newest snapshot", snapshots.newest_bytes, sizes.get(newest, 0)),
             ("count of entries since the snapshot", snapshots.entries_since, raft.applier.applied_index - newest),
+            ("backlog", raft.driver.backlog, 0),
             ("count of full disks", now.disk_full, 0),
         ):
             yield name, value, true, true
@@ -106,14 +112,16 @@ class IdleChecker:
             yield "count of uncommitted writes", raft.machine.uncommitted, 0, 0
         if not snapshots.failed and raft._transfers.sends_until_s() < process.clock.now:
             waiting_bytes = 0 if seen["restores"] else seen["applied bytes"] - seen["covered bytes"]
-            yield "count of bytes that await a snapshot", waiting_bytes, 0, config.snapshot_bytes - 1
-            if snapshots.newest_bytes <= max(config.snapshot_bytes, waiting_bytes * MAX_WRITE_AMPLIFICATION):
+            log_bytes = waiting_bytes + snapshots.entries_since * ENTRY_OVERHEAD_BYTES
+            if snapshots.newest_bytes <= max(config.snapshot_bytes, log_bytes // LOG_TO_SNAPSHOT_RATIO):
+                yield "count of bytes that await a snapshot", waiting_bytes, 0, config.snapshot_bytes - 1
                 yield "count of entries that await a snapshot", snapshots.entries_since, 0, config.snapshot_entries - 1
         extra = 1 + self._faults["backup"] + seen[ChunkStored]
         if snapshots.taken or now.applier.restored:
             yield "count of snapshot files", len(sizes), 1, extra
         if snapshots.taken and not self._erases and not seen["restores"]:
             due = seen["applied"] // config.snapshot_entries + seen["applied bytes"] // config.snapshot_bytes
+            due += seen["transfers"] if "max_log_memory_bytes" in self._limits else 0  # each may renew the snapshot
             yield "count of snapshots taken", snapshots.taken, seen[Compact], min(due + extra, seen[Compact])
             most = config.keep_entries + config.snapshot_entries
             yield "count of entries that the log keeps before the snapshot", newest - log.base.index, 0, most

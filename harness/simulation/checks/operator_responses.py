@@ -16,6 +16,7 @@ import httpx2
 import msgspec
 import trio
 
+from harness.simulation.checks.committed_log import entries_between
 from harness.simulation.cluster.machines import CLUSTER_NAME, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from impl.chat.state_machine import ChatStateMachine
@@ -50,10 +51,11 @@ def _true_state(process: NodeProcess, core: Core) -> Json:
     configuration, last_index = core.configuration, core.log.last_index
     voters, before = configuration.voters, configuration.outgoing or configuration.voters
     matches = {peer: progress.match for peer, progress in core.progress.items()} | {core.node_id: last_index}
+    backlogs = {peer: progress.backlog for peer, progress in core.progress.items()}
     members = [
         {"node_id": node_id, "incarnation": str(member.incarnation), "peer": member.peer}
         | {"role": _ROLES[node_id in voters, node_id in before]}
-        | {"match_index": matches[node_id], "behind": last_index - matches[node_id]}
+        | {"match_index": matches[node_id], "behind": last_index - matches[node_id] + backlogs.get(node_id, 0)}
         for node_id, member in ((member.node_id, member) for member in configuration.members if core.leader)
     ]
     return {
@@ -97,7 +99,7 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
         for states in self._watches.values():
             states.append(_true_state(process, core))
         if core.commit_index > len(self._entries):
-            for entry in core.log.slice(len(self._entries) + 1, core.commit_index):
+            for entry in entries_between(process, len(self._entries) + 1, core.commit_index):
                 self._entries.append(entry)
                 if (configuration := configuration_of(entry)) is not None:
                     if not self.configuration.joint:

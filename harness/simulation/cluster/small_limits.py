@@ -19,6 +19,7 @@ HARMLESS: dict[str, tuple[float, ...]] = {
     "max_in_flight_appends": (1, 3),
     "max_in_flight_bytes": (1, 500),
     "snapshot_chunk_bytes": (1500, 6000),
+    "max_log_memory_bytes": (1, 1500, 4000),
     "retry_pause_s": (0.01, 0.05),
     "min_watched_deadlines": (1, 4),
     "max_unapplied_entries": (1, 3),

@@ -28,7 +28,10 @@ NOT_A_MEMBER = {
 
 NO_USERS = "The node rejects users because other machines can reach it and login is not required: see its log."
 
-NO_READS = "The node's disk is full, so it serves only stale reads: free some disk space."
+NO_READS = {
+    "disk-full": "The node's disk is full, so it serves only stale reads: free some disk space.",
+    "catching-up": "The node has not applied the log yet: wait, and watch applied_index in /v1/status.",
+}
 
 
 class NodeEndpoints(EndpointGroup):
@@ -59,5 +62,5 @@ class NodeEndpoints(EndpointGroup):
         if status.refuses_users:
             raise Problem(problems.NOT_READY, NO_USERS, members={"reason": status.refuses_users})
         if status.refuses_reads:
-            raise Problem(problems.NOT_READY, NO_READS, members={"reason": status.refuses_reads})
+            raise Problem(problems.NOT_READY, NO_READS[status.refuses_reads], members={"reason": status.refuses_reads})
         return schemas.Health(status="ready")

@@ -230,7 +230,9 @@ class Status(Body):
     peer: str = Field(description="The address at which other nodes reach this one.")
     url: str = Field(description="The address at which clients reach this one.")
     peers: dict[int, str] = Field(description="Node id to HTTP address, this node included.")
-    refuses_reads: str = Field("", description="Why the node serves only stale reads (`disk-full`); otherwise empty.")
+    refuses_reads: str = Field(
+        "", description="Why the node serves only stale reads (`disk-full`, `catching-up`); otherwise empty."
+    )
     needs_sessions: bool = Field(
         False, description="Whether login is required. If not, the `Telegraft-User` header is trusted."
     )
@@ -258,7 +260,9 @@ class MemberState(Body):
     url: str
     role: Literal["voter", "learner", "joining", "leaving"]
     match_index: int = Field(description="The last log index known to be durable on the member; 0 if unknown.")
-    behind: int = Field(description="The replication lag in log entries.")
+    behind: int = Field(
+        description="The entries that the member lacks, plus those that it has not applied while it is catching up."
+    )
 
 
 class Cluster(Body):

@@ -88,10 +88,10 @@ class AuthBootstrap:
         self.is_reachable: Final = is_reachable(node.config)
         self._may_be_new = self.is_reachable
         raft_log, commit_index = node.driver.core.log, node.driver.core.commit_index
-        self.confirms_trust = self.is_reachable or (
-            not self._machine.needs_sessions
-            and any(map(_may_require_login, raft_log.slice(commit_index + 1, raft_log.last_index)))
+        may_require_login = commit_index < raft_log.evicted or any(
+            map(_may_require_login, raft_log.slice(commit_index + 1, raft_log.last_index))
         )
+        self.confirms_trust = self.is_reachable or (may_require_login and not self._machine.needs_sessions)
         """Whether stale reads without a session must use ``stale_index``. On loopback that is only until the log is
         replayed, if a crash may have rolled the database back to before login became mandatory."""
         self._recent = ANY_INDEX, -math.inf  # a read index, and when it was requested

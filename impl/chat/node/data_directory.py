@@ -11,6 +11,7 @@ import os
 import sqlite3
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack, suppress
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryFile
 from typing import TYPE_CHECKING, cast
@@ -21,7 +22,7 @@ import structlog
 from impl.chat.recovery import LogExtent, applied_in, open_or_rebuild
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import Connect, Origin
-from impl.node.data_directory import OpenDirectory, last_index, open_directory
+from impl.node.data_directory import OpenDirectory, last_index, open_directory, term_at
 from impl.raft.messages import Base, Entry
 from impl.runtime.config import ConfigError, NodeConfig
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
@@ -66,10 +67,7 @@ def open_chat_directory(
     def open_machine(
         identity: Identity, base: Base, entries: list[Entry], read_snapshot: Callable[[], Iterable[bytes] | None]
     ) -> ChatStateMachine:
-        def term_at(index: int) -> int:
-            return base.term if index == base.index else entries[index - base.index - 1].term
-
-        extent = LogExtent(base.index, last_index(base, entries), term_at)
+        extent = LogExtent(base.index, last_index(base, entries), partial(term_at, base, entries))
         machine, reason = open_or_rebuild(
             ChatStateMachine, database, origin_of(identity), extent, read_snapshot, connect=connect
         )

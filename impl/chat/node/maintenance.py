@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections.abc import Callable
 from contextlib import suppress
 from itertools import chain
@@ -89,13 +88,13 @@ class LogEraser:
         """Start a new log segment, delete superseded snapshots, and compact away the entries older than ``age_ms``."""
         self._node.persistence.begin_file()
         await self._node.snapshotter.remove_older()
-        index = self._last_expired_index()
+        index = await self._last_expired_index()
         if index > self._node.driver.core.log.base.index:
             snapshot = await self._node.snapshotter.cover(index)
             if snapshot is not None:
                 self._node.snapshotter.shorten_log(snapshot, index)
 
-    def _last_expired_index(self) -> int:
+    async def _last_expired_index(self) -> int:
         """Return the index of the last applied entry older than ``age_ms``; if none is, the index before the log."""
         core = self._node.driver.core
         applied = range(core.log.base.index + 1, core.released_index + 1)
@@ -103,15 +102,21 @@ class LogEraser:
         if self._node.machine.stamp_ms > now_ms + self._interval_s * 1000:
             return applied.stop - 1
         oldest_kept = (now_ms - self.age_ms) << TIME_SHIFT
-        return applied.start - 1 + bisect_left(applied, oldest_kept, key=lambda index: self._stamp(index, applied))
+        expired, kept = applied.start - 1, applied.stop
+        while expired + 1 < kept:
+            middle = (expired + kept) // 2
+            expired, kept = (middle, kept) if await self._stamp(middle, applied) < oldest_kept else (expired, middle)
+        return expired
 
-    def _stamp(self, index: int, applied: range) -> int:
+    async def _stamp(self, index: int, applied: range) -> int:
         """Return the time-based id of the command at ``index``, or else of the nearest earlier (then later) command.
 
         A log without commands counts as expired if it spans segments, since the first may hold compacted commands."""
         for near in chain(range(index, applied.start - 1, -1), range(index + 1, applied.stop)):
-            (entry,) = self._node.driver.core.log.slice(near, near)
-            if entry.payload and entry.kind == NORMAL:
-                return writes_of(entry).proposed_id
+            entries = await self._node.log_reader.read(near, near)
+            if not entries:
+                return 0  # compacted meanwhile
+            if entries[0].payload and entries[0].kind == NORMAL:
+                return writes_of(entries[0]).proposed_id
         spans_segments = self._node.persistence.statistics().log.segments > 1
         return 0 if spans_segments else self._clock_ms() - EPOCH_MS << TIME_SHIFT

@@ -14,10 +14,11 @@ from impl.chat.store.database import Origin, open_read_only
 from impl.chat.store.logical_state import UnusableEntry, progress_of
 from impl.chat.store.snapshots import SnapshotUnusable
 from impl.plugin.process import PluginProcess, ProcessFailed
+from impl.storage.codec import frame_seed
 from impl.storage.disk import Disk
 from impl.storage.identity import Identity
 from impl.storage.initialization import SNAPSHOTS_FOLDER, STATE_FILE, check_formatted
-from impl.storage.recovery import Recovery
+from impl.storage.recovery import Recovery, read_extent
 from impl.storage.snapshot_file import payload, read_header
 
 
@@ -31,7 +32,7 @@ def differences(disk: Disk, directory: Path, identity: Identity, program: Path |
     ``program`` is the state-machine plug-in, if any. The caller must hold the directory lock. Raises ``NotComparable``,
     and ``StorageError`` for an unreadable log.
     """
-    log = Recovery(directory, check_formatted(disk, directory), disk.read_file, identity)
+    log = Recovery(directory, check_formatted(disk, directory), disk.read_file, identity, max_memory_bytes=0)
     log.run()
     database = directory / STATE_FILE
     if not database.exists():
@@ -51,7 +52,9 @@ def differences(disk: Disk, directory: Path, identity: Identity, program: Path |
                 )
             snapshot = _newest(disk, directory / SNAPSHOTS_FOLDER, applied_index)
             blocks = None if snapshot is None else payload(disk, snapshot)
-            return verify(ours, origin, blocks, log.entries, database, plugin)
+            extents, seed = log.segments.extents(log.end.base_index + 1, applied_index), frame_seed(identity)
+            entries = (entry for extent in extents for entry in read_extent(disk, directory, seed, extent))
+            return verify(ours, origin, blocks, entries, database, plugin)
     except (UnusableEntry, SnapshotUnusable, ProcessFailed, ValueError, sqlite3.Error, OSError) as error:
         raise NotComparable(str(error)) from error
 

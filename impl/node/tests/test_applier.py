@@ -123,7 +123,11 @@ class Task:
                 storage_errors=(sqlite3.Error,),
                 is_disk_full=partial(is_disk_full, database=self.machine.path),
             ),
+            self._read_log,
         )
+
+    async def _read_log(self, first: int, last: int):
+        raise AssertionError("no entry has been evicted")
 
     def _restore(self, machine: ChatStateMachine, base: Base):
         raise AssertionError("nobody has sent a snapshot")

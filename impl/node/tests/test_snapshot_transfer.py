@@ -55,7 +55,11 @@ class Parts:
             InlineRunner(),
             self.sent.append,
             lambda base, error: self.missing.append((base, str(error))),
+            self.renew,
         )
+
+    async def renew(self):
+        return False
 
 
 @pytest.fixture

@@ -79,7 +79,7 @@ async def stop_one_behind_a_snapshot(chat, piece_bytes=CHUNK_BYTES):
 
 
 async def test_the_larger_the_state_the_fewer_snapshots(tmp_path, virtual_clock):
-    """At most four times as many bytes are written as there are in the entries; else it would be ten times as many."""
+    """All snapshots together hold less than twice the bytes of the entries; else it would be ten times as many."""
     settings = {"snapshot_entries": 5, "snapshot_bytes": 20_000, "keep_entries": 5}
     async with chatting(tmp_path, 1, **settings) as chat:
         written, newest = 0, None
@@ -90,7 +90,7 @@ async def test_the_larger_the_state_the_fewer_snapshots(tmp_path, virtual_clock)
                 newest = chat.leader.raft.snapshotter.newest
                 written += newest.size_bytes
         assert newest.size_bytes > 60_000
-        assert 200_000 < written < 500_000
+        assert 100_000 < written < 200_000
 
 
 @pytest.mark.long
@@ -306,6 +306,26 @@ async def test_a_member_that_is_cut_off_does_not_keep_many_bytes_of_the_log(tmp_
             await chat.send(chat.leader, f"{number} {'x' * 1000}")
         raft = chat.leader.statistics().raft
         assert raft.last_index - raft.first_index < 60
+
+
+async def test_the_entries_that_are_kept_before_a_snapshot_are_limited_in_bytes(tmp_path, virtual_clock):
+    limits = Limits(max_log_memory_bytes=5000)
+    async with chatting(tmp_path, 1, limits=limits, snapshot_bytes=10_000, keep_entries=1000) as chat:
+        for number in range(30):
+            await chat.send(chat.leader, f"{number}".ljust(1000, "x"))
+        await chat.leader.raft.snapshotter.take()
+        raft = chat.leader.statistics().raft
+        assert 5 <= raft.last_index - raft.first_index < 10
+
+
+async def test_a_restart_does_not_postpone_a_snapshot(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1, snapshot_bytes=10_000) as chat:
+        for number in range(4):
+            await chat.send(await chat.cluster.leader(), f"{number}".ljust(3000, "x"))
+            await trio.sleep(0.1)
+            await chat.cluster.stop(1)
+            await chat.cluster.start(1)
+        assert chat.cluster.nodes[1].statistics().snapshots.newest_index
 
 
 async def test_a_snapshot_that_is_done_after_a_newer_one_was_received_is_not_the_newest(

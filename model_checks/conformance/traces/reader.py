@@ -38,7 +38,7 @@ REPLAY_FILE = "replay.txt"
 
 NO_TRACES = "no *.jsonl files here or in traces/; record some with --trace"
 
-PLAIN_EVENTS = (events.Persisted, events.Read, events.Unreachable, events.Transfer, events.DiskSpace)
+PLAIN_EVENTS = (events.Persisted, events.Read, events.Unreachable, events.Transfer, events.DiskSpace, events.Loaded)
 
 EVENTS: dict[str, type[Any]] = {event.__name__: event for event in PLAIN_EVENTS}
 """Events that are recorded field by field."""
@@ -176,7 +176,7 @@ def _message(raw: Any) -> Message:
     name = raw["type"]
     if name not in MESSAGES:
         raise ValueError(f"unknown message {name!r}")
-    kind, fields = MESSAGES[name], {**raw, "group": 0}
+    kind, fields = MESSAGES[name], {**raw, "group": 0, "backlog": 0}
     if name == "AppendEntries":
         fields["entries"] = msgspec.to_builtins(_entries(raw["entries"]))
     elif name == "InstallSnapshot":

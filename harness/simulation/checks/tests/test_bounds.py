@@ -18,6 +18,7 @@ from impl.http.server import Connections
 from impl.node import applier
 from impl.node.driver import Driver
 from impl.raft.leader import Leader
+from impl.raft.log import RaftLog
 from impl.runtime.limits import DEFAULT_LIMITS
 from impl.transport.tcp import _Link
 from model_checks.mutants import Bug, injected, wrap
@@ -152,6 +153,7 @@ BYTE_CASES = {
         {"max_apply_bytes": 1, "max_inline_entries": 0},
         wrap(applier, "count_within_bytes", lambda original, sizes, limit: len(sizes)),
     ),
+    "log in memory": ({"max_log_memory_bytes": 1}, wrap(RaftLog, "trim", lambda *_: None)),
     "buffered bytes": ({"max_buffered_bytes": 1}, wrap(TableCache, "end_batch", never_flushing)),
     "queued peer messages": ({"max_inbox": 1}, wrap(Driver, "take", queueing)),
     "streams of one address": ({"address_streams_max": 1}, wrap(ConnectionLimiter, "convert_to_stream", with_room)),

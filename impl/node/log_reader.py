@@ -1,0 +1,60 @@
+"""Reads the entries that the Raft core has evicted from memory back from the write-ahead log.
+
+The log reaches back to the newest snapshot, and so grows with the state, but only ``max_log_memory_bytes`` of it are in
+memory. A lagging member and a state machine that replays the log get older entries from here, one extent at a time.
+"""
+
+from __future__ import annotations
+
+from impl.node.disk_io import RunBlocking
+from impl.node.driver import Driver
+from impl.raft.events import Loaded
+from impl.raft.messages import Entry, NodeId
+from impl.runtime.event_loop import Wakeup
+from impl.storage.errors import StorageFailed
+from impl.storage.wal import Wal
+
+
+class LogReader:
+    """Gives access to the whole log of one node, in memory or on disk."""
+
+    def __init__(self, wal: Wal, driver: Driver, run_blocking: RunBlocking) -> None:
+        self._wal, self._driver, self._run_blocking = wal, driver, run_blocking
+        self._log = driver.core.log
+        self._wanted: dict[NodeId, None] = {}  # the members that wait for entries, in order
+        self._wake = Wakeup()
+
+    async def read(self, first: int, last: int) -> tuple[Entry, ...]:
+        """Return entries from ``first`` on, up to ``last`` at most; none if compacted. Raises ``StorageError``."""
+        if first > self._log.evicted:
+            return self._log.slice(first, last)
+        try:
+            entries = await self._run_blocking(self._wal.read, first, min(last, self._log.evicted))
+        except StorageFailed:
+            if first > self._log.base.index:
+                raise
+            return ()
+        return entries if first > self._log.base.index else ()
+
+    def bytes_between(self, first: int, last: int) -> int:
+        """Return the size of the entries from ``first`` to ``last`` that the log holds; of evicted ones, rounded up."""
+        log = self._log
+        on_disk = self._wal.bytes_between(max(first, log.base.index + 1), min(last, log.evicted))
+        return on_disk + log.bytes_between(first, last)
+
+    def load(self, peer: NodeId) -> None:
+        """Queue the Raft core's request for the entries that a member needs next."""
+        self._wanted[peer] = None
+        self._wake.notify()
+
+    async def run(self) -> None:
+        """Background task: read the entries that members need, and pass them to the core. Raises ``StorageError``."""
+        while True:
+            await self._wake.wait()
+            while self._wanted:
+                peer = next(iter(self._wanted))
+                progress = self._driver.core.progress.get(peer)
+                entries = () if progress is None else await self.read(progress.next, self._log.evicted)
+                del self._wanted[peer]  # only now, so that a repeated request does not read the same entries again
+                if entries:
+                    self._driver.take(Loaded(peer, entries))

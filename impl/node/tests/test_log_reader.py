@@ -1,0 +1,189 @@
+"""A node keeps a bounded part of its log in memory, and reads the rest from disk for whoever is behind."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+
+from harness.simulation.cluster.machines import DATA_DIR
+from impl.node.service import NotDone
+from impl.node.tests.chatting import OFTEN, chatting, open_chat
+from impl.node.tests.scripted_cluster import ScriptedCluster
+from impl.raft.events import Loaded
+from impl.raft.log import ENTRY_OVERHEAD_BYTES
+from impl.runtime.limits import Limits
+from impl.storage.errors import LogDamaged, StorageFailed
+from model_checks.conformance.traces.validation import validate
+
+SMALL = Limits(max_log_memory_bytes=3000, max_entries_per_append=4, max_in_flight_appends=2, max_apply_entries=4)
+
+MOST_ENTRIES = SMALL.max_log_memory_bytes // ENTRY_OVERHEAD_BYTES + 8
+"""What fits the limit, and the entries in flight."""
+
+
+def in_memory(node):
+    """Return the number of entries that a node's core and its applier hold."""
+    return len({entry.index for entry in (*node.raft.driver.core.log._entries, *node.raft.applier._entries)})
+
+
+def watch_memory(node):
+    """Return a list that gets the number of entries in a node's memory at each step of its core."""
+    counts = [in_memory(node)]
+    node.raft.driver.on_step.append(lambda *_: counts.append(in_memory(node)))
+    return counts
+
+
+def hold_restores(node):
+    """Make a node's restores take until the returned event is set."""
+    applier, done = node.raft.applier, trio.Event()
+    replace = applier._replace
+
+    async def slowly(base):
+        await done.wait()
+        await replace(base)
+
+    applier._replace = slowly
+    return done
+
+
+async def behind(chat, node_id):
+    return next(one.behind for one in (await chat.leader.cluster(timeout_s=2.0)).members if one.node_id == node_id)
+
+
+async def test_a_member_that_was_away_gets_evicted_entries_from_disk(tmp_path, virtual_clock):
+    async with chatting(tmp_path, limits=SMALL) as chat:
+        cluster, away, counts = chat.cluster, chat.followers[0], watch_memory(chat.leader)
+        await cluster.stop(away)
+        sent = await chat.send_many(chat.leader, "a", 60)
+        node = await cluster.start(away)
+        await cluster.settled(within_s=2.0)
+        assert await chat.texts(node) == sent
+        assert max(counts) <= MOST_ENTRIES
+        assert chat.leader.statistics().transfers.sent_chunks == 0
+
+
+async def test_the_trace_of_a_leader_that_reads_from_disk_is_valid(tmp_path, virtual_clock):
+    class Traced(ScriptedCluster):
+        def config(self, node_id):
+            return super().config(node_id).model_copy(update={"trace_file": tmp_path / "traces" / f"{node_id}.jsonl"})
+
+    async with Traced(tmp_path, 3, limits=SMALL).running() as cluster:
+        chat = await open_chat(cluster)
+        events, away = [], chat.followers[0]
+        chat.leader.raft.driver.on_step.append(lambda _, event, __: events.append(type(event)))
+        await chat.cluster.stop(away)
+        await chat.send_many(chat.leader, "a", 20)
+        await chat.cluster.start(away)
+        await chat.cluster.settled()
+    assert Loaded in events
+    assert validate([tmp_path / "traces"]).verdict == "valid"
+
+
+@pytest.mark.parametrize("has_database", [True, False])
+async def test_a_restarted_node_does_not_hold_its_log_and_is_ready_once_it_has_replayed_it(
+    has_database, tmp_path, virtual_clock
+):
+    async with chatting(tmp_path, 1, limits=SMALL) as chat:
+        cluster, sent = chat.cluster, await chat.send_many(chat.leader, "a", 100)
+        await cluster.stop(1)
+        if not has_database:
+            cluster.machines[1].database.unlink()
+        cluster.machines[1].disk_delay_s = 0.02
+        node = await cluster.start(1)
+        counts, last_index = watch_memory(node), node.status().last_index
+        await cluster.leader()
+        with trio.fail_after(10):
+            while node.status().refuses_reads == "catching-up":
+                await trio.sleep(0.01)
+        assert node.status().applied_index >= last_index
+        assert await chat.texts(node) == sent
+        assert max(counts) <= MOST_ENTRIES
+
+
+async def test_a_node_that_restores_a_snapshot_under_writes_is_neither_ready_nor_promoted(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1, limits=SMALL, keep_entries=0) as chat:
+        cluster, sent = chat.cluster, await chat.send_many(chat.leader, "a", 5)
+        await chat.leader.raft.snapshotter.take()
+        cluster.format(2)
+        node = await cluster.start(2)
+        restored, counts = hold_restores(node), watch_memory(node)
+        await cluster.change(add=[2])
+        await trio.sleep(1.0)
+        sent += await chat.send_many(chat.leader, "b", 60)
+        await trio.sleep(0.5)
+        assert node.status().last_index == chat.leader.status().last_index == await behind(chat, 2)
+        assert node.status().refuses_reads == "catching-up"
+        with pytest.raises(NotDone, match="has not been applied yet by node 2") as refusal:
+            await cluster.change(promote=[2])
+        assert refusal.value.reason == "not-caught-up"
+        assert max(counts) <= MOST_ENTRIES
+        restored.set()
+        await cluster.settled()
+        await cluster.change(promote=[2])
+        await cluster.settled()
+        assert (node.status().refuses_reads, await behind(chat, 2)) == ("", 0)
+        assert await chat.texts(node) == sent
+
+
+async def test_leadership_is_not_transferred_to_a_voter_that_restores_a_snapshot(tmp_path, virtual_clock):
+    async with chatting(tmp_path, **OFTEN) as chat:
+        cluster, (away, other) = chat.cluster, chat.followers
+        await cluster.stop(away)
+        await chat.send_many(chat.leader, "a", 50)
+        hold_restores(node := await cluster.start(away))
+        await trio.sleep(2.0)
+        assert node.status().last_index == chat.leader.status().last_index
+        with pytest.raises(NotDone, match=f"has not been applied yet by node {away}"):
+            await chat.leader.transfer(away, timeout_s=3.0)
+        await chat.leader.transfer(0, timeout_s=3.0)
+        assert (await cluster.leader()).config.node_id == other
+
+
+async def test_a_member_gets_one_new_snapshot_in_place_of_a_long_log_even_under_writes(tmp_path, virtual_clock):
+    limits = Limits(max_log_memory_bytes=1)
+    async with chatting(tmp_path, 1, limits=limits, keep_entries=0) as chat, trio.open_nursery() as nursery:
+        cluster = chat.cluster
+        await chat.leader.raft.snapshotter.take()
+        await chat.send_many(chat.leader, "a", 30)
+        index = chat.leader.status().applied_index
+
+        async def write():
+            for number in range(100):
+                await chat.send(chat.leader, f"{number}".ljust(3000, "x"))
+
+        cluster.format(2)
+        node = await cluster.start(2)
+        cluster.machines[1].disk_delay_s = 0.005
+        nursery.start_soon(write)
+        await cluster.change(add=[2])
+        with trio.fail_after(5):
+            while not node.status().applied_index:
+                await trio.sleep(0.01)
+        assert node.statistics().raft.snapshot_index > index
+        assert chat.leader.statistics().snapshots.taken == 2
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_deleted_text_is_erased_from_an_evicted_part_of_the_log(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1, limits=SMALL, erase_hours=16) as chat:
+        await chat.send_many(chat.leader, "old", 10)
+        old_index = chat.leader.status().last_index
+        chat.cluster.machines[1].clock_ahead_ms += 7 * 3_600_000
+        await chat.send_many(chat.leader, "new", 40)
+        assert chat.leader.raft.driver.core.log.evicted > old_index
+        await chat.leader._erasure.erase_once()
+        await trio.sleep(0.1)
+        assert chat.leader.statistics().raft.first_index == old_index + 1
+
+
+@pytest.mark.parametrize("error", [LogDamaged, StorageFailed])
+async def test_a_damaged_or_missing_segment_is_reported_when_it_is_read(error, tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1, limits=SMALL) as chat:
+        await chat.send_many(chat.leader, "a", 20)
+        disk, (extent,) = chat.cluster.machines[1].disk, chat.leader.raft.persistence._wal._segments.extents(1, 1)
+        if error is LogDamaged:
+            disk.flip_bit(DATA_DIR / extent.name, extent.offset + 26, 0)
+        else:
+            disk.remove(DATA_DIR / extent.name)
+        with pytest.raises(error, match=extent.name):
+            await chat.leader.raft.log_reader.read(1, 5)
