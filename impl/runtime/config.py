@@ -138,9 +138,10 @@ class NodeConfig(BaseModel):
     ordinary reads. At most (election_ticks - 3) * tick_ms, minus an allowance for clock drift."""
     snapshot_entries: Annotated[int, Field(ge=1)] = 100_000
     snapshot_bytes: Annotated[int, Field(ge=1)] = 64 * 1024 * 1024
-    """A snapshot is taken when this number of entries, or of their bytes, has been applied since the last one."""
+    """A snapshot is taken when this number of entries, or of their bytes, has been applied since the last one. If that
+    was larger than `snapshot_bytes`, the next also waits until the log is twice its size."""
     keep_entries: Annotated[int, Field(ge=0)] = 10_000
-    """Entries before a snapshot that stay in the log, for members that lag slightly."""
+    """Entries before a snapshot that stay in the log, for members that lag slightly; at most `snapshot_bytes`."""
     erase_hours: Annotated[int, Field(ge=0)] = 720
     """The maximum time until deleted data is gone from this node's log and snapshots; 0 means no limit."""
     state_machine: Path | None = None

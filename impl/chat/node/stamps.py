@@ -48,6 +48,8 @@ class Stamper:
         if progress.applied_index < log.base.index:
             raise NotDone("overloaded", "the leader is still loading a snapshot")
         for index in range(log.last_index, progress.applied_index, -1):
+            if index <= log.evicted:
+                raise NotDone("not-ready", "the leader is still replaying its log; retry shortly")
             (entry,) = log.slice(index, index)
             if entry.payload and entry.kind == NORMAL:
                 return max(writes_of(entry).proposed_id, progress.last_id)
