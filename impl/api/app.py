@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Awaitable, Callable, Collection
 
+import trio
 from pydantic import BaseModel
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
@@ -17,18 +18,20 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from impl.api import error_mapping, openapi
+from impl.api import costs, error_mapping, openapi, schemas
 from impl.api.auth import loopback_guard
-from impl.api.auth.sessions import Authenticator
+from impl.api.auth.sessions import Authenticator, Caller
 from impl.api.endpoints.base import Context, EndpointGroup
 from impl.api.middleware import ApiMiddleware, urls_of
-from impl.api.parameters import CALLER, check_query_names
-from impl.api.rate_limiter import RateLimiter, user_write_limiter
-from impl.api.request_body import parse_body, require_no_body
+from impl.api.parameters import CALLER, check_query_names, client_address
+from impl.api.quotas import Quotas, Turn
+from impl.api.rate_limiter import Key
+from impl.api.request_body import parse_body, read_body, require_no_body
 from impl.api.routing import Operation, operations_of
 from impl.chat.service import ChatService
 from impl.http import problems
 from impl.http.etags import IF_NONE_MATCH, etag_matches, etag_of
+from impl.http.header_formats import USER_HEADER
 from impl.http.limits import GENERATED_ID_BYTES
 from impl.http.problems import Problem
 from impl.node.environment import Environment
@@ -48,7 +51,7 @@ def create_app(
     make_id: Callable[[], str] | None = None,
     allowed_origins: Collection[str] = (),
     authenticator: Authenticator | None = None,
-    writes: RateLimiter | None = None,
+    quotas: Quotas | None = None,
     proxies: Collection[str] = (),
     environment: Environment | None = None,
 ) -> Starlette:
@@ -57,13 +60,14 @@ def create_app(
     Without ``cluster`` or ``metrics`` (Prometheus text), their paths return 404. ``request_timeout_s`` is the timeout
     per command. ``make_id`` generates missing request and transaction ids; the default is random.
     ``allowed_origins`` lists additional browser origins that may write. The token cache ``authenticator`` and the
-    per-user rate limiter ``writes`` (default: unlimited) are shared with the fast path. ``proxies`` lists the addresses
+    ``quotas`` (default: no rate limits) are shared with the fast path. ``proxies`` lists the addresses
     whose ``X-Forwarded-For`` header is trusted. ``environment`` provides entropy and the thread for password hashes.
     """
     environment = environment or Environment()
     make_id = make_id or (lambda: environment.entropy.randbytes(GENERATED_ID_BYTES).hex())
     subscriptions = getattr(service, "subscriptions", None)
-    context = Context(request_timeout_s, writes or user_write_limiter(0), cluster, metrics, subscriptions, environment)
+    quotas = quotas or Quotas(0, environment.limits)
+    context = Context(request_timeout_s, quotas, cluster, metrics, subscriptions, environment)
     authenticator = authenticator or Authenticator(service, request_timeout_s=request_timeout_s)
     by_path: dict[str, dict[str, Endpoint]] = {}
     for group in openapi.ENDPOINT_GROUPS:
@@ -110,8 +114,17 @@ def _endpoint(
     context: Context,
     authenticator: Authenticator,
 ) -> Endpoint:
-    """Build an operation's handler, which authenticates, validates the request and encodes the response."""
+    """Build an operation's handler, which authenticates, admits and validates the request and encodes the response."""
     method: Callable[..., Awaitable[BaseModel | bytes | Response]] = operation.function
+    takes_user = any(parameter["name"] == USER_HEADER for parameter in operation.parameters)
+
+    def client_of(request: Request, caller: Caller | None) -> Key:
+        """Return whose quota a request uses. An id in a header proves nothing, so it has a quota of its own."""
+        if caller is not None:
+            is_separate = operation.cost.per_session and not caller.is_program
+            return f"session {caller.service.session_id}" if is_separate else caller.user_id
+        user_id = schemas.parse_id(request.headers.get(USER_HEADER, "")) if takes_user else None
+        return -user_id if user_id else client_address(request)
 
     async def respond(request: Request) -> Response:
         if not operation.is_public:
@@ -127,12 +140,19 @@ def _endpoint(
         if operation.request is None:
             await require_no_body(request)
         arguments = {name: parameter.read(request) for name, parameter in operation.arguments.items()}
-        if operation.request is not None:
-            arguments["body"] = await parse_body(request, operation.request, operation.body_max_bytes)
-        result = await method(group(service if caller is None else caller.service, context), **arguments)
-        if isinstance(result, Response):
-            return result
-        encoded = result if isinstance(result, bytes) else result.model_dump_json().encode()
+        body = b"" if operation.request is None else await read_body(request, operation.body_max_bytes)
+        async with Turn(context.quotas, client_of(request, caller), operation.cost, costs.body_cost(body)) as turn:
+            try:
+                if operation.request is not None:
+                    arguments["body"] = parse_body(request, body, operation.request)
+                result = await method(group(service if caller is None else caller.service, context, turn), **arguments)
+                if isinstance(result, Response):
+                    return result
+                encoded = result if isinstance(result, bytes) else result.model_dump_json().encode()
+                if not operation.cost.is_write:
+                    turn.charge(len(encoded) // costs.BYTES_PER_UNIT)
+            finally:  # or requests that never wait would never be in flight together
+                await trio.lowlevel.cancel_shielded_checkpoint()
         headers = {"Cache-Control": operation.cache_control}
         if operation.has_etag:
             etag = etag_of(encoded)

@@ -1,7 +1,7 @@
 """The fast path: serves common send and read requests without Starlette, which takes ten times as long.
 
 The server offers each request here first. The fast path handles the plain form of three operations. It builds the
-command for a single message itself, and calls the application's endpoints for the other two. Tests compare the
+commands for a message and a page itself, and calls the application's endpoint for a batch. Tests compare the
 responses of both paths.
 
 For anything unusual it returns ``None`` before any side effect, and the application responds: a percent-encoded path, a
@@ -22,19 +22,21 @@ from random import Random, SystemRandom
 from typing import Annotated, TypeAlias
 
 import msgspec
+import trio
 from pydantic import ValidationError
 
-from impl.api import error_mapping, schemas
+from impl.api import costs, error_mapping, schemas
 from impl.api.auth.loopback_guard import is_forwarded
 from impl.api.auth.sessions import Authenticator
 from impl.api.common_headers import CommonHeaders, client_request_id
 from impl.api.endpoints.base import Context, expect
 from impl.api.endpoints.chats import ChatEndpoints
 from impl.api.parameters import CONSISTENCIES
-from impl.api.rate_limiter import RateLimiter, user_write_limiter
+from impl.api.quotas import Quotas, Turn
+from impl.api.rate_limiter import Key
 from impl.api.routing import Operation, operations_of
 from impl.chat import commands
-from impl.chat.commands import Posted
+from impl.chat.commands import Messages, Posted
 from impl.chat.service import ChatService, overload, users_refused_by
 from impl.http import header_formats
 from impl.http.etags import IF_NONE_MATCH, etag_matches, etag_of
@@ -50,9 +52,12 @@ from impl.http.responses import CompleteResponse, encoded, header_lines
 from impl.node.service import NotDone, OutcomeUnknown
 from impl.runtime.limits import DEFAULT_LIMITS
 
-RequestParser: TypeAlias = Callable[[ChatService, int, bytes, bytes], commands.Send | Awaitable[bytes] | None]
-"""Parses a request, given the caller's service and id, the target and the body. Returns the command for a single
-message, an unstarted coroutine for other operations, or None if the request is not in the plain form."""
+Handler: TypeAlias = Callable[[ChatService, Key, int, bytes, bytes], Awaitable[bytes | None]]
+"""Serves a request, given the caller's service, quota key and id, the target and the body. Returns the response body,
+or None if the request is not in the plain form."""
+
+LARGE_PAGE_BYTES = 64 * 1024
+"""The size from which a page counts as in flight until other tasks have run, like a request to the application."""
 
 ID_CACHE_SIZE = 1024
 """Size of the cache of parsed user and chat ids. An invalid id takes up to 16 KiB, so the cache up to 16 MiB."""
@@ -122,20 +127,19 @@ class FastPath:
         request_timeout_s: float = DEFAULT_LIMITS.request_timeout_s,
         make_id: Callable[[], str] | None = None,
         authenticator: Authenticator | None = None,
-        writes: RateLimiter | None = None,
+        quotas: Quotas | None = None,
     ) -> None:
         """Set up the handler. The arguments are as for ``create_app``, but ``make_id`` generates only request ids."""
         self._authenticator = authenticator or Authenticator(service, request_timeout_s=request_timeout_s)
-        self._writes = writes or user_write_limiter(0)
-        self._context = Context(request_timeout_s, self._writes)
-        self._endpoints = ChatEndpoints(service, self._context)
+        self._quotas = quotas or Quotas()
+        self._context = Context(request_timeout_s, self._quotas)
         self._timeout_s = request_timeout_s
         self._make_id = make_id or request_ids(SystemRandom())
         self._common = CommonHeaders(service, self._make_id)
         self._service = service
         self._refuses_users = users_refused_by(service)
         operations = {operation.endpoint: operation for operation in operations_of(ChatEndpoints)}
-        self._routes: dict[str, tuple[Operation, RequestParser]] = {
+        self._routes: dict[str, tuple[Operation, Handler]] = {
             "PUT": (operations["send"], self._send),
             "POST": (operations["send_many"], self._send_many),
             "GET": (operations["read"], self._read),
@@ -144,7 +148,7 @@ class FastPath:
     async def __call__(self, head: Head, body: bytes) -> CompleteResponse | None:
         if head.method not in self._routes:
             return None
-        operation, parse = self._routes[head.method]
+        operation, serve = self._routes[head.method]
         headers = head.fields.fast_path_cache
         if type(headers) is not ParsedHeaders:
             headers = head.fields.fast_path_cache = ParsedHeaders(head.fields)
@@ -161,19 +165,14 @@ class FastPath:
             caller = self._authenticator.cached(headers.authorization)
             if caller is None:
                 return None  # the application looks up the token
-            actor, service = caller
-        call = None if actor is None else parse(service, actor, head.target, body)
-        if call is None:
+            actor, service, _ = caller
+        if actor is None:
             return None
-
         request_id = headers.request_id or self._make_id().encode("ascii")
         try:
-            if isinstance(call, commands.Send):  # same steps as ``ChatEndpoints.send``
-                self._writes.count(call.actor)
-                reply = await service.execute(call, timeout_s=self._timeout_s)
-                content = schemas.sent(reply if type(reply) is Posted else expect(call, reply, Posted))
-            else:
-                content = await call
+            content = await serve(service, -actor if service is self._service else actor, actor, head.target, body)
+            if content is None:
+                return None
         except (Problem, NotDone, OutcomeUnknown) as error:
             return self._problem(error_mapping.problem_of(error), request_id)
         except Exception:
@@ -187,16 +186,13 @@ class FastPath:
                 return CompleteResponse(304, lines, b"")
         return CompleteResponse(operation.status, _JSON + lines, content)
 
-    def _endpoints_of(self, service: ChatService) -> ChatEndpoints:
-        return self._endpoints if service is self._service else ChatEndpoints(service, self._context)
-
     def _problem(self, problem: Problem, request_id: bytes) -> CompleteResponse:
         own = encoded([("Content-Type", header_formats.PROBLEM_MEDIA_TYPE), *problem.headers.items()])
         return CompleteResponse(problem.kind.status, header_lines(own) + self._common.lines(request_id), problem.body())
 
-    # --- the three operations: see ``RequestParser`` ----------------------------------------------------------------
+    # --- the three operations: see ``Handler``. The first two are too frequent to afford a ``Turn`` ------------------
 
-    def _send(self, _service: ChatService, actor: int, target: bytes, content: bytes) -> commands.Send | None:
+    async def _send(self, service: ChatService, client: Key, actor: int, target: bytes, content: bytes) -> bytes | None:
         found = _SEND_TARGET.fullmatch(target)
         if found is None or (chat := _id(found[1])) is None or _count_strings(content) != 2:
             return None
@@ -204,23 +200,18 @@ class FastPath:
             text = _decode_message(content).text
         except (msgspec.MsgspecError, UnicodeDecodeError):
             return None
-        return commands.Send(actor, chat, found[2].decode("ascii"), text)
-
-    def _send_many(self, service: ChatService, actor: int, target: bytes, content: bytes) -> Awaitable[bytes] | None:
-        if target != b"/v1/messages":
-            return None
-        error = overload(self._service, content.count(b'"txn_id"'))
-        if error is not None:
-            return _raise(error)
+        command = commands.Send(actor, chat, found[2].decode("ascii"), text)  # same steps as ``ChatEndpoints.send``
+        cost = costs.text_cost(text) if "@" in text or len(text) >= costs.BYTES_PER_UNIT else 1
+        quota, timeout_s = self._quotas.writes, self._timeout_s
+        if not quota.try_enter(client, cost, cost):
+            timeout_s -= await quota.enter(client, cost, cost, self._quotas.wait_s)
         try:
-            body = schemas.NewMessages.__pydantic_validator__.validate_json(content)  # twice as fast as the public API
-        except ValidationError:
-            return None
-        if _count_strings(content) != 1 + 6 * len(body.messages):
-            return None
-        return self._endpoints_of(service).send_many(actor, body)
+            reply = await service.execute(command, timeout_s=timeout_s)
+        finally:
+            quota.leave(client, cost)
+        return schemas.sent(reply if type(reply) is Posted else expect(command, reply, Posted))
 
-    def _read(self, service: ChatService, actor: int, target: bytes, content: bytes) -> Awaitable[bytes] | None:
+    async def _read(self, service: ChatService, client: Key, actor: int, target: bytes, content: bytes) -> bytes | None:
         found = _READ_TARGET.fullmatch(target)
         if found is None or content:
             return None
@@ -228,8 +219,36 @@ class FastPath:
         limit = int(found[3] or PAGE_DEFAULT_ITEMS)
         if chat is None or not 1 <= limit <= PAGE_MAX_ITEMS:
             return None
-        page = commands.Page(int(found[2] or 0), limit)
-        return self._endpoints_of(service).read(actor, chat, page, _CONSISTENCIES[found[4] or b"linearizable"])
+        query = commands.ReadMessages(actor, chat, int(found[2] or 0), limit)  # same steps as ``ChatEndpoints.read``
+        consistency = _CONSISTENCIES[found[4] or b"linearizable"]
+        units, weight = costs.MESSAGE_PAGE.units, 1 + costs.MESSAGE_PAGE.weight * limit // PAGE_MAX_ITEMS
+        quota, timeout_s = self._quotas.reads, self._timeout_s
+        if not quota.try_enter(client, units, weight):
+            timeout_s -= await quota.enter(client, units, weight, self._quotas.wait_s)
+        try:
+            reply = await service.execute(query, timeout_s=timeout_s, consistency=consistency)
+            page = schemas.message_page(reply if type(reply) is Messages else expect(query, reply, Messages))
+            if len(page) >= costs.BYTES_PER_UNIT:
+                quota.rate.take(client, len(page) // costs.BYTES_PER_UNIT, on_credit=True)
+                if len(page) >= LARGE_PAGE_BYTES:
+                    await trio.lowlevel.checkpoint()
+        finally:
+            quota.leave(client, weight)
+        return page
+
+    async def _send_many(
+        self, service: ChatService, client: Key, actor: int, target: bytes, content: bytes
+    ) -> bytes | None:
+        if target != b"/v1/messages":
+            return None
+        units = costs.body_cost(content)
+        if (error := overload(self._service, units)) is not None:
+            raise error
+        async with Turn(self._quotas, client, costs.WRITE, units) as turn:
+            if (body := _plain_batch(content)) is None:
+                turn.charge(-turn.units)  # the application charges it
+                return None
+            return await ChatEndpoints(service, self._context, turn).send_many(actor, body)
 
 
 @lru_cache(ID_CACHE_SIZE)
@@ -237,8 +256,12 @@ def _id(text: bytes) -> int | None:
     return schemas.parse_id(text.decode("latin-1"))
 
 
-async def _raise(error: NotDone) -> bytes:
-    raise error
+def _plain_batch(content: bytes) -> schemas.NewMessages | None:
+    try:
+        body = schemas.NewMessages.__pydantic_validator__.validate_json(content)  # twice as fast as the public API
+    except ValidationError:
+        return None
+    return body if _count_strings(content) == 1 + 6 * len(body.messages) else None
 
 
 def _count_strings(body: bytes) -> int:

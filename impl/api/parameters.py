@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, get_args
 
@@ -79,9 +79,6 @@ _CALLER_PROBLEMS = (problems.UNAUTHENTICATED, problems.UNKNOWN_USER)
 Caller = Annotated[int, Parameter(identify, (_USER,), _CALLER_PROBLEMS)]
 """The id of the calling user."""
 
-Writer = Annotated[int, Parameter(identify, (_USER,), (*_CALLER_PROBLEMS, problems.TOO_MANY_WRITES))]
-"""The id of the calling user, for operations subject to the write rate limit (``impl.api.rate_limiter``)."""
-
 
 def _identify_if_present(request: Request) -> int:
     is_present = CALLER in request.scope or header_formats.USER_HEADER in request.headers
@@ -92,7 +89,8 @@ AnyCaller = Annotated[int, Parameter(_identify_if_present, (_USER,), _CALLER_PRO
 """The id of the calling user, or 0 for an anonymous request."""
 
 
-def _client_address(request: Request) -> str:
+def client_address(request: Request) -> str:
+    """Return the client's IP address, taken from ``X-Forwarded-For`` behind a trusted proxy."""
     address: str = request.client.host if request.client else ""
     forwarded = ",".join(request.headers.getlist("X-Forwarded-For")).split(",")
     while address in request.app.state.proxies and forwarded:  # each proxy appends its client's address
@@ -100,8 +98,10 @@ def _client_address(request: Request) -> str:
     return address
 
 
-ClientAddress = Annotated[str, Parameter(_client_address, (), ())]
-"""The client's IP address, taken from ``X-Forwarded-For`` behind a trusted proxy."""
+ClientAddress = Annotated[str, Parameter(client_address, (), ())]
+
+Disconnect = Annotated[Callable[[], Awaitable[object]], Parameter(lambda request: request.receive, (), ())]
+"""A function that returns when the client has closed the connection, or its sending half."""
 
 
 def _identify_for_ids(request: Request) -> int | None:

@@ -10,7 +10,9 @@ from __future__ import annotations
 import codecs
 import json
 import re
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import islice
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import trio
@@ -32,6 +34,9 @@ _LONE_SURROGATE = re.compile(r"[\ud800-\udfff]")
 
 BODY_MAX_DEPTH = 3
 """The maximum nesting depth of a body: an object with a list of objects."""
+
+MAX_LISTED_ERRORS = limits.BATCH_MAX_MESSAGES
+"""The most invalid fields that a response lists. A body can hold tens of thousands."""
 
 EMPTY_BODIES = (b"", b"{}", b"null")
 """Bodies that count as empty, after stripping whitespace."""
@@ -117,9 +122,8 @@ def _too_large(max_bytes: int, found: str) -> Problem:
     )
 
 
-async def parse_body(request: Request, model: type[Body], max_bytes: int = limits.BODY_MAX_BYTES) -> Body:
-    """Read the body and validate it against ``model``. Raises as ``read_body`` does, and ``Problem`` (400 or 422)."""
-    body = await read_body(request, max_bytes)
+def parse_body(request: Request, body: bytes, model: type[Body]) -> Body:
+    """Validate the request's body against ``model``. Raises ``Problem`` (400 or 422)."""
     try:
         parsed = model.model_validate_json(body)
         _reject_duplicate_keys(body)
@@ -138,7 +142,8 @@ def validation_problem(details: Iterable[ErrorDetails]) -> Problem:
     """Convert pydantic validation errors to a 422 problem."""
     # A list also counts as too short if its items are invalid, which is reported separately.
     relevant = (d for d in details if d["type"] != "too_short" or len(d["input"]) < d["ctx"]["min_length"])
-    return invalid([_field_error(d["type"], d["loc"], d["msg"], d.get("ctx", {}), d["input"]) for d in relevant])
+    listed = islice(relevant, MAX_LISTED_ERRORS)
+    return invalid([_field_error(d["type"], d["loc"], d["msg"], d.get("ctx", {}), d["input"]) for d in listed])
 
 
 def _reject_duplicate_keys(body: bytes) -> None:
@@ -146,10 +151,9 @@ def _reject_duplicate_keys(body: bytes) -> None:
     section 4)."""
 
     def check(pairs: list[tuple[str, Any]]) -> None:
-        names = [name for name, _ in pairs]
-        for name in names:
-            if names.count(name) > 1:
-                raise Problem(problems.MALFORMED_JSON, f"The key {name[:64]!r} appears twice: send it once.")
+        if len(dict(pairs)) < len(pairs):
+            name = next(name for name, count in Counter(name for name, _ in pairs).items() if count > 1)
+            raise Problem(problems.MALFORMED_JSON, f"The key {name[:64]!r} appears twice: send it once.")
 
     json.loads(body, object_pairs_hook=check)
 

@@ -6,7 +6,7 @@
 Each argument is either ``body``, a model, or a ``Parameter`` (``impl.api.parameters``). The return type is the response
 model or a union of them; a method that encodes its own response returns ``Annotated[bytes, Model]``. The first line of
 the docstring is the summary. The router and the OpenAPI document are both built from these declarations, so every route
-is documented.
+is documented. Every route also has a cost (``impl.api.costs``), which the router enforces.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, get_args, get_type_h
 
 from pydantic import BaseModel
 
+from impl.api import costs
 from impl.api.cross_site import SAFE_METHODS
 from impl.http import problems as kinds
 from impl.http.limits import BODY_MAX_BYTES
@@ -36,6 +37,8 @@ ALWAYS = (
 )
 BODY_PROBLEMS = (kinds.MALFORMED_JSON, kinds.BODY_TIMEOUT, kinds.BODY_TOO_LARGE, kinds.INVALID_REQUEST)
 WRITE_PROBLEMS = (kinds.OUTCOME_UNKNOWN, kinds.FOREIGN_PAGE)
+
+_USUAL_COST = costs.Cost(False, -1)
 
 
 class Parameter(NamedTuple):
@@ -60,6 +63,7 @@ class Operation:
     is_public: bool = False  # needs no authentication
     admin_only: bool = False  # requires an administrator, once one exists
     cache_control: str = NO_STORE  # on success
+    cost: costs.Cost = _USUAL_COST  # by default that of a write, a list or another read
 
     def __call__(self, endpoint: Endpoint) -> Endpoint:
         """Complete the declaration from the method's signature and docstring, and attach it to the method."""
@@ -75,12 +79,17 @@ class Operation:
         }
         self.responses = tuple(model for model in get_args(result) or (result,) if issubclass(model, BaseModel))
         self.has_etag = self.method == "GET" and (result is bytes or bool(self.responses))  # see ``impl.http.etags``
+        if self.cost is _USUAL_COST:
+            read = costs.LIST if "limit" in self.query_names else costs.READ
+            self.cost = read if self.method in SAFE_METHODS else costs.WRITE
 
         possible = {*ALWAYS, *self.problems, *(kind for one in self.arguments.values() for kind in one.problems)}
         possible |= set() if self.method in SAFE_METHODS else set(WRITE_PROBLEMS)
         possible |= set() if self.is_public else {kinds.UNAUTHENTICATED, kinds.OUT_OF_SCOPE, kinds.REACHABLE}
         possible |= {kinds.NOT_AN_ADMINISTRATOR} if self.admin_only else set()
         possible |= {kinds.UNEXPECTED_BODY} if self.request is None else set(BODY_PROBLEMS)
+        if self.cost.units:
+            possible.add(kinds.TOO_MANY_WRITES if self.cost.is_write else kinds.TOO_MANY_REQUESTS)
         self.problems = tuple(kind for kind in kinds.KINDS if kind in possible)
         endpoint.operation = self  # type: ignore[attr-defined]
         return endpoint

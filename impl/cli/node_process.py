@@ -22,7 +22,7 @@ import trio
 
 from impl.api.auth.sessions import Authenticator
 from impl.api.fast_path import FastPath, request_ids
-from impl.api.rate_limiter import RateLimiter, user_write_limiter
+from impl.api.quotas import Quotas
 from impl.chat.node.node import ChatNode
 from impl.chat.store.database import StateUnusable
 from impl.chat.store.logical_state import UnusableEntry
@@ -148,7 +148,7 @@ def make_application(
     authenticator: Authenticator,
     network: TcpNetwork,
     counters: HttpCounters,
-    writes: RateLimiter | None = None,
+    quotas: Quotas | None = None,
     environment: Environment | None = None,
 ) -> Starlette:
     """Create a node's HTTP application, including metrics."""
@@ -159,7 +159,7 @@ def make_application(
     return create_app(
         node,
         authenticator=authenticator,
-        writes=writes,
+        quotas=quotas,
         cluster=node,
         request_timeout_s=environment.limits.request_timeout_s,
         metrics=metrics_of(node.statistics, network.statistics, node.status, counters.statistics, environment.proc_dir),
@@ -182,13 +182,13 @@ class NodeServer:
         self.counters = HttpCounters()
         timeout_s = environment.limits.request_timeout_s
         self.authenticator = authenticator = Authenticator(node, request_timeout_s=timeout_s, limits=environment.limits)
-        writes = user_write_limiter(config.user_writes_per_s)
+        self.quotas = quotas = Quotas(config.user_writes_per_s, environment.limits)
         self._app = LazyApplication(
-            partial(make_application, node, authenticator, self.network, self.counters, writes, environment)
+            partial(make_application, node, authenticator, self.network, self.counters, quotas, environment)
         )
         make_id = request_ids(environment.entropy)
         self._fast_path = FastPath(
-            node, request_timeout_s=timeout_s, make_id=make_id, authenticator=authenticator, writes=writes
+            node, request_timeout_s=timeout_s, make_id=make_id, authenticator=authenticator, quotas=quotas
         )
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:

@@ -15,6 +15,9 @@ from linearizability.report.line_plot import Axis, Line, figure, linear_axis, lo
 PERCENTILES = ((0.0, "0"), (0.5, "50%"), (0.9, "90%"), (0.99, "99%"), (0.999, "99.9%"), (0.9999, "99.99%"))
 """The ticks of the latency plot's x axis."""
 
+MAX_SLOWDOWN, ALLOWED_P99_MS = 3, 100.0
+"""The target beside a noisy neighbor: a p99 within this factor of the quiet one, or within this time."""
+
 
 def results_table(report: Report) -> Table:
     """Return the medians of each load, with the verdict, warnings and derived costs as notes."""
@@ -28,6 +31,7 @@ def results_table(report: Report) -> Table:
         rows.append([workload_label(row), str(row.clients), f"{row.per_s:,.0f}", *map(format_number, times), listed])
     notes = [f"{load_label(row)}: {row.doubt}." for row in report.rows if row.doubt]
     notes += token_costs(report.rows) + login_costs(report.rows)
+    notes += [disturbance(row, row.quiet_p99_ms) for row in report.rows if row.quiet_p99_ms is not None]
     if report.check is not None:
         notes.insert(0, f"The history of a short load is {report.check.verdict}: {report.check.reason}.")
     return Table(headings, rows, notes)
@@ -53,6 +57,18 @@ def login_costs(rows: Sequence[Row]) -> list[str]:
         for row in rows
         if row.log_in_ms is not None and (alone := without.get((row.clients, row.rate))) is not None
     ]
+
+
+def disturbance(row: Row, quiet_p99_ms: float) -> str:
+    """Describe the effect of the noisy neighbor on the other user, and whether it is within the target."""
+    target_ms = max(MAX_SLOWDOWN * quiet_p99_ms, ALLOWED_P99_MS)
+    errors = sum(row.errors.values()) + row.late
+    is_met = row.p99_ms <= target_ms and not errors and not row.leader_changes
+    return (
+        f"{load_label(row)}: the other user's p99 is {format_number(row.p99_ms)} ms, and {format_number(quiet_p99_ms)} "
+        f"ms when quiet, with {plural(errors, 'error')} and {plural(round(row.leader_changes), 'leader change')}. The "
+        f"target is at most {format_number(target_ms)} ms, with neither: {'met' if is_met else 'NOT MET'}."
+    )
 
 
 def comparison_table(before: Report, after: Report) -> Table:

@@ -73,6 +73,7 @@ class LoadRun(msgspec.Struct, frozen=True):
     times_ms: list[tuple[float, float]]  # (quantile, latency)
     over_time: list[tuple[float, float]]  # (seconds, throughput since the previous sample)
     log_ins_ms: list[float] = []  # durations of the background logins
+    quiet_p99_ms: float | None = None  # of the same load without the noisy neighbor
 
 
 class Row(msgspec.Struct, frozen=True):
@@ -93,6 +94,8 @@ class Row(msgspec.Struct, frozen=True):
     follower_cpu_us: float | None  # median over all followers
     doubt: str  # the first warning of any run
     log_in_ms: float | None = None  # median duration of the background logins
+    quiet_p99_ms: float | None = None  # median p99 without the noisy neighbor
+    leader_changes: float = 0
 
 
 def summarize_run(
@@ -102,6 +105,7 @@ def summarize_run(
     elapsed_s: float,
     nodes: Sequence[tuple[int, bool, Counters, Counters]],
     logins_s: Sequence[float] = (),
+    quiet: Stats | None = None,
 ) -> LoadRun:
     """Summarize a run. ``nodes`` has each node's id, whether it leads, and its counters before and after the run."""
     times = stats.times
@@ -126,6 +130,7 @@ def summarize_run(
         times_ms=[(share, _ms(times.percentile(share))) for share in SAVED_QUANTILES],
         over_time=_throughput(stats.over_time, per_request),
         log_ins_ms=[round(taken_s * 1000, 1) for taken_s in logins_s],
+        quiet_p99_ms=None if quiet is None else _ms(quiet.times.percentile(0.99)),
     )
 
 
@@ -173,6 +178,7 @@ def _row(load: Load, runs: Sequence[LoadRun]) -> Row:
     for run in runs:
         errors.update(run.errors)
     log_ins_ms = [ms for run in runs for ms in run.log_ins_ms]
+    quiet_ms = [run.quiet_p99_ms for run in runs if run.quiet_p99_ms is not None]
     leaders, followers = (
         [node.cpu_us for run in runs for node in run.nodes if node.leads is leads and node.cpu_us is not None]
         for leads in (True, False)
@@ -189,6 +195,8 @@ def _row(load: Load, runs: Sequence[LoadRun]) -> Row:
         follower_cpu_us=median(followers) if followers else None,
         doubt=next((run.doubt for run in runs if run.doubt), ""),
         log_in_ms=median(log_ins_ms) if log_ins_ms else None,
+        quiet_p99_ms=median(quiet_ms) if quiet_ms else None,
+        leader_changes=sum(run.leader_changes or 0 for run in runs),
     )
 
 

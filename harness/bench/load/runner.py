@@ -17,6 +17,7 @@ from typing import NamedTuple, TypeAlias
 
 import trio
 
+from harness.bench.load import noisy_neighbor
 from harness.bench.load.accounts import (
     ACCOUNTS,
     CALL_TIMEOUT_S,
@@ -30,7 +31,14 @@ from harness.bench.load.fan_out import FanOutGenerator
 from harness.bench.load.generator import Exchange, Generator, Stats, Workload
 from harness.bench.load.http1 import message_body
 from harness.bench.load.results import Load, LoadRun, summarize_run
-from harness.bench.load.workloads import WORKLOADS, FanOut, RandomReadsAndSends, SendDuringLogins, new_run_id
+from harness.bench.load.workloads import (
+    WORKLOADS,
+    FanOut,
+    NoisyNeighbor,
+    RandomReadsAndSends,
+    SendDuringLogins,
+    new_run_id,
+)
 from harness.chat.oracle.history_records import REQUESTS, reply_record
 from harness.chat.workloads.client_calls import ServiceCaller, failed
 from harness.recorder import EndType, Recorder
@@ -100,25 +108,28 @@ def run_load(system: System, load: Load, seconds: float, warm_up_s: float, progr
     use_tls = endpoints.tls is not None
     before = [fetch_counters(address, use_tls=use_tls) for address in endpoints.addresses]
     began_s = perf_counter()
+    quiet = None
+    background: AbstractContextManager[list[float] | None] = nullcontext()
     generator: Generator | FanOutGenerator
     per_request = workload.per_request
     if isinstance(workload, FanOut):
         generator = FanOutGenerator(endpoints.addresses, workload, load.clients, endpoints.tls)
         per_request *= load.clients
+    elif isinstance(workload, NoisyNeighbor):
+        quiet = noisy_neighbor.other_user(endpoints, workload, load.rate).run(seconds, warm_up_s=warm_up_s)
+        generator, warm_up_s = noisy_neighbor.other_user(endpoints, workload, load.rate), 0.0  # the onset counts
+        background = noisy_neighbor.running(endpoints, workload, load.clients, seconds)
     else:
         generator = Generator(endpoints.addresses, workload, load.clients, rate=load.rate, tls=endpoints.tls)
-    logins: AbstractContextManager[list[float]] = (
-        background_logins(endpoints.addresses[endpoints.leader], workload.account, endpoints.tls)
-        if isinstance(workload, SendDuringLogins)
-        else nullcontext([])
-    )
-    with logins as logins_s:
+    if isinstance(workload, SendDuringLogins):
+        background = background_logins(endpoints.addresses[endpoints.leader], workload.account, endpoints.tls)
+    with background as logins_s:
         stats = generator.run(seconds, warm_up_s=warm_up_s, on_tick=lambda stats: progress(system.name, load, stats))
     elapsed_s = perf_counter() - began_s
     after = [fetch_counters(address, use_tls=use_tls) for address in endpoints.addresses]
     leads = [number == endpoints.leader for number in range(len(endpoints.ids))]
     nodes = list(zip(endpoints.ids, leads, before, after, strict=True))
-    return summarize_run(load, stats, per_request, elapsed_s, nodes, logins_s)
+    return summarize_run(load, stats, per_request, elapsed_s, nodes, logins_s or (), quiet)
 
 
 # --- the checked load (--check) -----------------------------------------------------------------------------------

@@ -18,10 +18,12 @@ from harness.chat.workloads.websocket_client import HANDSHAKE_HEADERS
 from impl.chat.commands import ReadMessages, Send
 from impl.client.credentials import user_header
 from impl.client.requests import Request, events_request, get, ignore_body, request_of, requests_of_many
-from impl.http.limits import TEXT_MAX_CHARACTERS
+from impl.http.limits import PAGE_MAX_ITEMS, TEXT_MAX_CHARACTERS
 
 TEXT = "x" * 100
 """A message of typical length."""
+
+LARGEST_TEXT = "noise " + "\N{BELL}" * (TEXT_MAX_CHARACTERS - 6)
 
 PAGE = 10
 """Messages in the page that a read returns."""
@@ -309,6 +311,31 @@ class RandomReadsAndSends(ChatWorkload):
         return self._requests.send(node, user, chat, TEXT)
 
 
+class NoisyNeighbor(ChatWorkload):
+    """A workload in which one user alternates sends and reads, beside the load of ``noisy_neighbor`` by another."""
+
+    chats = 3000
+    """The number of the noisy user's chats."""
+
+    _count = 0
+
+    async def prepare(self, setup: Setup, clients: int) -> None:
+        self._user, noisy, author = [await setup.user() for _ in range(3)]
+        self._requests.tokens = setup.tokens
+        self._chat = await setup.chat(self._user)
+        chat, *_ = await run_concurrently([partial(setup.chat, noisy)] * self.chats)
+        await setup.join(author, chat)  # whose texts the noisy user cannot erase
+        await run_concurrently([partial(setup.send, author, chat, LARGEST_TEXT)] * PAGE_MAX_ITEMS)
+        self.neighbor = noisy, chat, setup.tokens.get(noisy, "")
+        """The noisy user's id, its chat with the largest pages, and its token if it needs one."""
+
+    def next_request(self, client: int) -> RawRequest:
+        self._count += 1
+        if self._count % 2:
+            return self._requests.send(self.leader, self._user, self._chat, TEXT)
+        return self._requests.read(self.leader, self._user, self._chat, PAGE)
+
+
 WITH_LOGINS = "send-beside-log-ins"
 
 WORKLOADS: Mapping[str, Callable[[Endpoints, str], ChatWorkload]] = {
@@ -327,5 +354,6 @@ WORKLOADS: Mapping[str, Callable[[Endpoints, str], ChatWorkload]] = {
     "listen-follower": FollowerFanOut,
     "listen-to-many": BatchFanOut,
     "many-chats": ManyChats,
+    "noisy-neighbor": NoisyNeighbor,
     "original": RandomReadsAndSends,
 }

@@ -5,6 +5,8 @@ The table reads private attributes: the true size of a collection counts, not th
 
 from __future__ import annotations
 
+import math
+import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from functools import partial
@@ -21,6 +23,11 @@ from impl.raft.messages import AppendEntries, Entry
 
 STEPS_PER_SAMPLE = 16
 
+MAX_FAST_PATH_WEIGHT = 33
+"""The weight of the largest page, which is more than that of any message."""
+
+QUOTA_PROBLEM = re.compile(rb"too-many-(writes|requests)")
+
 MAX_RESENDS_PER_S = 500
 """How often a leader may send one entry to one follower within a second. A storm reaches many thousands."""
 
@@ -33,6 +40,7 @@ COVERAGE = (
     "limit reached: cached sessions",
     "limit reached: cached tokens",
     "limit reached: open requests",
+    "request waited for its turn",
     "request refused as overloaded",
     "write queued for room in the log",
     "log segment rolled over",
@@ -58,6 +66,10 @@ def sizes_and_bounds(process: NodeProcess) -> Iterable[tuple[str, int, int]]:
     yield "queued peer messages", sum(type(event) is Receive for event in raft.driver._inbox), limits.max_inbox
     yield "bytes of recent messages", sum(size for _, size in dispatcher._recent), limits.recent_bytes
     yield "cached tokens", len(server.authenticator._cache), limits.token_cache_size
+    for quota in server.quotas.writes, server.quotas.reads:  # the last request to be admitted may exceed the limit
+        excess = max(server.quotas.max_entry_cost, MAX_FAST_PATH_WEIGHT) - 1
+        if math.isfinite(quota.max_in_flight):
+            yield "cost in flight", max(quota._in_flight.values(), default=0), int(quota.max_in_flight) + excess
     yield "connections of one address", http.address_connections, limits.address_connections_max
     yield "streams of one address", http.peak_address_streams, limits.address_streams_max
     yield "connections that wait for a slot", http.waiting_connections, limits.refusals_max
@@ -97,6 +109,8 @@ class Bounds:
     def _count_refusal(self, _: Socket, data: bytes) -> None:
         if b"overloaded" in data:
             self._journal.coverage["request refused as overloaded"] += 1
+        if self._cluster.options.get("user_writes_per_s") == 0 and QUOTA_PROBLEM.search(data):
+            self._journal.fail("queue-bound", "a node responds with 429, although its rate limits are disabled")
 
     def _on_step(self, process: NodeProcess, core: Core, event: Event, effects: Effects) -> None:
         raft, last_index = process.node.raft, core.log.last_index
@@ -145,6 +159,8 @@ class Bounds:
         coverage["database checkpoint"] |= process.state_machine._checkpoints._begun_before > 0
 
     def _sample(self, process: NodeProcess) -> None:
+        assert process.server is not None
+        self._journal.coverage["request waited for its turn"] |= bool(process.server.quotas.writes._waiting)
         for name, size, bound in sizes_and_bounds(process):
             if size and size >= bound:
                 self._check(process, name, size, bound)

@@ -30,6 +30,7 @@ def held_for_requests(process: NodeProcess) -> dict[str, int]:
     """Return how much a node holds of each thing that only a request in progress needs."""
     assert process.server is not None
     raft, now, http = process.node.raft, process.node.statistics(), process.server.counters
+    quotas = process.server.quotas
     sockets = process.machine.cluster.network.connections_of(process.host)
     connected = sum(sock.getsockname()[1] == HTTP_PORT and not sock.is_readable() for sock in sockets)
     return {
@@ -43,6 +44,7 @@ def held_for_requests(process: NodeProcess) -> dict[str, int]:
         "unwritten log batches": now.persistence.waiting_batches,
         "open snapshots": process.state_machine.statistics().open_snapshots + len(raft.snapshotter._readers),
         "undispatched changes": len(process.node.subscriptions._pending),
+        "turns": sum(len(quota._in_flight) + len(quota._waiting) for quota in (quotas.writes, quotas.reads)),
         "closed connections": max(http.open_connections - connected, 0),
         "requests without a connection": max(http.open_requests - connected, 0),
         "subscribers": now.subscriptions.subscribers,

@@ -105,9 +105,16 @@ def all_probes() -> Sequence[tuple[Probe, list[Operation]]]:
     return [*found.values()]
 
 
+def _has_low_quotas(plan: Plan) -> bool:
+    """Return whether the plan's rate limits are enabled and so low that its clients may reach them."""
+    writes_per_s = plan.options.get("user_writes_per_s")
+    return writes_per_s != 0 and (writes_per_s is not None or "read_cost_per_s" in plan.limits)
+
+
 async def send_probes(plan: Plan, service: Service, state: State, journal: Journal) -> None:
     """Send ``plan.probes`` probes to a healthy cluster. Consecutive seeds go through all of them."""
     chat = next(chat for chat in state.chat.chats if chat.members)
+    has_low_quotas = _has_low_quotas(plan)
     for number in range(plan.seed * plan.probes, (plan.seed + 1) * plan.probes):
         (where, name, value, status), operations = all_probes()[number % len(all_probes())]
         operation, urls = operations[number // len(all_probes()) % len(operations)], [*service.urls.values()]
@@ -132,6 +139,7 @@ async def send_probes(plan: Plan, service: Service, state: State, journal: Journ
             )
             needs_login = state.needs_sessions and (operation.admin_only or name == "Via")
             is_limited = isinstance(body, dict) and "password" in body  # counted before its strength is estimated
+            is_limited |= has_low_quotas
             is_excused = {503: True, 401: needs_login, 429: is_limited}.get(response.status_code, False)
             if status and response.status_code != status and not is_excused:
                 asked = f"{operation.endpoint} with the {where} {name} {shortened(repr(value))}"

@@ -67,6 +67,7 @@ HARMLESS: dict[str, tuple[float, ...]] = {
     "skip_events": (4, 10),
     "stream_keep_alive_s": (0.5,),
     "encode_batch": (1, 2),
+    "max_entry_cost": (1, 3),
     "token_cache_ttl_s": (0.05, 1.0),
     "token_cache_size": (1, 2),
     "keep_alive_max_requests": (1, 5),
@@ -85,6 +86,8 @@ REFUSING: dict[str, tuple[float, ...]] = {
     "snapshot_wal_bytes": (0,),
     "search_max_backlog": (0, 5),
     "leaderless_s": (0.5,),
+    "max_cost_in_flight": (1, 10),
+    "read_cost_per_s": (200,),
     "connections_max": (6, 9),  # more than the subscribers, whose long polls can hold a slot each
     "address_connections_max": (5,),
     "streams_max": (12,),

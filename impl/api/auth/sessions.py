@@ -52,6 +52,7 @@ class Caller(NamedTuple):
 
     user_id: int
     service: SessionService
+    is_program: bool = False  # the token is an API token, not that of a login
 
 
 class Authenticator:
@@ -118,7 +119,7 @@ class Authenticator:
         if reply.time_ms - session.used_ms > USE_STEP_MS:
             with suppress(NotDone, OutcomeUnknown):  # not the request's own outcome; the next lookup tries again
                 await self._service.execute(UseSession(session_id), timeout_s=self._request_timeout_s)
-        return Caller(session.user_id, SessionService(self._service, session.session_id))
+        return Caller(session.user_id, SessionService(self._service, session.session_id), bool(session.scope))
 
 
 def _session_ended() -> Problem:

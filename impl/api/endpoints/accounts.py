@@ -6,7 +6,7 @@ the same response after the same delay. Each node rate-limits attempts per accou
 
 from __future__ import annotations
 
-from impl.api import schemas
+from impl.api import costs, schemas
 from impl.api.auth.password_strength import guessable_pieces
 from impl.api.auth.sessions import session_id_of
 from impl.api.endpoints.base import EndpointGroup, cut
@@ -103,12 +103,12 @@ class AccountEndpoints(EndpointGroup):
             return schemas.SessionList(items=items)
         return schemas.SessionPage(items=items, next=str(cursor) if cursor else None)
 
-    @Operation("DELETE", "/v1/sessions/{session}")
+    @Operation("DELETE", "/v1/sessions/{session}", cost=costs.REVOCATION)
     async def end_session(self, actor: Caller, session_id: SessionId) -> schemas.Done:
         """End one of the caller's sessions, or revoke an API token."""
         return await self._done(commands.EndSession(actor, session_id))
 
-    @Operation("DELETE", "/v1/sessions")
+    @Operation("DELETE", "/v1/sessions", cost=costs.REVOCATION)
     async def end_other_sessions(self, actor: Caller) -> schemas.Done:
         """End all of the caller's other sessions and revoke the caller's API tokens."""
         return await self._done(commands.EndOtherSessions(actor))
@@ -117,6 +117,7 @@ class AccountEndpoints(EndpointGroup):
         "PUT",
         "/v1/users/me/password",
         problems=(problems.WRONG_CREDENTIALS, problems.PASSWORD_CHANGED, problems.TOO_MANY_ATTEMPTS),
+        cost=costs.REVOCATION,
     )
     async def set_password(self, actor: Caller, body: schemas.NewPassword) -> schemas.Done:
         """Set or change the caller's password."""
@@ -146,6 +147,7 @@ class AccountEndpoints(EndpointGroup):
             problems.LAST_ADMINISTRATOR,
             problems.TOO_MANY_ATTEMPTS,
         ),
+        cost=costs.JOB,
     )
     async def close_own_account(self, actor: Caller, body: schemas.ClosedAccount) -> schemas.Done:
         """Permanently close the caller's account. Messages are kept, and the username cannot be reused."""
@@ -156,22 +158,23 @@ class AccountEndpoints(EndpointGroup):
         "PUT",
         "/v1/users/{user}/closed",
         problems=(problems.NOT_AN_ADMINISTRATOR, problems.LAST_ADMINISTRATOR, problems.PASSWORD_CHANGED),
+        cost=costs.JOB,
     )
     async def close_account(self, actor: Caller, user_id: UserId) -> schemas.Done:
         """Close another user's account. Administrators only."""
         return await self._done(commands.CloseAccount(actor, user_id, ""))
 
-    @Operation("DELETE", "/v1/users/me/messages")
+    @Operation("DELETE", "/v1/users/me/messages", cost=costs.JOB)
     async def forget_own_messages(self, actor: Caller) -> schemas.Done:
         """Erase the text of all of the caller's messages, in all chats."""
         return await self._done(commands.ForgetTexts(actor, actor, 0))
 
-    @Operation("DELETE", "/v1/users/{user}/messages", problems=(problems.NOT_AN_ADMINISTRATOR,))
+    @Operation("DELETE", "/v1/users/{user}/messages", problems=(problems.NOT_AN_ADMINISTRATOR,), cost=costs.JOB)
     async def forget_messages(self, actor: Caller, user_id: UserId) -> schemas.Done:
         """Erase the text of all of a user's messages, even if the account is closed. Administrators only."""
         return await self._done(commands.ForgetTexts(actor, user_id, 0))
 
-    @Operation("DELETE", "/v1/chats/{chat}", problems=(problems.NOT_ALLOWED,))
+    @Operation("DELETE", "/v1/chats/{chat}", problems=(problems.NOT_ALLOWED,), cost=costs.JOB)
     async def delete_chat(self, actor: Caller, chat: ChatId) -> schemas.Done:
         """Delete a chat and its messages. Owner and administrators only."""
         return await self._done(commands.DeleteChat(actor, chat))

@@ -12,11 +12,14 @@ import msgspec
 
 from impl.api import error_mapping, schemas
 from impl.api.auth.passwords import Passwords
+from impl.api.costs import FREE, JOB_STEP, Cost
+from impl.api.quotas import Quotas, Turn
 from impl.api.rate_limiter import RateLimiter
 from impl.chat.commands import Command, DoneInPart, ForgetTexts, Page, Reply
 from impl.chat.service import ChatService
 from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.http.limits import LOGIN_LIMIT_PER_ACCOUNT, LOGIN_LIMIT_PER_ADDRESS
+from impl.http.problems import Problem
 from impl.node.environment import Environment
 from impl.node.service import ClusterService, Consistency, NotDone, OutcomeUnknown
 from impl.runtime.steps import in_steps
@@ -30,7 +33,7 @@ class Context:
     """The settings and state that all endpoints of a node share. See ``impl.api.app.create_app``."""
 
     request_timeout_s: float
-    writes: RateLimiter
+    quotas: Quotas
     cluster: ClusterService | None = None
     metrics: Callable[[], bytes] | None = None
     subscriptions: Dispatcher | None = None
@@ -46,11 +49,16 @@ class Context:
 class EndpointGroup:
     """A group of related endpoints. For a request with a token, ``service`` is bound to the caller's session."""
 
-    def __init__(self, service: ChatService, context: Context) -> None:
+    def __init__(self, service: ChatService, context: Context, turn: Turn | None = None) -> None:
+        """``turn`` has admitted the request. The time that it waited counts toward the request's timeout."""
         self._service = service
         self._context = context
-        self._writes = context.writes
-        self._request_timeout_s = context.request_timeout_s
+        self._turn = turn or Turn(context.quotas, "", FREE)
+        self._request_timeout_s = context.request_timeout_s - self._turn.waited_s
+
+    def _step(self, cost: Cost, units: int = 0, timeout_s: float = 0.0) -> Turn:
+        """Return a turn for one step of a request that has released its own. See ``Turn`` for the arguments."""
+        return Turn(self._context.quotas, self._turn.client, cost, units, timeout_s)
 
     async def _run(self, command: Command, consistency: Consistency = "linearizable") -> Reply:
         """Execute a command and return its reply. Raises ``Problem`` for a rejection."""
@@ -75,8 +83,10 @@ class EndpointGroup:
             while isinstance(reply, DoneInPart):
                 if isinstance(command, ForgetTexts):
                     command = msgspec.structs.replace(command, after=reply.next)
-                reply = await self._service.execute(command, timeout_s=self._request_timeout_s)
-        except NotDone as error:
+                self._turn.release()
+                async with self._step(JOB_STEP, timeout_s=self._context.request_timeout_s):
+                    reply = await self._service.execute(command, timeout_s=self._context.request_timeout_s)
+        except (NotDone, Problem) as error:
             raise OutcomeUnknown(f"a part of the work is done; repeat the request to finish it ({error})") from error
         return reply
 

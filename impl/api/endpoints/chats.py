@@ -1,18 +1,21 @@
 """Endpoints for users, chats, members and messages.
 
 Each endpoint receives validated parameters, executes a command and converts the reply to a response body. It raises
-``Problem`` for a rejection and lets ``NotDone`` and ``OutcomeUnknown`` propagate (``impl.api.error_mapping``). Writes
-are rate-limited here, before execution, so the application, the fast path and WebSockets share one limit.
+``Problem`` for a rejection and lets ``NotDone`` and ``OutcomeUnknown`` propagate (``impl.api.error_mapping``).
 """
 
 from __future__ import annotations
 
+from bisect import bisect_right
+from collections.abc import Sequence
+from itertools import accumulate
+from operator import attrgetter
 from typing import Annotated
 
 import msgspec
 
-from impl.api import error_mapping, schemas
-from impl.api.endpoints.base import EndpointGroup, Expected, expect, one_more
+from impl.api import costs, error_mapping, schemas
+from impl.api.endpoints.base import EndpointGroup, expect, one_more
 from impl.api.parameters import (
     Around,
     Before,
@@ -28,7 +31,6 @@ from impl.api.parameters import (
     UserId,
     UserIds,
     Username,
-    Writer,
 )
 from impl.api.routing import Operation
 from impl.chat import commands
@@ -37,6 +39,7 @@ from impl.http import header_formats, problems
 from impl.http.limits import BATCH_MAX_BYTES
 from impl.http.problems import Problem
 from impl.node.service import Consistency, NotDone, OutcomeUnknown
+from impl.runtime.event_loop import current_time
 
 ChatChange = schemas.MembershipChanged | schemas.MembershipUnchanged
 
@@ -95,9 +98,9 @@ class ChatEndpoints(EndpointGroup):
     @Operation(
         "POST", "/v1/chats", status=201, problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED, problems.UNKNOWN_CHAT)
     )
-    async def create_chat(self, actor: Writer, txn_id: HeaderTxnId, body: schemas.NewChat) -> schemas.Chat:
+    async def create_chat(self, actor: Caller, txn_id: HeaderTxnId, body: schemas.NewChat) -> schemas.Chat:
         """Create a chat; the caller becomes its first member."""
-        created = await self._write(commands.CreateChat(actor, txn_id, body.name), commands.ChatCreated)
+        created = await self._execute(commands.CreateChat(actor, txn_id, body.name), commands.ChatCreated)
         as_of = created.as_of
         if body.is_private:  # nobody else knows its id yet
             try:
@@ -108,9 +111,8 @@ class ChatEndpoints(EndpointGroup):
         return schemas.Chat(chat_id=str(created.chat_id), name=body.name, as_of=as_of)
 
     @Operation("PUT", "/v1/users/{user}/chat")
-    async def open_direct(self, actor: Writer, user_id: UserId, txn_id: HeaderTxnId) -> schemas.DirectChat:
+    async def open_direct(self, actor: Caller, user_id: UserId, txn_id: HeaderTxnId) -> schemas.DirectChat:
         """Get or create the direct chat between the caller and a user."""
-        self._writes.count(actor)
         command = commands.OpenDirect(actor, txn_id, user_id)
         reply = await self._run(command)
         created = isinstance(reply, commands.ChatCreated)
@@ -118,29 +120,29 @@ class ChatEndpoints(EndpointGroup):
         return schemas.DirectChat(chat_id=str(chat.chat_id), created=created, as_of=chat.as_of)
 
     @Operation("PUT", "/v1/chats/{chat}/name", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
-    async def rename(self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId, body: schemas.NewName) -> ChatChange:
+    async def rename(self, actor: Caller, chat: ChatId, txn_id: HeaderTxnId, body: schemas.NewName) -> ChatChange:
         """Rename a chat. Owner and moderators only."""
         return await self._change_chat(commands.Describe(actor, chat, txn_id, "name", body.name))
 
     @Operation("PUT", "/v1/chats/{chat}/topic", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
-    async def set_topic(self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId, body: schemas.NewTopic) -> ChatChange:
+    async def set_topic(self, actor: Caller, chat: ChatId, txn_id: HeaderTxnId, body: schemas.NewTopic) -> ChatChange:
         """Set a chat's topic. Owner and moderators only."""
         return await self._change_chat(commands.Describe(actor, chat, txn_id, "topic", body.topic))
 
     @Operation("PUT", "/v1/chats/{chat}/private", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
-    async def make_private(self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId) -> ChatChange:
+    async def make_private(self, actor: Caller, chat: ChatId, txn_id: HeaderTxnId) -> ChatChange:
         """Make a chat invitation-only; current members may leave and rejoin. Owner and moderators only."""
         return await self._change_chat(commands.MakePrivate(actor, chat, txn_id))
 
     @Operation("PUT", "/v1/chats/{chat}/invitations/{user}", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
     async def invite(
-        self, actor: Writer, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId
+        self, actor: Caller, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId
     ) -> Annotated[bytes, schemas.Sent]:
         """Invite a user to a chat."""
-        return schemas.sent(await self._write(commands.Invite(actor, chat, txn_id, user_id), commands.Posted))
+        return schemas.sent(await self._execute(commands.Invite(actor, chat, txn_id, user_id), commands.Posted))
 
     @Operation("DELETE", "/v1/chats/{chat}/invitations/{user}", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
-    async def uninvite(self, actor: Writer, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId) -> ChatChange:
+    async def uninvite(self, actor: Caller, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId) -> ChatChange:
         """Revoke an unused invitation to a private chat. Owner and moderators only."""
         return await self._change_chat(commands.Manage(actor, chat, txn_id, "uninvite", user_id))
 
@@ -158,17 +160,17 @@ class ChatEndpoints(EndpointGroup):
         return await self._encode_list(empty, user_ids, schemas.listed_id)
 
     @Operation("PUT", "/v1/chats/{chat}/members/me", problems=(problems.NOT_INVITED,))
-    async def join(self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId) -> ChatChange:
+    async def join(self, actor: Caller, chat: ChatId, txn_id: HeaderTxnId) -> ChatChange:
         """Join a chat."""
         return await self._change_chat(commands.Join(actor, chat, txn_id))
 
     @Operation("DELETE", "/v1/chats/{chat}/members/me", problems=(problems.NOT_ALLOWED,))
-    async def leave(self, actor: Writer, chat: ChatId, txn_id: HeaderTxnId) -> ChatChange:
+    async def leave(self, actor: Caller, chat: ChatId, txn_id: HeaderTxnId) -> ChatChange:
         """Leave a chat."""
         return await self._change_chat(commands.Leave(actor, chat, txn_id))
 
     @Operation("DELETE", "/v1/chats/{chat}/members/{user}", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
-    async def remove(self, actor: Writer, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId) -> ChatChange:
+    async def remove(self, actor: Caller, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId) -> ChatChange:
         """Remove a member, who needs a new invitation to rejoin a private chat. Owner and moderators only."""
         return await self._change_chat(commands.Manage(actor, chat, txn_id, "remove", user_id))
 
@@ -178,13 +180,12 @@ class ChatEndpoints(EndpointGroup):
         problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED, problems.NO_SUCH_MEMBER),
     )
     async def give_role(
-        self, actor: Writer, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId, body: schemas.NewRole
+        self, actor: Caller, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId, body: schemas.NewRole
     ) -> ChatChange:
         """Change a member's role. Owner only; an owner who transfers ownership becomes a regular member."""
         return await self._change_chat(commands.Manage(actor, chat, txn_id, body.role, user_id))
 
     async def _change_chat(self, command: commands.WriteOnChat) -> ChatChange:
-        self._writes.count(command.actor)
         posted = await self._change(command)
         if isinstance(posted, commands.Unchanged):
             return schemas.MembershipUnchanged(as_of=posted.as_of)
@@ -193,7 +194,7 @@ class ChatEndpoints(EndpointGroup):
             chat_id=str(command.chat_id), seq=posted.seq, message_id=message_id, as_of=posted.as_of
         )
 
-    @Operation("GET", "/v1/chats/{chat}/messages", problems=(problems.NOT_A_MEMBER,))
+    @Operation("GET", "/v1/chats/{chat}/messages", problems=(problems.NOT_A_MEMBER,), cost=costs.MESSAGE_PAGE)
     async def read(
         self,
         actor: Caller,
@@ -233,16 +234,17 @@ class ChatEndpoints(EndpointGroup):
         problems=(problems.NOT_A_MEMBER, problems.NOT_THE_AUTHOR, problems.NO_SUCH_MESSAGE),
     )
     async def send(
-        self, actor: Writer, chat: ChatId, txn_id: PathTxnId, body: schemas.NewMessage
+        self, actor: Caller, chat: ChatId, txn_id: PathTxnId, body: schemas.NewMessage
     ) -> Annotated[bytes, schemas.Sent]:
         """Send a message. A retry with the same transaction id has no effect and returns the same response."""
         if (body.kind == "text") != (body.about is None):
             rule = "is required for the kinds reply, edit and react, and not allowed otherwise"
             raise problems.invalid([("about", rule)])
+        self._turn.raise_to(costs.text_cost(body.text))
         command: commands.Send | commands.SendAbout = commands.Send(actor, chat, txn_id, body.text)
         if body.about is not None:
             command = commands.SendAbout(actor, chat, txn_id, body.kind, body.about, body.text)
-        return schemas.sent(await self._write(command, commands.Posted))
+        return schemas.sent(await self._execute(command, commands.Posted))
 
     @Operation(
         "DELETE",
@@ -250,19 +252,19 @@ class ChatEndpoints(EndpointGroup):
         problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED, problems.NO_SUCH_MESSAGE),
     )
     async def delete(
-        self, actor: Writer, chat: ChatId, seq: MessageSeq, txn_id: HeaderTxnId
+        self, actor: Caller, chat: ChatId, seq: MessageSeq, txn_id: HeaderTxnId
     ) -> Annotated[bytes, schemas.Sent]:
         """Delete a message by its sequence number `seq`. Author, owner and moderators only.
 
         The message keeps its position, but its text and that of its edits are erased.
         """
         command = commands.SendAbout(actor, chat, txn_id, "delete", seq, "")
-        return schemas.sent(await self._write(command, commands.Posted))
+        return schemas.sent(await self._execute(command, commands.Posted))
 
     @Operation("POST", "/v1/messages", body_max_bytes=BATCH_MAX_BYTES)
-    async def send_many(self, actor: Writer, body: schemas.NewMessages) -> Annotated[bytes, schemas.SentBatch]:
+    async def send_many(self, actor: Caller, body: schemas.NewMessages) -> Annotated[bytes, schemas.SentBatch]:
         """Send a batch of messages, each with its own transaction id and outcome; 503 if none was executed."""
-        chats = [int(message.chat_id) for message in body.messages]
+        chats = list(map(int, map(attrgetter("chat_id"), body.messages)))
         if max(chats) > header_formats.ID_MAX:
             field = f"messages.{chats.index(max(chats))}.chat_id"
             raise problems.invalid([(field, "too large for a chat id")])
@@ -270,23 +272,49 @@ class ChatEndpoints(EndpointGroup):
             commands.Send(actor, chat, message.txn_id, message.text)
             for chat, message in zip(chats, body.messages, strict=True)
         ]
-        self._writes.count(actor, len(sends))
-        outcomes = await execute_many(self._service, sends, timeout_s=self._request_timeout_s)
+        cost = costs.batch_cost(list(map(attrgetter("text"), sends)))
+        if cost > self._turn.units:
+            self._turn.raise_to(cost)
+        if cost <= self._context.quotas.max_entry_cost:
+            outcomes = await execute_many(self._service, sends, timeout_s=self._request_timeout_s)
+        else:
+            outcomes = await self._execute_in_slices(sends)
         if isinstance(outcomes[0], NotDone) and all(isinstance(outcome, NotDone) for outcome in outcomes):
             raise outcomes[0]  # cheaper under overload than encoding each error
         return schemas.sent_batch(map(_outcome, sends, outcomes))
+
+    async def _execute_in_slices(self, sends: Sequence[commands.Send]) -> list[Outcome]:
+        """Execute a batch as a series of log entries of bounded cost, so that other users' writes get in between.
+
+        After a failure, the remaining messages are not done: they must not overtake one that may still commit. Nor
+        does a slice begin so late that the client may give up before it learns of the progress.
+        """
+        quotas, began_s = self._context.quotas, current_time() - self._turn.waited_s
+        totals = list(accumulate([costs.text_cost(send.text) for send in sends], initial=0))
+        outcomes: list[Outcome] = []
+        timeout_s = self._request_timeout_s
+        while (begin := len(outcomes)) < len(sends):
+            end = max(bisect_right(totals, totals[begin] + quotas.max_entry_cost) - 1, begin + 1)
+            outcomes += await execute_many(self._service, sends[begin:end], timeout_s=timeout_s)
+            if end == len(sends):
+                break
+            taken_s = current_time() - began_s
+            timeout_s = self._context.request_timeout_s - taken_s
+            failure = next((one for one in outcomes[begin:] if isinstance(one, Exception)), None)
+            if failure is not None or taken_s > quotas.wait_s:
+                late = NotDone("overloaded", "earlier messages of the batch took too long; send this one again")
+                outcomes += [failure if isinstance(failure, NotDone) else late] * (len(sends) - end)
+        return outcomes
 
     async def _change(self, command: commands.WriteOnChat) -> commands.Posted | commands.Unchanged:
         reply = await self._run(command)
         return reply if isinstance(reply, commands.Unchanged) else expect(command, reply, commands.Posted)
 
-    async def _write(self, command: commands.CreateChat | commands.WriteOnChat, expected: type[Expected]) -> Expected:
-        self._writes.count(command.actor)
-        return await self._execute(command, expected)
-
 
 def _outcome(send: commands.Send, outcome: Outcome) -> bytes:
     """Encode the outcome of one message in a batch as JSON."""
+    if type(outcome) is commands.Posted:
+        return schemas.sent_batch_item(outcome)
     if isinstance(outcome, Exception):
         return error_mapping.problem_of(outcome).body()
     try:

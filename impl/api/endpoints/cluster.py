@@ -5,7 +5,7 @@ from __future__ import annotations
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
-from impl.api import schemas
+from impl.api import costs, schemas
 from impl.api.endpoints.base import EndpointGroup
 from impl.api.parameters import Fresh
 from impl.api.routing import Operation
@@ -58,6 +58,7 @@ class ClusterEndpoints(EndpointGroup):
         problems=(problems.NOT_DONE, problems.NOT_FOUND, problems.FOREIGN_PAGE),
         media_type="application/octet-stream",
         admin_only=True,
+        cost=costs.BACKUP,
     )
     async def download_snapshot(self, fresh: Fresh) -> Response:
         """Download this node's latest snapshot for `telegraft restore`; with `fresh`, take a new one first."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from starlette.responses import Response
 
-from impl.api import schemas
+from impl.api import costs, schemas
 from impl.api.endpoints.base import EndpointGroup
 from impl.api.routing import Operation
 from impl.http import problems
@@ -35,24 +35,26 @@ NO_READS = {
 
 
 class NodeEndpoints(EndpointGroup):
-    @Operation("GET", "/v1/status", is_public=True)
+    @Operation("GET", "/v1/status", is_public=True, cost=costs.FREE)
     async def status(self) -> schemas.Status:
         """Get this node's status and its view of the cluster."""
         return schemas.status(self._service.status())
 
-    @Operation("GET", "/metrics", problems=(problems.NOT_FOUND,), media_type="text/plain", is_public=True)
+    @Operation(
+        "GET", "/metrics", problems=(problems.NOT_FOUND,), media_type="text/plain", is_public=True, cost=costs.LIST
+    )
     async def metrics(self) -> Response:
         """Get this node's metrics in Prometheus format."""
         if self._context.metrics is None:
             raise Problem(problems.NOT_FOUND, "This server has no metrics.")
         return Response(self._context.metrics(), media_type=METRICS_MEDIA_TYPE)
 
-    @Operation("GET", "/livez", is_public=True)
+    @Operation("GET", "/livez", is_public=True, cost=costs.FREE)
     async def livez(self) -> schemas.Health:
         """Liveness check: succeeds if the process is serving requests."""
         return schemas.Health(status="alive")
 
-    @Operation("GET", "/readyz", problems=(problems.NOT_READY,), is_public=True)
+    @Operation("GET", "/readyz", problems=(problems.NOT_READY,), is_public=True, cost=costs.FREE)
     async def readyz(self) -> schemas.Health:
         """Readiness check: succeeds if the node knows a leader and can serve users."""
         status = self._service.status()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Annotated, Any
 
-from impl.api import schemas
+from impl.api import costs, schemas
 from impl.api.endpoints.base import EndpointGroup, cut
 from impl.api.parameters import AnyCaller, ConsistencyParameter, HeaderTxnId, ListPage
 from impl.api.routing import Operation
@@ -18,17 +18,15 @@ PLUGIN_PROBLEMS = (problems.NO_STATE_MACHINE, problems.REFUSED_BY_STATE_MACHINE)
 
 
 class PluginEndpoints(EndpointGroup):
-    @Operation("POST", "/v1/state-machine/commands", problems=(*PLUGIN_PROBLEMS, problems.TOO_MANY_WRITES))
+    @Operation("POST", "/v1/state-machine/commands", problems=PLUGIN_PROBLEMS)
     async def custom_command(
         self, actor: AnyCaller, txn_id: HeaderTxnId, body: schemas.NewCommand
     ) -> Annotated[bytes, schemas.StateMachineReply]:
         """Execute a command on the custom state machine, at most once per transaction id."""
         text = _encode_json("command", body.command)
-        if actor:
-            self._writes.count(actor)
         return await self._reply(commands.CustomCommand(actor, txn_id, text))
 
-    @Operation("POST", "/v1/state-machine/queries", problems=PLUGIN_PROBLEMS)
+    @Operation("POST", "/v1/state-machine/queries", problems=PLUGIN_PROBLEMS, cost=costs.READ)
     async def custom_query(
         self, actor: AnyCaller, consistency: ConsistencyParameter, body: schemas.NewQuery
     ) -> Annotated[bytes, schemas.StateMachineReply]:

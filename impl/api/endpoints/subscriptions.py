@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Annotated
 
@@ -10,16 +10,26 @@ import trio
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
-from impl.api import error_mapping, schemas
+from impl.api import costs, error_mapping, schemas
 from impl.api.auth.sessions import session_id_of
 from impl.api.endpoints.base import EndpointGroup
 from impl.api.endpoints.chats import ChatEndpoints
 from impl.api.event_stream import MEDIA_TYPE, EventStream
-from impl.api.parameters import Caller, ChatFilter, ChatId, EventPosition, Position, SocketKey, Wait, WantsPresence
+from impl.api.parameters import (
+    Caller,
+    ChatFilter,
+    ChatId,
+    Disconnect,
+    EventPosition,
+    Position,
+    SocketKey,
+    Wait,
+    WantsPresence,
+)
 from impl.api.routing import Operation
 from impl.api.websocket import WebSocket, accept_of
 from impl.chat import commands
-from impl.chat.commands import Rejected
+from impl.chat.commands import CatchUp, ListMembers, Missed, Rejected, Reply
 from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.chat.subscriptions.subscriber import Ended, Gap, SharedMessage, Subscriber
 from impl.http import problems
@@ -51,20 +61,23 @@ class SubscriptionEndpoints(EndpointGroup):
         subscriber = self._subscribe(actor, position, only_chat, skips=False, wants_presence=wants_presence)
         if position == ID_MAX:  # the stream begins now, not with the first frame
             await self._read_or_close(subscriber)
-        socket = WebSocket(subscriber, partial(ChatEndpoints(self._service, self._context).send_many, actor))
+        socket = WebSocket(subscriber, partial(self._send_frame, actor))
         return _Stream(subscriber, socket.run, 101, {"Upgrade": "websocket", "Sec-WebSocket-Accept": accept_of(key)})
+
+    async def _send_frame(self, actor: int, frame: schemas.NewMessages) -> bytes:
+        async with self._step(costs.WRITE, len(frame.messages)) as turn:
+            return await ChatEndpoints(self._service, self._context, turn).send_many(actor, frame)
 
     @Operation("GET", "/v1/sync", problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND))
     async def sync(
-        self, actor: Caller, position: Position, wait_s: Wait, only_chat: ChatFilter
+        self, actor: Caller, position: Position, wait_s: Wait, only_chat: ChatFilter, disconnect: Disconnect
     ) -> Annotated[bytes, schemas.News]:
         """Long-poll for messages after a position, in one or all of the caller's chats."""
         subscriber = self._subscribe(actor, position, only_chat, skips=False)
         try:
             events = await self._read(subscriber)
             with trio.move_on_after(wait_s):
-                while not events:
-                    await subscriber.wait()
+                while not events and await _wait_for_news(subscriber, disconnect):
                     events = await self._read(subscriber)
             assert not isinstance(events, Gap)
             items = [event.encoded(schemas.event) for event in events]
@@ -72,7 +85,7 @@ class SubscriptionEndpoints(EndpointGroup):
         finally:
             subscriber.close()
 
-    @Operation("PUT", "/v1/chats/{chat}/typing", problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND))
+    @Operation("PUT", "/v1/chats/{chat}/typing", problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND), cost=costs.READ)
     async def type(self, actor: Caller, chat: ChatId) -> schemas.Done:
         """Report that the caller is typing. The indicator expires after a few seconds and is not stored."""
         dispatcher = self._dispatcher()
@@ -88,7 +101,8 @@ class SubscriptionEndpoints(EndpointGroup):
     def _subscribe(
         self, actor: int, position: int, only_chat: int, *, skips: bool, wants_presence: bool = False
     ) -> Subscriber:
-        return self._dispatcher().subscribe(
+        self._turn.release()
+        subscriber = self._dispatcher().subscribe(
             actor,
             session_id=session_id_of(self._service),
             position=position,
@@ -96,6 +110,21 @@ class SubscriptionEndpoints(EndpointGroup):
             skips=skips,
             wants_presence=wants_presence,
         )
+        subscriber.query = self._query_in_turn
+        return subscriber
+
+    async def _query_in_turn(self, query: CatchUp | ListMembers, session_id: int, is_linearizable: bool) -> Reply:
+        """Run one query of a subscriber within its user's quota. Raises ``NotDone``."""
+        try:
+            async with self._step(costs.CATCH_UP_STEP, timeout_s=self._context.request_timeout_s) as turn:
+                await trio.lowlevel.checkpoint()  # or queries that never wait would never be in flight together
+                reply = await self._dispatcher().query(query, session_id, is_linearizable)
+                if isinstance(reply, Missed):
+                    turn.charge(sum([len(event.message.text) for event in reply.events]) // costs.BYTES_PER_UNIT)
+                    turn.charge(costs.READ.units - costs.CATCH_UP_STEP.units if reply.is_all else 0)
+                return reply
+        except Problem:  # a stream cannot respond with 429
+            raise NotDone("overloaded", "the caller has exceeded the rate limit for reads") from None
 
     async def _read_or_close(self, subscriber: Subscriber) -> Sequence[SharedMessage] | Gap:
         """Make the first read for a stream. If it fails, no stream will close the subscriber, so close it here."""
@@ -112,6 +141,16 @@ class SubscriptionEndpoints(EndpointGroup):
             if end.reason in error_mapping.REJECTIONS:
                 raise error_mapping.rejection(Rejected(end.reason, 0), subscriber.only_chat) from None
             raise NotDone(end.reason, "this node is closing its streams: use another node") from None
+
+
+async def _wait_for_news(subscriber: Subscriber, disconnect: Callable[[], Awaitable[object]]) -> bool:
+    """Wait until the subscriber may have something to read, or its client disconnects. Return False for the latter."""
+    while not subscriber.is_readable:
+        with trio.CancelScope() as scope:
+            subscriber.wake = scope.cancel
+            await disconnect()
+            return False
+    return True
 
 
 class _Stream(Response):

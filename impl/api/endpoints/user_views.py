@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from impl.api import schemas
+from impl.api import costs, schemas
 from impl.api.endpoints.base import EndpointGroup, cut, one_more
-from impl.api.parameters import Caller, ChatId, ConsistencyParameter, ListPage, NewestFirst, SearchTerms, Writer
+from impl.api.parameters import Caller, ChatId, ConsistencyParameter, ListPage, NewestFirst, SearchTerms
 from impl.api.routing import Operation
 from impl.chat import commands
 from impl.chat.search_index import SearchQuery
@@ -19,9 +19,8 @@ from impl.http import problems
 
 class UserViewEndpoints(EndpointGroup):
     @Operation("PUT", "/v1/chats/{chat}/marker", problems=(problems.NOT_A_MEMBER, problems.NO_SUCH_MESSAGE))
-    async def move_marker(self, actor: Writer, chat: ChatId, body: schemas.NewMarker) -> schemas.Marker:
+    async def move_marker(self, actor: Caller, chat: ChatId, body: schemas.NewMarker) -> schemas.Marker:
         """Mark a chat as read up to a message. The marker never moves backward."""
-        self._writes.count(actor)
         reply = await self._execute(commands.MoveMarker(actor, chat, body.read), commands.MarkerMoved)
         return schemas.Marker(read=reply.read, as_of=reply.as_of)
 
@@ -50,9 +49,8 @@ class UserViewEndpoints(EndpointGroup):
         return await self._encode_list(empty, moderators, schemas.listed_id)
 
     @Operation("PUT", "/v1/users/me/profile")
-    async def set_profile(self, actor: Writer, body: schemas.NewProfile) -> schemas.Done:
+    async def set_profile(self, actor: Caller, body: schemas.NewProfile) -> schemas.Done:
         """Set the caller's display name and description."""
-        self._writes.count(actor)
         return await self._done(commands.SetProfile(actor, body.name, body.about))
 
     @Operation("GET", "/v1/users/me/mentions")
@@ -63,7 +61,7 @@ class UserViewEndpoints(EndpointGroup):
         reply = await self._execute(commands.ListMentions(actor, *page), commands.FoundMessages, consistency)
         return schemas.found_page(reply)
 
-    @Operation("GET", "/v1/search", problems=(problems.NOT_DONE,))
+    @Operation("GET", "/v1/search", problems=(problems.NOT_DONE,), cost=costs.SEARCH)
     async def search(self, actor: Caller, words: SearchTerms, page: NewestFirst) -> Annotated[bytes, schemas.FoundPage]:
         """Search the caller's chats for texts and replies whose latest version contains all the given words."""
         await self._run(commands.MaySearch(actor))

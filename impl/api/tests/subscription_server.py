@@ -85,7 +85,7 @@ class Events:
 
 
 @asynccontextmanager
-async def subscription_server(limits=DEFAULT_LIMITS):
+async def subscription_server(limits=DEFAULT_LIMITS, quotas=None):
     """(the service, a function that connects to it), in memory."""
     service, net, shutdown = SubscribableService(limits), MemoryListener(), trio.Event()
     await service.begin()
@@ -93,7 +93,9 @@ async def subscription_server(limits=DEFAULT_LIMITS):
         nursery.start_soon(service.subscriptions.run)
         nursery.start_soon(service.subscriptions.presence.run)
         nursery.start_soon(service.subscriptions.keep_alive, lambda: True)
-        await nursery.start(partial(serve_on, create_app(service), [net], shutdown=shutdown, limits=limits))
+        await nursery.start(
+            partial(serve_on, create_app(service, quotas=quotas), [net], shutdown=shutdown, limits=limits)
+        )
         yield service, lambda *pair: net.connect(*pair)[0]
         nursery.cancel_scope.cancel()
 

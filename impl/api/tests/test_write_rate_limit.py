@@ -1,20 +1,35 @@
-"""The per-user write rate limit."""
+"""The rate limits of each client."""
+
+import json
 
 import pytest
+import trio
 
 from impl.api.app import create_app
 from impl.api.fast_path import FastPath
 from impl.api.openapi import OPERATIONS
-from impl.api.rate_limiter import RateLimiter, user_write_limiter
+from impl.api.quotas import DEFAULT_WRITES_PER_S, Quotas
+from impl.api.rate_limiter import RateLimiter
 from impl.api.tests.asgi import call, head_of
-from impl.api.tests.fake_service import FakeService
+from impl.api.tests.fake_service import FakeCluster, FakeService
+from impl.api.tests.subscription_server import SubscribableService, message
 from impl.api.tests.test_login_required import minimal_request
+from impl.chat import commands
+from impl.chat.secrets import digest_of
 from impl.http import limits
-from impl.http.problems import TOO_MANY_WRITES
+from impl.http.header_formats import token_of
+from impl.http.problems import TOO_MANY_REQUESTS, TOO_MANY_WRITES
 
 SEND, TEXT = "/v1/chats/9/messages/t", b'{"text":"a"}'
-LIMITED = [operation for operation in OPERATIONS if TOO_MANY_WRITES in operation.problems]
+LIMITED = [operation for operation in OPERATIONS if {TOO_MANY_WRITES, TOO_MANY_REQUESTS} & {*operation.problems}]
 ANN, BOB = "7", "8"
+
+
+def limited(burst, refill_s, *, reads=(0, 0.0)):
+    quotas = Quotas(DEFAULT_WRITES_PER_S)
+    quotas.writes.rate = RateLimiter(burst, refill_s, TOO_MANY_WRITES)
+    quotas.reads.rate = RateLimiter(*reads, TOO_MANY_REQUESTS)
+    return quotas
 
 
 async def via_fast_path(fast_path, user, method="PUT", target=SEND, body=TEXT):
@@ -25,8 +40,8 @@ async def via_fast_path(fast_path, user, method="PUT", target=SEND, body=TEXT):
 
 
 async def test_both_ways_share_one_limit_for_each_user(autojump_clock):
-    service, writes = FakeService(), RateLimiter(2, 2.0, TOO_MANY_WRITES)
-    app, fast_path = create_app(service, writes=writes), FastPath(service, writes=writes)
+    service, quotas = FakeService(), limited(2, 2.0)
+    app, fast_path = create_app(service, quotas=quotas), FastPath(service, quotas=quotas)
     assert (await call(app, "PUT", SEND, TEXT, user=ANN)).status == 201
     assert (await via_fast_path(fast_path, ANN))[0] == 201
     answer = await call(app, "PUT", SEND, TEXT, user=ANN)
@@ -42,7 +57,7 @@ async def test_both_ways_share_one_limit_for_each_user(autojump_clock):
 
 async def test_each_message_of_a_batch_counts(autojump_clock):
     service = FakeService()
-    fast_path = FastPath(service, writes=RateLimiter(3, 1.0, TOO_MANY_WRITES))
+    fast_path = FastPath(service, quotas=limited(3, 1.0))
     body = b'{"messages":[%b]}' % b",".join([b'{"chat_id":"9","txn_id":"t","text":"a"}'] * 2)
     assert (await via_fast_path(fast_path, ANN, "POST", "/v1/messages", body))[0] == 200
     assert (await via_fast_path(fast_path, ANN, "POST", "/v1/messages", body))[0] == 429
@@ -51,21 +66,80 @@ async def test_each_message_of_a_batch_counts(autojump_clock):
 
 
 @pytest.mark.parametrize("operation", LIMITED, ids=lambda operation: operation.endpoint)
-async def test_every_write_that_is_described_as_limited_counts(operation, autojump_clock):
+async def test_every_operation_that_is_described_as_limited_counts(operation, autojump_clock):
     service = FakeService()
-    app = create_app(service, writes=RateLimiter(0, 1.0, TOO_MANY_WRITES))
+    app = create_app(service, cluster=FakeCluster(), quotas=limited(0, 1.0, reads=(0, 60.0)))
     target, body, headers = minimal_request(operation, 8, 9)
     assert (await call(app, operation.method, target, body, headers=headers)).status == 429
-    assert service.commands == []
+    assert [command for command in service.commands if not isinstance(command, commands.MayOperate)] == []
 
 
-def test_all_that_users_write_is_limited():
-    named = {"send", "send_many", "delete", "create_chat", "join", "invite", "move_marker", "set_profile"}
-    assert named < {operation.endpoint for operation in LIMITED}
+def test_only_health_checks_are_not_limited():
+    assert {one.endpoint for one in OPERATIONS if one not in LIMITED} == {"status", "livez", "readyz"}
 
 
 async def test_any_batch_is_taken_in_time_and_no_rate_is_no_limit(autojump_clock):
-    user_write_limiter(1).count(7, limits.BATCH_MAX_MESSAGES)
-    free = user_write_limiter(0)
-    for _ in range(3):
-        free.count(7, 10**9)
+    await Quotas(1).writes.enter(7, limits.BATCH_MAX_MESSAGES, 1, 1.0)
+    free = Quotas(0)
+    for quota in (free.writes, free.reads) * 3:
+        assert await quota.enter(7, 10**9, 1, 1.0) == 0
+
+
+async def test_a_full_bucket_admits_a_whole_burst_at_any_time(autojump_clock):
+    for user in range(100):
+        await trio.sleep(0.37)
+        assert Quotas(3).writes.try_enter(user, limits.BATCH_MAX_MESSAGES, 1)
+
+
+@pytest.mark.parametrize(
+    ("text", "requests"), [("hello @ann", 52), ("x" * 4000, 13), ("@a " * 50, 2)], ids=["short", "long", "mentions"]
+)
+@pytest.mark.parametrize("is_batch", [False, True])
+@pytest.mark.parametrize("is_fast", [False, True])
+async def test_long_texts_and_mentions_cost_more(text, requests, is_batch, is_fast, autojump_clock):
+    quotas = limited(52, 60.0)
+    app, fast_path = create_app(FakeService(), quotas=quotas), FastPath(FakeService(), quotas=quotas)
+    body = {"messages": [{"chat_id": "9", "txn_id": "t", "text": text}]} if is_batch else {"text": text}
+    request = (*(("POST", "/v1/messages") if is_batch else ("PUT", SEND)), json.dumps(body).encode())
+    answers = [await (via_fast_path(fast_path, ANN, *request) if is_fast else call(app, *request)) for _ in range(53)]
+    assert [answer[0] for answer in answers].index(429) == requests
+
+
+@pytest.mark.parametrize("is_fast", [False, True])
+async def test_a_large_page_delays_the_next_read(is_fast, autojump_clock):
+    page = tuple(commands.Message(n, n, "text", 7, "t", "x" * 4000) for n in range(1, 11))
+    service, quotas = FakeService(lambda _: commands.Messages(page, 10)), limited(0, 0.0, reads=(1, 0.01))
+    app, fast_path = create_app(service, quotas=quotas), FastPath(service, quotas=quotas)
+    request = "GET", "/v1/chats/9/messages", b""
+    for _ in range(2):
+        assert (await (via_fast_path(fast_path, ANN, *request) if is_fast else call(app, *request)))[0] == 200
+    assert trio.current_time() == pytest.approx(0.41, abs=0.02)  # 40 KiB at 100 units per second
+
+
+async def test_anonymous_requests_are_limited_by_address_whatever_user_they_name(autojump_clock):
+    app = create_app(FakeService(), quotas=limited(1, 60.0), proxies=["127.0.0.1"])
+
+    async def create_user(address, user):
+        headers = {"X-Forwarded-For": address}
+        return (await call(app, "POST", "/v1/users", b'{"username":"a"}', user=user, headers=headers)).status
+
+    assert [await create_user(*one) for one in [("a", ANN), ("a", BOB), ("b", ANN)]] == [201, 429, 201]
+
+
+async def logged_in(service, secret):
+    await service.do(commands.SetPassword(service.ann, "", "hash"))
+    opened = await service.do(commands.LogIn(service.ann, "hash", digest_of(secret), ""))
+    return {"Authorization": f"Bearer {token_of(opened.session_id, secret)}"}
+
+
+async def test_neither_a_header_nor_a_stolen_token_locks_out_the_owner(autojump_clock):
+    service = SubscribableService()
+    await service.begin()
+    app, path = create_app(service, quotas=limited(40, 60.0)), "/v1/messages"
+    owner, thief = await logged_in(service, "a" * 43), await logged_in(service, "b" * 43)
+    batch = json.dumps({"messages": [message(service.chat, str(n)) for n in range(40)]}).encode()
+    for headers in ({}, thief):
+        statuses = [(await call(app, "POST", path, batch, user=str(service.ann), headers=headers))[0] for _ in "12"]
+        assert statuses[0] != 429 == statuses[1]
+    assert [(await call(app, "DELETE", "/v1/sessions/1", headers=thief)).status for _ in "12"] == [200, 429]
+    assert (await call(app, "DELETE", "/v1/sessions", headers=owner)).status == 200

@@ -104,6 +104,8 @@ class Subscriber:
         self.index = math.inf  # the log index after which changes of membership update ``chats``
         self.wake: Callable[[], object] = lambda: None
         """Called when there may be something to read."""
+        self.query = dispatcher.query
+        """Runs its queries. The API replaces it with a function that applies the user's quota."""
         self.authorized_at = trio.current_time()
         """The time at which the state machine last checked its session."""
         self.last_write_at = self.authorized_at
@@ -157,7 +159,7 @@ class Subscriber:
     async def _read_state(self, limit: int, cursor: Cursor | None) -> Missed:
         self.needs_auth_check = False
         query = CatchUp(self.user_id, self.position, limit, self.only_chat, cursor, self.listed)
-        reply = await self._dispatcher.query(query, self.session_id, not self._has_begun)
+        reply = await self.query(query, self.session_id, not self._has_begun)
         if isinstance(reply, Rejected):
             raise Ended(reply.reason)
         assert isinstance(reply, Missed)
@@ -178,13 +180,6 @@ class Subscriber:
     def needs_keep_alive(self) -> bool:
         """Whether nothing has been written to the client for ``stream_keep_alive_s``, so that a keep-alive is due."""
         return trio.current_time() - self.last_write_at >= self._limits.stream_keep_alive_s
-
-    async def wait(self) -> None:
-        """Wait until there may be something to read."""
-        while not self.is_readable:
-            arrived = trio.Event()
-            self.wake = arrived.set
-            await arrived.wait()
 
     # --- called by the dispatcher ------------------------------------------------------------------------------------
 

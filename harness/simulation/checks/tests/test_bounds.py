@@ -12,6 +12,7 @@ from harness.simulation.checks import bounds
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.cluster.small_limits import HARMLESS
+from impl.api.quotas import Quota
 from impl.chat.store.cache import TableCache
 from impl.http.connection_limiter import ConnectionLimiter
 from impl.http.server import Connections
@@ -155,6 +156,10 @@ BYTE_CASES = {
     ),
     "log in memory": ({"max_log_memory_bytes": 1}, wrap(RaftLog, "trim", lambda *_: None)),
     "buffered bytes": ({"max_buffered_bytes": 1}, wrap(TableCache, "end_batch", never_flushing)),
+    "cost in flight": (
+        {"max_cost_in_flight": 1, "max_entry_cost": 1},
+        wrap(Quota, "leave", lambda original, quota, client, weight: original(quota, client, -40)),
+    ),
     "queued peer messages": ({"max_inbox": 1}, wrap(Driver, "take", queueing)),
     "streams of one address": ({"address_streams_max": 1}, wrap(ConnectionLimiter, "convert_to_stream", with_room)),
     "wait for a slot": ({"refusals_max": 0, "connections_max": 4}, wrap(Connections, "_acquire_slot", with_refusals)),

@@ -1,0 +1,55 @@
+"""Defines what requests cost. The unit is the work for one short message in a batch, roughly 50 us on each node."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from impl.chat.store.mentions import MAX_MENTIONS
+
+BYTES_PER_UNIT = 1024
+"""The bytes of a request or a response that cost one unit."""
+
+
+class Cost(NamedTuple):
+    """The cost of an operation, apart from the size of its request and its response."""
+
+    is_write: bool  # which of the caller's two quotas it uses
+    units: int  # counted against the rate limit
+    weight: int = 8  # counted as work in flight; routing and validation alone are worth this much
+    per_session: bool = False  # each login has a quota of its own, which a stolen token cannot exhaust
+
+
+FREE = Cost(False, 0)
+"""For health checks, which must never be rejected."""
+
+WRITE = Cost(True, 1)
+JOB = Cost(True, 20, 32)  # its first step
+REVOCATION = Cost(True, 40, 32, per_session=True)
+READ = Cost(False, 4)
+LIST = Cost(False, 20, 32)
+MESSAGE_PAGE = Cost(False, 1, 32)
+SEARCH = Cost(False, 400, 64)
+BACKUP = Cost(False, 8000)
+
+CATCH_UP_STEP = Cost(False, 50, 32)
+"""One query of a subscriber that is behind. The query with which it finishes catching up costs ``READ``."""
+
+JOB_STEP = Cost(False, 100, 64)
+"""One log entry of a job in several steps. It uses the quota for reads, so that the user can still send messages."""
+
+
+def text_cost(text: str) -> int:
+    """Return the cost of sending a message with this text."""
+    return 1 + len(text) // BYTES_PER_UNIT + (min(text.count("@"), MAX_MENTIONS) // 2 if "@" in text else 0)
+
+
+def batch_cost(texts: Sequence[str]) -> int:
+    """Return the cost of sending messages with these texts, which is quick if all are short and mention nobody."""
+    is_plain = max(map(len, texts)) < BYTES_PER_UNIT and "@" not in "".join(texts)
+    return len(texts) if is_plain else sum(map(text_cost, texts))
+
+
+def body_cost(body: bytes) -> int:
+    """Estimate the cost of a request body without parsing it, from its size and the number of its messages."""
+    return max(body.count(b'"txn_id"'), len(body) // BYTES_PER_UNIT)

@@ -1,0 +1,159 @@
+"""Shares a node fairly between its clients, by limiting the rate of each one's work and its work in flight.
+
+A *client* is a user, or the address of an anonymous request. It has one quota for writes and one for reads, which count
+costs (``impl.api.costs``). A request first waits for its *turn*: until the client's earlier requests weigh less than
+``max_cost_in_flight``. So however many requests a client sends, only a few are ever ahead of another client's. Then it
+pays the rate limiter. What it turns out to cost beyond that is a debt, which delays the client's next requests.
+
+A write over the rate limit is rejected, and a read waits if it can. A rejected request keeps its turn for a moment,
+which also limits the rate of rejections for a client that ignores them.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from typing import Final, Self
+
+import trio
+
+from impl.api.costs import Cost
+from impl.api.rate_limiter import Key, RateLimiter
+from impl.http.limits import BATCH_MAX_MESSAGES, WRITE_BURST_S
+from impl.http.problems import TOO_MANY_REQUESTS, TOO_MANY_WRITES, Kind
+from impl.node.service import NotDone
+from impl.runtime.event_loop import Waiter, current_time
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
+
+REJECTION_PAUSE_S: Final = 0.05
+"""The delay of a 429."""
+
+MIN_PAUSE_S: Final = 0.005
+"""The shortest wait for the rate limiter, so that waiting requests take little CPU time."""
+
+DEFAULT_WRITES_PER_S: Final = 2000
+"""Above this value of ``user_writes_per_s``, the other limits grow in proportion."""
+
+
+class Quota:
+    """Limits the rate and the work in flight of each client, for one kind of request."""
+
+    def __init__(self, rate: RateLimiter, max_in_flight: float, *, is_paced: bool) -> None:
+        """With ``is_paced``, a request over the rate limit waits instead of being rejected at once."""
+        self.rate = rate
+        self.max_in_flight = max_in_flight
+        self._is_paced = is_paced
+        self._in_flight: dict[Key, int] = {}
+        self._waiting: dict[Key, deque[Waiter[bool]]] = {}
+
+    def try_enter(self, client: Key, units: int, weight: int) -> bool:
+        """Admit a request if it need not wait, and return whether it was admitted. If so, call ``leave`` later."""
+        held = self._in_flight.get(client, 0)
+        if held >= self.max_in_flight or client in self._waiting or self.rate.take(client, units):
+            return False
+        self._in_flight[client] = held + weight
+        return True
+
+    async def enter(self, client: Key, units: int, weight: int, timeout_s: float) -> float:
+        """Admit a request when its turn comes, and return the seconds that it waited. Call ``leave`` later. Raises
+        ``Problem`` (429), or ``NotDone`` after ``timeout_s``."""
+        if self.try_enter(client, units, weight):
+            return 0.0
+        began_s = current_time()
+        await self._take_turn(client, weight, began_s + timeout_s)
+        needed = 1 if self._is_paced else min(units, BATCH_MAX_MESSAGES)  # or cheaper requests could starve this one
+        try:
+            while over_s := self.rate.take(client, needed):
+                if not self._is_paced or current_time() + over_s > began_s + timeout_s:
+                    await trio.sleep(REJECTION_PAUSE_S)
+                    raise self.rate.problem(over_s)
+                await trio.sleep(max(over_s, MIN_PAUSE_S))
+        except BaseException:
+            self.leave(client, weight)
+            raise
+        self.rate.take(client, units - needed, on_credit=True)
+        return current_time() - began_s
+
+    async def _take_turn(self, client: Key, weight: int, deadline: float) -> None:
+        queue, waiter = self._waiting.setdefault(client, deque()), Waiter[bool]()
+        queue.append(waiter)
+        try:
+            with trio.move_on_at(deadline):
+                while queue[0] is not waiter or self._in_flight.get(client, 0) >= self.max_in_flight:
+                    waiter.value = None
+                    await waiter.outcome()
+                self._in_flight[client] = self._in_flight.get(client, 0) + weight
+                return
+            raise NotDone("overloaded", "the request timed out behind the caller's other requests; send fewer at once")
+        finally:
+            queue.remove(waiter)
+            if not queue:
+                del self._waiting[client]
+            self.leave(client, 0)  # wakes the next one
+
+    def leave(self, client: Key, weight: int) -> None:
+        """Subtract a weight from the client's work in flight, and wake its next request if there is room."""
+        if held := self._in_flight.pop(client, 0) - weight:
+            self._in_flight[client] = held
+        if client in self._waiting and held < self.max_in_flight:
+            self._waiting[client][0].wake(True)
+
+
+class Quotas:
+    """The quotas of one node, shared by the application, the fast path and WebSockets."""
+
+    def __init__(self, writes_per_s: int = 0, limits: Limits = DEFAULT_LIMITS) -> None:
+        """``writes_per_s`` is the option ``user_writes_per_s``; 0 disables the quotas."""
+        scale = max(writes_per_s / DEFAULT_WRITES_PER_S, 1) if writes_per_s else math.inf
+        reads_per_s, max_in_flight = writes_per_s and limits.read_cost_per_s * scale, limits.max_cost_in_flight * scale
+        self.max_entry_cost = int(min(limits.max_entry_cost * scale, BATCH_MAX_MESSAGES))
+        self.wait_s = min(limits.max_wait_s, limits.request_timeout_s / 2)
+        """How long a request may wait to be admitted."""
+        self.writes = Quota(_limiter(writes_per_s, TOO_MANY_WRITES), max_in_flight, is_paced=False)
+        self.reads = Quota(_limiter(reads_per_s, TOO_MANY_REQUESTS), max_in_flight, is_paced=True)
+
+
+def _limiter(per_s: float, kind: Kind) -> RateLimiter:
+    """Return a limiter of ``per_s`` units per second (0: unlimited) that allows at least a full batch as a burst."""
+    return RateLimiter(max(round(per_s * WRITE_BURST_S), BATCH_MAX_MESSAGES), 1 / per_s if per_s else 0.0, kind)
+
+
+class Turn:
+    """An async context manager that admits one request, or one step of it. Entering raises as ``Quota.enter`` does."""
+
+    def __init__(self, quotas: Quotas, client: Key, cost: Cost, units: int = 0, timeout_s: float = 0.0) -> None:
+        """``units`` is the estimated cost, if above the declared one, and ``timeout_s`` replaces the usual wait."""
+        self.client = client
+        self.units = max(cost.units, units)
+        self.waited_s = 0.0
+        self._quota = quotas.writes if cost.is_write else quotas.reads
+        self._max_weight = quotas.max_entry_cost  # a request has one log entry in flight at a time
+        self._weight = min(max(cost.weight, units), self._max_weight) if cost.units else 0
+        self._timeout_s = timeout_s or quotas.wait_s
+
+    async def __aenter__(self) -> Self:
+        if self._weight and not self._quota.try_enter(self.client, self.units, self._weight):
+            self.waited_s = await self._quota.enter(self.client, self.units, self._weight, self._timeout_s)
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        if self._weight:
+            self._quota.leave(self.client, self._weight)
+
+    def charge(self, units: int) -> None:
+        """Add to the request's cost, or refund a part of it."""
+        if self.units:
+            self._quota.rate.take(self.client, units, on_credit=True)
+            self.units += units
+
+    def raise_to(self, units: int) -> None:
+        """Raise the cost and the weight to what parsing the request has shown."""
+        self.charge(max(units - self.units, 0))
+        if 0 < self._weight < (weight := min(units, self._max_weight)):
+            self._quota.leave(self.client, self._weight - weight)
+            self._weight = weight
+
+    def release(self) -> None:
+        """End the turn early, because the request now waits, or takes a turn for each of its steps."""
+        self._quota.leave(self.client, self._weight)
+        self._weight = 0

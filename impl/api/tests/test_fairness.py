@@ -1,0 +1,208 @@
+"""One user has only a bounded amount of work ahead of another's."""
+
+import json
+from dataclasses import replace
+
+import pytest
+import trio
+from trio.testing import wait_all_tasks_blocked
+
+from harness.chat.workloads.websocket_client import Socket
+from impl.api.app import create_app
+from impl.api.costs import JOB_STEP, text_cost
+from impl.api.fast_path import FastPath
+from impl.api.quotas import DEFAULT_WRITES_PER_S as RATE
+from impl.api.quotas import REJECTION_PAUSE_S, Quotas
+from impl.api.tests.asgi import call
+from impl.api.tests.fake_service import FakeService, default_reply
+from impl.api.tests.subscription_server import Events, subscription_server
+from impl.api.tests.test_subscriptions import heard
+from impl.api.tests.test_write_rate_limit import ANN, BOB, SEND, TEXT, limited, via_fast_path
+from impl.chat.commands import Done, DoneInPart
+from impl.http.tests.memory_net import PlainClient, request_bytes
+from impl.node.service import NotDone, OutcomeUnknown
+from impl.runtime.limits import DEFAULT_LIMITS as LIMITS
+
+MENTIONS = "@a " * 50
+
+
+def batch(count, text="a", chat=9):
+    messages = [{"chat_id": str(chat), "txn_id": str(n), "text": text} for n in range(count)]
+    return json.dumps({"messages": messages}).encode()
+
+
+class Log(FakeService):
+    """Records the entries of batches. Each takes ``entry_s``, and that at position ``fails_at`` gets ``failure``."""
+
+    def __init__(self, entry_s=0.001, fails_at=None, failure=None):
+        super().__init__(takes_s=entry_s)
+        self.entries, self._entry_s, self._failures = [], entry_s, {fails_at: failure}
+
+    async def execute_many(self, sends, *, timeout_s):
+        failure = self._failures.get(len(self.entries))
+        self.entries.append(sends)
+        await trio.sleep(self._entry_s)
+        return [failure or default_reply(send) for send in sends]
+
+
+@pytest.mark.parametrize(
+    ("request_", "most"),
+    [
+        (("PUT", SEND, TEXT), LIMITS.max_cost_in_flight),
+        (("PUT", SEND, json.dumps({"text": MENTIONS}).encode()), 5),
+        (("POST", "/v1/messages", batch(120)), 2),
+        (("POST", "/v1/messages", batch(4, MENTIONS)), 2),
+        (("GET", "/v1/chats/9/messages?limit=250", b""), 4),
+    ],
+    ids=["sends", "mentions", "batches", "batches of mentions", "pages"],
+)
+@pytest.mark.parametrize("is_fast", [False, True])
+async def test_few_of_a_users_requests_are_ahead_of_another_users(request_, most, is_fast, autojump_clock):
+    service, quotas, statuses = Log(), Quotas(RATE), []
+    app, fast_path = create_app(service, quotas=quotas), FastPath(service, quotas=quotas)
+
+    async def ask(user):
+        answer = await (via_fast_path(fast_path, user, *request_) if is_fast else call(app, *request_, user=user))
+        statuses.append(answer[0])
+
+    autojump_clock.autojump_threshold = float("inf")
+    async with trio.open_nursery() as nursery:
+        for user in [ANN] * (most + 10) + [BOB]:
+            nursery.start_soon(ask, user)
+        await wait_all_tasks_blocked()
+        actors = [command.actor for command in service.commands + [entry[0] for entry in service.entries]]
+        assert (actors.count(8), 0 < actors.count(7) <= most) == (1, True)
+        autojump_clock.autojump_threshold = 0
+    assert set(statuses) <= {200, 201}
+    assert [(one._in_flight, one._waiting) for one in (quotas.writes, quotas.reads)] == [({}, {})] * 2
+
+
+async def test_waiting_requests_keep_their_order_and_may_time_out_or_be_cancelled(nursery, autojump_clock):
+    quota, admitted = Quotas(RATE, replace(LIMITS, max_cost_in_flight=1)).writes, []
+
+    async def request(name, timeout_s=60.0, cancel_s=60.0):
+        with trio.move_on_after(cancel_s):
+            try:
+                await quota.enter(7, 1, 1, timeout_s)
+            except NotDone:
+                return
+            admitted.append(name)
+            await trio.sleep(1)
+            quota.leave(7, 1)
+
+    for arguments in ("first",), ("late", 0.5), ("cancelled", 60.0, 0.7), ("second",), ("third",):
+        nursery.start_soon(request, *arguments)
+        await trio.sleep(0.01)
+    await trio.sleep(10)
+    assert (admitted, quota._in_flight, quota._waiting) == (["first", "second", "third"], {}, {})
+
+
+async def test_the_wait_for_a_turn_counts_toward_the_timeout(autojump_clock):
+    service = FakeService(takes_s=1.0)
+    quotas = Quotas(RATE, replace(LIMITS, max_cost_in_flight=1))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(via_fast_path, FastPath(service, quotas=quotas), ANN)
+        nursery.start_soon(call, create_app(service, quotas=quotas), "PUT", SEND, TEXT)
+    assert service.timeouts_s == [4.0, 3.0]
+
+
+async def test_rejections_are_paced_and_their_bodies_are_not_parsed(autojump_clock):
+    fast_path, statuses = FastPath(Log(), quotas=limited(0, 1.0)), []
+
+    async def ask():
+        statuses.append((await via_fast_path(fast_path, ANN, "POST", "/v1/messages", batch(100)[:-1]))[0])
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(20):
+            nursery.start_soon(ask)
+    assert (statuses, trio.current_time()) == ([429] * 20, pytest.approx(10 * REJECTION_PAUSE_S))
+
+
+@pytest.mark.parametrize(("count", "text", "entries"), [(100, "a", 1), (512, "a", 6), (30, MENTIONS, 10)])
+async def test_a_batch_is_split_into_entries_of_bounded_cost(count, text, entries, autojump_clock):
+    service = Log()
+    answer = await call(create_app(service, quotas=Quotas(RATE)), "POST", "/v1/messages", batch(count, text))
+    assert [outcome["status"] for outcome in answer.json["outcomes"]] == [201] * count
+    assert [send.txn_id for entry in service.entries for send in entry] == [str(n) for n in range(count)]
+    assert len(service.entries) == entries
+    assert max(sum(text_cost(send.text) for send in entry) for entry in service.entries) <= LIMITS.max_entry_cost
+
+
+@pytest.mark.parametrize(
+    ("service", "statuses"),
+    [
+        (lambda: Log(0.001, 1, OutcomeUnknown("late")), [201, 504, 503]),
+        (lambda: Log(0.001, 1, NotDone("no-leader", "none")), [201, 503, 503]),
+        (lambda: Log(1.0), [201, 201, 503]),
+    ],
+    ids=["unknown", "not done", "slow"],
+)
+async def test_nothing_follows_a_slice_that_failed_or_was_late(service, statuses, autojump_clock):
+    answer = await call(create_app(service := service(), quotas=Quotas(RATE)), "POST", "/v1/messages", batch(300))
+    assert [outcome["status"] for outcome in answer.json["outcomes"]] == [one for one in statuses for _ in range(100)]
+    assert len(service.entries) == 2
+
+
+@pytest.mark.parametrize("writes_per_s", [0, 10**6])
+async def test_without_a_low_rate_limit_plain_batches_neither_wait_nor_are_split(writes_per_s, autojump_clock):
+    app = create_app(service := Log(1.0), quotas=Quotas(writes_per_s))
+    async with trio.open_nursery() as nursery:
+        for _ in range(4):
+            nursery.start_soon(call, app, "POST", "/v1/messages", batch(512))
+    assert (list(map(len, service.entries)), trio.current_time()) == ([512] * 4, 1.0)
+
+
+@pytest.mark.parametrize(("refill_s", "status", "steps"), [(0.01, 200, 4), (60.0, 504, 2)])
+async def test_the_steps_of_a_deletion_are_paced(refill_s, status, steps, autojump_clock):
+    replies = iter([DoneInPart(1), DoneInPart(2), DoneInPart(3), Done()])
+    service, quotas = FakeService(lambda _: next(replies)), limited(0, 0.0, reads=(1, refill_s))
+    assert (await call(create_app(service, quotas=quotas), "DELETE", "/v1/users/me/messages")).status == status
+    assert (len(service.commands), quotas.writes._in_flight, quotas.reads._in_flight) == (steps, {}, {})
+    assert status == 504 or trio.current_time() >= 2 * JOB_STEP.units * refill_s
+
+
+async def test_websocket_frames_use_the_quota_for_writes(autojump_clock):
+    async with subscription_server(quotas=limited(3, 60.0)) as (service, connect):
+        socket, statuses = Socket(connect()), []
+        await socket.open(service.ann)
+        for _ in range(2):
+            await socket.send_json(json.loads(batch(2, chat=service.chat)))
+            statuses.append((await heard(socket)).get("status", 200))
+        assert statuses == [200, 429]
+
+
+async def test_catching_up_is_paced_and_skips_nothing(autojump_clock):
+    limits = replace(LIMITS, read_events=2)
+    async with subscription_server(limits, limited(0, 0.0, reads=(10, 0.01))) as (service, connect):
+        ids = await service.say(*"abcdefghi")
+        events = Events(connect())
+        await events.listen(f"/v1/events?since={ids[0]}", service.bob)
+        await events.next()
+        assert await events.texts(8) == list("bcdefghi")
+        assert trio.current_time() > 1
+
+
+async def test_waiting_long_polls_hold_no_turn_and_end_when_their_clients_close(autojump_clock):
+    async with subscription_server(LIMITS, quotas := Quotas(RATE)) as (service, connect):
+        streams = [connect() for _ in range(20)]
+        for stream in streams:
+            await stream.send_all(request_bytes("GET", "/v1/sync?wait=30", Telegraft_User=str(service.bob)))
+        await trio.sleep(1)
+        assert (service.subscriptions.statistics().subscribers, quotas.reads._in_flight) == (20, {})
+        await streams[0].send_eof()
+        for stream in streams[1:]:
+            await stream.aclose()
+        await trio.sleep(0.01)
+        assert service.subscriptions.statistics().subscribers == 0
+        assert (await PlainClient(streams[0]).answer()).json["items"] == []
+
+
+async def test_a_request_that_is_pipelined_behind_a_long_poll_does_not_end_it(autojump_clock):
+    async with subscription_server() as (service, connect):
+        client = PlainClient(connect())
+        for path in ("/v1/sync?wait=30", "/livez"):
+            await client.stream.send_all(request_bytes("GET", path, Telegraft_User=str(service.bob)))
+            await trio.sleep(1)
+        await service.say("news")
+        assert [item["text"] for item in (await client.answer()).json["items"]] == ["news"]
+        assert (await client.answer()).json == {"status": "alive"}
