@@ -1,8 +1,15 @@
-"""``telegraft backup``: saves a snapshot of a running or stopped node. The file appears only once it is complete."""
+"""``telegraft backup``: saves a snapshot of a running or stopped node. The file appears only once it is complete.
+
+A backup may take any time, and fails only if it stalls. While the node writes and verifies its snapshot, the sign of
+progress is ``snapshot_progress_bytes`` in its status; after that, the bytes that arrive.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import math
+import sys
+import time
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -16,39 +23,86 @@ from impl.client.operator import NodeApi, OperatorError, error_from_response
 from impl.http import header_formats
 from impl.raft.log import RaftLog
 from impl.runtime.config import ConfigError, NodeConfig, load_config
-from impl.runtime.output import print_confirmation, print_error, report_errors
+from impl.runtime.output import ERROR, print_confirmation, print_error, report_errors
+from impl.runtime.stall import run_until_stalled
 from impl.storage.disk import RealDisk, RealFile
 from impl.storage.errors import DiskFull, FormatTooNew, SnapshotDamaged, StorageError, StorageFailed
 from impl.storage.snapshot_file import verify_snapshot
 from impl.storage.snapshots import Snapshot, SnapshotStore
 
-SNAPSHOT_TIMEOUT_S = 90.0
-"""The timeout for each chunk. A node may need up to a minute to take the snapshot."""
+STALL_TIMEOUT_S = 90.0
+"""The longest time without progress. It exceeds the node's own limit, whose error says more."""
 
-CHUNK_BYTES = 256 * 1024
+TERMINAL_PERIOD_S, LOG_PERIOD_S = 0.2, 10.0
+"""The time between reports of progress on a terminal, and elsewhere."""
+
+Report = Callable[[str], None]
+"""Receives a description of the progress, many times a second."""
 
 
-async def download(api: NodeApi, file: Path, *, fresh: bool) -> tuple[int, int]:
+async def download(api: NodeApi, file: Path, *, fresh: bool, report: Report = lambda _: None) -> tuple[int, int]:
     """Save a node's snapshot to a new file, and return its last log index and its size in bytes."""
-    await api.status()  # fail fast if the node is down, instead of waiting for the snapshot timeout
+    start_bytes = (await api.status()).snapshot_progress_bytes  # also fails fast if the node is down
     url = f"{api.url}/v1/cluster/snapshot{'?fresh=true' if fresh else ''}"
+    prepared_bytes = size_bytes = 0
+
+    async def progress() -> tuple[int, int]:
+        nonlocal prepared_bytes
+        if not size_bytes:
+            with suppress(OperatorError):  # if that lasts, it is a stall
+                prepared_bytes = (await api.status()).snapshot_progress_bytes - start_bytes
+        if not size_bytes:
+            report(f"the node is preparing its snapshot: {prepared_bytes / 1e6:,.0f} MB written and verified")
+        return prepared_bytes, size_bytes
+
+    async def receive() -> int:
+        nonlocal size_bytes
+        async with api.http.stream("GET", url, timeout=None) as response:
+            if not response.is_success:
+                await response.aread()
+                raise error_from_response(response)
+            total_bytes = int(response.headers["Content-Length"])
+            async for chunk in response.aiter_bytes():
+                draft.write(size_bytes, chunk)
+                size_bytes += len(chunk)
+                report(f"received {size_bytes / 1e6:,.0f} of {total_bytes / 1e6:,.0f} MB")
+        if size_bytes != total_bytes:
+            raise OperatorError(f"the download ended early, after {size_bytes} bytes: try again")
+        return int(response.headers[header_formats.SNAPSHOT_INDEX_HEADER])
+
     try:
         with _draft_of(file) as draft:
-            async with api.http.stream("GET", url, timeout=SNAPSHOT_TIMEOUT_S) as response:
-                if not response.is_success:
-                    await response.aread()
-                    raise error_from_response(response)
-                size_bytes = 0
-                async for chunk in response.aiter_bytes(CHUNK_BYTES):
-                    draft.write(size_bytes, chunk)
-                    size_bytes += len(chunk)
-            if size_bytes != int(response.headers["Content-Length"]):
-                raise OperatorError(f"the download ended early, after {size_bytes} bytes: try again")
+            index = await run_until_stalled(receive, progress, STALL_TIMEOUT_S)
+            if index is None:
+                raise OperatorError(
+                    f"the backup from {api.url} made no progress for {STALL_TIMEOUT_S:g} s, after {size_bytes:,} "
+                    "bytes: check the node and its disk, or use another node"
+                )
     except httpx2.RequestError as error:
         raise OperatorError(
             f"{api.url} stopped responding ({type(error).__name__}): try again, or use another node"
         ) from error
-    return int(response.headers[header_formats.SNAPSHOT_INDEX_HEADER]), size_bytes
+    return index, size_bytes
+
+
+@contextmanager
+def progress_display(clock: Callable[[], float] = time.monotonic) -> Iterator[Report]:
+    """Yield a function that shows progress on standard error. On a terminal it updates one line, which is erased at the
+    end. Elsewhere it prints a line every ``LOG_PERIOD_S``, so a short backup prints nothing."""
+    is_terminal = sys.stderr is not None and sys.stderr.isatty()
+    shown_s = -math.inf if is_terminal else clock()
+
+    def report(text: str) -> None:
+        nonlocal shown_s
+        if clock() >= shown_s + (TERMINAL_PERIOD_S if is_terminal else LOG_PERIOD_S):
+            shown_s = clock()
+            ERROR.write_status(text) if is_terminal else ERROR.write_line(text)
+
+    try:
+        yield report
+    finally:
+        if is_terminal:
+            ERROR.write_status("")
 
 
 @contextmanager
@@ -90,7 +144,7 @@ def _draft_of(file: Path) -> Iterator[RealFile]:
             draft.unlink(missing_ok=True)
 
 
-def save(config: NodeConfig, file: Path) -> Snapshot:
+def save(config: NodeConfig, file: Path, report: Report = lambda _: None) -> Snapshot:
     """Write a stopped node's applied state to a new snapshot file, leaving no file on error.
 
     Unlike an online backup, which needs a quorum to verify the operator's token, this works without one. Raises
@@ -104,7 +158,13 @@ def save(config: NodeConfig, file: Path) -> Snapshot:
         with closing(opened.machine.open_snapshot()) as state:
             base = RaftLog(opened.entries, opened.base).base_at(state.applied_index)
             store = SnapshotStore(disk, Path(folder), opened.identity, has_accounts=opened.snapshots.has_accounts)
-            saved = store.save(base, state.write_to)
+
+            def export(write: Callable[[bytes], None]) -> None:
+                for block in state.blocks():
+                    write(block)
+                    report(f"wrote {store.progress_bytes / 1e6:,.0f} MB")
+
+            saved = store.save(base, export)
         saved.path.rename(file)
     return saved
 
@@ -113,11 +173,17 @@ def main(file: Path, cluster: str, config: Path | None, *, fresh: bool) -> int:
     """Run ``telegraft backup`` and return the exit status. With ``config``, read that stopped node's files instead."""
     if file.exists():
         return print_error(f"{file} exists: choose another name")
+
+    async def download_from(api: NodeApi) -> tuple[int, int]:
+        with progress_display() as report:
+            return await download(api, file, fresh=fresh, report=report)
+
     if config is None:
-        index, size_bytes = operate(cluster, lambda api: download(api, file, fresh=fresh))
+        index, size_bytes = operate(cluster, download_from)
     else:
         try:
-            saved = save(load_config(config), file)
+            with progress_display() as report:
+                saved = save(load_config(config), file, report)
         except Exception as raised:
             return report_errors(raised, (ConfigError, StorageError, StateUnusable, OSError), (StorageFailed, DiskFull))
         index, size_bytes = saved.base.index, saved.size_bytes

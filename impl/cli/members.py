@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 
 import trio
 
@@ -19,7 +20,9 @@ from impl.client.operator import LEADER_TIMEOUT_S, POLL_S, Json, NodeApi, Operat
 from impl.node.service import NodeStatus
 
 CATCH_UP_TIMEOUT_S = 600.0
-"""The time allowed for a new node to receive the log or a snapshot, which may be gigabytes."""
+"""How long a new node may neither reduce its lag nor advance with a snapshot."""
+
+REPORT_S = 2.0
 
 CAUGHT_UP_ENTRIES = 200
 """The maximum lag, in log entries, at which a learner can be promoted."""
@@ -168,41 +171,48 @@ class ClusterAdmin:
         )
 
     async def _once_caught_up(self, node_id: int, change: Callable[[Json], Awaitable[None]]) -> None:
-        """Call ``change`` once the member's log has caught up. Retry if the leader refuses because the member lags."""
-        deadline = trio.current_time() + CATCH_UP_TIMEOUT_S
-        is_reported = False
-        while True:
-            group = await self._caught_up(node_id, deadline)
-            try:
-                return await change(group)
-            except OperatorError as error:
-                if error.reason != "not-caught-up":
-                    raise
-                if not is_reported:
+        """Call ``change`` once the member lags by at most ``CAUGHT_UP_ENTRIES`` entries, and again if the leader
+        refuses because it lags. Wait as long as the member makes progress."""
+        progressed_s, reported_s = trio.current_time(), -math.inf
+        least_behind, snapshot_bytes = math.inf, 0
+        is_refused = False
+        while trio.current_time() < progressed_s + CATCH_UP_TIMEOUT_S:
+            group = await self.look()
+            member = require_member(group, node_id)
+            if not group["changing"] and member["match_index"] and member["behind"] <= CAUGHT_UP_ENTRIES:
+                try:
+                    return await change(group)
+                except OperatorError as error:
+                    if error.reason != "not-caught-up":
+                        raise
+                if not is_refused:
                     self.say(
                         f"node {node_id} is applying the log, or has stopped responding: restart it if it has exited; "
                         "still waiting"
                     )
-                is_reported = True
-                await trio.sleep(POLL_S)
-
-    async def _caught_up(self, node_id: int, deadline: float) -> Json:
-        """Wait until the member's log lags by at most ``CAUGHT_UP_ENTRIES`` entries, and return the cluster state."""
-        reported_s = -math.inf
-        while trio.current_time() < deadline:
-            group = await self.look()
-            member = require_member(group, node_id)
-            if not group["changing"] and member["match_index"] and member["behind"] <= CAUGHT_UP_ENTRIES:
-                return group
-            if trio.current_time() - reported_s > 2:
+                is_refused = True
+            elif trio.current_time() - reported_s > REPORT_S:
+                before, snapshot_bytes = snapshot_bytes, await self._snapshot_bytes(group, member, snapshot_bytes)
                 reported_s = trio.current_time()
+                if member["behind"] < least_behind or snapshot_bytes != before:
+                    progressed_s, least_behind = reported_s, min(least_behind, member["behind"])
                 behind = f"is {member['behind']} entries behind" if member["match_index"] else "has not responded yet"
-                self.say(f"node {node_id} {behind}")
+                is_loading = 0 < before != snapshot_bytes
+                self.say(f"node {node_id} {'is getting a snapshot' if is_loading else behind}")
             await trio.sleep(POLL_S)
         raise OperatorError(
-            f"node {node_id} has not caught up in {CATCH_UP_TIMEOUT_S:g} s: check its log and its network connections; "
-            f"it stays a learner, and `telegraft member promote {node_id}` resumes the change"
+            f"node {node_id} has not caught up, and has made no progress for {CATCH_UP_TIMEOUT_S:g} s: check its log "
+            f"and its network connections; it stays a learner, and `telegraft member promote {node_id}` resumes the "
+            "change"
         )
+
+    async def _snapshot_bytes(self, group: Json, member: Json, default: int) -> int:
+        """Return the progress of a member with snapshots plus that of the leader, which may be taking one for it.
+        Return ``default`` if either does not respond."""
+        with trio.move_on_after(REPORT_S), suppress(OperatorError):
+            nodes = [self.api.at(one["url"]) for one in (member, require_member(group, group["leader_id"]))]
+            return sum([(await node.status()).snapshot_progress_bytes for node in nodes])
+        return default
 
     async def _settled(self) -> Json:
         """Wait until no membership change is in progress or a timeout expires, and return the cluster state."""

@@ -103,7 +103,7 @@ CHANGE_TIMEOUT_S = 10.0
 """The timeout for a membership change, which commits two entries, or for a leadership transfer to start."""
 
 SNAPSHOT_TIMEOUT_S = 60.0
-"""The time to take a snapshot: a gigabyte on a moderate disk."""
+"""How long the snapshot for a backup may make no progress."""
 
 SNAPSHOT_PIECE_BYTES = 256 * 1024
 """The chunk size of a snapshot download."""

@@ -72,6 +72,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
     refuses_users: str = ""  # a reason code if the node rejects all user requests
     certificate_days: int | None = None  # days until the first certificate expires; None without TLS
     write_ms: float | None = None  # latency of the last sampled write on this leader
+    snapshot_progress_bytes: int = 0  # grows while a snapshot is written, received, verified or imported
 
 
 class Leadership(NamedTuple):
@@ -158,5 +159,6 @@ class ClusterService(Protocol):
         ...
 
     def backup(self, *, fresh: bool, timeout_s: float) -> AbstractAsyncContextManager[BackupReader]:
-        """Open this node's newest snapshot, or take a new one if ``fresh``. Raises ``NotDone``."""
+        """Open this node's newest snapshot, or take a new one if ``fresh``. Raises ``NotDone``, for example if that
+        makes no progress for ``timeout_s``."""
         ...

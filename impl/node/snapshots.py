@@ -96,6 +96,11 @@ class Snapshotter:
     def _newest_index(self) -> int:
         return self.newest.base.index if self.newest is not None else 0
 
+    @property
+    def progress_bytes(self) -> int:
+        """A count that grows while a snapshot is written, received, verified or imported."""
+        return self._store.progress_bytes
+
     # --- taking ------------------------------------------------------------------------------------------------------
 
     def applied(self, entries: Sequence[Entry]) -> None:

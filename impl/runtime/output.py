@@ -67,6 +67,11 @@ class Stream:
     def write_line(self, line: str) -> None:
         self.write(line + "\n")
 
+    def write_status(self, text: str) -> None:
+        """Replace the current line of a terminal. Erase it with an empty ``text`` before writing anything else."""
+        self.write(f"\r\x1b[K{text}")
+        self._truncated = False
+
 
 OUT = Stream("stdout")
 ERROR = Stream("stderr")

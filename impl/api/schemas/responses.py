@@ -249,6 +249,9 @@ class Status(Body):
         description="The latency of the last sampled write, from arrival until applied; null if the node is "
         "not the leader or has no sample from the last 10 s.",
     )
+    snapshot_progress_bytes: int = Field(
+        0, description="The bytes of snapshots written, received, verified and imported since the process started."
+    )
 
 
 class MemberState(Body):

@@ -1,15 +1,18 @@
 """``telegraft backup`` saves a complete snapshot or no file."""
 
+import sys
 from functools import cache
 from pathlib import Path
 
 import httpx2
+import msgspec
 import pytest
+import trio
 
 from harness.simulation.disk import SimulatedDisk
 from impl.api.schemas import status
 from impl.api.tests.fake_service import STATUS
-from impl.cli.backup import download
+from impl.cli.backup import LOG_PERIOD_S, STALL_TIMEOUT_S, download, progress_display
 from impl.client.connections import open_http
 from impl.client.operator import REQUEST_TIMEOUT_S, NodeApi, OperatorError
 from impl.raft.configuration import initial_configuration
@@ -106,3 +109,66 @@ async def test_a_node_that_does_not_answer_is_given_up_at_once(tmp_path):
 async def test_a_file_that_cannot_be_written_is_reported(tmp_path):
     with pytest.raises(OperatorError, match=r"backup cannot be written \(No such file or directory\)"):
         await Node().save(tmp_path / "nowhere" / "backup")
+
+
+class SlowNode(Node):
+    """Takes an hour for its snapshot and a minute for every 50 bytes of it, and hangs for good at ``hangs_s``."""
+
+    def __init__(self, hangs_s=1e9, *, has_counter=True):
+        super().__init__()
+        self.hangs_s = trio.current_time() + hangs_s
+        self.has_counter = has_counter
+        self.prepare_s = 3600 if has_counter else 59
+
+    async def work(self, seconds):
+        await trio.sleep(seconds)
+        if trio.current_time() >= self.hangs_s:
+            await trio.sleep_forever()
+
+    async def answer(self, request):
+        if request.url.path == "/v1/status":
+            await trio.sleep(10)
+            fields = msgspec.json.decode(super().answer(request).content)
+            del fields["snapshot_progress_bytes"]
+            if self.has_counter:
+                fields["snapshot_progress_bytes"] = int(min(trio.current_time(), self.hangs_s) * 1e6)
+            return httpx2.Response(200, json=fields)
+
+        async def pieces():
+            for start in range(0, len(self.snapshot), 50):
+                yield self.snapshot[start : start + 50]
+                await self.work(60)
+
+        await self.work(self.prepare_s)
+        return httpx2.Response(200, content=pieces(), headers=super().answer(request).headers)
+
+
+@pytest.mark.parametrize("has_counter", [True, False], ids=["this release", "70af380"])
+async def test_a_backup_may_take_any_time_and_reports_its_progress(tmp_path, autojump_clock, has_counter):
+    reports, http = [], open_http(1.0, httpx2.MockTransport(SlowNode(has_counter=has_counter).answer))
+    await download(NodeApi("http://node-2", http), tmp_path / "backup", fresh=True, report=reports.append)
+    assert (tmp_path / "backup").read_bytes() == a_snapshot()
+    assert reports[0].startswith("the node is preparing its snapshot")
+    assert reports[-1].startswith("received")
+
+
+@pytest.mark.parametrize("hangs_s", [500, 3800], ids=["preparing", "sending"])
+async def test_a_backup_that_stalls_fails_and_leaves_no_file(tmp_path, autojump_clock, hangs_s):
+    node = SlowNode(hangs_s)
+    with trio.fail_at(node.hangs_s + 2 * STALL_TIMEOUT_S), pytest.raises(OperatorError, match="no progress for 90 s"):
+        await node.save(tmp_path / "backup")
+    assert trio.current_time() > node.hangs_s
+    assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize(
+    ("is_terminal", "shown"), [(True, "\r\x1b[Ka\r\x1b[Kc\r\x1b[Kd\r\x1b[K"), (False, "d\n")], ids=["terminal", "pipe"]
+)
+def test_progress_is_one_line_on_a_terminal_and_rare_lines_elsewhere(capfd, monkeypatch, is_terminal, shown):
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: is_terminal)
+    now_s = 0.0
+    with progress_display(lambda: now_s) as report:
+        for text, step_s in (("a", 0.01), ("b", 1), ("c", LOG_PERIOD_S), ("d", 0)):
+            report(text)
+            now_s += step_s
+    assert tuple(capfd.readouterr()) == ("", shown)

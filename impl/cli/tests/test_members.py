@@ -1,7 +1,10 @@
 """The requests and errors of ``telegraft member`` and ``transfer``, against a fake cluster."""
 
+from contextlib import nullcontext
+
 import httpx2
 import pytest
+import trio
 
 from impl.cli.members import table
 from impl.cli.tests.played import PlayedGroup
@@ -212,3 +215,24 @@ async def test_another_server_at_the_address_is_reported(answer, autojump_clock)
     for ask in (api.status, api.cluster):
         with pytest.raises(OperatorError, match="http://printer sent an unexpected response"):
             await ask()
+
+
+@pytest.mark.parametrize("work", ["log", "snapshot"])
+@pytest.mark.parametrize("stalls", [False, True])
+async def test_a_new_node_is_waited_for_as_long_as_it_makes_progress(played, work, stalls, autojump_clock, monkeypatch):
+    monkeypatch.setattr("impl.cli.members.CATCH_UP_TIMEOUT_S", 10.0)
+    view = played.view
+
+    def timed_view():
+        done = int(min(trio.current_time(), 30) if stalls else trio.current_time())
+        played.behind = [0 if done > 50 else 9000 - done * (work == "log")]
+        played.new_member["snapshot_progress_bytes"] = done * (work == "snapshot")
+        return view()
+
+    played.view = timed_view
+    group, said = played.operated()
+    with pytest.raises(OperatorError, match="no progress for 10 s") if stalls else nullcontext():
+        await group.add("http://new", learner=False)
+    assert played.roles[4] == ("learner" if stalls else "voter")
+    assert 40 <= trio.current_time() < (44 if stalls else 52)
+    assert ("node 4 is getting a snapshot" in said) == (work == "snapshot")

@@ -645,3 +645,22 @@ async def test_entries_that_are_applied_while_a_snapshot_is_finished_are_counted
         raft.on_applied.append(finish_snapshot)
         await chat.send(chat.leader, "one")
         assert snapshotter.statistics().entries_since == raft.applier.applied_index - snapshot.base.index == 1
+
+
+async def test_a_backup_waits_as_long_as_its_snapshot_advances(tmp_path, virtual_clock):
+    class SlowExports(InlineRunner):
+        """Every snapshot takes 20 s, in which it writes a byte a second."""
+
+        async def __call__(self, function, /, *arguments):
+            if getattr(function, "__name__", "") == "_write":
+                for _ in range(20):
+                    await trio.sleep(1.0)
+                    function.__self__._store.progress_bytes += 1
+            return await super().__call__(function, *arguments)
+
+    cluster = ScriptedCluster(tmp_path, 1, seed=1)
+    cluster.environment = {"thread_pool": lambda _: SlowExports()}
+    async with cluster.running():
+        chat = await open_chat(cluster)
+        _, content = await download(chat.leader)
+        assert chat.leader.status().snapshot_progress_bytes > 20 + len(content), "written, and verified"
