@@ -167,7 +167,8 @@ class SearchIndex:
             return None, self._current.status
         except sqlite3.DatabaseError as error:
             self.close()
-            if not isinstance(error, sqlite3.OperationalError):
+            # An index that cannot follow the state would miss deletions, and keep their words.
+            if not isinstance(error, sqlite3.OperationalError) or self._current.clean_until_ms < expired_ms:
                 self._current.remove()
             raise
 
@@ -248,6 +249,8 @@ class _IndexFile:
         self._path, self._limits, self._connect_file = path, limits, connect
         self._is_open = self._is_building = False
         self.status = IndexStatus()
+        self.clean_until_ms = 0
+        """The leader timestamp before which no deletion is known to have left words in the file."""
 
     def open(self, state: sqlite3.Connection) -> bool:
         """Open the file if it was built from this node's state, and otherwise create it. Return whether it is new."""
@@ -306,7 +309,7 @@ class _IndexFile:
         other.connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()  # ``close`` would hide a failure
         other.close()
         self.remove()
-        self.status = other.status
+        self.status, self.clean_until_ms = other.status, other.clean_until_ms
         if self._path is not None and other._path is not None:
             other._path.rename(self._path)
 
@@ -336,6 +339,7 @@ class _IndexFile:
         if is_building and (not self._is_building or status.percent // 10 != self.status.percent // 10):
             log.info("building the search index", percent=status.percent, remaining=status.backlog)
         self.status, self._is_building = status, is_building and status.backlog > 0
+        self.clean_until_ms = stamp_ms if deleted_ms is None else deleted_ms
         return status
 
     def _backlog(self, state: sqlite3.Connection, batch: _Batch, indexed: int) -> int:

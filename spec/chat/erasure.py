@@ -24,6 +24,9 @@ LEAVE_UNITS = 5
 BYTES_PER_UNIT = 512
 """The length of text whose erasure counts as one more unit."""
 
+PERIOD_MS = 2**18
+"""The responses stored for a username are deleted by periods of this length, and in each by transaction id."""
+
 
 def first_step(messages: Iterable[Message], limit: int) -> list[Message]:
     """Return the messages that one step handles: the first ones, until their work reaches the limit."""
@@ -64,8 +67,9 @@ def close_account(state: State, command: CloseAccount, limit: int) -> tuple[Stat
         return state, DoneInPart(0)
 
     (name,) = (user.username for user in now.users if user.user_id == user_id)
-    scopes = [answer.scope for answer in now.responses if answer.scope[:2] == ("user", name)]
-    scopes.sort(key=lambda scope: (len(str(scope[2]).encode()), scope[2]))  # by transaction id, the shortest first
+    answers = [answer for answer in now.responses if answer.scope[:2] == ("user", name)]
+    answers.sort(key=lambda one: (one.time_ms // PERIOD_MS, len(str(one.scope[2]).encode()), one.scope[2]))
+    scopes = [answer.scope for answer in answers]
     now = now._replace(responses=tuple(one for one in now.responses if one.scope not in scopes[: limit or None]))
     if 0 < limit < len(scopes):
         return state._replace(chat=now), DoneInPart(0)

@@ -43,6 +43,7 @@ class SearchWorker:
         self._lock = trio.Lock()
         self._user_locks: WeakValueDictionary[int, trio.Lock] = WeakValueDictionary()
         self._changed = trio.Event()
+        self._ahead_ms = 0  # by which the stamp of the oldest deletion was in the future when it was first seen
         self.status = IndexStatus()
         """The status after the last step."""
 
@@ -72,7 +73,7 @@ class SearchWorker:
 
     def _expired_ms(self) -> int:
         """Return the leader timestamp before which deletions must be erased now."""
-        return self._clock_ms() - EPOCH_MS - self._erase_age_ms if self._erase_age_ms else 0
+        return self._clock_ms() - EPOCH_MS + self._ahead_ms - self._erase_age_ms if self._erase_age_ms else 0
 
     def _until_erasure_s(self) -> float:
         deleted_ms = self.status.deleted_ms
@@ -97,11 +98,14 @@ class SearchWorker:
     async def _step(self, query: SearchQuery | None) -> FoundMessages | None:
         async with self._lock:
             try:
-                found, self.status = await self._run_blocking(self._step_on_thread, query, self._expired_ms())
+                found, status = await self._run_blocking(self._step_on_thread, query, self._expired_ms())
             except Exception as error:  # nothing in a derived file may stop the node
                 if not isinstance(error, sqlite3.Error | OSError):
                     log.exception("the search index failed; delete its file while the node is stopped")
                 raise NotDone("search-failed", f"the search index cannot be used now: {error}") from error
+            if status.deleted_ms != self.status.deleted_ms:  # stamps stay ahead after a leader's clock was
+                self._ahead_ms = max((status.deleted_ms or 0) + EPOCH_MS - self._clock_ms(), 0)
+            self.status = status
         return found
 
     def _step_on_thread(self, query: SearchQuery | None, expired_ms: int) -> tuple[FoundMessages | None, IndexStatus]:

@@ -102,6 +102,7 @@ def send_about(
         last_id = steps.last_of_step(state, "message_id", f"{EDITS_OF} ORDER BY message_id", *key)
         state.cache.erase_texts(f"{EDITS_OF} AND message_id <= ?", *key, last_id or ID_MAX)
         if last_id:
+            steps.record_erasure(state, progress)  # the last step may never come
             return commands.DoneInPart(0)
         state.cache.erase_texts("WHERE chat_id = ? AND seq = ?", *key)
     return _post(state, progress, command, membership, new_id, command.kind, command.text)

@@ -3,9 +3,7 @@
 Each works in steps (``impl.chat.rules.steps``), so that no log entry blocks a node for long. Without a step limit they
 do what earlier releases did.
 
-No chat message announces these deletions, yet each node's search index still holds the deleted words. The table
-``forgotten`` therefore holds the index of the last entry that deleted texts, and the search index is cleaned when that
-value changes.
+No chat message announces these deletions, so each step that erases texts calls ``steps.record_erasure``.
 """
 
 from __future__ import annotations
@@ -22,7 +20,7 @@ from impl.chat.snowflake import ID_MAX
 from impl.chat.store import mentions
 from impl.chat.store.database import mark_format_2
 from impl.chat.store.logical_state import Progress, storable
-from impl.chat.store.migration import HAS_TEXT
+from impl.chat.store.migration import HAS_TEXT, IS_REGISTRATION, PERIOD_SHIFT
 
 DELETE_LIMIT: Final = 1000
 """The number of messages that one ``DeleteChat`` without a step limit deletes."""
@@ -97,15 +95,8 @@ def delete_user(state: State, progress: Progress, user_id: int) -> bool:
     are stored for the username: anybody can add to those, by trying to register it."""
     connection = state.database.conn
     (name,) = connection.execute("SELECT username FROM users WHERE user_id = ?", (user_id,)).fetchone()
-    state.cache.flush()
-    state.cache.forget_responses()
-    prefix = scope_of(commands.CreateUser("", name))[:-1]  # the scope up to the transaction id
-    responses, scopes = "answers WHERE scope BETWEEN ? AND ?", (prefix, prefix + b"\xff")
-    # Replicas purge expired responses at different times, so those must not affect the reply.
-    if not steps.delete_rows(state, f"{responses} AND time_ms >= ?", "scope", *scopes, horizon_ms(progress)):
+    if not _delete_responses(state, progress, name):
         return False
-    steps.delete_rows(state, responses, "scope", *scopes)
-
     connection.execute("INSERT INTO closed_names (name) VALUES (?)", (digest_of(name),))
     mark_format_2(connection)
     accounts.end_sessions_except(state, user_id, 0)
@@ -118,6 +109,29 @@ def delete_user(state: State, progress: Progress, user_id: int) -> bool:
         state.cache.forget_member(chat_id, user_id)
     if len(direct_chats) == MAX_FORGOTTEN_MEMBERSHIPS:
         state.cache.forget_user(user_id)
+    return True
+
+
+def _delete_responses(state: State, progress: Progress, name: str) -> bool:
+    """Delete one step's share of the responses to registrations of a username. Return whether no unexpired one is left:
+    replicas purge expired responses at different times, so those must not affect the result."""
+    state.cache.flush()
+    state.cache.forget_responses()
+    prefix = scope_of(commands.CreateUser("", name))[:-1]  # the scope up to the transaction id
+    scopes, oldest_ms = (prefix, prefix + b"\xff"), max(horizon_ms(progress), 0)
+    connection, allowed = state.database.conn, state.step_limit or ID_MAX - 1
+    select = f"""
+        SELECT log_index FROM answers INDEXED BY registrations
+        WHERE {IS_REGISTRATION} AND time_ms >> {PERIOD_SHIFT} = ? AND scope BETWEEN ? AND ? AND time_ms >= ?
+        ORDER BY scope LIMIT ?
+    """
+    for period in range(oldest_ms >> PERIOD_SHIFT, (progress.time_ms >> PERIOD_SHIFT) + 1):
+        if rows := connection.execute(select, (period, *scopes, oldest_ms, allowed + 1)).fetchall():
+            connection.executemany("DELETE FROM answers WHERE log_index = ?", rows[:allowed])
+            allowed -= len(rows)
+            if allowed < 0:
+                return False
+    steps.delete_rows(state, "answers WHERE scope BETWEEN ? AND ?", "scope", *scopes)  # the expired ones
     return True
 
 
@@ -143,7 +157,7 @@ def delete_chat(state: State, progress: Progress, command: commands.DeleteChat, 
         remaining = max(length - DELETE_LIMIT, 0)
     mentions.remove(connection, "WHERE chat_id = ? AND seq > ?", (chat_id, remaining))
     connection.execute("DELETE FROM messages WHERE chat_id = ? AND seq > ?", (chat_id, remaining))
-    _record_erasure(state, progress)
+    steps.record_erasure(state, progress)
     if remaining:
         return commands.DoneInPart(0)
     for table in CHAT_TABLES:
@@ -188,16 +202,8 @@ def forget_texts(state: State, progress: Progress, command: commands.ForgetTexts
         ends = state.database.conn.execute(select, (after, ERASE_SCAN_LIMIT - 1)).fetchall()
         last_id = ends[0][0] if len(ends) == 2 else None
     if state.cache.erase_texts(f"{own} AND message_id <= ?", user_id, after, last_id or ID_MAX):
-        _record_erasure(state, progress)
+        steps.record_erasure(state, progress)
     return commands.DoneInPart(last_id) if last_id else Done()
-
-
-def _record_erasure(state: State, progress: Progress) -> None:
-    state.cache.forget_pages()
-    connection = state.database.conn
-    connection.execute("DELETE FROM forgotten")
-    connection.execute("INSERT INTO forgotten (log_index) VALUES (?)", (progress.applied_index,))
-    mark_format_2(connection)
 
 
 HANDLERS: Final[Handlers] = {

@@ -13,6 +13,8 @@ from contextlib import closing
 from typing import Final
 
 from impl.chat.rules.context import State
+from impl.chat.store.database import mark_format_2
+from impl.chat.store.logical_state import Progress
 from impl.chat.store.mentions import MAX_MENTIONS
 
 LEAVE_UNITS: Final = 5
@@ -50,3 +52,13 @@ def delete_rows(state: State, rows: str, key: str, *values: object) -> bool:
     delete = f"DELETE FROM {rows.split()[0]} WHERE ({key}) IN (SELECT {key} FROM {rows} ORDER BY {key} LIMIT ?)"
     state.database.conn.execute(delete, (*values, state.step_limit or -1))
     return not has_more
+
+
+def record_erasure(state: State, progress: Progress) -> None:
+    """Record that this entry erased texts without a chat message. When the row in ``forgotten`` changes, each node
+    schedules the replacement of its search index, whose file still holds their words."""
+    state.cache.forget_pages()
+    connection = state.database.conn
+    connection.execute("DELETE FROM forgotten")
+    connection.execute("INSERT INTO forgotten (log_index) VALUES (?)", (progress.applied_index,))
+    mark_format_2(connection)

@@ -19,6 +19,12 @@ HAS_TEXT: Final = """
 their indexes only for queries with the same expression, so it must not change. It calls no function, because SQLite
 would then keep a statement journal for every insert, which costs more than the indexes."""
 
+IS_REGISTRATION: Final = "+scope BETWEEN x'93a475736572' AND x'93a475736573'"
+"""An SQL condition: the stored response's scope begins with "user". The ``+`` keeps SQLite from searching by it."""
+
+PERIOD_SHIFT: Final = 18
+"""Divides log time into periods of about four minutes, so that a query can skip the responses that have expired."""
+
 FORMAT_3_SCHEMA: Final = {
     "texts_by_author": (f"CREATE INDEX texts_by_author ON messages (author) WHERE {HAS_TEXT}",),
     "edits_with_text": (
@@ -29,6 +35,9 @@ FORMAT_3_SCHEMA: Final = {
         "CREATE INDEX joins_and_leaves ON messages (chat_id, author, kind, seq) WHERE kind = 'join' OR kind = 'leave'",
     ),
     "markers_by_chat": ("CREATE INDEX markers_by_chat ON markers (chat_id)",),
+    "registrations": (
+        f"CREATE INDEX registrations ON answers (time_ms >> {PERIOD_SHIFT}, scope) WHERE {IS_REGISTRATION}",
+    ),
     "owners": ("CREATE INDEX owners ON roles (chat_id) WHERE role = 'owner'",),
     # Finds the chats that a user can leave. ``is_direct`` is a hint: it stays 0 in rows that an earlier release adds.
     "leavable": (

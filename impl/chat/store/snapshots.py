@@ -353,8 +353,8 @@ SORTER_THREADS: Final = 2
 ROWS_PER_INSERT: Final = 32
 """Rows per statement, which halves the cost of a row. More gain nothing."""
 
-SPARSE_INDEXES: Final = ("moves", "departures", "removals", "edits", "edits_with_text", "moved")
-"""The indexes of few messages. Filling them during an import costs less than scanning the table for each."""
+SPARSE_INDEXES: Final = ("moves", "departures", "removals", "edits", "edits_with_text", "moved", "registrations")
+"""The indexes of few rows. Filling them during an import costs less than scanning the table for each."""
 
 
 class PreparedState(msgspec.Struct, frozen=True):

@@ -11,8 +11,9 @@ from impl.chat import commands
 from impl.chat.commands import DoneInPart, Rejected, encode_command, with_step_limit
 from impl.chat.rules import erasure
 from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store.logical_state import RETENTION_MS
 from impl.chat.store.snapshots import decode_header, read_blocks
-from impl.chat.tests.logs import entries_of
+from impl.chat.tests.logs import entries_of, quiet_day, stamp
 from impl.raft.messages import Entry
 
 LIMIT = 10
@@ -106,6 +107,21 @@ def test_the_work_of_an_entry_does_not_grow(name, monkeypatch):
             work[size] = [count for command in (JOBS | SMALL_JOBS)[name] for count in run(machine, command)]
     assert max(work[LARGE]) <= 1.1 * max(work[SMALL])
     assert (len(work[LARGE]) == len(work[SMALL])) == (name in SMALL_JOBS)
+
+
+def test_closing_an_account_skips_the_expired_responses_for_its_name():
+    work = []
+    for size in (10 * SMALL, 10 * LARGE):
+        with closing(ChatStateMachine.open(":memory:")) as machine:
+            old = [commands.CreateUser(f"t{number}", "ann") for number in range(size)]
+            late = stamp(2 * RETENTION_MS)
+            new = [commands.CreateUser(f"u{number}", "ann", late * (2 + number // 20)) for number in range(SMALL)]
+            machine.apply(entries_of([*old, *quiet_day(0)]))
+            machine.apply(entries_of(new, after=machine.applied_index))
+            counts = run(machine, commands.CloseAccount(ANN, ANN, ""))
+            assert len(counts) == 3
+            work.append(max(counts))
+    assert work[1] <= 1.1 * work[0]
 
 
 def test_long_texts_and_mentions_make_a_step_shorter():

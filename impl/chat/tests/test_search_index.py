@@ -173,6 +173,19 @@ def test_a_nearly_full_disk_stops_a_build_but_not_erasure(indexed, monkeypatch):
         assert b"tea" not in both.files()
 
 
+def test_an_index_that_cannot_follow_the_state_is_removed_when_a_deletion_could_have_expired(indexed, monkeypatch):
+    both = indexed(["xylophone"], search_index_batch=3)
+    both.write("UPDATE progress SET stamp_ms = 5")
+    both.step()
+    both.add(["tea"] * 8)
+    both.erase(1)
+    monkeypatch.setattr(shutil, "disk_usage", lambda path, real=shutil.disk_usage: real(path)._replace(free=2**20))
+    for expired_ms, is_kept in ((5, True), (6, False)):
+        with pytest.raises(sqlite3.OperationalError, match="MiB free"):
+            both.step(expired_ms=expired_ms)
+        assert (b"xylophone" in both.files()) == is_kept
+
+
 def test_an_index_that_is_ahead_of_the_state_is_kept(indexed):
     both = indexed(["tea"] * 9, search_index_batch=2, search_window_messages=2)
     both.search("tea")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from impl.chat.tests.logs import stamp
 from model_checks.conformance.tests.lockstep_program import BothSides
 from spec import chat as spec
 from spec.chat import account_types, user_views
@@ -96,6 +97,16 @@ def test_an_account_leaves_the_chats_that_it_joins_while_it_is_being_closed(crow
     rejoin = spec.Join(crowd.ann, crowd.tea, "again")
     assert crowd.repeat(JOBS["close"](crowd), rejoin, spec.CreateChat(crowd.ann, "late", "late")) == Done()
     assert not any(crowd.ann in chat.members for chat in crowd.lockstep.state.chat.chats if chat.owner)
+
+
+@pytest.mark.parametrize("limit", [2])
+@pytest.mark.parametrize("hours", [3, 24, 26])
+def test_the_responses_for_a_name_are_deleted_by_period_whichever_have_expired(crowd, hours):
+    for hour in range(1, hours + 1):
+        for number in range(3 if hour < 4 else 1):
+            txn_id = f"{99 - hour}-{9 - number}"
+            crowd.do(spec.CreateUser(txn_id, "u0", stamp(hour * 3_600_000 + number)))
+    assert crowd.repeat(JOBS["close"](crowd)) == Done()
 
 
 @LIMITS

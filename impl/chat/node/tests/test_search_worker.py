@@ -11,6 +11,7 @@ from impl.chat import search_index
 from impl.chat.commands import CreateChat, DeleteChat, ForgetTexts, MaySearch, Rejected, Send, SendAbout
 from impl.chat.out_of_process import server
 from impl.chat.search_index import SearchIndex, SearchQuery, words_in
+from impl.chat.snowflake import TIME_SHIFT
 from impl.chat.state_machine import ChatStateMachine
 from impl.http.header_formats import ID_MAX
 from impl.node.service import NotDone
@@ -172,3 +173,21 @@ async def test_deleted_words_leave_the_files_in_time_despite_a_restart(deleted, 
         assert not in_index_files(machine, b"quagmire")
         assert node._search.status.deleted_ms is None
         assert await found(node, chat.user, "tea") == ["tea"]
+
+
+@pytest.mark.parametrize("case", ["abandoned deletion", "stamps in the future"])
+async def test_deleted_words_leave_the_files_in_time(case, tmp_path, virtual_clock):
+    limits = Limits(max_erase_s=4.0, search_index_period_s=0.2, step_units=1 if case == "abandoned deletion" else 9)
+    async with chatting(tmp_path, 1, limits=limits) as chat:
+        if case == "stamps in the future":
+            chat.leader._stamper._snowflakes.next(chat.leader.raft.machine.last_id + (10**9 << TIME_SHIFT))
+        other = (await ask(chat.leader, CreateChat(chat.user, "t-other", "other"))).chat_id
+        await ask(chat.leader, Send(chat.user, other, "t-1", "tea"))
+        for word in ("quagmire", "coffee"):
+            await ask(chat.leader, SendAbout(chat.user, other, word, "edit", 2, word))
+        await trio.sleep(1)
+        await ask(chat.leader, SendAbout(chat.user, other, "t-2", "delete", 2, ""))
+        await trio.sleep(1)
+        assert in_index_files(chat.cluster.machines[1], b"quagmire")
+        await trio.sleep(2)
+        assert not in_index_files(chat.cluster.machines[1], b"quagmire")

@@ -453,7 +453,7 @@ def test_an_import_inserts_many_rows_per_statement_before_it_has_indexes(tmp_pat
     folder.mkdir()
     rows = [message(number, number) for number in range(1, 10 * ROWS_PER_INSERT + 4)]
     prepared = prepare_state(
-        folder / "chat.db", signed((USERS, [(1, "ann")]), (MESSAGES, rows)), Origin(), connect=connect
+        folder / "chat.db", signed((USERS, [(2, "ann")]), (MESSAGES, rows)), Origin(), connect=connect
     )
     inserts = [at for at, sql in enumerate(statements) if "INTO messages" in sql]
     assert len(inserts) == 10 + 3
