@@ -27,12 +27,12 @@ WRITE = Cost(True, 1)
 JOB = Cost(True, 20, 32)  # its first step
 REVOCATION = Cost(True, 40, 32, per_session=True)
 READ = Cost(False, 4)
-LIST = Cost(False, 20, 32)
-MESSAGE_PAGE = Cost(False, 1, 32)
+LIST = Cost(False, 20, 64)
+MESSAGE_PAGE = Cost(False, 1, 64)
 SEARCH = Cost(False, 400, 64)
 BACKUP = Cost(False, 8000)
 
-CATCH_UP_STEP = Cost(False, 50, 32)
+CATCH_UP_STEP = Cost(False, 50, 64)
 """One query of a subscriber that is behind. The query with which it finishes catching up costs ``READ``."""
 
 JOB_STEP = Cost(False, 100, 64)

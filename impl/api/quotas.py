@@ -31,6 +31,9 @@ REJECTION_PAUSE_S: Final = 0.05
 MIN_PAUSE_S: Final = 0.005
 """The shortest wait for the rate limiter, so that waiting requests take little CPU time."""
 
+READ_BURST_S: Final = 1.0
+"""The burst size for reads, in seconds' worth. It can be short, because further reads wait instead of failing."""
+
 DEFAULT_WRITES_PER_S: Final = 2000
 """Above this value of ``user_writes_per_s``, the other limits grow in proportion."""
 
@@ -109,13 +112,13 @@ class Quotas:
         self.max_entry_cost = int(min(limits.max_entry_cost * scale, BATCH_MAX_MESSAGES))
         self.wait_s = min(limits.max_wait_s, limits.request_timeout_s / 2)
         """How long a request may wait to be admitted."""
-        self.writes = Quota(_limiter(writes_per_s, TOO_MANY_WRITES), max_in_flight, is_paced=False)
-        self.reads = Quota(_limiter(reads_per_s, TOO_MANY_REQUESTS), max_in_flight, is_paced=True)
+        self.writes = Quota(_limiter(writes_per_s, WRITE_BURST_S, TOO_MANY_WRITES), max_in_flight, is_paced=False)
+        self.reads = Quota(_limiter(reads_per_s, READ_BURST_S, TOO_MANY_REQUESTS), max_in_flight, is_paced=True)
 
 
-def _limiter(per_s: float, kind: Kind) -> RateLimiter:
+def _limiter(per_s: float, burst_s: float, kind: Kind) -> RateLimiter:
     """Return a limiter of ``per_s`` units per second (0: unlimited) that allows at least a full batch as a burst."""
-    return RateLimiter(max(round(per_s * WRITE_BURST_S), BATCH_MAX_MESSAGES), 1 / per_s if per_s else 0.0, kind)
+    return RateLimiter(max(round(per_s * burst_s), BATCH_MAX_MESSAGES), 1 / per_s if per_s else 0.0, kind)
 
 
 class Turn:

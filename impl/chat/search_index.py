@@ -116,7 +116,8 @@ def _normalized(text: str) -> str:
         return text.replace("\0", " ")
     plain = unicodedata.normalize("NFC", _without_accents(_without_accents(text).casefold()))
     spaced = " ".join(_WITHOUT_SPACES.split(plain))
-    return _MARK_OR_SYMBOL.sub(lambda found: found[0] if unicodedata.category(found[0])[0] == "M" else " ", spaced)
+    distinct = _MARK_OR_SYMBOL.findall("".join(set(spaced)))  # a call per character would keep the GIL for long
+    return spaced.translate({ord(one): " " for one in distinct if unicodedata.category(one)[0] != "M"})
 
 
 def _without_accents(text: str) -> str:

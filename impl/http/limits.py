@@ -47,7 +47,7 @@ LOGIN_LIMIT_PER_ADDRESS = (50, 1.0)
 """Login and registration rate limit per address, which an office may share: a burst of 50, then one per second."""
 
 WRITE_BURST_S = 10.0
-"""The burst size of the per-user rate limits, in seconds' worth of requests. A script may start with thousands."""
+"""The burst size of the per-user write rate limit, in seconds' worth of writes. A script may start with thousands."""
 
 NAME_MAX_CHARACTERS = 64
 """The length of a display name, in Unicode code points: the same as a username."""

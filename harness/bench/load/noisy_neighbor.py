@@ -30,6 +30,9 @@ from impl.http.limits import BATCH_MAX_MESSAGES, PAGE_MAX_ITEMS, SYNC_WAIT_MAX_S
 OTHER_CLIENTS, OTHER_RATE = 16, 50.0
 """The other user's connections, and its default number of requests per second."""
 
+QUIET_WARM_UPS = 5
+"""The quiet run warms up this many times longer, so that work left by the setup or by earlier noise does not count."""
+
 ABANDONED, ABANDON_AFTER_S = 20, 0.25
 """How many subscriptions are opened at a time on one node, and how soon they are closed."""
 

@@ -116,6 +116,7 @@ def run_load(system: System, load: Load, seconds: float, warm_up_s: float, progr
         generator = FanOutGenerator(endpoints.addresses, workload, load.clients, endpoints.tls)
         per_request *= load.clients
     elif isinstance(workload, NoisyNeighbor):
+        warm_up_s *= noisy_neighbor.QUIET_WARM_UPS
         quiet = noisy_neighbor.other_user(endpoints, workload, load.rate).run(seconds, warm_up_s=warm_up_s)
         generator, warm_up_s = noisy_neighbor.other_user(endpoints, workload, load.rate), 0.0  # the onset counts
         background = noisy_neighbor.running(endpoints, workload, load.clients, seconds)

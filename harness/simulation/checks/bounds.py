@@ -23,7 +23,7 @@ from impl.raft.messages import AppendEntries, Entry
 
 STEPS_PER_SAMPLE = 16
 
-MAX_FAST_PATH_WEIGHT = 33
+MAX_FAST_PATH_WEIGHT = 65
 """The weight of the largest page, which is more than that of any message."""
 
 QUOTA_PROBLEM = re.compile(rb"too-many-(writes|requests)")

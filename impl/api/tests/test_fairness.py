@@ -52,7 +52,7 @@ class Log(FakeService):
         (("PUT", SEND, json.dumps({"text": MENTIONS}).encode()), 5),
         (("POST", "/v1/messages", batch(120)), 2),
         (("POST", "/v1/messages", batch(4, MENTIONS)), 2),
-        (("GET", "/v1/chats/9/messages?limit=250", b""), 4),
+        (("GET", "/v1/chats/9/messages?limit=250", b""), 2),
     ],
     ids=["sends", "mentions", "batches", "batches of mentions", "pages"],
 )

@@ -12,6 +12,7 @@ from impl.chat.search_index import SearchIndex, SearchQuery, words_in
 from impl.chat.snowflake import ID_MAX
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.tests.test_read_transactions import pinned_pages
+from impl.node.tests.counting import counted_calls
 from impl.runtime.limits import Limits
 
 USER = 1
@@ -224,3 +225,9 @@ def test_closing_the_state_waits_for_a_view_and_refuses_later_ones(indexed):
     closer.join()
     with pytest.raises(sqlite3.OperationalError, match="closed"), machine.read_committed():
         pass
+
+
+def test_normalizing_a_text_makes_no_call_for_each_symbol():
+    with counted_calls() as calls:
+        words = words_in("one" + "\N{BELL}" * 1000 + "two")
+    assert (words, calls.total() < 10) == ({"one", "two"}, True)
