@@ -168,6 +168,7 @@ def answers(address, asks, codec):
 def test_a_real_node_does_what_every_workload_asks(tmp_path, monkeypatch):
     monkeypatch.setattr(workloads, "CHATS", 3)
     monkeypatch.setattr(workloads, "PAGE", 2)
+    monkeypatch.setattr(workloads.NoisyNeighbor, "chats", 3)
     history = tmp_path / "history.jsonl"
     loads = [Load(name, 2) for name in workloads.WORKLOADS]
     with temporary_cluster(1, tmp_path) as urls:
@@ -186,6 +187,8 @@ def test_a_real_node_does_what_every_workload_asks(tmp_path, monkeypatch):
         )
         both = [Load("mixed", 2), Load("listen", 3)]
         (name, run), (_, heard) = run_loads([system], both, seconds=0.3, warm_up_s=0.0, rounds=1)
+        ((_, noisy),) = run_loads([system], [Load("noisy-neighbor", 8)], seconds=0.3, warm_up_s=0.0, rounds=1)
+    assert (noisy.quiet_p99_ms is None, run.quiet_p99_ms) == (False, None)
     assert (name, run.errors, heard.errors) == ("telegraft", {}, {})
     assert heard.per_s > 0
     (node,) = run.nodes
