@@ -74,6 +74,8 @@ class Quota:
         except BaseException:
             self.leave(client, weight)
             raise
+        if self._is_paced:  # a declared cost, such as that of a backup, may be out of proportion to a low rate
+            units = min(units, self.rate.burst)
         self.rate.take(client, units - needed, on_credit=True)
         return current_time() - began_s
 

@@ -23,7 +23,7 @@ class RateLimiter:
         """Allow bursts of ``burst`` actions, and one more action every ``refill_s`` seconds (0 disables the limit).
         ``kind`` is the type of the ``Problem`` that is raised when the limit is exceeded."""
         self._refill_s = refill_s
-        self._burst = burst
+        self.burst = burst
         self._kind = kind
         self._full_at: dict[Key, float] = {}
 
@@ -42,7 +42,7 @@ class RateLimiter:
         if before < now:
             before = now
         full_at = before + tokens * self._refill_s
-        over_s = 0.0 if on_credit else before - now + (tokens - self._burst) * self._refill_s  # exact if it is full
+        over_s = 0.0 if on_credit else before - now + (tokens - self.burst) * self._refill_s  # exact if it is full
         self._full_at[key] = before if over_s > 0 else full_at
         if len(self._full_at) > MAX_KEYS:
             del self._full_at[next(iter(self._full_at))]

@@ -9,7 +9,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from harness.chat.workloads.websocket_client import Socket
 from impl.api.app import create_app
-from impl.api.costs import JOB_STEP, text_cost
+from impl.api.costs import BACKUP, CATCH_UP_STEP, JOB_STEP, READ, text_cost
 from impl.api.fast_path import FastPath
 from impl.api.quotas import DEFAULT_WRITES_PER_S as RATE
 from impl.api.quotas import REJECTION_PAUSE_S, Quotas
@@ -155,10 +155,16 @@ async def test_without_a_low_rate_limit_plain_batches_neither_wait_nor_are_split
 @pytest.mark.parametrize(("refill_s", "status", "steps"), [(0.01, 200, 4), (60.0, 504, 2)])
 async def test_the_steps_of_a_deletion_are_paced(refill_s, status, steps, autojump_clock):
     replies = iter([DoneInPart(1), DoneInPart(2), DoneInPart(3), Done()])
-    service, quotas = FakeService(lambda _: next(replies)), limited(0, 0.0, reads=(1, refill_s))
+    service, quotas = FakeService(lambda _: next(replies)), limited(0, 0.0, reads=(JOB_STEP.units, refill_s))
     assert (await call(create_app(service, quotas=quotas), "DELETE", "/v1/users/me/messages")).status == status
     assert (len(service.commands), quotas.writes._in_flight, quotas.reads._in_flight) == (steps, {}, {})
-    assert status == 504 or trio.current_time() >= 2 * JOB_STEP.units * refill_s
+    assert status == 504 or trio.current_time() >= JOB_STEP.units * refill_s
+
+
+async def test_a_backup_does_not_lock_out_its_client_at_a_low_rate(autojump_clock):
+    reads = Quotas(RATE, replace(LIMITS, read_cost_per_s=200)).reads
+    for cost in BACKUP, READ:
+        assert await reads.enter(7, cost.units, 1, LIMITS.max_wait_s) < 1
 
 
 async def test_websocket_frames_use_the_quota_for_writes(autojump_clock):
@@ -173,7 +179,7 @@ async def test_websocket_frames_use_the_quota_for_writes(autojump_clock):
 
 async def test_catching_up_is_paced_and_skips_nothing(autojump_clock):
     limits = replace(LIMITS, read_events=2)
-    async with subscription_server(limits, limited(0, 0.0, reads=(10, 0.01))) as (service, connect):
+    async with subscription_server(limits, limited(0, 0.0, reads=(CATCH_UP_STEP.units, 0.02))) as (service, connect):
         ids = await service.say(*"abcdefghi")
         events = Events(connect())
         await events.listen(f"/v1/events?since={ids[0]}", service.bob)
