@@ -218,8 +218,8 @@ class Event(msgspec.Struct, frozen=True, array_like=True, gc=False):
 class Cursor(msgspec.Struct, frozen=True, array_like=True):
     """The state of a ``CatchUp`` between two steps; see ``impl.chat.store.catch_up``."""
 
-    phase: Literal["scan", "search", "tail"] = "scan"  # "tail": scan, and do not search again
-    horizon: int = 0  # the last id that the search covers
+    phase: Literal["scan", "search", "tail"] = "scan"  # "tail": scan what arrived during a search
+    horizon: int = 0  # the last id that the search covers; for "tail", the last id at the previous step
     searched: int = 0  # the id of the last chat that it has visited
     heads: tuple[int, ...] = ()  # the oldest ids that it has found, ascending
 

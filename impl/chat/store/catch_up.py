@@ -11,7 +11,8 @@ The executable specification defines the result. There are two ways to find it, 
 Entries are applied between the steps, so a search covers only the ids up to a *horizon*, the last id at its start. Such
 a message can become invisible to the user, but only a departure can become visible, and all departures count as heads.
 The last step checks each message that it returns, so the result is that of one state. The messages after the horizon
-are scanned, since a second search could fall behind again.
+are scanned, since a second search could fall behind again. If they arrive faster than they are scanned, a new search
+begins, so that the subscriber lags by the duration of one search at most.
 """
 
 from __future__ import annotations
@@ -118,7 +119,10 @@ def read_missed(connection: sqlite3.Connection, progress: Progress, query: Catch
         rows, end, phase = rows[:-1], rows[-2][2], "scan"
     elif not is_all and cursor.phase == "scan":
         rows, end, phase = [], position, "search"
-    chats = select(f"SELECT chat_id {_CHATS}", after=query.listed, count=limits.catch_up_rows + 1) if is_all else []
+    elif cursor.phase == "tail" and end - position < progress.last_id - cursor.horizon:  # ids measure time
+        phase = "search"
+    listed = 0 if chat_id else query.listed  # an unlisted ``only_chat`` means that the user is no member
+    chats = select(f"SELECT chat_id {_CHATS}", after=listed, count=limits.catch_up_rows + 1) if is_all else []
     return Missed(
         events=tuple([Event(chat_id, Message(*message)) for chat_id, *message in rows]),
         position=end,
@@ -127,5 +131,5 @@ def read_missed(connection: sqlite3.Connection, progress: Progress, query: Catch
         index=progress.applied_index,
         chats=tuple([chat_id for (chat_id,) in chats[: limits.catch_up_rows]]),
         has_more_chats=len(chats) > limits.catch_up_rows,
-        cursor=Cursor("scan" if is_all else phase),
+        cursor=Cursor() if is_all else Cursor(phase, progress.last_id if phase == "tail" else 0),
     )

@@ -379,11 +379,15 @@ def _uri(path: Path, mode: str) -> str:
     return f"{path.absolute().as_uri()}?mode={mode}&vfs=unix-excl"
 
 
-def open_reader(path: Path) -> sqlite3.Connection:
+def open_reader(path: Path, mode: str = "rw") -> sqlite3.Connection:
     """Open a second connection, whose read transaction keeps seeing the current state despite later writes. Use it from
-    one thread at a time. It never checkpoints while the writer is open."""
+    one thread at a time. It never checkpoints while the writer is open.
+
+    The last connection to close deletes the -wal file by name, even that of a database that has just replaced this one.
+    With ``mode`` "ro" it does not, but then another connection must be open already.
+    """
     connection = sqlite3.connect(
-        _uri(path, "rw"),  # a read-only connection that is the first of its process would map a -shm file
+        _uri(path, mode),  # a read-only connection that is the first of its process would map a -shm file
         uri=True,
         timeout=LOCK_TIMEOUT_S,
         isolation_level=None,

@@ -141,6 +141,7 @@ class Subscriber:
             gap = Gap(self.position, self._dispatcher.last_id)
             self.position, self._behind = gap.position, 0
             return gap
+        goal = math.inf  # the last id at the first step: on a busy node, the current one may never be reached
         while True:  # other tasks run between the steps, because a query with a cursor waits for its turn
             listed = self.listed
             reply = await self._read_state(limit, self._cursor)
@@ -149,7 +150,8 @@ class Subscriber:
             if reply.is_all and listed == self.listed:  # else it has fallen behind meanwhile
                 self._dispatcher.follow(self, reply)
             self._behind = 0 if self.is_live else self._behind + len(reply.events)
-            if reply.events or reply.is_all:
+            goal = min(goal, reply.last_id)
+            if reply.events or reply.position >= goal:
                 return [SharedMessage(event.chat_id, event.message) for event in reply.events]
 
     async def check(self) -> None:

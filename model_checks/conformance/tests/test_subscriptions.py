@@ -240,6 +240,38 @@ async def test_a_catch_up_in_steps_gives_the_result_of_one_state():
         await catch_up_while_busy(seed)
 
 
+class OutrunWorld(BusyWorld):
+    """A world in which more messages arrive before each step of a catch-up than the step scans."""
+
+    steps = 0
+
+    async def ask(self, query, session_id, _as_of_now):
+        self.steps += 1
+        assert self.steps < 60, "the subscriber waits forever"
+        for _ in range(3):
+            await self.step("send", 0, 0)
+        return self.lockstep.machine.query(query)
+
+
+async def test_a_subscriber_that_cannot_scan_as_fast_as_others_write_gets_responses_and_does_not_lag_ever_more():
+    world = OutrunWorld(Random(0))
+    world.lockstep.machine.set_limits(replace(SMALL_LIMITS, catch_up_rows=1, catch_up_chats=1))
+    await world.step("join", 1, 1)
+    subscriber = world.subscriptions.subscribe(world.users[1], position=world.subscriptions.last_id)
+    while world.steps < 30:
+        before = world.subscriptions.last_id
+        assert not await subscriber.read()
+        assert subscriber.position >= before
+
+
+async def test_checking_a_live_subscriber_of_one_chat_does_not_end_it():
+    world = World()
+    subscriber = world.subscriptions.subscribe(world.users[0], position=ID_MAX, only_chat=world.chats[0])
+    await subscriber.read()
+    assert subscriber.is_live
+    await subscriber.check()  # follows a logout elsewhere during the read
+
+
 # --- injected bugs ---------------------------------------------------------------------------------------------------
 
 

@@ -48,6 +48,33 @@ async def test_a_view_that_cannot_be_opened_fails_the_query_and_not_the_node(tmp
         await chat.send(chat.leader, "still there")
 
 
+def test_a_view_that_outlives_its_database_leaves_the_next_wal_file_alone(tmp_path):
+    machine, wal = ChatStateMachine.open(tmp_path / "chat.db"), tmp_path / "chat.db-wal"
+    reader = machine.open_reader()
+    machine.close()  # as ``install`` does
+    wal.unlink()
+    wal.write_bytes(b"of the next database")
+    reader.close()
+    assert wal.read_bytes() == b"of the next database"
+    assert not (tmp_path / "chat.db-shm").exists()
+
+
+def test_views_that_follow_each_other_without_a_pause_do_not_let_the_wal_file_grow(tmp_path):
+    machine = ChatStateMachine.open(tmp_path / "chat.db")
+    machine.set_limits(Limits(checkpoint_bytes=100_000, max_wal_bytes=200_000))
+    machine.auto_checkpoint = False
+    for index in range(1, 100, 2):
+        entries = [
+            Entry(n, 1, commands.encode_command(commands.CreateUser("t", f"user{n}"))) for n in (index, index + 1)
+        ]
+        machine.apply(entries[:1], commit=False)
+        reader = machine.open_reader()
+        machine.apply(entries[1:])
+        reader.close()
+        assert machine.statistics().wal_bytes < 400_000
+    machine.close()
+
+
 def test_a_state_machine_process_keeps_the_budget_and_answers_from_a_view(tmp_path):
     path = tmp_path / "chat.db"
     machine = opened(InThread(path), path)
