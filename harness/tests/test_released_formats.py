@@ -185,7 +185,9 @@ def test_the_migration_can_be_interrupted_at_any_statement(released: Path, tmp_p
             return machine.digest(), *tables
 
     with capture_logs() as events:
-        wanted = contents(ChatStateMachine.open(path, origin, connect=connect))
+        migrated = ChatStateMachine.open(path, origin, connect=connect)
+        assert migrated.database.conn.execute("PRAGMA temp_store_directory").fetchall() == [(str(path.parent),)]
+        wanted = contents(migrated)
         assert contents(ChatStateMachine.open(path, origin)) == wanted
     assert [event.get("creating") for event in events] == [*FORMAT_3_SCHEMA, None]
     assert len(copies) > 2 * len(FORMAT_3_SCHEMA)

@@ -487,7 +487,7 @@ def _validate_and_configure(database: Database, path: str | Path, origin: Origin
         else:
             for statement in (MOVES_INDEX, *FORMAT_2_SCHEMA, *mentions.TABLES):
                 connection.execute(statement)
-    migrate(connection)  # with SQLite's small default cache, which also limits the memory for sorting
+    migrate(connection, Path(path).parent)  # with SQLite's small default cache, which limits the memory for sorting
     connection.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
     with database.atomic():
         mentions.rebuild_if_stale(connection)

@@ -7,9 +7,12 @@ additions under a release that does not know them, so they do not prevent a down
 from __future__ import annotations
 
 import sqlite3
+from pathlib import Path
 from typing import Final
 
 import structlog
+
+from impl.chat.store.sorting import sort_in
 
 HAS_TEXT: Final = """
     CASE WHEN kind = 'text' THEN text != ''
@@ -57,10 +60,12 @@ FORMAT_3_SCHEMA: Final = {
 log = structlog.get_logger()
 
 
-def migrate(connection: sqlite3.Connection) -> None:
-    """Add what a database of format 2 lacks. No transaction may be open. Raises ``sqlite3.Error``."""
+def migrate(connection: sqlite3.Connection, folder: Path) -> None:
+    """Add what the format 2 database in ``folder`` lacks. No transaction may be open. Raises ``sqlite3.Error``."""
     present = {name for (name,) in connection.execute("SELECT name FROM sqlite_schema")}
     missing = [name for name in FORMAT_3_SCHEMA if name not in present]
+    if missing:
+        sort_in(connection, folder)
     for number, name in enumerate(missing, 1):
         log.info("upgrading the database to format 3", creating=name, step=number, steps=len(missing))
         with connection:

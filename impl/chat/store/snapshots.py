@@ -62,6 +62,7 @@ from impl.chat.store.logical_state import (
     progress_of,
     tables_of,
 )
+from impl.chat.store.sorting import sort_in
 from impl.node.state_machine import SnapshotAbandoned
 from impl.runtime.checksum import crc32c, extend_crc32c
 from impl.storage.disk import Disk, RealDisk
@@ -347,9 +348,6 @@ IMPORT_CACHE_KIB: Final = 2 * 1024
 """The size of the page cache during an import, and of the memory in which each thread sorts the keys of an index. More
 is slower, because it no longer fits the CPU's cache."""
 
-SORTER_THREADS: Final = 2
-"""SQLite's helper threads for an index whose keys do not fit in that memory. They do not affect the result."""
-
 ROWS_PER_INSERT: Final = 32
 """Rows per statement, which halves the cost of a row. More gain nothing."""
 
@@ -400,7 +398,7 @@ def prepare_state(
     make_private(new)
     try:
         with closing(connect(new, isolation_level=None)) as connection:
-            _sort_in(connection, new.parent)
+            sort_in(connection, new.parent)
             progress, digest = _fill(connection, blocks, origin)
             connection.execute("PRAGMA journal_mode = WAL")  # stored in the file
         with closing(disk.open_file(new)) as file:
@@ -411,16 +409,6 @@ def prepare_state(
             remove_database(disk, new)
         raise
     return PreparedState(origin, progress, digest, new)
-
-
-def _sort_in(connection: sqlite3.Connection, folder: Path) -> None:
-    """Make SQLite keep the unnamed temporary files of its sorter in ``folder``: the system's may be small, read-only or
-    in memory. The setting applies to the whole process, and is ignored once the folder is gone."""
-    connection.execute("PRAGMA temp_store = FILE")
-    connection.execute(f"PRAGMA threads = {SORTER_THREADS}")
-    quoted = str(folder.absolute()).replace("'", "''")
-    with suppress(UnicodeEncodeError):  # SQL cannot express a path that is not UTF-8
-        connection.execute(f"PRAGMA temp_store_directory = '{quoted}'")
 
 
 def _prepare_in_memory(blocks: Iterable[bytes] | None, origin: Origin) -> PreparedState:

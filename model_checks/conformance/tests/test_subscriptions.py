@@ -11,7 +11,7 @@ import trio
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 
-from impl.chat.commands import QueryInSession
+from impl.chat.commands import CatchUp, Cursor, QueryInSession
 from impl.chat.rules import accounts as account_rules
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.subscriptions import dispatcher as feed_module
@@ -238,6 +238,20 @@ async def catch_up_while_busy(seed):
 async def test_a_catch_up_in_steps_gives_the_result_of_one_state():
     for seed in range(40):
         await catch_up_while_busy(seed)
+
+
+async def test_messages_that_arrive_during_a_search_are_returned_once():
+    world = World()
+    machine, user, position = world.lockstep.machine, world.users[0], world.subscriptions.last_id
+    machine.set_limits(replace(SMALL_LIMITS, catch_up_chats=1))
+    await world.step("send", 0, 0)
+    reply = machine.query(CatchUp(user, position, 9, cursor=Cursor("search")))
+    for number in range(CHATS):  # one has been searched, and the other has not
+        await world.step("send", 0, number)
+    while not reply.is_all:
+        reply = machine.query(CatchUp(user, position, 9, cursor=reply.cursor))
+    delivered = tuple(Event(event.chat_id, to_spec(event.message)) for event in reply.events)
+    assert delivered == events_after(world.lockstep.state.chat, user, position)
 
 
 class OutrunWorld(BusyWorld):
