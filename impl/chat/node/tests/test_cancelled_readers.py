@@ -31,7 +31,7 @@ async def test_a_request_that_times_out_closes_its_connection(request_, tmp_path
     opened, open_snapshot, open_reader = [], ChatStateMachine.open_snapshot, state_machine.open_reader
 
     def recorded(method):
-        return lambda machine: opened.append(method(machine)) or opened[-1]
+        return lambda *arguments: opened.append(method(*arguments)) or opened[-1]
 
     monkeypatch.setattr(ChatStateMachine, "open_snapshot", recorded(open_snapshot))
     monkeypatch.setattr(state_machine, "open_reader", recorded(open_reader))
