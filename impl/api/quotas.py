@@ -12,7 +12,7 @@ which also limits the rate of rejections for a client that ignores them.
 from __future__ import annotations
 
 import math
-from collections import deque
+from collections import Counter, deque
 from typing import Final, Self
 
 import trio
@@ -48,6 +48,8 @@ class Quota:
         self._is_paced = is_paced
         self._in_flight: dict[Key, int] = {}
         self._waiting: dict[Key, deque[Waiter[bool]]] = {}
+        self.paced: Counter[Key] = Counter()
+        """The number of each client's requests that have their turn and wait for the rate limiter."""
 
     def try_enter(self, client: Key, units: int, weight: int) -> bool:
         """Admit a request if it need not wait, and return whether it was admitted. If so, call ``leave`` later."""
@@ -65,6 +67,7 @@ class Quota:
         began_s = current_time()
         await self._take_turn(client, weight, began_s + timeout_s)
         needed = 1 if self._is_paced else min(units, BATCH_MAX_MESSAGES)  # or cheaper requests could starve this one
+        self.paced[client] += 1
         try:
             while over_s := self.rate.take(client, needed):
                 if not self._is_paced or current_time() + over_s > began_s + timeout_s:
@@ -74,6 +77,10 @@ class Quota:
         except BaseException:
             self.leave(client, weight)
             raise
+        finally:
+            self.paced[client] -= 1
+            if not self.paced[client]:
+                del self.paced[client]
         if self._is_paced:  # a declared cost, such as that of a backup, may be out of proportion to a low rate
             units = min(units, self.rate.burst)
         self.rate.take(client, units - needed, on_credit=True)

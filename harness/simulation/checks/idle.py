@@ -44,7 +44,9 @@ def held_for_requests(process: NodeProcess) -> dict[str, int]:
         "unwritten log batches": now.persistence.waiting_batches,
         "open snapshots": process.state_machine.statistics().open_snapshots + len(raft.snapshotter._readers),
         "undispatched changes": len(process.node.subscriptions._pending),
-        "turns": sum(len(quota._in_flight) + len(quota._waiting) for quota in (quotas.writes, quotas.reads)),
+        "turns": sum(
+            len(quota._in_flight) + len(quota._waiting) + len(quota.paced) for quota in (quotas.writes, quotas.reads)
+        ),
         "closed connections": max(http.open_connections - connected, 0),
         "requests without a connection": max(http.open_requests - connected, 0),
         "subscribers": now.subscriptions.subscribers,

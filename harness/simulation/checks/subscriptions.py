@@ -328,6 +328,7 @@ class SubscriptionChecks:
             or now <= self._slow_until_s
             or subscription.reading_since > now
             or raft.applier._futures  # also the queries that are running, perhaps on a hung disk
+            or self._is_paced(watch, process)
             or (not watch.has_begun and self._may_not_have_begun(process))
         )
         if is_excused or not (owed := self._owed(watch, process)):
@@ -336,6 +337,12 @@ class SubscriptionChecks:
             watch.owed_since_s = now
         elif now - watch.owed_since_s > PATIENCE_S + 4 * network.conditions.latency_s[1]:
             self._fail(watch, "late-delivery", f"is still waiting for {owed}")
+
+    def _is_paced(self, watch: _Watch, process: NodeProcess) -> bool:
+        """Return whether a read of the subscriber's user waits for its turn or for the rate limit."""
+        assert process.server is not None
+        quota = process.server.quotas.reads
+        return any(key in quota._waiting or quota.paced[key] for key in (watch.user_id, -watch.user_id))
 
     def _may_not_have_begun(self, process: NodeProcess) -> bool:
         """Return whether a request to subscribe may still be waiting, for the leader or for a connection slot."""
