@@ -276,9 +276,9 @@ class _IndexFile:
             # After a power loss the state may be behind. What it replays is indexed again; what it lacks is erased.
             index.execute("DELETE FROM windows WHERE first_id > ?", (last_id,))
             index.execute(
-                "UPDATE progress SET last_id = ?1, began_id = min(began_id, ?1), deleted_ms = coalesce(deleted_ms, ?2)"
-                " WHERE last_id > ?1",
-                (last_id, stamp_ms),
+                "UPDATE progress SET last_id = :last, began_id = min(began_id, :last),"
+                " deleted_ms = coalesce(deleted_ms, :stamp) WHERE last_id > :last",
+                {"last": last_id, "stamp": stamp_ms},
             )
         return is_new
 
@@ -405,8 +405,13 @@ def _insert(index: sqlite3.Connection, batch: _Batch, first_id: int, window_mess
     index.execute(
         """
         INSERT INTO texts (rowid, words)
-        SELECT id, value || iif(id >= ?2, ?3, ?4 || (SELECT max(first_id) FROM windows WHERE first_id <= id))
-        FROM (SELECT CAST(key AS INTEGER) AS id, value FROM json_each(?1))
+        SELECT id, value || iif(id >= :first, :token, :mark || (SELECT max(first_id) FROM windows WHERE first_id <= id))
+        FROM (SELECT CAST(key AS INTEGER) AS id, value FROM json_each(:texts))
         """,
-        (msgspec.json.encode(texts).decode(), window[0], f" {WINDOW_MARK}{window[0]}", f" {WINDOW_MARK}"),
+        {
+            "texts": msgspec.json.encode(texts).decode(),
+            "first": window[0],
+            "token": f" {WINDOW_MARK}{window[0]}",
+            "mark": f" {WINDOW_MARK}",
+        },
     )

@@ -6,6 +6,8 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
+import trio
+
 from impl.chat.commands import (
     CreateChat,
     CreateUser,
@@ -65,6 +67,14 @@ class Chat:
         """All that was sent, as this node reads it."""
         reply = await node.execute(self.query, timeout_s=timeout_s, consistency=consistency)
         return [message.text for message in reply.items]
+
+
+async def readable(subscriber):
+    """Wait until a subscriber may have something to read."""
+    while not subscriber.is_readable:
+        woken = trio.Event()
+        subscriber.wake = woken.set
+        await woken.wait()
 
 
 async def open_chat(cluster):

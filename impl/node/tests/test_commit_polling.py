@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from impl.node.tests.chatting import chatting
+from impl.node.tests.chatting import chatting, readable
 from impl.runtime.limits import DEFAULT_LIMITS
 
 HEARTBEAT = {"heartbeat_ticks": 50, "election_ticks": 150}
@@ -21,7 +21,7 @@ async def test_a_subscriber_at_a_follower_does_not_wait_for_a_heartbeat(tmp_path
         for number in range(5):
             await chat.send(chat.leader, f"{number}")
             acknowledged = trio.current_time()
-            await listener.wait()
+            await readable(listener)
             assert trio.current_time() - acknowledged < DEFAULT_LIMITS.max_batch_delay_s, "it waits for no batch either"
             assert [event.message.text for event in await listener.read()] == [f"{number}"]
         listener.close()

@@ -34,7 +34,7 @@ from impl.client.client import Client
 from impl.client.credentials import session_of
 from impl.http.header_formats import token_of
 from impl.node.service import NotDone, OutcomeUnknown
-from impl.node.tests.chatting import OFTEN, chatting
+from impl.node.tests.chatting import OFTEN, chatting, readable
 from impl.node.tests.scripted_cluster import ask
 from impl.runtime.limits import Limits
 from model_checks.mutants import Bug, Replacement, injected
@@ -95,7 +95,7 @@ async def follow(cluster, user, received, random):
         async def read(subscriber=subscriber):
             while True:
                 received.extend(Event(event.chat_id, event.message) for event in await subscriber.read())
-                await subscriber.wait()
+                await readable(subscriber)
 
         with trio.move_on_after(random.uniform(0.1, 2.0)):
             try:
@@ -341,7 +341,7 @@ async def wrong_after_a_snapshot(folder):
             )
             while True:
                 received.extend(Event(event.chat_id, event.message) for event in await subscriber.read())
-                await subscriber.wait()
+                await readable(subscriber)
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(read)
