@@ -157,15 +157,16 @@ def read_events_until(wanted):
     return use
 
 
-def use_socket(batch):
+def use_socket(request, field):
+    """Send one frame, and read until 300 items of ``field`` have arrived. Sending while catching up would make the
+    counts depend on timing, because a hold may have both a batch of entries and a query."""
+
     async def use(stream, target, token):
-        socket, received, is_answered = Socket(stream), 0, False
+        socket, received = Socket(stream), 0
         await socket.open(0, target, token=token)
-        await socket.send_json({"credits": limits.CREDITS_MAX})
-        await socket.send_json(batch)
-        while received < 300 or not is_answered:
-            frame = json.loads(await socket.receive_text())
-            received, is_answered = received + len(frame.get("items", ())), is_answered or "outcomes" in frame
+        await socket.send_json(request)
+        while received < 300:
+            received += len(json.loads(await socket.receive_text()).get(field, ()))
 
     return use
 
@@ -176,6 +177,7 @@ def chat_cases(data, config):
     mentions = " ".join(f"@user{n}" for n in range(50))
     longest = mentions.ljust(limits.TEXT_MAX_CHARACTERS, "!")
     new_password, member = {"new": PASSWORD[::-1]}, {"node_id": 1, "incarnation": "1", "peer": config.peer}
+    credit = {"credits": limits.CREDITS_MAX}
 
     def batch(name):
         chats = islice(cycle([data.big, *data.chats[:100]]), limits.BATCH_MAX_MESSAGES)
@@ -213,7 +215,8 @@ def chat_cases(data, config):
         case("GET /v1/sync", "wait=1", is_large=True),
         case("GET /v1/events", "since=0", use=read_events_until("gap"), caller="cid", is_large=True),
         case("GET /v1/events", "people=true", use=read_events_until("people"), is_large=True),
-        case("GET /v1/socket", "since=0&people=true", use=use_socket(batch("socket")), is_large=True),
+        case("GET /v1/socket", "since=0&people=true", use=use_socket(credit, "items"), is_large=True),
+        case("GET /v1/socket", f"chat={data.big}", use=use_socket(batch("socket"), "outcomes")),
         case("PUT /v1/chats/{chat}/typing", **big),
         case("GET /v1/cluster", caller="eve"),
         case("GET /v1/cluster/snapshot", "fresh=true", caller="eve"),

@@ -176,7 +176,7 @@ BUGS_OF_ONE_NODE = {
     "uncommitted-write: refusal": wrap(Passwords, "is_right", lambda *_: always(False)),
     "uncommitted-write: early": BUGS["early-ack"].replaces[0],
     "unrequested-write: password": wrap(Passwords, "is_right", lambda *_: always(True)),
-    "unrequested-write: text": wrap(FastPath, "_send", lambda original, *given: changed(original(*given), text="x")),
+    "unrequested-write: text": wrap(FastPath, "_send", lambda original, *given: original(*given[:-1], b'{"text":"x"}')),
     "unrequested-write: session": wrap(sessions.SessionService, "_wrap", lambda original, self, command: command),
     "invalid-request": wrap(sessions, "compare_digest", lambda *_: True),
     "false-not-done": BUGS["definite-failure-of-a-write-in-the-log"].replaces[0],
@@ -219,7 +219,7 @@ def test_a_query_is_shown_with_the_write_that_ended_its_access(tmp_path):
         "PUT /v1/administrators/ID as ID -> 200",
         "GET /v1/cluster -> 200",
         "node 1 answers with success, but the specification requires the error session-needed: "
-        "it misses SetAdministrator (entry 15), committed before the request",
+        "it misses SetAdministrator (entry 14), committed before the request",
     ]
 
 

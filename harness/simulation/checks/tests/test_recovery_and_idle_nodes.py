@@ -46,7 +46,7 @@ def test_a_log_that_is_cut_at_a_damaged_frame_is_found():
 
 
 def test_a_lost_wakeup_that_a_timer_hides_is_found():
-    late = wrap(Applier, "take", lambda original, self, entries, may_delay: original(self, entries, may_delay=True))
+    late = wrap(Applier, "take", lambda original, *given, **named: original(*given, **named | {"may_delay": True}))
     assert outcome_with(late).failure.property == "latency"
 
 
