@@ -31,7 +31,7 @@ class LogReader:
         try:
             entries = await self._run_blocking(self._wal.read, first, min(last, self._log.evicted))
         except StorageFailed:
-            if first > self._log.base.index:
+            if self._log.base.index < first <= self._log.evicted:  # otherwise its segment was removed meanwhile
                 raise
             return ()
         return entries if first > self._log.base.index else ()

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
+from pathlib import Path
+from types import SimpleNamespace
+
 import pytest
 import trio
 
 from harness.simulation.cluster.machines import DATA_DIR
+from impl.node.log_reader import LogReader
 from impl.node.service import NotDone
 from impl.node.tests.chatting import OFTEN, chatting, open_chat
 from impl.node.tests.scripted_cluster import ScriptedCluster
@@ -187,3 +192,17 @@ async def test_a_damaged_or_missing_segment_is_reported_when_it_is_read(error, t
             disk.remove(DATA_DIR / extent.name)
         with pytest.raises(error, match=extent.name):
             await chat.leader.raft.log_reader.read(1, 5)
+
+
+@pytest.mark.parametrize(("base", "evicted", "is_fatal"), [(0, 9, True), (7, 9, False), (2, 2, False)])
+async def test_a_failed_read_is_fatal_only_if_the_log_still_has_those_entries(base, evicted, is_fatal):
+    """While it runs, the log may be compacted, or replaced by a conflicting snapshot."""
+    log = SimpleNamespace(base=SimpleNamespace(index=0), evicted=9)
+
+    async def fail(*_):
+        log.base.index, log.evicted = base, evicted
+        raise StorageFailed("read", Path("segment"), FileNotFoundError())
+
+    reader = LogReader(SimpleNamespace(read=None), SimpleNamespace(core=SimpleNamespace(log=log)), fail)
+    with pytest.raises(StorageFailed) if is_fatal else nullcontext():
+        assert await reader.read(5, 9) == ()
