@@ -6,6 +6,7 @@ the counts (``work_meter``) may grow with the size. A new route needs a case in 
 """
 
 import json
+import math
 from collections.abc import Awaitable, Callable
 from contextlib import asynccontextmanager
 from functools import partial
@@ -33,6 +34,7 @@ from impl.cli.node_process import NodeServer
 from impl.http import limits
 from impl.http.header_formats import ID_MAX, token_of
 from impl.http.tests.memory_net import PlainClient, request_bytes
+from impl.node import disk_io
 from impl.node.environment import Environment
 from impl.runtime import event_loop
 from impl.runtime.config import NodeConfig, parse_address
@@ -46,6 +48,7 @@ LIMITS = Limits(
     long_wait_s=60.0,
     max_wait_s=60.0,
     max_query_instructions=800,
+    max_buffered_responses=1,  # otherwise the commit timer decides how many entries' rows are written at once
     step_units=50,
     encode_batch=20,
     fan_out_batch=40,
@@ -349,6 +352,7 @@ def growth(tmp_path, monkeypatch):
             return query_reader(reader, query)
 
     monkeypatch.setattr(large_queries, "query_reader", watched)
+    monkeypatch.setattr(disk_io, "HANGS_AFTER_S", math.inf)  # a slow sync would move work from turns to holds
     monkeypatch.setattr(presence, "ROUND_S", 0.05)
     monkeypatch.setattr(erasure, "MAX_FORGOTTEN_MEMBERSHIPS", 50)  # a step size that ``Limits`` does not have
 
