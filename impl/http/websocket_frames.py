@@ -40,8 +40,8 @@ class ServerFrames(FrameProtocol):
                     return
                 length = int.from_bytes(data[at + 2 : at + 2 + extra]) if extra else second & ~_MASKED
                 is_plain = data[at] == _FINAL_TEXT and second & _MASKED and extra == 2 * (length > _SHORT_MAX_BYTES)
-                is_whole = start + length <= len(data) and not self._is_fragmented
-                if is_plain and is_whole and (text := _unmasked(data[start - 4 : start], data[start : start + length])):
+                fits = start + length <= len(data) and not self._is_fragmented
+                if is_plain and fits and (text := _unmasked(data[start - 4 : start], data[start : start + length])):
                     at = start + length
                     yield text
                     continue

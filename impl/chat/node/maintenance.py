@@ -66,7 +66,7 @@ class LogEraser:
     the current one still holds the entry; that segment is removed when its last entry reaches the same age.
 
     An entry's age comes from its stamp, so restarts do not affect it. After a leader's clock was far ahead, stamps stay
-    in the future and tell no age; then every check erases the whole log. An idle cluster ends up with an empty log, and
+    in the future and give no age; then every check erases the whole log. An idle cluster ends up with an empty log, and
     a member that was away for longer needs a snapshot.
     """
 

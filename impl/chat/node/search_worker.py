@@ -103,7 +103,7 @@ class SearchWorker:
                 if not isinstance(error, sqlite3.Error | OSError):
                     log.exception("the search index failed; delete its file while the node is stopped")
                 raise NotDone("search-failed", f"the search index cannot be used now: {error}") from error
-            if status.deleted_ms != self.status.deleted_ms:  # stamps stay ahead after a leader's clock was
+            if status.deleted_ms != self.status.deleted_ms:  # a fast clock may have stamped the deletion
                 self._ahead_ms = max((status.deleted_ms or 0) + EPOCH_MS - self._clock_ms(), 0)
             self.status = status
         return found

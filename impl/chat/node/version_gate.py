@@ -50,17 +50,21 @@ class VersionGate:
 
     def supports(self, schema: int) -> bool:
         """Return whether every member supports the schema version."""
-        members = self._driver.core.configuration.members if self._older_peers else ()
-        return all(self._older_peers.get(member.node_id, schema) >= schema for member in members)
+        return not self._older_peers or self._member_without(schema) is None
 
     def check_schema(self, schema: int) -> None:
         """Raise ``NotDone`` if some member, or this release, does not support the schema version."""
         if schema > SCHEMA_VERSION:
             raise NotDone(EARLIER_RELEASE, "this command has no schema version in impl.chat.commands")
+        if (node_id := self._member_without(schema)) is not None:
+            raise NotDone(
+                EARLIER_RELEASE,
+                f"node {node_id} runs an earlier release, which does not support this command: upgrade all nodes first",
+            )
+
+    def _member_without(self, schema: int) -> NodeId | None:
+        """Return the first member that does not support the schema version, if any."""
         for member in self._driver.core.configuration.members:
             if self._older_peers.get(member.node_id, SCHEMA_VERSION) < schema:
-                raise NotDone(
-                    EARLIER_RELEASE,
-                    f"node {member.node_id} runs an earlier release, which does not support this command: upgrade all "
-                    "nodes first",
-                )
+                return member.node_id
+        return None

@@ -435,7 +435,7 @@ def create_tables(connection: sqlite3.Connection, origin: Origin) -> None:
 
 
 def mark_format_2(connection: sqlite3.Connection) -> None:
-    """Mark the file as holding data that earlier releases cannot read, in the caller's transaction."""
+    """Mark the file as format 2, or as format 3 if it has implicit guests, in the caller's transaction."""
     is_format_3 = connection.execute("SELECT 1 FROM implicit_guests LIMIT 1").fetchone()
     connection.execute(f"PRAGMA user_version = {LATEST_VERSION if is_format_3 else FORMAT_2_VERSION}")
 

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 
 SORTER_THREADS: Final = 2
-"""SQLite's helper threads for an index whose keys do not fit in that memory. They do not affect the result."""
+"""SQLite's helper threads for an index whose keys do not fit in the page cache. They do not affect the result."""
 
 
 def sort_in(connection: sqlite3.Connection, folder: Path) -> None:

@@ -16,15 +16,15 @@ HEARTBEAT = {"heartbeat_ticks": 50, "election_ticks": 150}
 async def test_a_subscriber_at_a_follower_does_not_wait_for_a_heartbeat(tmp_path, virtual_clock):
     async with chatting(tmp_path, **HEARTBEAT) as chat:
         node = chat.cluster.nodes[chat.followers[0]]
-        listener = node.subscriptions.subscribe(chat.user, position=node.subscriptions.last_id)
-        await listener.read()
+        subscriber = node.subscriptions.subscribe(chat.user, position=node.subscriptions.last_id)
+        await subscriber.read()
         for number in range(5):
             await chat.send(chat.leader, f"{number}")
             acknowledged = trio.current_time()
-            await readable(listener)
+            await readable(subscriber)
             assert trio.current_time() - acknowledged < DEFAULT_LIMITS.max_batch_delay_s, "it waits for no batch either"
-            assert [event.message.text for event in await listener.read()] == [f"{number}"]
-        listener.close()
+            assert [event.message.text for event in await subscriber.read()] == [f"{number}"]
+        subscriber.close()
 
 
 async def test_a_follower_without_subscribers_asks_nothing(tmp_path, virtual_clock):

@@ -1,4 +1,4 @@
-"""A node keeps a bounded part of its log in memory, and reads the rest from disk for whoever is behind."""
+"""A node keeps a bounded part of its log in memory, and reads the rest from disk for lagging members and replays."""
 
 from __future__ import annotations
 
