@@ -66,11 +66,6 @@ class LogicalTable(NamedTuple):
     def select(self) -> str:
         return f"SELECT {', '.join(self.columns)} FROM {self.name} WHERE {self.condition} ORDER BY {self.key}"
 
-    def insert(self, rows: int) -> str:
-        """Return a statement that inserts this many rows. ``OR FAIL`` spares SQLite a statement journal."""
-        values = ", ".join([f"({', '.join('?' * len(self.columns))})"] * rows)
-        return f"INSERT OR FAIL INTO {self.name} ({', '.join(self.columns)}) VALUES {values}"
-
 
 def _table(name: str, key_columns: int = 1, condition: str = "1", /, **columns: type) -> LogicalTable:
     """Return a ``LogicalTable`` with these columns and types. The first ``key_columns`` columns are its sort key."""

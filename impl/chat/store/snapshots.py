@@ -30,13 +30,13 @@ import struct
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
-from itertools import chain
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from impl.chat.store import mentions
+from impl.chat.store.cache import Insert
 from impl.chat.store.database import (
     AUXILIARY_SUFFIXES,
     IN_MEMORY,
@@ -348,9 +348,6 @@ IMPORT_CACHE_KIB: Final = 2 * 1024
 """The size of the page cache during an import, and of the memory in which each thread sorts the keys of an index. More
 is slower, because it no longer fits the CPU's cache."""
 
-ROWS_PER_INSERT: Final = 32
-"""Rows per statement, which halves the cost of a row. More gain nothing."""
-
 SPARSE_INDEXES: Final = ("moves", "departures", "removals", "edits", "edits_with_text", "moved", "registrations")
 """The indexes of few rows. Filling them during an import costs less than scanning the table for each."""
 
@@ -505,6 +502,7 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
     with _storing("the header"):
         connection.execute(SAVE_PROGRESS, progress)
     tables = (*LOGICAL_TABLES, *FORMAT_2_TABLES) if header.format > SNAPSHOT_FORMAT else LOGICAL_TABLES
+    inserts = [Insert(f"{table.name} ({', '.join(table.columns)})", len(table.columns)) for table in tables]
     counts, digest = [0] * len(tables), begin_digest(progress)
     table_number = 0
     last_row: tuple[Any, ...] = ()  # sorts before every row
@@ -526,7 +524,7 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
         if not all(map(operator.lt, [last_row, *rows], rows)):
             raise SnapshotUnusable(f"the rows in {block.location} are out of order: take a new snapshot")
         with _storing(block.location):
-            _insert(connection, table, rows)
+            inserts[table_number](connection, rows)
         if table.name == "messages":  # the users, whom they mention, come earlier
             mentions.add(connection, rows)
         digest.update(block.content[1 + _ARRAY.size :])
@@ -547,16 +545,6 @@ def _load(connection: sqlite3.Connection, chunks: Iterable[bytes], origin: Origi
             f"{footer.digest}: take a new one on another node"
         )
     return footer.digest
-
-
-def _insert(connection: sqlite3.Connection, table: LogicalTable, rows: list[tuple[Any, ...]]) -> None:
-    """Insert the rows ``ROWS_PER_INSERT`` at a time, and the remainder one by one."""
-    grouped = len(rows) - len(rows) % ROWS_PER_INSERT
-    if grouped:
-        values = chain.from_iterable(rows[:grouped])
-        groups = zip(*[values] * (ROWS_PER_INSERT * len(table.columns)), strict=True)
-        connection.executemany(table.insert(ROWS_PER_INSERT), groups)
-    connection.executemany(table.insert(1), rows[grouped:])
 
 
 def _has_expired_rows(connection: sqlite3.Connection, horizon_ms: int) -> bool:

@@ -15,6 +15,7 @@ import pytest
 from impl.chat import state_machine
 from impl.chat.commands import CreateChat, CreateUser, Send
 from impl.chat.state_machine import ChatStateMachine, OutOfOrder, writes_of
+from impl.chat.store.cache import ROWS_PER_INSERT
 from impl.chat.store.database import Origin, StateUnusable
 from impl.chat.store.logical_state import (
     END_OF_TABLE,
@@ -29,7 +30,6 @@ from impl.chat.store.snapshots import (
     HEADER,
     MAGIC,
     ROWS,
-    ROWS_PER_INSERT,
     SNAPSHOT_FORMAT,
     Footer,
     Header,
@@ -456,7 +456,7 @@ def test_an_import_inserts_many_rows_per_statement_before_it_has_indexes(tmp_pat
         folder / "chat.db", signed((USERS, [(2, "ann")]), (MESSAGES, rows)), Origin(), connect=connect
     )
     inserts = [at for at, sql in enumerate(statements) if "INTO messages" in sql]
-    assert len(inserts) == 10 + 3
+    assert len(inserts) == 10 + 1
     assert max(at for at, sql in enumerate(statements) if "INDEX messages_by_chat" in sql) > inserts[-1]
     assert not [sql for sql in statements if "ORDER BY" in sql], "no table is read again for the digest"
     imported, new = ChatStateMachine.open(prepared.path), ChatStateMachine.open(":memory:")
