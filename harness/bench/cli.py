@@ -336,15 +336,16 @@ def growth_command(
     directory: Directory = None,
 ) -> None:
     """Fill a temporary cluster, and measure CPU time, RSS, backup, restore and search as its history grows."""
+    from http.client import HTTPException
+
     from harness.bench import growth
-    from harness.cluster.fault_interface import NodeFailed
 
     require_disk(directory)
     messages = messages or (2000 if quick else growth.TARGET_SIZE)
     plan = growth.Plan(messages, minutes, nodes, copy_limit, baseline, rounds, quick)
     figures: list[Figure] = []
     sizes: list[int] = []
-    with exit_on_error(NodeFailed), tempfile.TemporaryDirectory(prefix="telegraft-bench-", dir=directory) as folder:
+    with exit_on_error(HTTPException), tempfile.TemporaryDirectory(prefix="telegraft-bench-", dir=directory) as folder:
 
         def report(size: int, found: list[Figure]) -> None:
             found = [msgspec.structs.replace(one, name=f"{size:,} messages: {one.name}") for one in found]

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import os
 import re
-import socket
 import statistics
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from functools import partial
+from http.client import HTTPConnection
 from itertools import accumulate, count, product
 from pathlib import Path
 from random import Random
@@ -24,14 +24,12 @@ from typing import Any, NamedTuple
 import msgspec
 import trio
 
-from harness.bench.framework import BenchmarkError, Figure, interleave, python, run, timed
-from harness.bench.load.cluster import discover, fetch_counters, host_header
+from harness.bench.framework import BenchmarkError, Figure, interleave, run, timed
+from harness.bench.load.cluster import THIS_RELEASE, discover, fetch_counters, running
 from harness.bench.load.generator import Address
-from harness.bench.load.http1 import encode_http, message_body, message_length
 from harness.chat.cluster import Cluster, Node, prepare_direct, prepare_node, url
 from harness.cluster.node import HOST
 from harness.cluster.ports import free_ports
-from impl.cli.dev_cluster import node_command
 from impl.runtime.config import load_config
 
 FIRST_SIZE, TARGET_SIZE = 100_000, 1_000_000
@@ -52,8 +50,6 @@ TIMEOUT_S = 900.0
 
 IDLE_S, IDLE_SHARE = 0.5, 0.1
 """Nodes are idle once each uses less than this share of a core for this long."""
-
-THIS_RELEASE = tuple(python("-m", "impl"))
 
 _unused_ids = count(10)
 
@@ -77,20 +73,16 @@ class Plan(NamedTuple):
 
 
 def call(address: Address, method: str, path: str, user: str = "", body: object = None) -> tuple[Any, int]:
-    """Send a request until it succeeds. Return the decoded response, and the number of 503s before it."""
-    headers = {"Host": host_header(address), "Content-Type": "application/json", "Idempotency-Key": os.urandom(8).hex()}
-    content = None if body is None else msgspec.json.encode(body)
-    request = encode_http(method, path, headers | ({"Telegraft-User": user} if user else {}), content)
+    """Send a request until it succeeds. Return the decoded response, and the number of 503s before it. Unlike
+    ``Client``, it takes little CPU time from the nodes, and its retries add no random delay to a measurement."""
+    headers = {"Content-Type": "application/json", "Idempotency-Key": os.urandom(8).hex()}
+    headers |= {"Telegraft-User": user} if user else {}
     deadline_s, refusals = time.monotonic() + TIMEOUT_S, 0
     while True:
-        response = b""
-        with socket.create_connection(address, TIMEOUT_S) as connection:
-            connection.sendall(request)
-            while not message_length(response) and (data := connection.recv(1 << 16)):
-                response += data
-        if not message_length(response):
-            raise BenchmarkError(f"{host_header(address)} closed the connection during {method} {path}")
-        status, answer = int(response[9:12]), msgspec.json.decode(message_body(response))
+        with closing(HTTPConnection(*address, timeout=TIMEOUT_S)) as connection:
+            connection.request(method, path, None if body is None else msgspec.json.encode(body), headers)
+            response = connection.getresponse()
+            status, answer = response.status, msgspec.json.decode(response.read())
         status = max([status, *(outcome["status"] for outcome in answer.get("outcomes", ()))])
         if status < 300:
             return answer, refusals
@@ -164,10 +156,10 @@ class Population:
 
 def measure(plan: Plan, folder: Path, report: Callable[[int, list[Figure]], None]) -> None:
     """Run the benchmark in ``folder``, and pass each size and its figures to ``report``. Raises ``BenchmarkError``,
-    ``NodeFailed`` and ``OSError``."""
+    ``HTTPException`` and ``OSError``."""
     deadline_s = time.monotonic() + plan.minutes * 60
     cluster = prepare_direct(folder, nodes=plan.nodes, name="growth", options={"user_writes_per_s": 0})
-    with _running(cluster, THIS_RELEASE) as nodes:
+    with running(cluster) as nodes:
         leader = nodes[trio.run(discover, [*cluster.client_urls().values()]).leader]
         population = Population(leader.http, 0.02 if plan.quick else 1)
         reader, chat = population.users[0], population.chats[0]
@@ -237,7 +229,7 @@ def _add_node(
     with tempfile.TemporaryDirectory(dir=folder) as home:
         node = prepare_node(Path(home), node_id, http, peer, {"cluster": load_config(leader.config_path).cluster})
         _command(program, "init", "--join", "--config", node.config_path)
-        with _running(Cluster({node_id: node}), program):
+        with running(Cluster({node_id: node}), program):
             seconds = _command(program, "member", "add", url(http, None), "--learner", *cluster)
             seconds += timed(partial(read, http))[0]
             rss_mb = _peak_rss_mb(node)
@@ -251,21 +243,9 @@ def _restored(program: Sequence[str], backup: Path, read: Callable[[Address], ob
     with tempfile.TemporaryDirectory(dir=backup.parent) as home:
         cluster, start_s = prepare_direct(Path(home), nodes=1, name="restored"), time.perf_counter()
         _command(program, "restore", backup, "--config", cluster.nodes[1].config_path)
-        with _running(cluster, program) as (node,):
+        with running(cluster, program) as (node,):
             read(node.http)
             yield node, time.perf_counter() - start_s
-
-
-@contextmanager
-def _running(cluster: Cluster, program: Sequence[str]) -> Iterator[list[Node]]:
-    """Run a cluster's nodes with this ``telegraft`` command until the block ends, and yield them."""
-    for node in cluster.nodes.values():
-        node.command = [*program, *node_command(node.config_path)[len(THIS_RELEASE) :]]
-    try:
-        trio.run(cluster.start)
-        yield [*cluster.nodes.values()]
-    finally:
-        cluster.kill_now()  # their data is deleted anyway
 
 
 def _command(program: Sequence[str], *arguments: object) -> float:

@@ -14,16 +14,18 @@ import httpx2
 import msgspec
 import trio
 
-from harness.bench.framework import BenchmarkError
+from harness.bench.framework import BenchmarkError, python
 from harness.bench.load.generator import Address
 from harness.bench.load.http1 import tls_context
-from harness.chat.cluster import prepare_direct
+from harness.chat.cluster import Cluster, Node, prepare_direct
 from harness.cluster.fault_interface import NodeFailed
 from impl.cli.dev_cluster import node_command
 from impl.client.connections import client_tls_context, describe_tls_failure, open_http, status_of
 from impl.node.service import NodeStatus
 
 RESPONSE_TIMEOUT_S = 5.0
+
+THIS_RELEASE = tuple(python("-m", "impl"))
 
 
 class Endpoints(NamedTuple):
@@ -186,15 +188,22 @@ def temporary_cluster(
     with tempfile.TemporaryDirectory(prefix="telegraft-load-", dir=directory) as folder:
         options = {**(options or {}), **({"proxies": ["127.0.0.1"]} if trust_proxy else {})}
         cluster = prepare_direct(Path(folder), nodes=count, name="load", options=options)
-        for node in cluster.nodes.values():
-            node.command = node_command(node.config_path)
-        try:
-            trio.run(cluster.start)
+        with running(cluster):
             yield list(cluster.client_urls().values())
-        except NodeFailed as error:
-            raise BenchmarkError(str(error)) from error
+
+
+@contextmanager
+def running(cluster: Cluster, program: Sequence[str] = THIS_RELEASE) -> Iterator[list[Node]]:
+    """Run the nodes with this ``telegraft`` command until the block ends, and yield them. Raises ``BenchmarkError``."""
+    for node in cluster.nodes.values():
+        node.command = [*program, *node_command(node.config_path)[len(THIS_RELEASE) :]]
+    try:
+        trio.run(cluster.start)
+        yield [*cluster.nodes.values()]
+    except NodeFailed as error:
+        raise BenchmarkError(str(error)) from error
+    finally:
+        try:
+            trio.run(cluster.stop)
         finally:
-            try:
-                trio.run(cluster.stop)
-            finally:
-                cluster.kill_now()
+            cluster.kill_now()
