@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Iterable
 from itertools import islice
 from typing import TypeVar
 
-import trio
+from impl.runtime.event_loop import next_turn
 
 T = TypeVar("T")
 
@@ -17,4 +17,4 @@ async def in_steps(items: Iterable[T], size: int) -> AsyncIterator[list[T]]:
     while step := [*islice(remaining, size)]:
         yield step
         if len(step) == size:
-            await trio.lowlevel.checkpoint()
+            await next_turn()

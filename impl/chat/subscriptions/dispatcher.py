@@ -171,9 +171,8 @@ class Dispatcher:
         self._machine.changes.take()
         self._pending.clear()
         self._dispatched_index = self._machine.applied_index
-        for subscriber in self._subscribers:
-            self._reauthorize(subscriber)
-        self.wake(self._subscribers)
+        self._pending.append(Change(logged_out=[*self._by_user]))  # handled in steps, ahead of all later changes
+        self._has_work.set()
 
     async def run(self) -> None:
         """Background task: deliver newly applied chat changes to the subscribers' queues and wake those readers."""
@@ -197,8 +196,8 @@ class Dispatcher:
             if not self._pending:
                 break
             change = self._pending.popleft()
-            if change.index > self._dispatched_index:  # else applied again, after a transaction was rolled back
-                self._dispatched_index, self.is_dispatching = change.index, True
+            if not 0 < change.index <= self._dispatched_index:  # else applied again, after a rollback; 0 is a resync
+                self._dispatched_index, self.is_dispatching = max(change.index, self._dispatched_index), True
                 yield from self._dispatch_change(change)
                 self.is_dispatching = False
 

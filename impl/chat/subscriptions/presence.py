@@ -172,7 +172,7 @@ class Presence:
                 self._mark_dirty(chat_ids)
         self._mark_dirty(chat_id for chat_id, _ in typing ^ self._typing_now)
         self._online, self._typing_now = here, typing
-        for chat_id in [*islice(self._dirty_chats, CHATS_PER_ROUND)]:
+        async for (chat_id,) in in_steps([*islice(self._dirty_chats, CHATS_PER_ROUND)], 1):
             await self._publish_chat(chat_id, is_new=self._dirty_chats.pop(chat_id))
 
     async def _publish_chat(self, chat_id: int, *, is_new: bool) -> None:
@@ -193,7 +193,9 @@ class Presence:
             typing = tuple([user_id for user_id in members.user_ids if (chat_id, user_id) in self._typing_now])
             now = self._last[chat_id] = ChatPresence(chat_id, here, typing)
             if is_new or now != last:
-                recipients = [one for one in audience if one.user_id in members.user_ids and chat_id in one.chats]
-                for subscriber in recipients:
-                    subscriber.presence_updates[chat_id] = now
-                self._dispatcher.wake(recipients)
+                user_ids = frozenset(members.user_ids)
+                async for step in in_steps(audience, self._dispatcher.limits.fan_out_batch):
+                    recipients = [one for one in step if one.user_id in user_ids and chat_id in one.chats]
+                    for subscriber in recipients:
+                        subscriber.presence_updates[chat_id] = now
+                    self._dispatcher.wake(recipients)
