@@ -18,6 +18,7 @@ import trio
 
 from impl.client.operator import LEADER_TIMEOUT_S, POLL_S, Json, NodeApi, OperatorError
 from impl.node.service import NodeStatus
+from impl.runtime.stall import run_until_stalled
 
 CATCH_UP_TIMEOUT_S = 600.0
 """How long a new node may neither reduce its lag nor advance with a snapshot."""
@@ -173,38 +174,44 @@ class ClusterAdmin:
     async def _once_caught_up(self, node_id: int, change: Callable[[Json], Awaitable[None]]) -> None:
         """Call ``change`` once the member lags by at most ``CAUGHT_UP_ENTRIES`` entries, and again if the leader
         refuses because it lags. Wait as long as the member makes progress."""
-        progressed_s, reported_s = trio.current_time(), -math.inf
         least_behind, snapshot_bytes = math.inf, 0
-        is_refused = False
-        while trio.current_time() < progressed_s + CATCH_UP_TIMEOUT_S:
-            group = await self.look()
-            member = require_member(group, node_id)
-            if not group["changing"] and member["match_index"] and member["behind"] <= CAUGHT_UP_ENTRIES:
-                try:
-                    return await change(group)
-                except OperatorError as error:
-                    if error.reason != "not-caught-up":
-                        raise
-                if not is_refused:
-                    self.say(
-                        f"node {node_id} is applying the log, or has stopped responding: restart it if it has exited; "
-                        "still waiting"
-                    )
-                is_refused = True
-            elif trio.current_time() - reported_s > REPORT_S:
-                before, snapshot_bytes = snapshot_bytes, await self._snapshot_bytes(group, member, snapshot_bytes)
-                reported_s = trio.current_time()
-                if member["behind"] < least_behind or snapshot_bytes != before:
-                    progressed_s, least_behind = reported_s, min(least_behind, member["behind"])
-                behind = f"is {member['behind']} entries behind" if member["match_index"] else "has not responded yet"
-                is_loading = 0 < before != snapshot_bytes
-                self.say(f"node {node_id} {'is getting a snapshot' if is_loading else behind}")
-            await trio.sleep(POLL_S)
-        raise OperatorError(
-            f"node {node_id} has not caught up, and has made no progress for {CATCH_UP_TIMEOUT_S:g} s: check its log "
-            f"and its network connections; it stays a learner, and `telegraft member promote {node_id}` resumes the "
-            "change"
-        )
+
+        async def progress() -> tuple[float, int]:
+            return least_behind, snapshot_bytes
+
+        async def wait_and_change() -> bool:
+            nonlocal least_behind, snapshot_bytes
+            reported_s, is_refused = -math.inf, False
+            while True:
+                group = await self.look()
+                member = require_member(group, node_id)
+                least_behind = min(least_behind, member["behind"])
+                if not group["changing"] and member["match_index"] and member["behind"] <= CAUGHT_UP_ENTRIES:
+                    try:
+                        await change(group)
+                        return True
+                    except OperatorError as error:
+                        if error.reason != "not-caught-up":
+                            raise
+                    if not is_refused:
+                        self.say(
+                            f"node {node_id} is applying the log, or has stopped responding: restart it if it has "
+                            "exited; still waiting"
+                        )
+                    is_refused = True
+                elif trio.current_time() - reported_s > REPORT_S:
+                    before, snapshot_bytes = snapshot_bytes, await self._snapshot_bytes(group, member, snapshot_bytes)
+                    reported_s = trio.current_time()
+                    lag = f"is {member['behind']} entries behind" if member["match_index"] else "has not responded yet"
+                    self.say(f"node {node_id} {'is getting a snapshot' if 0 < before != snapshot_bytes else lag}")
+                await trio.sleep(POLL_S)
+
+        if not await run_until_stalled(wait_and_change, progress, CATCH_UP_TIMEOUT_S):
+            raise OperatorError(
+                f"node {node_id} has not caught up, and has made no progress for {CATCH_UP_TIMEOUT_S:g} s: check its "
+                f"log and its network connections; it stays a learner, and `telegraft member promote {node_id}` "
+                "resumes the change"
+            )
 
     async def _snapshot_bytes(self, group: Json, member: Json, default: int) -> int:
         """Return the progress of a member with snapshots plus that of the leader, which may be taking one for it.
