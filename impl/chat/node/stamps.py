@@ -45,11 +45,9 @@ class Stamper:
     def _greatest_id(self) -> int:
         """Return an id from the last millisecond that earlier leaders have used."""
         progress, log = self._node.machine.progress, self._core.log
-        if progress.applied_index < log.base.index:
-            raise NotDone("overloaded", "the leader is still loading a snapshot")
+        if progress.applied_index < log.evicted:
+            raise NotDone("not-ready", "the leader is still loading a snapshot or replaying its log; retry shortly")
         for index in range(log.last_index, progress.applied_index, -1):
-            if index <= log.evicted:
-                raise NotDone("not-ready", "the leader is still replaying its log; retry shortly")
             (entry,) = log.slice(index, index)
             if entry.payload and entry.kind == NORMAL:
                 return max(writes_of(entry).proposed_id, progress.last_id)

@@ -6,6 +6,7 @@ import trio
 from impl.chat.commands import Send
 from impl.chat.node.maintenance import HOUR_MS
 from impl.chat.snowflake import SEQUENCE_MAX, decode
+from impl.node.request_routing import RETRIED
 from impl.node.service import NotDone
 from impl.node.tests.chatting import chatting
 
@@ -54,5 +55,6 @@ async def test_nothing_is_stamped_before_a_received_snapshot_is_loaded(tmp_path,
         follower = chat.cluster.nodes[chat.followers[0]]
         with monkeypatch.context() as patch:
             patch.setattr(follower.raft.machine.progress, "applied_index", 0)
-            with pytest.raises(NotDone, match="loading a snapshot"):
+            with pytest.raises(NotDone, match="loading a snapshot") as refused:
                 follower._stamper.stamp(Send(chat.user, chat.chat, "next", "x"))
+        assert refused.value.reason in RETRIED
