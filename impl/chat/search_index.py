@@ -104,6 +104,10 @@ class IndexStatus(NamedTuple):
     def percent(self) -> int:
         return 100 * self.indexed // (self.indexed + self.backlog) if self.backlog else 100
 
+    def has_expired(self, expired_ms: int) -> bool:
+        """Return whether the index holds the words of a text that was deleted before this leader timestamp."""
+        return self.deleted_ms is not None and self.deleted_ms < expired_ms
+
 
 def words_in(text: str) -> frozenset[str]:
     """Return the words of a text, normalized for comparison."""
@@ -163,7 +167,7 @@ class SearchIndex:
                 return None, status
             if query is not None:
                 return self._find(self._current.connection, state, query), status
-            if status.deleted_ms is not None and status.deleted_ms < expired_ms:
+            if status.has_expired(expired_ms):
                 self._extend_replacement(state)
             return None, self._current.status
         except sqlite3.DatabaseError as error:

@@ -14,15 +14,16 @@ import trio
 
 from impl.chat import commands
 from impl.chat.commands import Query, Reply
+from impl.chat.node.maintenance import try_commit
 from impl.chat.rules.dispatch import OVER_BUDGET, WithinBudget
-from impl.chat.state_machine import query_reader
+from impl.chat.state_machine import ChatStateMachine, query_reader
 from impl.node.disk_io import RunBlocking
 from impl.node.node import Node
 from impl.node.reads import StaleIndex
 from impl.node.service import Consistency, NotDone
 
 if TYPE_CHECKING:
-    from impl.chat.out_of_process.proxy import AnyMachine, ReaderProxy
+    from impl.chat.out_of_process.proxy import AnyMachine
 
 MAY_BE_LARGE: Final = frozenset(
     {commands.ListChats, commands.ListMembers, commands.ListRoles, commands.ListOwnChats, commands.ListMentions}
@@ -45,25 +46,15 @@ class LargeQueries:
         reply: Reply = await self._raft.query(limited, consistency, deadline, stale_index)
         if reply != OVER_BUDGET:
             return reply
-        with trio.move_on_at(deadline), suppress(sqlite3.Error):
-            async with self._lock:
-                reader = await self._raft.applier.between_batches(_open_reader, _release)
-                if reader is not None:
-                    with closing(reader):
-                        return await self._run_blocking(_query, reader, query)
+        with trio.move_on_at(deadline), suppress(sqlite3.Error, OSError):
+            async with self._lock:  # so that the -wal file can restart between two views
+                if await self._raft.applier.between_batches(try_commit) is None:
+                    return await self._run_blocking(_query, self._raft.machine, query)
         raise NotDone("read-timeout", "this node could not read the whole list in time; retry, or ask for a page of it")
 
 
-def _open_reader(machine: AnyMachine) -> sqlite3.Connection | ReaderProxy | None:
-    with suppress(sqlite3.Error):  # raising it here would stop the node
-        return machine.open_reader()
-    return None
-
-
-def _release(reader: sqlite3.Connection | ReaderProxy | None) -> None:
-    if reader is not None:
-        reader.close()
-
-
-def _query(reader: sqlite3.Connection | ReaderProxy, query: Query) -> Reply:
-    return query_reader(reader, query) if isinstance(reader, sqlite3.Connection) else reader.query(query)
+def _query(machine: AnyMachine, query: Query) -> Reply:
+    if not isinstance(machine, ChatStateMachine):
+        return machine.large_query(query)
+    with closing(machine.open_reader()) as state:
+        return query_reader(state, query)

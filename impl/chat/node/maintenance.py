@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sqlite3
 from collections.abc import Callable
 from contextlib import suppress
 from itertools import chain
@@ -29,6 +30,15 @@ MAX_IDLE_MS: Final = LOG_TIME_STEP_MS - 2 * int(LOG_TIME_CHECK_S * 1000)
 """Idle time after which the leader proposes an entry. Two more checks fit into the hour, in case one fails."""
 
 PROPOSAL_TIMEOUT_S: Final = 5.0
+
+
+def try_commit(machine: AnyMachine) -> sqlite3.Error | None:
+    """Commit the applied entries. Return any SQLite error: raising it here would stop the node."""
+    try:
+        machine.commit()
+    except sqlite3.Error as error:
+        return error
+    return None
 
 
 async def run_checkpoints(node: Node[AnyMachine], on_commit: Callable[[], None]) -> None:
@@ -70,8 +80,9 @@ class LogEraser:
     a member that was away for longer needs a snapshot.
     """
 
-    def __init__(self, node: Node[AnyMachine], clock_ms: Callable[[], int]) -> None:
-        self._node = node
+    def __init__(self, node: Node[AnyMachine], clock_ms: Callable[[], int], on_check: Callable[[int], None]) -> None:
+        """Each check passes ``on_check`` the leader timestamp before which other files must be erased too."""
+        self._node, self._on_check = node, on_check
         self._limit_s = min(node.config.erase_hours * HOUR_MS / 1000, node.limits.max_erase_s)  # 0: no limit
         self._interval_s = min(self._limit_s / 16, HOUR_MS / 1000)
         self._clock_ms = clock_ms
@@ -86,6 +97,7 @@ class LogEraser:
 
     async def erase_once(self) -> None:
         """Start a new log segment, delete superseded snapshots, and compact away the entries older than ``age_ms``."""
+        self._on_check(self._expired_ms())
         self._node.persistence.begin_file()
         await self._node.snapshotter.remove_older()
         index = await self._last_expired_index()
@@ -94,14 +106,16 @@ class LogEraser:
             if snapshot is not None:
                 self._node.snapshotter.shorten_log(snapshot, index)
 
+    def _expired_ms(self) -> int:
+        """Return the leader timestamp before which deleted data must be erased now."""
+        now_ms, stamp_ms = self._clock_ms() - EPOCH_MS, self._node.machine.stamp_ms
+        return stamp_ms + 1 if stamp_ms > now_ms + self._interval_s * 1000 else now_ms - self.age_ms
+
     async def _last_expired_index(self) -> int:
         """Return the index of the last applied entry older than ``age_ms``; if none is, the index before the log."""
         core = self._node.driver.core
         applied = range(core.log.base.index + 1, core.released_index + 1)
-        now_ms = self._clock_ms() - EPOCH_MS
-        if self._node.machine.stamp_ms > now_ms + self._interval_s * 1000:
-            return applied.stop - 1
-        oldest_kept = (now_ms - self.age_ms) << TIME_SHIFT
+        oldest_kept = self._expired_ms() << TIME_SHIFT
         expired, kept = applied.start - 1, applied.stop
         while expired + 1 < kept:
             middle = (expired + kept) // 2

@@ -119,8 +119,8 @@ class ChatNode:
         self._stamper = Stamper(raft, clock_ms)
         self._versions: VersionGate = VersionGate(raft.driver, config.node_id, has_program=has_program)
         self._auth: AuthBootstrap = AuthBootstrap(raft, environment, opened.snapshots)
-        self._erasure = LogEraser(raft, clock_ms)
-        self._search = SearchWorker(raft.applier, environment, self._erasure.age_ms)
+        self._search = SearchWorker(raft.applier, environment)
+        self._erasure = LogEraser(raft, clock_ms, self._search.erase_before)
         self._large_queries = LargeQueries(raft, environment.thread_pool(1))
         self._batches = RequestKind(
             BATCH_KIND,

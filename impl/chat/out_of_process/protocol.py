@@ -4,7 +4,8 @@ A frame is a 4-byte length and a MessagePack array whose first item is the type.
 responses in order. Only ``Apply`` is pipelined, up to a *credit* of unacknowledged entry bytes. The credit fits the
 socket buffers, so the two sides cannot deadlock on writes.
 
-A connection starts with ``Release`` (the main connection), ``Read`` (a reader) or ``Search`` (one step).
+A connection starts with ``Release`` (the main connection), ``Read`` (an export), or ``Search`` or
+``RunLargeQuery`` (one request).
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from impl.chat.store.logical_state import UnusableEntry
 from impl.node.state_machine import SnapshotAbandoned
 from impl.raft.messages import Entry
 
-VERSION: Final = 2
+VERSION: Final = 3
 """Version of the frames and of the state machine's semantics. Both sides must match."""
 
 CREDIT_BYTES: Final = 64 * 1024
@@ -63,7 +64,7 @@ class Apply(msgspec.Struct, array_like=True, tag=2):
 
 
 class RunQuery(msgspec.Struct, array_like=True, tag=3):
-    """Run a query after all entries sent so far, or after ``Read`` on its view. The response is ``QueryResult``."""
+    """Run a query after all entries sent so far. The response is ``QueryResult``."""
 
     query: Query | WithinBudget
 
@@ -80,12 +81,10 @@ class Pin(msgspec.Struct, array_like=True, tag=6):
     """Asks the state-machine process to commit and keep a fixed view of the state for a later ``Read`` request. The
     response is ``Pinned``."""
 
-    is_snapshot: bool  # True: for export; False: for a query
-
 
 class Read(msgspec.Struct, array_like=True, tag=7):
     """Asks to read the fixed view of the state that a ``Pin`` request created. The response is a series of
-    ``SnapshotBlock`` frames, or a ``QueryResult`` for the following ``RunQuery``."""
+    ``SnapshotBlock`` frames."""
 
     number: int
 
@@ -101,7 +100,15 @@ class HasSessions(msgspec.Struct, array_like=True, tag=9):
     """Ask whether any session exists. The response is ``SessionsExist``."""
 
 
-Request: TypeAlias = Release | Open | Apply | RunQuery | Commit | MarkCorrupt | Pin | Read | Search | HasSessions
+class RunLargeQuery(msgspec.Struct, array_like=True, tag=10):
+    """Run a query on the state as last committed. The response is ``QueryResult``."""
+
+    query: Query
+
+
+Request: TypeAlias = (
+    Release | Open | Apply | RunQuery | Commit | MarkCorrupt | Pin | Read | Search | HasSessions | RunLargeQuery
+)
 
 # --- responses -------------------------------------------------------------------------------------------------------
 

@@ -137,7 +137,7 @@ class StateMachineProxy(BaseStateMachine):
         self._process = process
         self._program = program
         self._channel: Channel[Response] | None = None
-        self._search_channel: Channel[Response] | None = None  # of the last ``search_step``
+        self._side_channels: dict[type, Channel[Response]] = {}  # of the last ``_call_aside``, by type of request
         self._is_open = False  # the process has the database open
         self._credit_bytes = 0
         self.progress = StateMachineStatistics(0, 0, 0, 0, 0, 0)  # this and the next three: see ``_cache_status``
@@ -221,7 +221,7 @@ class StateMachineProxy(BaseStateMachine):
             self._cancel_timeout = self._process.set_timeout(SHUTDOWN_TIMEOUT_S, self._abort_channel)
 
     def _abort_channel(self) -> None:
-        for channel in (self._channel, self._search_channel):
+        for channel in (self._channel, *self._side_channels.values()):
             if channel is not None:
                 channel.abort()
 
@@ -342,15 +342,7 @@ class StateMachineProxy(BaseStateMachine):
 
     def open_snapshot(self) -> ReaderProxy:
         """Return a fixed view of the current state, to export as a snapshot. The caller must close it."""
-        return self._pin(is_snapshot=True)
-
-    def open_reader(self) -> ReaderProxy:
-        """Return a fixed view of the current state, for one query. The caller must close it promptly."""
-        return self._pin(is_snapshot=False)
-
-    def _pin(self, *, is_snapshot: bool) -> ReaderProxy:
-        """Make the process keep a fixed view of the current state, and open a separate connection to read it."""
-        pinned = self._call(protocol.Pin(is_snapshot))
+        pinned = self._call(protocol.Pin())
         channel = None
         try:
             channel = Channel(self._process.connect(), protocol.response_decoder)
@@ -362,15 +354,24 @@ class StateMachineProxy(BaseStateMachine):
         return ReaderProxy(channel, pinned.applied_index)
 
     def search_step(self, query: SearchQuery | None, expired_ms: int) -> tuple[FoundMessages | None, IndexStatus]:
-        """Run ``SearchIndex.step`` in the process, on a connection of its own, while another thread may use the proxy.
-        Raises ``sqlite3.Error`` and ``OSError``."""
-        self._search_channel = channel = Channel(self._process.connect_if_running(), protocol.response_decoder)
-        with closing(channel):
+        """Run ``SearchIndex.step`` in the process; see ``_call_aside``."""
+        result = self._call_aside(protocol.Search(query, expired_ms))
+        return result.found, result.status
+
+    def large_query(self, query: Query) -> Reply:
+        """Answer a query from the state as last committed; see ``_call_aside``."""
+        reply: Reply = self._call_aside(protocol.RunLargeQuery(query)).reply
+        return reply
+
+    def _call_aside(self, request: Request) -> Any:
+        """Make a request on a connection of its own, while another thread may use the proxy. Raises ``sqlite3.Error``
+        and ``OSError``."""
+        with closing(Channel(self._process.connect_if_running(), protocol.response_decoder)) as channel:
+            self._side_channels[type(request)] = channel
             try:
-                result = channel.call(protocol.Search(query, expired_ms))
+                return channel.call(request)
             except (Disconnected, StateUnusable) as error:
                 raise sqlite3.OperationalError("the state machine process exited or closed the database") from error
-        return result.found, result.status
 
     def mark_corrupt(self) -> None:
         """Mark the database as corrupt if the process is connected, so that the next start rebuilds it."""
@@ -391,7 +392,7 @@ class StateMachineProxy(BaseStateMachine):
 
 
 class ReaderProxy:
-    """A fixed view of the other process's state, for one export or query. Use it in one thread and close it."""
+    """A fixed view of the other process's state, for one export. Use it in one thread and close it."""
 
     def __init__(self, channel: Channel[Response] | None, applied_index: int) -> None:
         """Wrap a connection for reading the state-machine process's state; ``channel`` is None if connecting failed."""
@@ -403,7 +404,9 @@ class ReaderProxy:
         ``SnapshotAbandoned`` if the process exits."""
         total = 0
         try:
-            while data := self._call().data:
+            if self._channel is None:
+                raise Disconnected
+            while data := self._channel.call().data:
                 write(data)
                 total += len(data)
         except Disconnected as error:
@@ -413,19 +416,6 @@ class ReaderProxy:
         finally:
             self.close()
         return total
-
-    def query(self, query: Query) -> Reply:
-        """Answer one query in the state-machine process. Raises ``sqlite3.Error``."""
-        try:
-            reply: Reply = self._call(protocol.RunQuery(query)).reply
-        except Disconnected as error:
-            raise sqlite3.OperationalError("the state machine process exited") from error
-        return reply
-
-    def _call(self, request: Request | None = None) -> Any:
-        if self._channel is None:
-            raise Disconnected
-        return self._channel.call(request)
 
     def close(self) -> None:
         if self._channel is not None:

@@ -64,7 +64,8 @@ class StateMachineServer:
         self._main_lock = threading.Lock()  # held by the main connection
         self.machine: ChatStateMachine | None = None
         self._index = index or SearchIndex(database)
-        self._pinned: dict[int, StateSnapshot | sqlite3.Connection] = {}  # pinned states awaiting ``Read``
+        self._index_lock = threading.Lock()
+        self._pinned: dict[int, StateSnapshot] = {}  # pinned states awaiting ``Read``
         self._checkpointer = checkpointer or ThreadPoolExecutor(1)
         self._checkpoint: Future[None] | None = None
 
@@ -81,7 +82,7 @@ class StateMachineServer:
             if isinstance(request, protocol.Read):
                 self._serve_reader(channel, request.number)
                 return
-            if isinstance(request, protocol.Search):
+            if isinstance(request, protocol.Search | protocol.RunLargeQuery):
                 channel.send(self._respond(request))
                 return
             with self._main_lock:
@@ -130,11 +131,14 @@ class StateMachineServer:
                 machine.mark_corrupt()
                 return protocol.Done()
             case protocol.Search(query, expired_ms):
-                with machine.read_committed() as state:
+                with self._index_lock, closing(machine.open_reader()) as state:
                     return protocol.SearchResult(*self._index.step(state, query, expired_ms))
-            case protocol.Pin(is_snapshot):
+            case protocol.RunLargeQuery(query):
+                with closing(machine.open_reader()) as state:
+                    return protocol.QueryResult(query_reader(state, query))
+            case protocol.Pin():
                 number = secrets.randbits(NUMBER_BITS)  # must not collide with a previous process's numbers
-                self._pinned[number] = machine.open_snapshot() if is_snapshot else machine.open_reader()
+                self._pinned[number] = machine.open_snapshot()
                 return protocol.Pinned(number, machine.applied_index)
         raise ValueError(f"{type(request).__name__} is not valid on this connection")
 
@@ -174,7 +178,8 @@ class StateMachineServer:
         pinned, self._pinned = self._pinned, {}
         for state in pinned.values():
             state.close()
-        self._index.close()
+        with self._index_lock:
+            self._index.close()
 
     def _serve_reader(self, channel: Channel[Request], number: int) -> None:
         state = self._pinned.pop(number, None)
@@ -182,11 +187,8 @@ class StateMachineServer:
             return  # it was pinned by a previous process
         with closing(state):
             try:
-                if isinstance(state, StateSnapshot):
-                    state.write_to(lambda block: channel.send(protocol.SnapshotBlock(block)))
-                    channel.send(protocol.SnapshotBlock(b""))
-                elif isinstance(request := channel.receive(), protocol.RunQuery):
-                    channel.send(protocol.QueryResult(query_reader(state, request.query)))
+                state.write_to(lambda block: channel.send(protocol.SnapshotBlock(block)))
+                channel.send(protocol.SnapshotBlock(b""))
             except Disconnected:
                 raise
             except Exception as error:  # re-raised in the node

@@ -3,7 +3,7 @@
 import shutil
 import sqlite3
 import sys
-import threading
+from contextlib import closing
 
 import pytest
 
@@ -52,7 +52,7 @@ class Indexed:
         )
 
     def step(self, query=None, expired_ms=0):
-        with self.machine.read_committed() as state:
+        with closing(self.machine.open_reader()) as state:
             state.set_progress_handler(self.count, 1)
             return self.index.step(state, query, expired_ms)
 
@@ -215,16 +215,13 @@ def test_the_state_is_not_pinned_while_the_index_is_written_nor_after_a_failure(
     assert pinned_pages(both.machine) == 0, failure  # its traceback is still alive
 
 
-def test_closing_the_state_waits_for_a_view_and_refuses_later_ones(indexed):
-    machine = indexed([]).machine
-    closer = threading.Thread(target=machine.close)
-    with machine.read_committed():
-        closer.start()
-        closer.join(0.05)
-        assert closer.is_alive()
-    closer.join()
-    with pytest.raises(sqlite3.OperationalError, match="closed"), machine.read_committed():
-        pass
+def test_a_step_may_outlast_the_state_but_not_begin_after_it(indexed):
+    both = indexed(["tea"])
+    with closing(both.machine.open_reader()) as state:
+        both.machine.close()
+        assert both.index.step(state, None)[1].indexed == 1
+    with pytest.raises(sqlite3.OperationalError, match="closed"):
+        both.step()
 
 
 def test_normalizing_a_text_makes_no_call_for_each_symbol():

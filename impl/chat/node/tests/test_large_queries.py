@@ -1,12 +1,15 @@
 """Lists that exceed the budget of a query are read from a fixed view, on a thread."""
 
 import sqlite3
+import threading
 
 import pytest
 
 from impl.chat import commands
+from impl.chat.out_of_process import protocol
 from impl.chat.out_of_process.tests.in_thread import InThread, opened
 from impl.chat.rules.dispatch import OVER_BUDGET, WithinBudget
+from impl.chat.search_index import IndexStatus, SearchIndex
 from impl.chat.state_machine import ChatStateMachine
 from impl.node.service import NotDone
 from impl.node.tests.chatting import chatting
@@ -67,7 +70,7 @@ def test_views_that_follow_each_other_without_a_pause_do_not_let_the_wal_file_gr
         entries = [
             Entry(n, 1, commands.encode_command(commands.CreateUser("t", f"user{n}"))) for n in (index, index + 1)
         ]
-        machine.apply(entries[:1], commit=False)
+        machine.apply(entries[:1])
         reader = machine.open_reader()
         machine.apply(entries[1:])
         reader.close()
@@ -87,8 +90,28 @@ def test_a_state_machine_process_keeps_the_budget_and_answers_from_a_view(tmp_pa
     apply(commands.CreateChat(ann, "a", "tea"))
     query = commands.ListChats(ann)
     assert machine.query(WithinBudget(query, 8)) == OVER_BUDGET
-    before, reader = machine.query(WithinBudget(query, 8000)), machine.open_reader()
+    before = machine.query(WithinBudget(query, 8000))
+    machine.commit()
     apply(commands.CreateChat(ann, "b", "cake"))
-    assert reader.query(query) == before != machine.query(query)
-    reader.close()
+    assert machine.large_query(query) == before != machine.query(query)
+    machine.close()
+
+
+def test_a_state_machine_process_keeps_its_index_open_during_a_step(tmp_path, monkeypatch):
+    path, was_waiting = tmp_path / "chat.db", []
+    machine = opened(InThread(path), path)
+    closer = threading.Thread(target=machine._call, args=[protocol.Release()])
+
+    def step(*_):
+        closer.start()
+        closer.join(0.1)
+        was_waiting.append(closer.is_alive())
+        return None, IndexStatus()
+
+    monkeypatch.setattr(SearchIndex, "step", step)
+    machine.search_step(None, 0)
+    closer.join()
+    assert was_waiting == [True]
+    with pytest.raises(sqlite3.OperationalError, match="closed the database"):
+        machine.large_query(commands.ListChats(1))
     machine.close()

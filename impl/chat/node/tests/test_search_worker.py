@@ -7,6 +7,8 @@ import pytest
 import trio
 from structlog.testing import capture_logs
 
+from impl.api.costs import SEARCH
+from impl.api.quotas import DEFAULT_WRITES_PER_S, Quotas, Turn
 from impl.chat import search_index
 from impl.chat.commands import CreateChat, DeleteChat, ForgetTexts, MaySearch, Rejected, Send, SendAbout
 from impl.chat.out_of_process import server
@@ -47,7 +49,7 @@ async def test_what_cannot_be_searched_now_is_not_done(tmp_path, virtual_clock, 
         def fail(*_):
             raise sqlite3.OperationalError("unable to open database file")
 
-        for of, name in ((search_index.SearchIndex, "step"), (ChatStateMachine, "read_committed")):
+        for of, name in ((search_index.SearchIndex, "step"), (ChatStateMachine, "open_reader")):
             with monkeypatch.context() as broken:
                 broken.setattr(of, name, fail)
                 with pytest.raises(NotDone, match="unable to open"):
@@ -128,12 +130,14 @@ async def test_a_failing_index_is_retried_ever_more_seldom(error, tmp_path, virt
         assert chat.leader._search.status.indexed == 21
 
 
-async def test_a_user_with_many_searches_delays_another_by_one_page(tmp_path, virtual_clock, steps):
+async def test_a_user_with_many_searches_delays_another_by_two_pages(tmp_path, virtual_clock, steps):
     async with chatting(tmp_path, 1) as chat:
         chat.cluster.machines[1].disk_delay_s = 0.01
+        quotas = Quotas(DEFAULT_WRITES_PER_S)
 
         async def search(user):
-            await chat.leader.search(SearchQuery(user, words_in("tea"), ID_MAX, 9), timeout_s=3.0)
+            async with Turn(quotas, user, SEARCH, timeout_s=60.0):
+                await chat.leader.search(SearchQuery(user, words_in("tea"), ID_MAX, 9), timeout_s=3.0)
 
         async with trio.open_nursery() as nursery:
             for _ in range(20):
@@ -142,9 +146,8 @@ async def test_a_user_with_many_searches_delays_another_by_one_page(tmp_path, vi
                 await trio.sleep(0.005)
             steps.clear()
             await search(1)
-            assert [query.actor for query in steps].index(1) <= 1
-        assert len(steps) == 20
-        assert not chat.leader._search._user_locks
+            assert [query.actor for query in steps if query].index(1) <= 2
+        assert len([query for query in steps if query]) == 20
 
 
 @pytest.mark.usefixtures("everywhere")
@@ -186,8 +189,20 @@ async def test_deleted_words_leave_the_files_in_time(case, tmp_path, virtual_clo
         for word in ("quagmire", "coffee"):
             await ask(chat.leader, SendAbout(chat.user, other, word, "edit", 2, word))
         await trio.sleep(1)
+        assert in_index_files(chat.cluster.machines[1], b"quagmire")
         await ask(chat.leader, SendAbout(chat.user, other, "t-2", "delete", 2, ""))
         await trio.sleep(1)
-        assert in_index_files(chat.cluster.machines[1], b"quagmire")
+        assert in_index_files(chat.cluster.machines[1], b"quagmire") or case == "stamps in the future"
         await trio.sleep(2)
         assert not in_index_files(chat.cluster.machines[1], b"quagmire")
+
+
+async def test_stamps_in_the_future_get_the_index_replaced_once_per_check(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1, limits=Limits(max_erase_s=32.0, search_index_period_s=0.1)) as chat:
+        chat.leader._stamper._snowflakes.next(chat.leader.raft.machine.last_id + (10**9 << TIME_SHIFT))
+        await chat.send_many(chat.leader, "tea ", 10)
+        with capture_logs() as lines:
+            for seq in range(2, 12):
+                await ask(chat.leader, SendAbout(chat.user, chat.chat, f"d{seq}", "delete", seq, ""))
+                await trio.sleep(0.5)
+        assert 2 <= sum("replaced the search index" in line["event"] for line in lines) <= 3
