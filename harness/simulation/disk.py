@@ -400,6 +400,9 @@ class SimulatedFile:
                 raise disk._failure(errno.ENOSPC, self._path)
         file.change(_Allocate(size_bytes))
 
+    def write_back(self) -> None:
+        """Do nothing: any unsynced write may survive a crash anyway."""
+
     def sync(self) -> None:
         self._begin("sync")
         disk, file = self._disk, self._file

@@ -2,7 +2,8 @@
 
 *Sending.* The core requests one chunk per member at a time; a later request replaces a pending one. Each transfer, or
 restart after corruption, first verifies the whole file. If the snapshot is gone, the core gets ``Unreachable`` and
-starts over with the newest. The same happens if the snapshot is so old that a new one is taken for the member.
+starts over with the newest. The same happens if the snapshot is so old that a new one is taken for the member, which is
+done only while no other transfer is active. A member that needs a snapshot meanwhile waits for the new one too.
 
 *Receiving.* Chunks are stored in arrival order, and progress is reported to the core. If the queue or the disk is full,
 the chunk is dropped and the leader resends it. Once the snapshot is complete and verified, the core resets its log to

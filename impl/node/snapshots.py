@@ -49,6 +49,10 @@ between snapshots, so all of them together cost a small multiple of the last."""
 RENEWAL_RATIO = 0.25
 """From this multiple on, replaying the log takes a member longer than waiting for a new snapshot."""
 
+BACKUP_ATTEMPTS = 8
+"""How many abandoned snapshots fail a backup. The chat's state machine tolerates twice as many concurrent writes after
+each, so only a nearly full disk exhausts them."""
+
 log = structlog.get_logger()
 
 
@@ -154,8 +158,20 @@ class Snapshotter:
                 await self._due.wait()
                 self._due = trio.Event()
 
-    async def take(self) -> Snapshot | None:
-        """Take a snapshot and compact the log. Return the newest snapshot, or None on failure."""
+    async def take(self, attempts: int = 1) -> Snapshot | None:
+        """Take a snapshot and compact the log. Return the newest snapshot, or None on failure. Of the ``attempts``,
+        each follows one that the state machine abandoned."""
+        for _ in range(attempts):
+            try:
+                return await self._try_to_take()
+            except (DiskFull, FileNotFoundError, SnapshotAbandoned) as error:  # the second: its draft was removed
+                self._counters.failed += 1
+                log.warning("snapshot failed; will retry", error=str(error))
+                if not isinstance(error, SnapshotAbandoned):
+                    break
+        return None
+
+    async def _try_to_take(self) -> Snapshot | None:
         async with self._taking:
             started = trio.current_time()
             state = await self._applier.between_batches(
@@ -166,10 +182,6 @@ class Snapshotter:
                 if base is None:
                     return self.newest
                 snapshot = await self._run_blocking(self._write, base, state)
-            except (DiskFull, SnapshotAbandoned) as error:
-                self._counters.failed += 1
-                log.warning("snapshot failed; will retry", error=str(error))
-                return None
             finally:
                 state.close()
             self._counters.taken += 1
@@ -221,10 +233,7 @@ class Snapshotter:
         return base if base.configuration.voters else None
 
     def _write(self, base: Base, state: SnapshotSource) -> Snapshot:
-        try:
-            return self._store.save(base, state.write_to)
-        except FileNotFoundError as error:
-            raise SnapshotAbandoned(f"the snapshot of entry {base.index} was removed while it was taken") from error
+        return self._store.save(base, state.write_to)
 
     def _set_newest(self, snapshot: Snapshot) -> None:
         """Make a complete snapshot the newest, unless a newer one was received while it was taken."""
@@ -254,7 +263,7 @@ class Snapshotter:
     async def _take_for_backup(self) -> Snapshot | None:
         """Take a snapshot for a backup, or return None."""
         with suppress(NotDone), self._stopping_node_on_failure():
-            return await self.take()
+            return await self.take(BACKUP_ATTEMPTS)
         return None
 
     @contextmanager

@@ -34,6 +34,10 @@ DIRECTORY_MODE = 0o700
 
 _ZEROS_BYTES = 1024 * 1024
 
+_LIBC = ctypes.CDLL(None)
+
+_SYNC_FILE_RANGE_WRITE = 2
+
 _M_ARENA_MAX = -8
 """A parameter of glibc's ``mallopt``: the number of heaps that threads share."""
 
@@ -63,6 +67,10 @@ class DiskFile(Protocol):
 
         Not durable yet. On a full disk this fails after writing an unknown number of zeros.
         """
+        ...
+
+    def write_back(self) -> None:
+        """Hint that the file's unsynced data can go to the disk now, which shortens a later ``sync``. Never fails."""
         ...
 
     def sync(self) -> None:
@@ -151,6 +159,11 @@ class RealFile:
         # the zeros now avoids that.
         for offset in range(0, size_bytes, _ZEROS_BYTES):
             self.write(offset, bytes(min(_ZEROS_BYTES, size_bytes - offset)))
+
+    def write_back(self) -> None:
+        with suppress(AttributeError):  # only Linux has the call; ``sync`` reports the errors of the writes
+            whole = ctypes.c_int64(0)
+            _LIBC.sync_file_range(self._descriptor, whole, whole, _SYNC_FILE_RANGE_WRITE)
 
     def sync(self) -> None:
         if sys.platform == "darwin":
@@ -246,8 +259,8 @@ class RealDisk:
 
 def _share_one_heap() -> None:
     """Make new threads allocate from the heap of the main thread. Only glibc gives them heaps of their own."""
-    with suppress(OSError, AttributeError, TypeError):
-        ctypes.CDLL(None).mallopt(_M_ARENA_MAX, 1)
+    with suppress(AttributeError):
+        _LIBC.mallopt(_M_ARENA_MAX, 1)
 
 
 class _ReadAhead:

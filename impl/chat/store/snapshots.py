@@ -65,7 +65,7 @@ from impl.chat.store.logical_state import (
 from impl.chat.store.sorting import sort_in
 from impl.node.state_machine import SnapshotAbandoned
 from impl.runtime.checksum import crc32c, extend_crc32c
-from impl.storage.disk import Disk, RealDisk
+from impl.storage.disk import Disk, DiskFile, RealDisk
 
 # --- format -----------------------------------------------------------------------------------------------------
 
@@ -345,10 +345,19 @@ SCRATCH_SUFFIX: Final = ".verify"
 """The infix of ``chat.db.verify.new``, the copy that ``impl.chat.recovery.verify`` builds."""
 
 IMPORT_CACHE_KIB: Final = 2 * 1024
-"""The size of the page cache during an import, and of the memory in which each thread sorts the keys of an index. More
-is slower, because it no longer fits the CPU's cache."""
+"""The size of the page cache during an import, and of the memory in which the keys of an index are sorted. More is
+slower, because it no longer fits the CPU's cache. SQLite's sorter threads would add CPU time and save none."""
 
-SPARSE_INDEXES: Final = ("moves", "departures", "removals", "edits", "edits_with_text", "moved", "registrations")
+SPARSE_INDEXES: Final = (
+    "moves",
+    "joins_and_leaves",
+    "departures",
+    "removals",
+    "edits",
+    "edits_with_text",
+    "moved",
+    "registrations",
+)
 """The indexes of few rows. Filling them during an import costs less than scanning the table for each."""
 
 
@@ -394,11 +403,11 @@ def prepare_state(
     remove_database(disk, new)  # a crash may have left one
     make_private(new)
     try:
-        with closing(connect(new, isolation_level=None)) as connection:
-            sort_in(connection, new.parent)
-            progress, digest = _fill(connection, blocks, origin)
-            connection.execute("PRAGMA journal_mode = WAL")  # stored in the file
         with closing(disk.open_file(new)) as file:
+            with closing(connect(new, isolation_level=None)) as connection:
+                sort_in(connection, new.parent)
+                progress, digest = _fill(connection, None if blocks is None else _writing_back(file, blocks), origin)
+                connection.execute("PRAGMA journal_mode = WAL")  # stored in the file
             file.sync()
         disk.sync_directory(new.parent)
     except BaseException:
@@ -406,6 +415,13 @@ def prepare_state(
             remove_database(disk, new)
         raise
     return PreparedState(origin, progress, digest, new)
+
+
+def _writing_back(file: DiskFile, blocks: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield the blocks, and have the disk write the pages of each while the next is imported."""
+    for block in blocks:
+        yield block
+        file.write_back()
 
 
 def _prepare_in_memory(blocks: Iterable[bytes] | None, origin: Origin) -> PreparedState:

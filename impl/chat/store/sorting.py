@@ -3,17 +3,12 @@
 import sqlite3
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
-
-SORTER_THREADS: Final = 2
-"""SQLite's helper threads for an index whose keys do not fit in the page cache. They do not affect the result."""
 
 
 def sort_in(connection: sqlite3.Connection, folder: Path) -> None:
     """Make SQLite keep the unnamed temporary files of its sorter in ``folder``: the system's may be small, read-only or
     in memory. The setting applies to the whole process, and is ignored once the folder is gone."""
     connection.execute("PRAGMA temp_store = FILE")
-    connection.execute(f"PRAGMA threads = {SORTER_THREADS}")
     quoted = str(folder.absolute()).replace("'", "''")
     with suppress(UnicodeEncodeError):  # SQL cannot express a path that is not UTF-8
         connection.execute(f"PRAGMA temp_store_directory = '{quoted}'")

@@ -144,6 +144,25 @@ async def test_leadership_is_not_transferred_to_a_voter_that_restores_a_snapshot
         assert (await cluster.leader()).config.node_id == other
 
 
+async def test_a_voter_that_is_elected_while_it_restores_a_snapshot_hands_over(tmp_path, virtual_clock):
+    async with chatting(tmp_path, **OFTEN) as chat:
+        cluster, first, (away, other) = chat.cluster, chat.leader.config.node_id, chat.followers
+        await cluster.stop(away)
+        sent = await chat.send_many(chat.leader, "a", 50)
+        hold_restores(node := await cluster.start(away))
+        await trio.sleep(2.0)
+        await cluster.stop(other)
+        sent += await chat.send_many(chat.leader, "b", 1)  # so that the other one cannot win
+        await cluster.stop(first)
+        successor = await cluster.start(other)
+        with trio.fail_after(10):
+            while node.status().role != "leader":
+                await trio.sleep(0.01)
+        await trio.sleep(10.0)
+        assert successor.status().role == "leader"
+        assert await chat.texts(successor) == sent
+
+
 async def test_a_member_gets_one_new_snapshot_in_place_of_a_long_log_even_under_writes(tmp_path, virtual_clock):
     limits = Limits(max_log_memory_bytes=1)
     async with chatting(tmp_path, 1, limits=limits, keep_entries=0) as chat, trio.open_nursery() as nursery:

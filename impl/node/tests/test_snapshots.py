@@ -9,8 +9,9 @@ from __future__ import annotations
 import errno
 import sqlite3
 from contextlib import closing, suppress
-from itertools import pairwise
+from itertools import count, pairwise
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -20,6 +21,7 @@ from msgspec.structs import replace
 from impl.chat.store.snapshots import decode_header, read_blocks
 from impl.node.node import BLOCKING_THREADS
 from impl.node.service import NotDone, OutcomeUnknown
+from impl.node.snapshots import BACKUP_ATTEMPTS
 from impl.node.tests.chatting import OFTEN, chatting, open_chat
 from impl.node.tests.inline_workers import InlineRunner, InlineWorker
 from impl.node.tests.scripted_cluster import ScriptedCluster
@@ -664,3 +666,36 @@ async def test_a_backup_waits_as_long_as_its_snapshot_advances(tmp_path, virtual
         chat = await open_chat(cluster)
         _, content = await download(chat.leader)
         assert chat.leader.status().snapshot_progress_bytes > 20 + len(content), "written, and verified"
+
+
+@pytest.mark.parametrize("is_disk_nearly_full", [False, True])
+async def test_a_backup_outlasts_the_snapshots_that_writes_make_the_node_abandon(
+    is_disk_nearly_full, tmp_path, virtual_clock, monkeypatch
+):
+    class ExportsUnderLoad(InlineRunner):
+        """Before a snapshot is written, clients write four times the size of the database to the -wal file."""
+
+        async def __call__(self, function, /, *arguments):
+            if getattr(function, "__name__", "") == "_write":
+                before = machine.statistics()
+                while arguments[1].is_open and machine.statistics().wal_bytes < 4 * before.database_bytes:
+                    await chat.send(chat.leader, f"{next(numbers)}")
+                    await chat.leader.raft.applier.between_batches(lambda _: None)  # commits
+                await chat.send(chat.leader, f"{next(numbers)}")
+            return await super().__call__(function, *arguments)
+
+    cluster, numbers = ScriptedCluster(tmp_path, 1, seed=1, limits=Limits(snapshot_wal_bytes=1)), count()
+    cluster.environment = {"thread_pool": lambda _: ExportsUnderLoad()}
+    async with cluster.running():
+        chat = await open_chat(cluster)
+        machine = chat.leader.raft.machine
+        await chat.leader.raft.applier.between_batches(lambda _: machine.checkpoint())
+        if is_disk_nearly_full:
+            monkeypatch.setattr("shutil.disk_usage", lambda _: SimpleNamespace(free=0))
+            with pytest.raises(NotDone, match="could not take a snapshot"):
+                await download(chat.leader)
+            assert machine.progress.snapshots_abandoned == BACKUP_ATTEMPTS
+        else:
+            index = chat.leader.status().applied_index
+            assert (await download(chat.leader))[0] > index
+            assert machine.progress.snapshots_abandoned >= 2
