@@ -30,6 +30,7 @@ from impl.api.request_body import parse_body, read_body, require_no_body
 from impl.api.routing import Operation, operations_of
 from impl.chat.service import ChatService
 from impl.http import problems
+from impl.http.asgi import HAS_ENDED
 from impl.http.etags import IF_NONE_MATCH, etag_matches, etag_of
 from impl.http.header_formats import USER_HEADER
 from impl.http.limits import GENERATED_ID_BYTES
@@ -141,7 +142,8 @@ def _endpoint(
             await require_no_body(request)
         arguments = {name: parameter.read(request) for name, parameter in operation.arguments.items()}
         body = b"" if operation.request is None else await read_body(request, operation.body_max_bytes)
-        async with Turn(context.quotas, client_of(request, caller), operation.cost, costs.body_cost(body)) as turn:
+        client, has_ended = client_of(request, caller), request.scope.get("extensions", {}).get(HAS_ENDED)
+        async with Turn(context.quotas, client, operation.cost, costs.body_cost(body), has_ended=has_ended) as turn:
             try:
                 if operation.request is not None:
                     arguments["body"] = parse_body(request, body, operation.request)
@@ -150,7 +152,7 @@ def _endpoint(
                     return result
                 encoded = result if isinstance(result, bytes) else result.model_dump_json().encode()
                 if not operation.cost.is_write:
-                    turn.charge(len(encoded) // costs.BYTES_PER_UNIT)
+                    turn.charge(len(encoded) // costs.BYTES_PER_UNIT * operation.cost.per_kib)
             finally:  # or requests that never wait would never be in flight together
                 await trio.lowlevel.cancel_shielded_checkpoint()
         headers = {"Cache-Control": operation.cache_control}

@@ -18,6 +18,7 @@ class Cost(NamedTuple):
     units: int  # counted against the rate limit
     weight: int = 8  # counted as work in flight; routing and validation alone are worth this much
     per_session: bool = False  # each login has a quota of its own, which a stolen token cannot exhaust
+    per_kib: int = 1  # units for each ``BYTES_PER_UNIT`` of a read's response
 
 
 FREE = Cost(False, 0)
@@ -27,12 +28,12 @@ WRITE = Cost(True, 1)
 JOB = Cost(True, 20, 32)  # its first step
 REVOCATION = Cost(True, 40, 32, per_session=True)
 READ = Cost(False, 4)
-LIST = Cost(False, 20, 64)
+LIST = Cost(False, 20, 64, per_kib=5)  # its items are small, and each is encoded by itself
 MESSAGE_PAGE = Cost(False, 1, 64)
-SEARCH = Cost(False, 400, 64)
+SEARCH = Cost(False, 1000, 64)
 BACKUP = Cost(False, 8000)
 
-CATCH_UP_STEP = Cost(False, 50, 64)
+CATCH_UP_STEP = Cost(False, 125, 64)
 """One query of a subscriber that is behind. The query with which it finishes catching up costs ``READ``."""
 
 JOB_STEP = Cost(False, 100, 64)

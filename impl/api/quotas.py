@@ -6,13 +6,15 @@ costs (``impl.api.costs``). A request first waits for its *turn*: until the clie
 pays the rate limiter. What it turns out to cost beyond that is a debt, which delays the client's next requests.
 
 A write over the rate limit is rejected, and a read waits if it can. A rejected request keeps its turn for a moment,
-which also limits the rate of rejections for a client that ignores them.
+which also limits the rate of rejections for a client that ignores them. A read whose client closes the connection
+during a long wait is dropped when its turn comes, so abandoned requests do not pile up.
 """
 
 from __future__ import annotations
 
 import math
 from collections import Counter, deque
+from collections.abc import Callable
 from typing import Final, Self
 
 import trio
@@ -22,6 +24,7 @@ from impl.api.rate_limiter import Key, RateLimiter
 from impl.http.limits import BATCH_MAX_MESSAGES, WRITE_BURST_S
 from impl.http.problems import TOO_MANY_REQUESTS, TOO_MANY_WRITES, Kind
 from impl.node.service import NotDone
+from impl.runtime.config import DEFAULT_WRITES_PER_S
 from impl.runtime.event_loop import Waiter, current_time
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
@@ -31,11 +34,11 @@ REJECTION_PAUSE_S: Final = 0.05
 MIN_PAUSE_S: Final = 0.005
 """The shortest wait for the rate limiter, so that waiting requests take little CPU time."""
 
+LONG_WAIT_S: Final = 0.1
+"""After a shorter wait, a read runs even if its connection is closed: the client may have closed only one half."""
+
 READ_BURST_S: Final = 1.0
 """The burst size for reads, in seconds' worth. It can be short, because further reads wait instead of failing."""
-
-DEFAULT_WRITES_PER_S: Final = 2000
-"""Above this value of ``user_writes_per_s``, the other limits grow in proportion."""
 
 
 class Quota:
@@ -115,7 +118,8 @@ class Quotas:
     """The quotas of one node, shared by the application, the fast path and WebSockets."""
 
     def __init__(self, writes_per_s: int = 0, limits: Limits = DEFAULT_LIMITS) -> None:
-        """``writes_per_s`` is the option ``user_writes_per_s``; 0 disables the quotas."""
+        """``writes_per_s`` is the option ``user_writes_per_s``; 0 disables the quotas. Above its default, the other
+        limits grow in proportion."""
         scale = max(writes_per_s / DEFAULT_WRITES_PER_S, 1) if writes_per_s else math.inf
         reads_per_s, max_in_flight = writes_per_s and limits.read_cost_per_s * scale, limits.max_cost_in_flight * scale
         self.max_entry_cost = int(min(limits.max_entry_cost * scale, BATCH_MAX_MESSAGES))
@@ -133,9 +137,19 @@ def _limiter(per_s: float, burst_s: float, kind: Kind) -> RateLimiter:
 class Turn:
     """An async context manager that admits one request, or one step of it. Entering raises as ``Quota.enter`` does."""
 
-    def __init__(self, quotas: Quotas, client: Key, cost: Cost, units: int = 0, timeout_s: float = 0.0) -> None:
-        """``units`` is the estimated cost, if above the declared one, and ``timeout_s`` replaces the usual wait."""
+    def __init__(
+        self,
+        quotas: Quotas,
+        client: Key,
+        cost: Cost,
+        units: int = 0,
+        timeout_s: float = 0.0,
+        has_ended: Callable[[], bool] | None = None,
+    ) -> None:
+        """``units`` is the estimated cost, if above the declared one, and ``timeout_s`` replaces the usual wait.
+        ``has_ended`` returns whether the client has closed the connection; a write ignores it."""
         self.client = client
+        self.has_ended = None if cost.is_write else has_ended
         self.units = max(cost.units, units)
         self.waited_s = 0.0
         self._quota = quotas.writes if cost.is_write else quotas.reads
@@ -146,6 +160,10 @@ class Turn:
     async def __aenter__(self) -> Self:
         if self._weight and not self._quota.try_enter(self.client, self.units, self._weight):
             self.waited_s = await self._quota.enter(self.client, self.units, self._weight, self._timeout_s)
+            if self.waited_s >= LONG_WAIT_S and self.has_ended is not None and self.has_ended():
+                self.charge(-min(self.units, self._quota.rate.burst))
+                self.release()
+                raise NotDone("overloaded", "the client closed the connection while the request waited for its quota")
         return self
 
     async def __aexit__(self, *_: object) -> None:

@@ -28,7 +28,10 @@ log = structlog.get_logger("telegraft.http")
 DISCONNECT: Message = {"type": "http.disconnect"}
 
 HANDOVER = "telegraft.handover"
-"""The name of the ASGI extension."""
+"""The name of the ASGI extension for ``Handover``."""
+
+HAS_ENDED = "telegraft.has_ended"
+"""The name of the ASGI extension that provides ``ClientStream.has_ended``, which unlike ``receive`` reads nothing."""
 
 
 StreamHandler = Callable[[ClientStream, bytes], Awaitable[None]]
@@ -117,7 +120,7 @@ class AsgiCall:
             "headers": list(self._head.fields.headers),
             "client": client,
             "server": server,
-            "extensions": {HANDOVER: self._handover},
+            "extensions": {HANDOVER: self._handover, HAS_ENDED: self._connection.stream.has_ended},
         }
 
     async def _receive(self) -> Message:

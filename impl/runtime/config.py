@@ -36,6 +36,8 @@ CLIENT_VARIABLES = frozenset({"ca", "client_certificate", "token", "url"})
 WILDCARD_HOSTS = ("0.0.0.0", "::")
 """Wildcard hosts. A node can listen on them, but a node that dials one reaches itself."""
 
+DEFAULT_WRITES_PER_S = 2000
+
 
 class ConfigError(Exception):
     """The configuration is invalid. The message names the file and each offending key."""
@@ -123,7 +125,7 @@ class NodeConfig(BaseModel):
     proxies: tuple[IpAddress, ...] = ()
     """Addresses of trusted reverse proxies. Their ``X-Forwarded-For`` header identifies the client for login rate
     limiting."""
-    user_writes_per_s: Annotated[int, Field(ge=0)] = 2000
+    user_writes_per_s: Annotated[int, Field(ge=0)] = DEFAULT_WRITES_PER_S
     """The per-user rate limit on this node, counting each message of a batch; 0 disables it. A client that waits for
     each response rarely reaches it."""
     tick_ms: Annotated[int, Field(ge=1, le=10_000)] = 10

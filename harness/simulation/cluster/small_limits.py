@@ -87,7 +87,7 @@ REFUSING: dict[str, tuple[float, ...]] = {
     "search_max_backlog": (0, 5),
     "leaderless_s": (0.5,),
     "max_cost_in_flight": (1, 10),
-    "read_cost_per_s": (200,),
+    "read_cost_per_s": (500,),
     "connections_max": (6, 9),  # more than the subscribers, whose long polls can hold a slot each
     "address_connections_max": (5,),
     "streams_max": (12,),

@@ -58,7 +58,7 @@ class EndpointGroup:
 
     def _step(self, cost: Cost, units: int = 0, timeout_s: float = 0.0) -> Turn:
         """Return a turn for one step of a request that has released its own. See ``Turn`` for the arguments."""
-        return Turn(self._context.quotas, self._turn.client, cost, units, timeout_s)
+        return Turn(self._context.quotas, self._turn.client, cost, units, timeout_s, self._turn.has_ended)
 
     async def _run(self, command: Command, consistency: Consistency = "linearizable") -> Reply:
         """Execute a command and return its reply. Raises ``Problem`` for a rejection."""

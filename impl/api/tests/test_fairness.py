@@ -11,8 +11,7 @@ from harness.chat.workloads.websocket_client import Socket
 from impl.api.app import create_app
 from impl.api.costs import BACKUP, CATCH_UP_STEP, JOB_STEP, READ, text_cost
 from impl.api.fast_path import FastPath
-from impl.api.quotas import DEFAULT_WRITES_PER_S as RATE
-from impl.api.quotas import REJECTION_PAUSE_S, Quotas
+from impl.api.quotas import LONG_WAIT_S, REJECTION_PAUSE_S, Quotas
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import FakeService, default_reply
 from impl.api.tests.subscription_server import Events, subscription_server
@@ -20,7 +19,10 @@ from impl.api.tests.test_subscriptions import heard
 from impl.api.tests.test_write_rate_limit import ANN, BOB, SEND, TEXT, limited, via_fast_path
 from impl.chat.commands import Done, DoneInPart
 from impl.http.tests.memory_net import PlainClient, request_bytes
+from impl.http.tests.test_sockets import connect as connect_to
+from impl.http.tests.test_sockets import serve
 from impl.node.service import NotDone, OutcomeUnknown
+from impl.runtime.config import DEFAULT_WRITES_PER_S as RATE
 from impl.runtime.limits import DEFAULT_LIMITS as LIMITS
 
 MENTIONS = "@a " * 50
@@ -212,3 +214,27 @@ async def test_a_request_that_is_pipelined_behind_a_long_poll_does_not_end_it(au
         await service.say("news")
         assert [item["text"] for item in (await client.answer()).json["items"]] == ["news"]
         assert (await client.answer()).json == {"status": "alive"}
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "quota", "executed"),
+    [("GET", "/v1/chats/9/members", "reads", 1), ("DELETE", "/v1/users/me/messages", "writes", 6)],
+)
+async def test_only_reads_are_dropped_if_their_clients_close_while_they_wait(method, path, quota, executed, nursery):
+    service, quotas = FakeService(), Quotas(RATE, replace(LIMITS, max_wait_s=60, request_timeout_s=120))
+    address = await nursery.start(serve, create_app(service, quotas=quotas), "127.0.0.1:0")
+    quota, clients = getattr(quotas, quota), [PlainClient(await connect_to(address)) for _ in range(6)]
+    assert quota.try_enter(-7, 0, LIMITS.max_cost_in_flight)
+    for client in clients:
+        await client.stream.send_all(request_bytes(method, path, Telegraft_User="7"))
+    while len(quota._waiting.get(-7, ())) < len(clients):
+        await trio.sleep(0.01)
+    for client in clients[1:]:
+        await client.stream.send_eof()
+    await trio.sleep(2 * LONG_WAIT_S)
+    quota.leave(-7, LIMITS.max_cost_in_flight)
+    statuses = [(await client.answer()).status for client in clients]
+    assert statuses == [200] * executed + [503] * (len(clients) - executed)
+    assert (len(service.commands), quota._in_flight) == (executed, {})
+    for client in clients:
+        await client.stream.aclose()

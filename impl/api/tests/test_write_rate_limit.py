@@ -8,7 +8,7 @@ import trio
 from impl.api.app import create_app
 from impl.api.fast_path import FastPath
 from impl.api.openapi import OPERATIONS
-from impl.api.quotas import DEFAULT_WRITES_PER_S, Quotas
+from impl.api.quotas import Quotas
 from impl.api.rate_limiter import RateLimiter
 from impl.api.tests.asgi import call, head_of
 from impl.api.tests.fake_service import FakeCluster, FakeService
@@ -19,6 +19,7 @@ from impl.chat.secrets import digest_of
 from impl.http import limits
 from impl.http.header_formats import token_of
 from impl.http.problems import TOO_MANY_REQUESTS, TOO_MANY_WRITES
+from impl.runtime.config import DEFAULT_WRITES_PER_S
 
 SEND, TEXT = "/v1/chats/9/messages/t", b'{"text":"a"}'
 LIMITED = [operation for operation in OPERATIONS if {TOO_MANY_WRITES, TOO_MANY_REQUESTS} & {*operation.problems}]
