@@ -28,13 +28,16 @@ WRITE = Cost(True, 1)
 JOB = Cost(True, 20, 32)  # its first step
 REVOCATION = Cost(True, 40, 32, per_session=True)
 READ = Cost(False, 4)
-LIST = Cost(False, 20, 64, per_kib=5)  # its items are small, and each is encoded by itself
+LIST = Cost(False, 20, 64, per_kib=12)  # its items are small, and each is encoded by itself
 MESSAGE_PAGE = Cost(False, 1, 64)
-SEARCH = Cost(False, 1000, 64)
+SEARCH = Cost(False, 1000, 64, per_kib=4)
 BACKUP = Cost(False, 8000)
 
 CATCH_UP_STEP = Cost(False, 125, 64)
 """One query of a subscriber that is behind. The query with which it finishes catching up costs ``READ``."""
+
+CHATS_PER_UNIT = 4
+"""A subscriber also pays for the chats that it follows, which are listed, indexed and later released one by one."""
 
 JOB_STEP = Cost(False, 100, 64)
 """One log entry of a job in several steps. It uses the quota for reads, so that the user can still send messages."""

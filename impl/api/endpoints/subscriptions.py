@@ -121,6 +121,7 @@ class SubscriptionEndpoints(EndpointGroup):
                 reply = await self._dispatcher().query(query, session_id, is_linearizable)
                 if isinstance(reply, Missed):
                     turn.charge(sum([len(event.message.text) for event in reply.events]) // costs.BYTES_PER_UNIT)
+                    turn.charge(len(reply.chats) // costs.CHATS_PER_UNIT)
                     turn.charge(costs.READ.units - costs.CATCH_UP_STEP.units if reply.is_all else 0)
                 return reply
         except Problem:  # a stream cannot respond with 429
