@@ -4,7 +4,7 @@ import hashlib
 import sqlite3
 import struct
 import threading
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from random import Random
 from types import SimpleNamespace
@@ -467,3 +467,14 @@ def test_an_import_inserts_many_rows_per_statement_before_it_has_indexes(tmp_pat
     assert schemas[0] == schemas[1]
     imported.close()
     new.close()
+
+
+def test_an_import_has_its_pages_written_back_before_the_final_sync(tmp_path, monkeypatch):
+    calls = []
+    monkeypatch.setattr(RealFile, "write_back", lambda _: calls.append("write back"))
+    monkeypatch.setattr(RealFile, "sync", lambda _: calls.append("sync"))
+    blocks = []
+    with closing(ChatStateMachine.open(":memory:")) as machine:
+        machine.export_snapshot(blocks.append)
+    prepare_state(tmp_path / "chat.db", blocks, machine.origin)
+    assert calls == ["write back"] * len(blocks) + ["sync"]
