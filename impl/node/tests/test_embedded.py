@@ -346,7 +346,8 @@ assert not loaded, loaded
 @pytest.mark.long
 @pytest.mark.skipif(sys.platform != "linux", reason="the harness tests other systems only on Linux")
 @pytest.mark.parametrize(
-    ("option", "verdict"), [("", "valid"), ("stale-reads", "invalid"), ("no-request-ids", "invalid")]
+    ("option", "verdict"),
+    [("", "valid"), ("stale-reads", "invalid"), pytest.param("no-request-ids", "invalid", marks=pytest.mark.slow)],
 )
 def test_the_example_under_the_harness(option, verdict, tmp_path):
     command = [sys.executable, "-P", "-m", "impl", "harness", "run"]

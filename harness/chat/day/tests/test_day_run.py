@@ -21,7 +21,7 @@ ENDING_S = 150.0
 """For a day that is interrupted to stop its nodes and to check what they did."""
 
 
-@pytest.mark.long
+@pytest.mark.slow  # the smoke tests run a shorter day in the gate
 def test_a_cluster_survives_a_short_day(tmp_path: Path) -> None:
     code, record = day(tmp_path, "--seed", "1", "--duration-scale", "0.1")
     assert record["history_verdict"] == "valid", record

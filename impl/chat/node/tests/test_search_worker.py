@@ -8,7 +8,7 @@ import trio
 from structlog.testing import capture_logs
 
 from impl.api.costs import SEARCH
-from impl.api.quotas import DEFAULT_WRITES_PER_S, Quotas, Turn
+from impl.api.quotas import Quotas, Turn
 from impl.chat import search_index
 from impl.chat.commands import CreateChat, DeleteChat, ForgetTexts, MaySearch, Rejected, Send, SendAbout
 from impl.chat.out_of_process import server
@@ -19,6 +19,7 @@ from impl.http.header_formats import ID_MAX
 from impl.node.service import NotDone
 from impl.node.tests.chatting import OFTEN, chatting
 from impl.node.tests.scripted_cluster import ask
+from impl.runtime.config import DEFAULT_WRITES_PER_S
 from impl.runtime.limits import Limits
 
 
