@@ -152,7 +152,7 @@ def _endpoint(
                     return result
                 encoded = result if isinstance(result, bytes) else result.model_dump_json().encode()
                 if not operation.cost.is_write:
-                    turn.charge(len(encoded) // costs.BYTES_PER_UNIT * operation.cost.per_kib)
+                    turn.charge(costs.response_cost(encoded, operation.cost))
             finally:  # or requests that never wait would never be in flight together
                 await trio.lowlevel.cancel_shielded_checkpoint()
         headers = {"Cache-Control": operation.cache_control}

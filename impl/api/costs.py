@@ -10,6 +10,10 @@ from impl.chat.store.mentions import MAX_MENTIONS
 BYTES_PER_UNIT = 1024
 """The bytes of a request or a response that cost one unit."""
 
+MAX_SURCHARGED_UNITS = 10_000
+"""The most to which ``Cost.per_kib`` raises the cost of a response. The next read can wait until such a debt is paid,
+so a client that reads one list at a time gets no 429."""
+
 
 class Cost(NamedTuple):
     """The cost of an operation, apart from the size of its request and its response."""
@@ -41,6 +45,12 @@ CHATS_PER_UNIT = 4
 
 JOB_STEP = Cost(False, 100, 64)
 """One log entry of a job in several steps. It uses the quota for reads, so that the user can still send messages."""
+
+
+def response_cost(body: bytes, cost: Cost) -> int:
+    """Return the cost of the response to a read."""
+    units = len(body) // BYTES_PER_UNIT
+    return max(units, min(units * cost.per_kib, MAX_SURCHARGED_UNITS))
 
 
 def text_cost(text: str) -> int:

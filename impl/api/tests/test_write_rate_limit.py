@@ -117,6 +117,13 @@ async def test_a_large_page_delays_the_next_read(is_fast, autojump_clock):
     assert trio.current_time() == pytest.approx(0.41, abs=0.02)  # 40 KiB at 100 units per second
 
 
+async def test_a_client_that_reads_long_lists_one_at_a_time_is_delayed_but_not_rejected(autojump_clock):
+    chats = tuple(commands.ChatSummary(n, "\N{BELL}" * 50, 1) for n in range(1, 5001))  # almost 2 MB
+    app = create_app(FakeService(lambda _: commands.Chats(chats, 1)), quotas=Quotas(DEFAULT_WRITES_PER_S))
+    assert [(await call(app, "GET", "/v1/users/me/chats")).status for _ in range(4)] == [200] * 4
+    assert trio.current_time() > 2
+
+
 async def test_anonymous_requests_are_limited_by_address_whatever_user_they_name(autojump_clock):
     app = create_app(FakeService(), quotas=limited(1, 60.0), proxies=["127.0.0.1"])
 
