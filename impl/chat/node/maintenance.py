@@ -91,6 +91,8 @@ class LogEraser:
 
     async def run(self) -> None:
         """Background task: periodically erase old entries. Raises ``StorageError``."""
+        if self._limit_s:  # a node that restarts often may never reach its first check
+            self._on_check(self._expired_ms())
         while self._limit_s:
             await trio.sleep(self._interval_s)
             await self.erase_once()

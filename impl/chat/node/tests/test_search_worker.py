@@ -179,6 +179,20 @@ async def test_deleted_words_leave_the_files_in_time_despite_a_restart(deleted, 
         assert await found(node, chat.user, "tea") == ["tea"]
 
 
+async def test_words_that_expired_while_the_node_was_down_leave_before_its_first_check(tmp_path, virtual_clock):
+    async with chatting(tmp_path, 1, limits=Limits(max_erase_s=32.0, search_index_period_s=0.1)) as chat:
+        await chat.send(chat.leader, "quagmire")
+        await trio.sleep(1)
+        await ask(chat.leader, ForgetTexts(chat.user, chat.user, 0))
+        await trio.sleep(1)
+        await chat.cluster.stop(1)
+        assert in_index_files(chat.cluster.machines[1], b"quagmire")
+        await trio.sleep(32)
+        await chat.cluster.start(1)
+        await trio.sleep(1)
+        assert not in_index_files(chat.cluster.machines[1], b"quagmire")
+
+
 @pytest.mark.parametrize("case", ["abandoned deletion", "stamps in the future"])
 async def test_deleted_words_leave_the_files_in_time(case, tmp_path, virtual_clock):
     limits = Limits(max_erase_s=4.0, search_index_period_s=0.2, step_units=1 if case == "abandoned deletion" else 9)
