@@ -6,6 +6,7 @@ thus includes snapshots and indexing for search, however rare or late, but not t
 
 from __future__ import annotations
 
+import math
 import os
 import re
 import statistics
@@ -25,7 +26,7 @@ import msgspec
 import trio
 
 from harness.bench.framework import BenchmarkError, Figure, interleave, run, timed
-from harness.bench.load.cluster import THIS_RELEASE, discover, fetch_counters, running
+from harness.bench.load.cluster import THIS_RELEASE, Counters, discover, fetch_counters, running
 from harness.bench.load.generator import Address
 from harness.chat.cluster import Cluster, Node, prepare_direct, prepare_node, url
 from harness.cluster.node import HOST
@@ -49,7 +50,7 @@ TIMEOUT_S = 900.0
 """How long a request is retried, or the nodes may stay busy."""
 
 IDLE_S, IDLE_SHARE = 0.5, 0.1
-"""Nodes are idle once each uses less than this share of a core for this long."""
+"""Nodes are idle once they use on average less than this share of a core for this long."""
 
 _unused_ids = count(10)
 
@@ -188,7 +189,7 @@ def measure(plan: Plan, folder: Path, report: Callable[[int, list[Figure]], None
             delete_s, _ = timed(partial(call, leader.http, "DELETE", "/v1/users/me/messages", leaver))
             figures.append(Figure(f"deleting a user's {DELETED_TEXTS} texts", delete_s * 1000, "ms", target=100))
             figures.append(Figure("peak RSS", max(map(_peak_rss_mb, nodes)), "MB", "below", 300))
-            report(sent, figures)
+            report(sent, [figure for figure in figures if not math.isnan(figure.value)])
             if time.monotonic() > deadline_s:
                 return
 
@@ -255,24 +256,28 @@ def _command(program: Sequence[str], *arguments: object) -> float:
 
 
 def _cpu_s_once_idle(nodes: Sequence[Node]) -> float:
-    """Wait until the nodes have finished their background work, and return the CPU time that they have used."""
-    before_s = -float("inf")
-    for _ in range(int(TIMEOUT_S / IDLE_S)):
-        used_s = sum(fetch_counters(node.http).cpu_s or 0 for node in nodes)
+    """Wait until the nodes have finished their background work, and return the CPU time that they have used, or NaN if
+    the system does not report it."""
+    before_s, deadline_s = math.nan, time.monotonic() + TIMEOUT_S
+    while time.monotonic() < deadline_s:
+        found = [fetch_counters(node.http) for node in nodes]
+        if any(one.cpu_s is None and one != Counters() for one in found):
+            return math.nan
+        used_s = sum(math.nan if one.cpu_s is None else one.cpu_s for one in found)  # a busy node may not respond
         if 0 <= used_s - before_s < IDLE_S * IDLE_SHARE * len(nodes):
             return used_s
         before_s = used_s
         time.sleep(IDLE_S)
-    raise BenchmarkError(f"the nodes are still busy {TIMEOUT_S:g} s after the last request")
+    raise BenchmarkError(f"the nodes are still busy, or do not respond, {TIMEOUT_S:g} s after the last request")
 
 
 def _peak_rss_mb(node: Node) -> float:
-    """Return a node's peak RSS, or its current RSS where the system does not report that."""
+    """Return a node's peak RSS, or NaN if the system does not report it."""
     assert node.process is not None
     with suppress(OSError):
         if match := re.search(r"VmHWM:\s*(\d+) kB", Path(f"/proc/{node.process.pid}/status").read_text()):
             return int(match[1]) * 1024 / 1e6
-    return (fetch_counters(node.http).memory_bytes or 0) / 1e6
+    return math.nan
 
 
 def _disk_bytes(folder: Path) -> int:

@@ -1,10 +1,13 @@
 """The sizes and the data of ``telegraft bench growth``."""
 
 import math
+from types import SimpleNamespace
 
 import pytest
 
 from harness.bench import growth
+from harness.bench.framework import BenchmarkError
+from harness.bench.load.cluster import Counters
 
 
 @pytest.mark.parametrize(
@@ -31,3 +34,21 @@ def test_a_fill_sends_distinct_messages_up_to_the_size_or_the_deadline(monkeypat
     assert any(message["text"].startswith("@user") for message in sent)
     population.fill(100_000, 0)
     assert 1001 < population.sent == len(sent) <= 1001 + growth.CONNECTIONS * growth.BATCH
+
+
+def test_a_node_that_does_not_respond_is_not_idle(monkeypatch):
+    samples = iter([None, None, 5.0, None, 7.0, 7.0])
+    monkeypatch.setattr(growth, "fetch_counters", lambda _: Counters(cpu_s=next(samples, None)))
+    monkeypatch.setattr(growth, "IDLE_S", 0.001)
+    nodes = [SimpleNamespace(http=None)]
+    assert growth._cpu_s_once_idle(nodes) == 7.0
+    monkeypatch.setattr(growth, "TIMEOUT_S", 0.01)
+    with pytest.raises(BenchmarkError, match="do not respond"):
+        growth._cpu_s_once_idle(nodes)
+
+
+def test_what_the_system_does_not_report_is_not_zero(monkeypatch):
+    monkeypatch.setattr(growth, "fetch_counters", lambda _: Counters(commits=1))
+    node = SimpleNamespace(http=None, process=SimpleNamespace(pid=0))
+    assert math.isnan(growth._cpu_s_once_idle([node]))
+    assert math.isnan(growth._peak_rss_mb(node))

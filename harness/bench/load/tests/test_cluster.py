@@ -21,6 +21,7 @@ from harness.bench.load.cluster import (
     tmpfs_warning,
 )
 from harness.bench.load.generator import Stats
+from harness.bench.load.noisy_neighbor import Noise
 from harness.bench.load.results import Load, NodeUsage, summarize_loads, summarize_run
 from harness.bench.load.runner import (
     run_checked_load,
@@ -181,6 +182,9 @@ def test_a_real_node_does_what_every_workload_asks(tmp_path, monkeypatch):
             assert all(map(workload.is_success, found)), (name, found)
             sent = [request.command.txn_id for request in asks if isinstance(request.command, commands.Send)]
             assert len(set(sent)) == len(sent)
+        noise = Noise(system.endpoints(), *system.workloads["noisy-neighbor"].neighbor)  # its load ignores every status
+        found = list(answers(parse_url(urls[0]), map(noise.next_request, range(8)), noise.new_codec(0)))
+        assert [answer[9:12] for answer in found] == [b"200"] * 8
         options = ["--workload", "send,read", "--clients", "2", "--seconds", "0.3", "--warm-up", "0", "--json"]
         result = runner.invoke(
             bench_app, ["load", "--cluster", urls[0], *options, "--out", str(tmp_path / "page.html")]
