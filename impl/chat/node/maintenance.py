@@ -31,6 +31,9 @@ MAX_IDLE_MS: Final = LOG_TIME_STEP_MS - 2 * int(LOG_TIME_CHECK_S * 1000)
 
 PROPOSAL_TIMEOUT_S: Final = 5.0
 
+FIRST_ERASURE_S: Final = 600.0
+"""The latest time of the first check after a start, so that a node that restarts within every hour erases too."""
+
 
 def try_commit(machine: AnyMachine) -> sqlite3.Error | None:
     """Commit the applied entries. Return any SQLite error: raising it here would stop the node."""
@@ -91,11 +94,13 @@ class LogEraser:
 
     async def run(self) -> None:
         """Background task: periodically erase old entries. Raises ``StorageError``."""
-        if self._limit_s:  # a node that restarts often may never reach its first check
-            self._on_check(self._expired_ms())
-        while self._limit_s:
-            await trio.sleep(self._interval_s)
+        if not self._limit_s:
+            return
+        self._on_check(self._expired_ms())
+        await trio.sleep(min(self._interval_s, FIRST_ERASURE_S))
+        while True:
             await self.erase_once()
+            await trio.sleep(self._interval_s)
 
     async def erase_once(self) -> None:
         """Start a new log segment, delete superseded snapshots, and compact away the entries older than ``age_ms``."""

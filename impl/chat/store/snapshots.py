@@ -447,8 +447,8 @@ def remove_leftovers(disk: Disk, path: Path) -> None:
 def place_database(disk: Disk, new: Path, path: Path) -> None:
     """Replace the closed database at ``path`` with the complete database ``new``. Raises ``OSError``.
 
-    After a crash at any point, either the old or the new database is intact. The old auxiliary files are durably
-    removed before the rename, because SQLite would replay them into the new database.
+    The old auxiliary files are durably removed before the rename, because SQLite would replay them into the new
+    database. A crash in between leaves the old one without its -wal file; it is behind the log, and is rebuilt.
     """
     _remove_all(disk, path, AUXILIARY_SUFFIXES)
     disk.sync_directory(path.parent)

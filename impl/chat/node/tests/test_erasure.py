@@ -4,6 +4,7 @@ import pytest
 import trio
 
 from impl.chat.commands import Send, SendAbout
+from impl.chat.node import maintenance
 from impl.chat.node.maintenance import HOUR_MS
 from impl.node.tests.chatting import chatting
 from impl.node.tests.scripted_cluster import ask
@@ -69,6 +70,18 @@ async def test_a_deleted_text_is_gone_in_time_with_occasional_writes_and_restart
         assert kept(chat.cluster, b"a secret") == []
         assert len(await chat.texts(await chat.cluster.leader())) == 3 + LIMIT_H
         assert max(node.statistics().persistence.log.segments for node in chat.cluster.nodes.values()) <= 2
+
+
+async def test_a_node_that_restarts_within_every_hour_erases_in_time(tmp_path, virtual_clock, monkeypatch):
+    monkeypatch.setattr(maintenance, "FIRST_ERASURE_S", 2.0)
+    async with chatting(tmp_path, 1, erase_hours=LIMIT_H) as chat:
+        await deleted(chat, "a secret")
+        for _ in range(LIMIT_H):
+            await chat.cluster.stop(1)
+            chat.cluster.machines[1].clock_ahead_ms += HOUR_MS
+            await chat.cluster.start(1)
+            await trio.sleep(3)
+        assert kept(chat.cluster, b"a secret") == []
 
 
 async def test_a_clock_that_was_ahead_does_not_delay_erasure(tmp_path, virtual_clock):
