@@ -144,12 +144,13 @@ class Turn:
         cost: Cost,
         units: int = 0,
         timeout_s: float = 0.0,
-        has_ended: Callable[[], bool] | None = None,
+        has_ended: Callable[[], bool] = lambda: False,
     ) -> None:
         """``units`` is the estimated cost, if above the declared one, and ``timeout_s`` replaces the usual wait.
-        ``has_ended`` returns whether the client has closed the connection; a write ignores it."""
+        ``has_ended`` returns whether the client has closed the connection."""
         self.client = client
-        self.has_ended = None if cost.is_write else has_ended
+        self.has_ended = has_ended
+        self._is_write = cost.is_write
         self.units = max(cost.units, units)
         self.waited_s = 0.0
         self._quota = quotas.writes if cost.is_write else quotas.reads
@@ -160,7 +161,7 @@ class Turn:
     async def __aenter__(self) -> Self:
         if self._weight and not self._quota.try_enter(self.client, self.units, self._weight):
             self.waited_s = await self._quota.enter(self.client, self.units, self._weight, self._timeout_s)
-            if self.waited_s >= LONG_WAIT_S and self.has_ended is not None and self.has_ended():
+            if self.waited_s >= LONG_WAIT_S and not self._is_write and self.has_ended():
                 self.charge(-min(self.units, self._quota.rate.burst))
                 self.release()
                 raise NotDone("overloaded", "the client closed the connection while the request waited for its quota")

@@ -78,9 +78,12 @@ class EndpointGroup:
         return expect(command, await self._finish(command, reply) if type(reply) is DoneInPart else reply, expected)
 
     async def _finish(self, command: Command, reply: Reply) -> Reply:
-        """Repeat a command that has done one step of its work until it has done all, and return the last reply."""
+        """Repeat a command that has done one step of its work until it has done all, and return the last reply. Stop
+        if the client has left, or its retry would race with this request, which may end the session that it uses."""
         try:
             while isinstance(reply, DoneInPart):
+                if self._turn.has_ended():
+                    raise NotDone("overloaded", "the client closed the connection")
                 if isinstance(command, ForgetTexts):
                     command = msgspec.structs.replace(command, after=reply.next)
                 self._turn.release()

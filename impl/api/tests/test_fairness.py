@@ -238,3 +238,12 @@ async def test_only_reads_are_dropped_if_their_clients_close_while_they_wait(met
     assert (len(service.commands), quota._in_flight) == (executed, {})
     for client in clients:
         await client.stream.aclose()
+
+
+async def test_a_deletion_stops_after_the_step_during_which_its_client_closes(nursery):
+    service = FakeService(lambda _: DoneInPart(1) if len(service.commands) < 20 else Done(), takes_s=0.01)
+    client = PlainClient(await connect_to(await nursery.start(serve, create_app(service), "127.0.0.1:0")))
+    async with client.stream:
+        await client.stream.send_all(request_bytes("DELETE", "/v1/users/me/messages", Telegraft_User="7"))
+        await client.stream.send_eof()
+        assert ((await client.answer()).status, len(service.commands)) == (504, 1)
