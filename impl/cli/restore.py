@@ -187,6 +187,6 @@ def main(config_path: Path, backup: Path, *, same_name: bool) -> int:
     also = f"; do the same for nodes {', '.join(map(str, others))} with the same backup" if others else ""
     print_confirmation(
         f"{config.data_dir} holds the state of cluster {header.cluster!r} up to entry {header.base.index}, as node "
-        f"{config.node_id} of cluster {config.cluster!r}{also}; then start"
+        f"{config.node_id} of cluster {config.cluster!r}{also}; then start the node{'s' if others else ''}"
     )
     return 0

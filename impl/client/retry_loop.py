@@ -245,7 +245,8 @@ class RetryingClient:
     async def _retry(self, request: Request, timeout_s: float, only: str | None) -> tuple[Attempt, int, int]:
         """Send a request repeatedly until the state machine replies; raise if it is invalid or time runs out. Return
         the last attempt, the number of attempts and the responding node's id. ``only`` restricts them to one URL."""
-        deadline = trio.current_time() + timeout_s
+        began_s = trio.current_time()
+        deadline = began_s + timeout_s
         attempts = 0
         maybe_applied = False
         failed_in_call: set[str] = set()
@@ -281,7 +282,8 @@ class RetryingClient:
             if not await self._back_off(attempts, deadline):
                 break
 
-        summary = f"{attempts} attempt{'s' if attempts > 1 else ''} in {timeout_s:g} s; last error: {attempt.detail}"
+        taken_s = round(trio.current_time() - began_s, 1)
+        summary = f"{attempts} attempt{'s' if attempts > 1 else ''} in {taken_s:g} s; last error: {attempt.detail}"
         if maybe_applied:
             raise OutcomeUnknown(summary, attempts=attempts, node=node)
         if attempt.outcome is AttemptOutcome.INVALID:

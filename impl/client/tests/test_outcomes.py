@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from impl.chat import commands
-from impl.client.outcomes import AttemptOutcome, of_error, of_response, of_timeout
+from impl.client.outcomes import AttemptOutcome, of_error, of_problem, of_response, of_timeout
 from impl.client.requests import request_of
 
 WRITE = request_of(commands.Send(7, 9, "t", "hello"))
@@ -127,3 +127,8 @@ async def test_a_connection_that_ends_before_the_response_is_unknown(said):
         port = listeners[0].socket.getsockname()[1]
         assert (await attempt_on(port)).outcome is UNKNOWN
         nursery.cancel_scope.cancel()
+
+
+def test_the_error_of_a_rate_limit_names_it():
+    attempt = of_problem(429, {"title": "Read rate limit exceeded", "detail": "Wait 1 s."})
+    assert attempt.detail == "Read rate limit exceeded. Wait 1 s."
