@@ -206,7 +206,9 @@ def figure_table(figures: Sequence[Figure]) -> Table:
 
 
 def format_number(value: float | None) -> str:
-    """Format a value with about three significant digits; None as ``?``."""
+    """Format a value with about three significant digits, or a count in full; None as ``?``."""
     if value is None:
         return "?"
+    if isinstance(value, int):
+        return f"{value:,}"
     return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.1f}" if abs(value) >= 10 else f"{value:.2f}"

@@ -158,6 +158,8 @@ class Population:
 def measure(plan: Plan, folder: Path, report: Callable[[int, list[Figure]], None]) -> None:
     """Run the benchmark in ``folder``, and pass each size and its figures to ``report``. Raises ``BenchmarkError``,
     ``HTTPException`` and ``OSError``."""
+    if plan.baseline and "telegraft" not in run("the baseline", [str(plan.baseline.absolute()), "--version"]).stdout:
+        raise BenchmarkError(f"{plan.baseline} is not a `telegraft` command: pass bin/telegraft of another environment")
     deadline_s = time.monotonic() + plan.minutes * 60
     cluster = prepare_direct(folder, nodes=plan.nodes, name="growth", options={"user_writes_per_s": 0})
     with running(cluster) as nodes:
@@ -174,13 +176,13 @@ def measure(plan: Plan, folder: Path, report: Callable[[int, list[Figure]], None
             search = partial(call, leader.http, "GET", f"/v1/search?text={population.words[500]}&limit=20", reader)
             search_s, (_, refusals) = timed(search)
             cpu_s += _cpu_s_once_idle(nodes)
-            sent = population.sent
+            sent, disk = population.sent, _disk_bytes(leader.data_dir)
             cpu_us = cpu_s / sent * 1e6
-            first_us = first_us or cpu_us
+            ratio, first_us = cpu_us / first_us if first_us else math.nan, first_us or cpu_us
             figures = [
                 Figure("CPU time per message", cpu_us, "µs"),
-                Figure("CPU time per message / that at the first size", cpu_us / (first_us or 1), "", target=1.2),
-                Figure("disk per message", _disk_bytes(leader.data_dir) / sent, "bytes"),
+                Figure("CPU time per message / that at the first size", ratio, "", target=1.2),
+                Figure("disk per message", disk / sent, "bytes", detail=f"{disk / 1e6:,.0f} MB with the fixed files"),
                 Figure("first search", search_s, "s"),
                 Figure("503s before the first search", refusals, "", target=0),
             ]
@@ -202,7 +204,7 @@ def _copy_figures(plan: Plan, size: int, leader: Node, folder: Path, read: Calla
         figures += [Figure("new node", seconds, "s"), Figure("peak RSS of the new node", rss_mb, "MB", "below", 300)]
     backup = folder / "backup"
     seconds = _command(THIS_RELEASE, "backup", backup, "--cluster", url(leader.http, None))
-    figures.append(Figure("backup", seconds, "s", detail=f"{backup.stat().st_size / 1e6:,.0f} MB"))
+    figures.append(Figure("backup", seconds, "s", detail=f"a file of {backup.stat().st_size / 1e6:,.1f} MB"))
     if size <= plan.copy_limit:
         with _restored(THIS_RELEASE, backup, read) as (_, seconds):
             figures.append(Figure("restore and first start", seconds, "s"))

@@ -1,6 +1,8 @@
 """The sizes and the data of ``telegraft bench growth``."""
 
 import math
+import sys
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -52,3 +54,9 @@ def test_what_the_system_does_not_report_is_not_zero(monkeypatch):
     node = SimpleNamespace(http=None, process=SimpleNamespace(pid=0))
     assert math.isnan(growth._cpu_s_once_idle([node]))
     assert math.isnan(growth._peak_rss_mb(node))
+
+
+def test_a_baseline_that_is_another_program_is_refused_first(tmp_path):
+    with pytest.raises(BenchmarkError, match="is not a `telegraft` command"):
+        growth.measure(growth.Plan(1, 1, 1, 0, Path(sys.executable), 1, quick=True), tmp_path, print)
+    assert not any(tmp_path.iterdir())
