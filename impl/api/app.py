@@ -142,10 +142,8 @@ def _endpoint(
             await require_no_body(request)
         arguments = {name: parameter.read(request) for name, parameter in operation.arguments.items()}
         body = b"" if operation.request is None else await read_body(request, operation.body_max_bytes)
-        client, has_ended = (
-            client_of(request, caller),
-            request.scope.get("extensions", {}).get(HAS_ENDED, lambda: False),
-        )
+        client = client_of(request, caller)
+        has_ended = request.scope.get("extensions", {}).get(HAS_ENDED, lambda: False)
         async with Turn(context.quotas, client, operation.cost, costs.body_cost(body), has_ended=has_ended) as turn:
             try:
                 if operation.request is not None:
