@@ -182,8 +182,9 @@ class SessionCaller:
             return failed("fail", request, "no-session", "no time was left for the request", 0, 0)
         completion = await self._caller.call(f, request, node=node, timeout_s=deadline - began_s, token=client.token)
         if (reason := completion.reply.get("reason")) in ("session-ended", "session-needed"):
-            if self._client is client:  # a user with many sessions loses the oldest: the next call logs in again
-                self._client = None
+            if self._client is not client:  # a concurrent call has replaced the session, and ended this one
+                return await self.call(f, request, node=node, timeout_s=max(deadline - trio.current_time(), 0))
+            self._client = None  # a user with many sessions loses the oldest: the next call logs in again
             return failed("fail", request, str(reason), "", 0, 0)
         if completion.outcome == "ok":
             self._note("used", client, began_s, int(completion.value.get("node", 0)))

@@ -112,3 +112,21 @@ async def test_a_client_whose_session_was_ended_logs_in_again(monkeypatch, autoj
         if len(outcomes) == 1:
             server.live.clear()
     assert outcomes == ["ok", "fail", "ok"]
+
+
+async def test_a_call_is_repeated_if_a_concurrent_one_replaces_its_session(monkeypatch, autojump_clock):
+    monkeypatch.setattr(sessions, "CHANGED_ONE_IN", 1000)
+    monkeypatch.setattr(sessions, "CLIENT_ERRORS", (trio.TooSlowError,))
+    server, log = Server(), SessionLog()
+    lane, call = SessionCaller(server, log, random.Random(1)), server.call
+
+    async def overtaken(*arguments, **options):
+        server.call = call
+        with monkeypatch.context() as patch:
+            patch.setattr(sessions, "LOGGED_IN_ONE_IN", 1)
+            await lane.call("list_chats", {"actor": "7"}, node=None, timeout_s=5.0)
+        return await call(*arguments, **options)
+
+    server.call = overtaken
+    assert (await lane.call("list_chats", {"actor": "7"}, node=None, timeout_s=60.0)).outcome == "ok"
+    assert [event.what for event in log.events] == ["ended", "used", "used"]
