@@ -514,7 +514,7 @@ class CheckedClient(Client):
     async def _send_batch(self, sends: Sequence[commands.Send], request: Request) -> list[SendOutcome]:
         with _collected_attempts(_CALLS.get()) as parts:
             results = await super()._send_batch(sends, request)
-        for send, result in zip(sends, results, strict=True):
+        for send, result in _conclusions(sends, results):
             fields = send.chat_id, send.txn_id, send.text
             own = [part for part in parts if part.commands and part.commands[0][1:-1] == fields]
             if isinstance(result, commands.Posted) and not any(part.outcome == "done" for part in own):
@@ -534,6 +534,16 @@ class CheckedClient(Client):
         if part and (isinstance(result, NotDone | RequestInvalid) or is_inconclusive):
             detail = f"the client reports {shortened(repr(result), 60)}, but an attempt may have had an effect"
             self._journal.fail("client-conclusion", detail, _events(part, parts[-1]))
+
+
+def _conclusions(
+    sends: Sequence[commands.Send], results: Sequence[SendOutcome]
+) -> list[tuple[commands.Send, SendOutcome]]:
+    """Pair a batch's messages with their results. Leave out one that was not done if an identical one has another
+    result, because their attempts cannot be told apart."""
+    pairs = [*zip(sends, results, strict=True)]
+    answered = [send for send, result in pairs if not isinstance(result, NotDone)]
+    return [(send, result) for send, result in pairs if not (isinstance(result, NotDone) and send in answered)]
 
 
 @contextmanager

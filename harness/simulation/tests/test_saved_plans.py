@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.simulation.checks import attempts
 from harness.simulation.cluster import nemesis, probes
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.search.replay import load_plan
@@ -21,6 +22,12 @@ PLANS = Path(__file__).with_name("plans")
 
 # The name of a plan: the function that had the bug, its correct and its wrong text, and the property that then fails.
 BUGS = {
+    "checker_confused_two_copies_of_a_message": (
+        attempts._conclusions,
+        "send in answered",
+        "False",
+        "client-conclusion",
+    ),
     "eraser_compacted_with_snapshot_ahead_of_state": (
         snapshots.Snapshotter.cover,
         "self._newest_index <= reached",
