@@ -23,7 +23,7 @@ import msgspec
 from impl.chat.commands import Message, Session
 from impl.chat.store import mentions
 from impl.chat.store.change_log import ChangeLog, MessageRow
-from impl.chat.store.mentions import INSERT_MENTION, WITH_MENTIONS, names_in
+from impl.chat.store.mentions import INSERT_MENTIONS, WITH_MENTIONS, names_as_json
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 MESSAGE_CHARACTERS: Final = 500
@@ -229,7 +229,7 @@ class TableCache:
         if self._changes.is_enabled:
             self._changes.message(row)
         if "@" in text and kind in WITH_MENTIONS:
-            self._new_mentions += ((message_id, chat_id, seq, name, author) for name in names_in(text))
+            self._new_mentions.append((message_id, chat_id, seq, names_as_json(text), author))
 
     def add_messages(self, rows: Sequence[MessageRow]) -> None:
         """Buffer one or more messages as ``add_message`` does. All must belong to one chat whose length is cached."""
@@ -263,7 +263,7 @@ class TableCache:
             insert_messages(self._connection, self._new_messages)
             self._new_messages = []
         if self._new_mentions:
-            self._connection.executemany(INSERT_MENTION, self._new_mentions)
+            self._connection.executemany(INSERT_MENTIONS, self._new_mentions)
             self._new_mentions = []
         if self._new_responses:
             insert_responses(self._connection, self._new_responses)

@@ -18,6 +18,8 @@ from collections.abc import Iterable, Sequence
 from itertools import islice
 from typing import Any, Final
 
+import msgspec
+
 MAX_MENTIONS: Final = 50
 """The number of mentions that count in one message."""
 
@@ -38,10 +40,12 @@ TABLES: Final = (
     "CREATE TABLE IF NOT EXISTS follows (applied_index INTEGER NOT NULL) STRICT",
 )
 
-INSERT_MENTION: Final = """
+INSERT_MENTIONS: Final = """
     INSERT OR FAIL INTO mentions (message_id, chat_id, seq, username)
-    SELECT ?, ?, ?, username FROM users WHERE username = ? AND user_id != ?
+    SELECT ?, ?, ?, username FROM json_each(?) CROSS JOIN users ON username = value AND user_id != ?
 """
+"""Inserts all mentions of one message. Each statement releases the GIL, which a busy thread may then keep for
+milliseconds, so one statement per name would stall the event loop."""
 
 MARK_MENTIONS_CURRENT: Final = "UPDATE follows SET applied_index = ?"
 """Marks the mentions as current; part of every transaction that applies entries."""
@@ -54,12 +58,17 @@ def names_in(text: str) -> Iterable[str]:
     return islice(dict.fromkeys(match[1].rstrip("._-").lower() for match in _MENTION.finditer(text)), MAX_MENTIONS)
 
 
+def names_as_json(text: str) -> str:
+    """Return ``names_in`` as a JSON array."""
+    return msgspec.json.encode([*names_in(text)]).decode()
+
+
 def remove(connection: sqlite3.Connection, selection: str, values: Sequence[int]) -> None:
     """Delete the mentions in the messages that the SQL after ``FROM messages`` selects. Call it before erasing them."""
     texts = connection.execute(f"SELECT message_id, text FROM messages {selection} AND instr(text, '@')", values)
     connection.executemany(
-        "DELETE FROM mentions WHERE username = ? AND message_id = ?",
-        ((name, message_id) for message_id, text in texts for name in names_in(text)),
+        "DELETE FROM mentions WHERE username IN (SELECT value FROM json_each(?)) AND message_id = ?",
+        ((names_as_json(text), message_id) for message_id, text in texts),
     )
 
 
@@ -77,12 +86,11 @@ def rebuild_if_stale(connection: sqlite3.Connection) -> None:
 def add(connection: sqlite3.Connection, messages: Iterable[tuple[Any, ...]]) -> None:
     """Record the mentions in these rows of the table ``messages``."""
     found = (
-        (message_id, chat_id, seq, name, author)
+        (message_id, chat_id, seq, names_as_json(text), author)
         for message_id, chat_id, seq, kind, author, _, text in messages
         if "@" in text and kind in WITH_MENTIONS
-        for name in names_in(text)
     )
-    connection.executemany(INSERT_MENTION, found)
+    connection.executemany(INSERT_MENTIONS, found)
 
 
 def mark_current(connection: sqlite3.Connection, index: int) -> None:

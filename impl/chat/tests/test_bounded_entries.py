@@ -167,3 +167,19 @@ def test_earlier_releases_refuse_a_state_only_if_members_are_guests_implicitly(l
         assert decode_header(next(read_blocks(blocks))).format == snapshot_format
         for one in (machine, copy):
             assert one.database.conn.execute("PRAGMA user_version").fetchone() == (version,)
+
+
+def test_the_statements_for_a_text_do_not_grow_with_its_mentions():
+    """Each statement releases the GIL, and waits for it if another thread is busy."""
+    counts = []
+    for names in 1, SMALL:
+        with closing(loaded(SMALL)) as machine:
+            statements = []
+            machine.database.conn.set_trace_callback(statements.append)
+            run(machine, commands.Send(QUIET, EMPTY, "t", " ".join(f"@u{7 + n}" for n in range(names))))
+            count = "SELECT count(*) FROM mentions WHERE chat_id = ?"
+            assert machine.database.conn.execute(count, (EMPTY,)).fetchone() == (names,)
+            run(machine, commands.ForgetTexts(QUIET, QUIET, 0), limit=1000)
+            assert machine.database.conn.execute(count, (EMPTY,)).fetchone() == (0,)
+            counts.append(len(statements))
+    assert counts[0] == counts[1]
