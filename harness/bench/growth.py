@@ -178,7 +178,8 @@ def measure(plan: Plan, folder: Path, report: Callable[[int, list[Figure]], None
             cpu_s += _cpu_s_once_idle(nodes)
             sent, disk = population.sent, _disk_bytes(leader.data_dir)
             cpu_us = cpu_s / sent * 1e6
-            ratio, first_us = cpu_us / first_us if first_us else math.nan, first_us or cpu_us
+            ratio = cpu_us / first_us if first_us else math.nan
+            first_us = first_us or cpu_us
             figures = [
                 Figure("CPU time per message", cpu_us, "µs"),
                 Figure("CPU time per message / that at the first size", ratio, "", target=1.2),

@@ -159,12 +159,12 @@ class Snapshotter:
                 self._due = trio.Event()
 
     async def take(self, attempts: int = 1) -> Snapshot | None:
-        """Take a snapshot and compact the log. Return the newest snapshot, or None on failure. Of the ``attempts``,
-        each follows one that the state machine abandoned."""
+        """Take a snapshot and compact the log. Return the newest snapshot, or None on failure. If the state machine
+        abandons the snapshot, start again, up to ``attempts`` times in all."""
         for _ in range(attempts):
             try:
                 return await self._try_to_take()
-            except (DiskFull, FileNotFoundError, SnapshotAbandoned) as error:  # the second: its draft was removed
+            except (DiskFull, FileNotFoundError, SnapshotAbandoned) as error:  # a draft can be removed meanwhile
                 self._counters.failed += 1
                 log.warning("snapshot failed; will retry", error=str(error))
                 if not isinstance(error, SnapshotAbandoned):

@@ -37,6 +37,7 @@ WILDCARD_HOSTS = ("0.0.0.0", "::")
 """Wildcard hosts. A node can listen on them, but a node that dials one reaches itself."""
 
 DEFAULT_WRITES_PER_S = 2000
+"""The default of ``user_writes_per_s``."""
 
 
 class ConfigError(Exception):

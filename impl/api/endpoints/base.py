@@ -78,8 +78,10 @@ class EndpointGroup:
         return expect(command, await self._finish(command, reply) if type(reply) is DoneInPart else reply, expected)
 
     async def _finish(self, command: Command, reply: Reply) -> Reply:
-        """Repeat a command that has done one step of its work until it has done all, and return the last reply. Stop
-        if the client has left, or its retry would race with this request, which may end the session that it uses."""
+        """Repeat a command that runs in steps until it is done, and return the last reply.
+
+        Stop if the client disconnects. Otherwise this request could end the session that the client's retry needs.
+        """
         try:
             while isinstance(reply, DoneInPart):
                 if self._turn.has_ended():

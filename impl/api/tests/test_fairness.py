@@ -247,3 +247,14 @@ async def test_a_deletion_stops_after_the_step_during_which_its_client_closes(nu
         await client.stream.send_all(request_bytes("DELETE", "/v1/users/me/messages", Telegraft_User="7"))
         await client.stream.send_eof()
         assert ((await client.answer()).status, len(service.commands)) == (504, 1)
+
+
+async def test_a_subscriber_pays_for_the_chats_that_it_follows(monkeypatch, autojump_clock):
+    debts_s = []
+    for chats_per_unit in 1000, 1:
+        monkeypatch.setattr("impl.api.costs.CHATS_PER_UNIT", chats_per_unit)
+        async with subscription_server(LIMITS, quotas := limited(0, 0.0, reads=(1000, 1.0))) as (service, connect):
+            request = request_bytes("GET", "/v1/sync?wait=0", Telegraft_User=str(service.bob))
+            assert (await PlainClient(connect()).ask(request)).status == 200
+            debts_s.append(quotas.reads.rate.take(-service.bob, 1000))
+    assert debts_s[1] - debts_s[0] == pytest.approx(1, abs=0.1)

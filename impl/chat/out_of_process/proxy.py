@@ -137,7 +137,7 @@ class StateMachineProxy(BaseStateMachine):
         self._process = process
         self._program = program
         self._channel: Channel[Response] | None = None
-        self._side_channels: dict[type, Channel[Response]] = {}  # of the last ``_call_aside``, by type of request
+        self._side_channels: dict[type, Channel[Response]] = {}  # of the last ``_call_separately``, by type of request
         self._is_open = False  # the process has the database open
         self._credit_bytes = 0
         self.progress = StateMachineStatistics(0, 0, 0, 0, 0, 0)  # this and the next three: see ``_cache_status``
@@ -354,16 +354,16 @@ class StateMachineProxy(BaseStateMachine):
         return ReaderProxy(channel, pinned.applied_index)
 
     def search_step(self, query: SearchQuery | None, expired_ms: int) -> tuple[FoundMessages | None, IndexStatus]:
-        """Run ``SearchIndex.step`` in the process; see ``_call_aside``."""
-        result = self._call_aside(protocol.Search(query, expired_ms))
+        """Run ``SearchIndex.step`` in the process; see ``_call_separately``."""
+        result = self._call_separately(protocol.Search(query, expired_ms))
         return result.found, result.status
 
     def large_query(self, query: Query) -> Reply:
-        """Answer a query from the state as last committed; see ``_call_aside``."""
-        reply: Reply = self._call_aside(protocol.RunLargeQuery(query)).reply
+        """Answer a query from the state as last committed; see ``_call_separately``."""
+        reply: Reply = self._call_separately(protocol.RunLargeQuery(query)).reply
         return reply
 
-    def _call_aside(self, request: Request) -> Any:
+    def _call_separately(self, request: Request) -> Any:
         """Make a request on a connection of its own, while another thread may use the proxy. Raises ``sqlite3.Error``
         and ``OSError``."""
         with closing(Channel(self._process.connect_if_running(), protocol.response_decoder)) as channel:
