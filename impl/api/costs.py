@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from impl.chat.store.mentions import MAX_MENTIONS
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 BYTES_PER_UNIT = 1024
 """The bytes of a request or a response that cost one unit."""
@@ -40,11 +41,28 @@ BACKUP = Cost(False, 8000)
 CATCH_UP_STEP = Cost(False, 125, 64)
 """One query of a subscriber that is behind. The query with which it finishes catching up costs ``READ``."""
 
+MIN_CATCH_UP_UNITS = 25
+"""What such a query costs however little it reads."""
+
 CHATS_PER_UNIT = 4
 """A subscriber also pays for the chats that it follows, which are listed, indexed and later released one by one."""
 
 JOB_STEP = Cost(False, 100, 64)
 """One log entry of a job in several steps. It uses the quota for reads, so that the user can still send messages."""
+
+
+def catch_up_cost(limits: Limits) -> Cost:
+    """Return ``CATCH_UP_STEP`` scaled to the size of a step.
+
+    A search of the user's chats starts over with each connection. If smaller steps cost as much as full ones, the rate
+    limit could make it last longer than any of the client's connections.
+    """
+    size = min(
+        limits.catch_up_rows / DEFAULT_LIMITS.catch_up_rows,
+        limits.catch_up_chats / DEFAULT_LIMITS.catch_up_chats,
+        limits.read_events / DEFAULT_LIMITS.read_events,
+    )
+    return CATCH_UP_STEP._replace(units=max(round(CATCH_UP_STEP.units * size), MIN_CATCH_UP_UNITS))
 
 
 def response_cost(body: bytes, cost: Cost) -> int:

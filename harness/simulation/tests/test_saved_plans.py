@@ -10,6 +10,7 @@ from harness.simulation.checks import attempts
 from harness.simulation.cluster import nemesis, probes
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.search.replay import load_plan
+from impl.api import costs
 from impl.api.auth import sessions
 from impl.api.endpoints import subscriptions
 from impl.chat.commands import replies
@@ -77,6 +78,7 @@ BUGS = {
         "False",
         "client-conclusion",
     ),
+    "small_catch_up_steps_starved_subscriber": (costs.catch_up_cost, " * size", "", "liveness"),
     "subscriber_of_refused_websocket_leaked": (
         subscriptions.SubscriptionEndpoints._read_or_close,
         "subscriber.close()",

@@ -115,14 +115,15 @@ class SubscriptionEndpoints(EndpointGroup):
 
     async def _query_in_turn(self, query: CatchUp | ListMembers, session_id: int, is_linearizable: bool) -> Reply:
         """Run one query of a subscriber within its user's quota. Raises ``NotDone``."""
+        cost = costs.catch_up_cost(self._context.environment.limits)
         try:
-            async with self._step(costs.CATCH_UP_STEP, timeout_s=self._context.request_timeout_s) as turn:
+            async with self._step(cost, timeout_s=self._context.request_timeout_s) as turn:
                 await trio.lowlevel.checkpoint()  # or queries that never wait would never be in flight together
                 reply = await self._dispatcher().query(query, session_id, is_linearizable)
                 if isinstance(reply, Missed):
                     turn.charge(sum([len(event.message.text) for event in reply.events]) // costs.BYTES_PER_UNIT)
                     turn.charge(len(reply.chats) // costs.CHATS_PER_UNIT)
-                    turn.charge(costs.READ.units - costs.CATCH_UP_STEP.units if reply.is_all else 0)
+                    turn.charge(costs.READ.units - cost.units if reply.is_all else 0)
                 return reply
         except Problem:  # a stream cannot respond with 429
             raise NotDone("overloaded", "the caller has exceeded the rate limit for reads") from None
