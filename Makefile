@@ -21,7 +21,7 @@ export PYTHONPYCACHEPREFIX := $(CURDIR)/$(VENV)/compiled
 
 .DEFAULT_GOAL := help
 .PHONY: help setup setup-newest-python demo simulate soak verify nightly mutation lint check style types clean
-.PHONY: test test-default test-long test-smoke test-newest-python test-slow test-browser
+.PHONY: test test-default test-long test-smoke test-newest-python test-slow test-browser test-deploy
 
 help:
 	@echo "make demo          30 s of chat on three real nodes under random faults, then the verdict"
@@ -35,6 +35,7 @@ help:
 	@echo "make nightly       fresh seeds, the slow tier, mutation testing and large models (MINUTES=30, SEED=random)"
 	@echo "make test-slow     the slow tier, an hour or more (SHARE=2/3: its second third)"
 	@echo "make test-browser  the web UI in Chromium while a node is killed (Debian: apt install chromium)"
+	@echo "make test-deploy   the files in deploy/, with nginx, Prometheus and validators; see docs/deployment.md"
 	@echo "make mutation      mutation testing, up to half an hour; see docs/mutation.md"
 	@echo "make check         linters, types and import rules only"
 	@echo "make setup         create the virtual environment in $(VENV), with the development tools"
@@ -118,6 +119,9 @@ test-browser: $(READY)
 	@$(BIN)/python -c "import playwright" 2> /dev/null || $(BIN)/python -m pip install --disable-pip-version-check \
 		--quiet --constraint constraints.txt --editable '.[browser]'
 	$(BIN)/python -m harness.tools.browser_check
+
+test-deploy: $(READY)
+	$(BIN)/python -m pytest -m deploy -rs -o faulthandler_timeout=$(TEST_LIMIT_S)
 
 mutation: $(READY)
 	$(BIN)/python -m harness.mutation

@@ -109,6 +109,7 @@ def test_keys_of_the_configuration_exist_and_have_the_documented_defaults() -> N
     text = TEXTS["docs/operating.md"]
     (example,) = re.findall(r"```toml\n(.*?)```", text, re.DOTALL)
     assert NodeConfig(**tomllib.loads(example)).node_id == 1
+    text = TEXTS["docs/configuration.md"]
     (table,) = re.findall(r"^\| option \| default \| meaning \|\n(.*?)\n\n", text, re.DOTALL | re.MULTILINE)
     rows = re.findall(r"^\| (`[^|]*) \| ([^|]*) \|", table, re.MULTILINE)
     told = [(key, default) for keys, default in rows for key in re.findall(r"`([a-z_]+)`", keys)]

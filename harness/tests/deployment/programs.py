@@ -1,0 +1,25 @@
+"""Finds the files in ``deploy/`` and the optional programs that test them."""
+
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+
+DEPLOY = Path(__file__).parents[3] / "deploy"
+
+SOURCES = {
+    "chromium": "apt install chromium",
+    "docker-compose": "micromamba install -c conda-forge docker-compose",
+    "ip": "apt install iproute2",
+    "nginx": "apt install nginx-light",
+    "prometheus": "apt install prometheus",
+    "promtool": "apt install prometheus",
+    "systemd-analyze": "apt install systemd",
+}
+
+
+def program(name):
+    """Return the path of a program, or skip the test and say how to install it."""
+    path = shutil.which(name, path=os.pathsep.join([*os.get_exec_path(), "/usr/sbin"]))
+    return path or pytest.skip(f"needs {name}: {SOURCES[name]}")
