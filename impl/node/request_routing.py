@@ -108,7 +108,7 @@ class RequestRouter:
         self.max_open = self._limits.max_open_requests
 
     def register(self, kind: RequestKind[Any, Any]) -> None:
-        """Accept forwarded requests of an application-defined kind. Kinds 0 to 3, 101 and 102 are reserved."""
+        """Accept forwarded requests of an application-defined kind. Kinds 0 to 3 and 101 to 104 are reserved."""
         self._kinds[kind.number] = kind
 
     # --- client requests ---------------------------------------------------------------------------------------------

@@ -6,7 +6,7 @@ Every request ends in one of three ways: with a response, with ``NotDone`` (no e
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import Literal, NamedTuple, Protocol, TypeAlias
 
@@ -73,6 +73,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
     certificate_days: int | None = None  # days until the first certificate expires; None without TLS
     write_ms: float | None = None  # latency of the last sampled write on this leader
     snapshot_progress_bytes: int = 0  # grows while a snapshot is written, received, verified or imported
+    version: str = ""  # of Telegraft; empty if unknown
 
 
 class Leadership(NamedTuple):
@@ -84,6 +85,17 @@ class Leadership(NamedTuple):
     leader_url: str  # the leader's HTTP address; empty if unknown
 
 
+class MemberHealth(msgspec.Struct, frozen=True):
+    """The health of one member, as the leader sees it. None means unknown, as do the defaults, which stand for a leader
+    of an earlier release. See ``impl.node.member_health``."""
+
+    state: str = "unknown"  # or "healthy", "lagging", "disk-full", "unreachable"
+    reachable: bool | None = None
+    last_contact_ms: int | None = None  # time since it last answered this leader
+    applied_index: int | None = None  # as it last reported
+    version: str | None = None
+
+
 class MemberView(msgspec.Struct, frozen=True):
     """One member, as the leader sees it."""
 
@@ -93,7 +105,10 @@ class MemberView(msgspec.Struct, frozen=True):
     url: str  # client address
     role: str  # "voter", "learner", "joining" (votes once the change is done) or "leaving" (votes until then)
     match_index: int  # last entry known to be durable on the member; 0 if unknown
-    behind: int  # entries that it lacks, plus those that it has not applied while it is catching up
+    behind: (
+        int  # entries that it lacks, plus those that it has not applied while catching up; at least 1 if unreachable
+    )
+    health: MemberHealth = MemberHealth()
 
 
 class ClusterView(msgspec.Struct, frozen=True):
@@ -108,6 +123,17 @@ class ClusterView(msgspec.Struct, frozen=True):
     last_index: int
     members: tuple[MemberView, ...]
     configuration_term: int = 0  # term of that entry; 0 if committed long ago and no longer known
+
+
+def cluster_status(
+    members: Sequence[tuple[str, str]], *, changing: bool
+) -> Literal["healthy", "degraded", "unavailable"]:
+    """Return the overall health of a cluster that has a leader, given the role and the state of each member."""
+    for voters in (("voter", "joining"), ("voter", "leaving")):  # a change needs a majority of both sets
+        states = [state for role, state in members if role in voters]
+        if 2 * sum(state in ("healthy", "lagging", "unknown") for state in states) <= len(states):
+            return "unavailable"
+    return "degraded" if changing or any(state != "healthy" for _, state in members) else "healthy"
 
 
 class BackupView(msgspec.Struct, frozen=True):
@@ -129,8 +155,9 @@ class BackupReader(NamedTuple):
 class ClusterService(Protocol):
     """The administrative operations of a node."""
 
-    async def cluster(self, *, timeout_s: float) -> ClusterView:
-        """Return the members and their replication progress. Raises ``NotDone``."""
+    async def cluster(self, *, timeout_s: float, confirm: bool = False) -> ClusterView:
+        """Return the members with their health and replication progress. With ``confirm``, the leader first waits for
+        their answers to a heartbeat. Raises ``NotDone``."""
         ...
 
     async def reconfigure(

@@ -163,6 +163,7 @@ class _Link:
         self._idle: DirectSocket | None = None  # the connected socket, while no send is in progress
         self._up = False
         self._next_overflow_report_s = -math.inf
+        self._is_unresolvable = False  # at the last lookup
         self._lookup = trio.CapacityLimiter(1)
         self._peer_dialed_in = trio.Event()  # since the last attempt to connect began
         self._connections = self._sent = self._sent_bytes = self._dropped = 0
@@ -258,7 +259,7 @@ class _Link:
         return None
 
     async def _addresses(self) -> list[str]:
-        """Resolve the peer's host name, with no timeout. Return an empty list on failure."""
+        """Resolve the peer's host name, with no timeout. Return an empty list on failure, and log the first."""
         with suppress(ValueError):
             ipaddress.ip_address(self._host)
             return [self._host]
@@ -268,8 +269,14 @@ class _Link:
                 abandon_on_cancel=True,  # shutdown must not wait for the resolver
                 limiter=self._lookup,
             )
-        except (OSError, UnicodeError):
+        except (OSError, UnicodeError) as error:
+            if not self._is_unresolvable:
+                log.warning("peer name cannot be resolved", peer=self._peer, host=self._host, error=str(error))
+            self._is_unresolvable = True
             return []
+        if self._is_unresolvable:
+            log.info("peer name resolves again", peer=self._peer, host=self._host)
+        self._is_unresolvable = False
         return [str(address[0]) for *_, address in found]
 
     async def _use(self, stream: PeerStream) -> None:

@@ -26,8 +26,18 @@ class ClusterEndpoints(EndpointGroup):
 
     @Operation("GET", "/v1/cluster", problems=(problems.CHANGE_REFUSED, problems.NOT_FOUND), admin_only=True)
     async def cluster(self) -> schemas.Cluster:
-        """Get the members and their replication progress, as seen by the leader. Works through any node."""
-        return schemas.cluster(await self._cluster.cluster(timeout_s=self._request_timeout_s))
+        """Get the members with their health and replication progress, as seen by the leader. Works through any node."""
+        return schemas.cluster(await self._cluster.cluster(timeout_s=self._request_timeout_s, confirm=True))
+
+    @Operation(
+        "GET",
+        "/v1/cluster/health",
+        problems=(problems.CHANGE_REFUSED, problems.NOT_DONE, problems.NOT_FOUND),
+        is_public=True,
+    )
+    async def cluster_health(self) -> schemas.ClusterHealth:
+        """Get the same with an overall `status`. Needs no token. Fails with 503 if the node reaches no leader."""
+        return schemas.cluster_health(await self._cluster.cluster(timeout_s=self._request_timeout_s, confirm=True))
 
     @Operation("POST", "/v1/cluster/changes", problems=(problems.CHANGE_REFUSED, problems.NOT_FOUND), admin_only=True)
     async def change_cluster(self, body: schemas.ClusterChange) -> schemas.ClusterChanged:

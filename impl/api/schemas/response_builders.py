@@ -12,10 +12,10 @@ from typing import Any
 
 import msgspec
 
-from impl.api.schemas.responses import Cluster, ListedChat, MemberState, OwnChat, Status
+from impl.api.schemas.responses import Cluster, ClusterHealth, ListedChat, MemberState, OwnChat, Status
 from impl.chat import commands
 from impl.chat.snowflake import unix_ms
-from impl.node.service import ClusterView, NodeStatus
+from impl.node.service import ClusterView, MemberView, NodeStatus, cluster_status
 
 MESSAGE_CACHE_SIZE = 1024
 """Size of the cache of encoded messages, since members read the same recent ones. At 4,000 characters each it takes 32
@@ -145,8 +145,15 @@ def status(node: NodeStatus) -> Status:
 
 
 def cluster(view: ClusterView) -> Cluster:
-    members = tuple(
-        MemberState(**msgspec.structs.asdict(member) | {"incarnation": str(member.incarnation)})
-        for member in view.members
-    )
-    return Cluster(**msgspec.structs.asdict(view) | {"members": members})
+    return Cluster(**msgspec.structs.asdict(view) | {"members": tuple(map(_member, view.members))})
+
+
+def cluster_health(view: ClusterView) -> ClusterHealth:
+    verdict = cluster_status([(member.role, member.health.state) for member in view.members], changing=view.changing)
+    return ClusterHealth(**dict(cluster(view)), status=verdict)
+
+
+def _member(member: MemberView) -> MemberState:
+    fields = msgspec.structs.asdict(member) | {"incarnation": str(member.incarnation)}
+    health = msgspec.structs.asdict(fields.pop("health"))
+    return MemberState(**fields, **health)

@@ -252,10 +252,11 @@ class Status(Body):
     snapshot_progress_bytes: int = Field(
         0, description="The bytes of snapshots written, received, verified and imported since the process started."
     )
+    version: str = Field("", description="The node's version of Telegraft; empty if unknown.")
 
 
 class MemberState(Body):
-    """The role and replication progress of one cluster member, as the leader sees them."""
+    """The role, health and replication progress of one cluster member, as the leader sees them."""
 
     node_id: int
     incarnation: Id
@@ -264,8 +265,19 @@ class MemberState(Body):
     role: Literal["voter", "learner", "joining", "leaving"]
     match_index: int = Field(description="The last log index known to be durable on the member; 0 if unknown.")
     behind: int = Field(
-        description="The entries that the member lacks, plus those that it has not applied while it is catching up."
+        description="The entries that the member lacks, plus those that it has not applied while it is catching up. "
+        "At least 1 while it is unreachable."
     )
+    state: Literal["healthy", "lagging", "disk-full", "unreachable", "unknown"] = Field(
+        description="`lagging`: catching up, or more than a second behind. `unknown`: the leader runs an earlier "
+        "release, and the following fields are null."
+    )
+    reachable: bool | None = Field(description="Whether the member answers the leader's heartbeats.")
+    last_contact_ms: int | None = Field(
+        description="The time since the member last answered; null if it has not answered this leader."
+    )
+    applied_index: int | None = Field(description="The applied index that it last reported; null if unknown.")
+    version: str | None = Field(description="The version of Telegraft that it last reported; null if unknown.")
 
 
 class Cluster(Body):
@@ -282,6 +294,15 @@ class Cluster(Body):
     commit_index: int
     last_index: int
     members: tuple[MemberState, ...]
+
+
+class ClusterHealth(Cluster):
+    """The cluster's current state with an overall verdict."""
+
+    status: Literal["healthy", "degraded", "unavailable"] = Field(
+        description="`healthy`: every member is. `degraded`: some member is not, or a membership change is in "
+        "progress. `unavailable`: no majority of the voters can store writes."
+    )
 
 
 class ClusterChanged(Body):

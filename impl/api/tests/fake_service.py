@@ -148,7 +148,7 @@ class FakeCluster:
         if self.error is not None:
             raise self.error
 
-    async def cluster(self, *, timeout_s):
+    async def cluster(self, *, timeout_s, confirm=False):
         self._note("cluster")
         return CLUSTER
 

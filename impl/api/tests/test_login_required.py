@@ -14,7 +14,7 @@ from impl.api.tests.subscription_server import SubscribableService
 
 DOCUMENT = json.loads(openapi.document())
 
-OPEN = {"status", "metrics", "livez", "readyz", "openapi", "openapi_at_the_root"}
+OPEN = {"status", "metrics", "livez", "readyz", "cluster_health", "openapi", "openapi_at_the_root"}
 """What anybody may ask."""
 
 WEB_SOCKET = {"Upgrade": "websocket", "Connection": "Upgrade", "Sec-WebSocket-Version": "13", "Sec-WebSocket-Key": "A"}

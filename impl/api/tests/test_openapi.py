@@ -85,7 +85,7 @@ def test_the_reference_is_that_of_the_code():
     assert REFERENCE.read_text(encoding="utf-8") == reference(), "run: python -m harness.tools.api_reference"
 
 
-SHORT = {"users", "cluster", "send_many"}
+SHORT = {"users", "cluster", "cluster_health", "send_many"}
 """Lists without pages: a look-up of 250 users at most, the members of the cluster, and one outcome for each message
 that was sent."""
 

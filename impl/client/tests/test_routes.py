@@ -20,6 +20,7 @@ ELSEWHERE = {
     "GET /openapi.json": "generators of clients",
     "GET /v1/openapi.json": "the same",
     "GET /v1/cluster": "telegraft member list",
+    "GET /v1/cluster/health": "telegraft cluster health",
     "POST /v1/cluster/changes": "telegraft member add, remove, replace: they look at the group first",
     "POST /v1/cluster/transfer": "telegraft member transfer",
     "GET /v1/cluster/snapshot": "telegraft backup",

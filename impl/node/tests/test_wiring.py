@@ -119,9 +119,8 @@ async def test_the_leader_shows_the_cluster_and_how_far_each_member_is(tmp_path,
         commit, last = changed.last_index + 3, changed.last_index + 4
 
         def member(node_id, match_index, incarnation=1, peer="", role="voter"):
-            return MemberView(
-                node_id, incarnation, peer, cluster.machines[node_id].url, role, match_index, last - match_index
-            )
+            url, health = cluster.machines[node_id].url, leader.statistics().members[node_id]
+            return MemberView(node_id, incarnation, peer, url, role, match_index, last - match_index, health)
 
         members = (
             member(chat.leader_id, last),

@@ -1,0 +1,177 @@
+"""Tracks the health of each member on the leader, and logs when a peer becomes unreachable or returns.
+
+Reachability comes from Raft's heartbeats, so it is known for members of every release, also in an idle cluster. A
+member is *reachable* if it has answered this leader within the quorum check's timeout, and no message to it has been
+lost since. Once per timeout, the leader also asks the members for a ``Report``. Earlier releases reject the question
+harmlessly, so their applied index and version stay unknown.
+
+A reachable member is *lagging* if it is catching up, or has not stored and applied the log that the leader had one
+check earlier. Unlike a limit on the number of entries, this holds for any write rate.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from typing import NamedTuple
+
+import msgspec
+import structlog
+import trio
+
+from impl.node.driver import Driver
+from impl.node.service import MemberHealth, NotDone
+from impl.raft.leader import Leader
+from impl.raft.messages import NodeId
+from impl.raft.progress import Progress
+from impl.runtime.config import NodeConfig
+
+REPORT_REQUEST_KIND = 103
+REPORT_KIND = 104
+"""Kinds of messages between nodes. The numbers are part of the wire format."""
+
+MIN_WAIT_S = 1.0
+"""How long members have to answer, unless the election timeout is longer."""
+
+POLL_S = 0.01
+
+log = structlog.get_logger()
+
+
+def answer_timeout_s(config: NodeConfig) -> float:
+    """Return how long a member may take to answer a heartbeat before it counts as unreachable."""
+    return max(MIN_WAIT_S, config.election_ticks * config.tick_ms / 1000)
+
+
+class Report(msgspec.Struct, frozen=True):
+    """What a member knows about itself and Raft's messages do not carry."""
+
+    applied_index: int
+    version: str
+    disk_full: bool
+
+
+class _Received(NamedTuple):
+    report: Report
+    due_index: int  # the member should have applied the log up to here by then
+
+
+class HealthMonitor:
+    """Answers the leader's requests for a ``Report`` and, on the leader, tracks the members' health."""
+
+    def __init__(
+        self,
+        config: NodeConfig,
+        driver: Driver,
+        own_report: Callable[[], Report],
+        notify: Callable[[NodeId, int, bytes], None],
+    ) -> None:
+        self._config, self._driver, self._own_report, self._notify = config, driver, own_report, notify
+        self._timeout_s = answer_timeout_s(config)
+        self._reports: dict[NodeId, _Received] = {}
+        self._due_index = 0  # the end of the log at the check before the latest one
+        self._logged_down: set[NodeId] = set()  # outlasts a term, so that a re-elected leader does not log them again
+
+    def members(self) -> dict[NodeId, MemberHealth]:
+        """Return the health of all members, this node included. Empty unless this node is the leader."""
+        core = self._driver.core
+        members = core.configuration.members if core.leader is not None else ()
+        return {member.node_id: self._health(member.node_id) for member in members}
+
+    def _health(self, node_id: NodeId) -> MemberHealth:
+        progress = self._driver.core.progress.get(node_id)
+        report: Report | None
+        silent_ticks: int | None
+        if progress is None:  # only the leader has none
+            report, due_index = self._own_report(), self._due_index
+            is_reachable, is_lagging, silent_ticks = True, self._driver.backlog > 0, 0
+        else:
+            report, due_index = self._reports.get(node_id, (None, 0))
+            is_reachable, silent_ticks = self._is_reachable(progress, self._timeout_s), progress.silent_ticks
+            is_lagging = progress.backlog > 0 or progress.has_lost or progress.match < max(self._due_index, 1)
+        if not is_reachable:
+            state = "unreachable"
+        elif report and report.disk_full:
+            state = "disk-full"
+        else:
+            state = "lagging" if is_lagging or (report and report.applied_index < due_index) else "healthy"
+        return MemberHealth(
+            state=state,
+            reachable=is_reachable,
+            last_contact_ms=None if silent_ticks is None else silent_ticks * self._config.tick_ms,
+            applied_index=report.applied_index if report else None,
+            version=(report and report.version) or None,
+        )
+
+    def _is_reachable(self, progress: Progress, timeout_s: float) -> bool:
+        silent_ticks = progress.silent_ticks
+        return (
+            progress.reachable and silent_ticks is not None and silent_ticks * self._config.tick_ms < timeout_s * 1000
+        )
+
+    async def confirm(self, deadline: float) -> None:
+        """Wait until each member has answered a new heartbeat or counts as unreachable, so that one that has just
+        failed does not look healthy. Waits at most half the remaining time. Raises ``NotDone`` if leadership is lost.
+        """
+        core, now = self._driver.core, trio.current_time()
+        if (leader := core.leader) is None:
+            return
+        last_round, until = leader.round, now + min(2 * self._timeout_s, (deadline - now) / 2)
+
+        def is_awaited(peer: NodeId, progress: Progress) -> bool:
+            if progress.silent_ticks is None:  # the leader or the member is new
+                return peer not in self._logged_down and trio.current_time() < now + self._timeout_s
+            return progress.round_acked <= last_round and self._is_reachable(progress, self._timeout_s)
+
+        self._request_reports(leader)  # a member's report precedes its answer to the next heartbeat
+        while trio.current_time() < until and any(is_awaited(*item) for item in leader.progress.items()):
+            await trio.sleep(POLL_S)
+            if core.leader is not leader:
+                raise NotDone("not-leader", "the leader stepped down while it checked the members")
+
+    async def watch(self, leader: Leader) -> None:
+        """Background task for one term as leader: check the members once per timeout."""
+        core = self._driver.core
+        self._reports.clear()
+        self._due_index = last_index = 0
+        suspects: set[NodeId] = set()  # unreachable at the previous check; one lost message is not worth a log line
+        while core.leader is leader:
+            self._due_index, last_index = last_index, core.log.last_index
+            self._reports = {peer: one for peer, one in self._reports.items() if peer in leader.progress}
+            down = self._unreachable(leader, self._timeout_s)
+            self._log_changes(leader, down & (suspects | self._logged_down))
+            suspects = down
+            self._request_reports(leader)
+            await trio.sleep(self._timeout_s)
+        if core.term == leader.term:  # it stepped down unprovoked, as after an election timeout without a quorum
+            down = self._unreachable(leader, self._config.election_ticks * self._config.tick_ms / 1000)
+            self._log_changes(leader, down)
+
+    def _unreachable(self, leader: Leader, timeout_s: float) -> set[NodeId]:
+        return {
+            peer for peer, one in leader.progress.items() if not (one.leaving or self._is_reachable(one, timeout_s))
+        }
+
+    def _log_changes(self, leader: Leader, down: set[NodeId]) -> None:
+        for peer in sorted(down - self._logged_down):
+            log.warning("peer is unreachable", peer=peer, do="check that the node runs, its log, and the network")
+        for peer in sorted(self._logged_down - down):
+            if peer in leader.progress and not leader.progress[peer].leaving:
+                log.info("peer is reachable again", peer=peer)
+        self._logged_down = down
+
+    def _request_reports(self, leader: Leader) -> None:
+        for peer in leader.progress:
+            self._notify(peer, REPORT_REQUEST_KIND, b"")
+
+    def receive_request(self, source: NodeId, _body: bytes) -> None:
+        self._notify(source, REPORT_KIND, msgspec.msgpack.encode(self._own_report()))
+
+    def receive_report(self, source: NodeId, body: bytes) -> None:
+        if source in self._driver.core.progress:
+            with suppress(msgspec.MsgspecError, ValueError, RecursionError):
+                self._reports[source] = _Received(msgspec.msgpack.decode(body, type=Report), self._due_index)
+
+    def forget(self, peer: NodeId) -> None:
+        """Discard the report of a peer that has connected anew: it may run another release now."""
+        self._reports.pop(peer, None)

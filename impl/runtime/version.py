@@ -1,0 +1,15 @@
+"""The version of this Telegraft installation."""
+
+from __future__ import annotations
+
+import importlib.metadata
+from functools import cache
+
+
+@cache
+def version() -> str:
+    """Return the installed version, or an empty string for a source tree that is not installed."""
+    try:
+        return importlib.metadata.version("telegraft")
+    except importlib.metadata.PackageNotFoundError:
+        return ""
