@@ -21,6 +21,8 @@ def main() -> None:
         match sys.argv[1:]:
             case ["node", "--config", config] if sys.platform != "win32":
                 sys.exit(run_node(config))
+            case ["node", "--bootstrap"] if sys.platform != "win32":
+                sys.exit(run_node(None, bootstrap=True))
             case ["node", "--config", config, "--end-with-parent", "--parent-id", parent] if (
                 parent.isdecimal() and int(parent) > 0
             ):

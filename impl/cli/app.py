@@ -20,6 +20,11 @@ from impl.runtime.output import EXIT_INTERRUPTED, EXIT_USAGE, crash_guard, leaf_
 
 COMMANDS_GROUP = "telegraft.commands"
 
+ConfigOption = Annotated[
+    Path | None,
+    typer.Option("--config", help="The node's configuration, a TOML file. Default: only TELEGRAFT_* variables."),
+]
+
 app = typer.Typer(
     name="telegraft",
     help="A replicated chat service on its own Raft implementation, with tools to verify it.",
@@ -48,7 +53,7 @@ def telegraft(
 
 @app.command()
 def node(
-    config: Annotated[Path, typer.Option("--config", help="The node's configuration, a TOML file.")],
+    config: ConfigOption = None,
     end_with_parent: Annotated[
         bool, typer.Option("--end-with-parent", help="Exit when the parent process exits.")
     ] = False,
@@ -56,9 +61,22 @@ def node(
         int | None,
         typer.Option("--parent-id", min=1, help="With --end-with-parent: the process id of the parent."),
     ] = None,
+    bootstrap: Annotated[
+        bool,
+        typer.Option("--bootstrap", help="Format an empty data directory, after asking `peers`. Safe at every start."),
+    ] = False,
 ) -> None:
-    """Run one node from a configuration file, until SIGTERM or Ctrl-C."""
-    raise typer.Exit(run_node(str(config), end_with_parent=end_with_parent, parent_id=parent_id))
+    """Run one node, until SIGTERM or Ctrl-C."""
+    file = None if config is None else str(config)
+    raise typer.Exit(run_node(file, end_with_parent=end_with_parent, parent_id=parent_id, bootstrap=bootstrap))
+
+
+@app.command()
+def validate(config: ConfigOption = None) -> None:
+    """Check a node's configuration and certificates, without changing anything. Exit code: 0 valid, 2 invalid."""
+    from impl.cli import validate as command
+
+    raise typer.Exit(command.main(config))
 
 
 @app.command()
@@ -76,7 +94,7 @@ app.add_typer(commands.app)
 
 OWN_COMMANDS = frozenset(
     {"node", "statemachine", "cluster", "chat"}
-    | {"init", "member", "transfer", "backup", "restore", "doctor", "auth", "certs"}
+    | {"init", "member", "transfer", "backup", "restore", "doctor", "auth", "certs", "validate"}
 )
 """The commands that need no other package: those that run a program, and those that administer a cluster."""
 

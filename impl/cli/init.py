@@ -35,7 +35,7 @@ def format_node(config: NodeConfig, *, join: bool, segment_bytes: int = DEFAULT_
     return f"formatted {config.data_dir} for node {config.node_id}; {advice}"
 
 
-def main(config_path: Path, *, join: bool) -> int:
+def main(config_path: Path | None, *, join: bool) -> int:
     """Run ``telegraft init`` and return the exit status."""
     try:
         print_confirmation(format_node(load_config(config_path), join=join))

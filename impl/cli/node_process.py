@@ -27,6 +27,7 @@ from impl.chat.node.node import ChatNode
 from impl.chat.store.database import StateUnusable
 from impl.chat.store.logical_state import UnusableEntry
 from impl.chat.store.snapshots import SnapshotUnusable
+from impl.cli.bootstrap import format_if_empty
 from impl.http.asgi import LazyApplication
 from impl.http.counters import HttpCounters
 from impl.http.https import Https
@@ -143,6 +144,16 @@ def warn_about_plaintext(config: NodeConfig) -> None:
             )
 
 
+def warn_if_waiting(node: ChatNode) -> None:
+    """Tell the operator how to add a node that is not a member yet."""
+    if node.status().membership == "waiting":
+        log.warning(
+            "this node is not a member yet",
+            do=f"if it lost its data, run `telegraft member remove {node.config.node_id}` first; then run `telegraft "
+            f"member add {node.config.url}`. Send both to a member. If a majority lost its data, see docs/recovery.md",
+        )
+
+
 def make_application(
     node: ChatNode,
     authenticator: Authenticator,
@@ -231,6 +242,7 @@ async def run_node(config: NodeConfig, environment: Environment, node_class: typ
     async with trio.open_nursery() as nursery:
         await nursery.start(server.run)
         _print_ready(config)
+        warn_if_waiting(server.node)
         await server.build_application()
         gc.freeze()
 
@@ -248,8 +260,14 @@ def _print_ready(config: NodeConfig) -> None:
     gc.set_threshold(*GARBAGE_THRESHOLDS)
 
 
-def main(config_path: Path, *, environment: Environment | None = None, node_class: type[ChatNode] = ChatNode) -> int:
-    """Run the node that a configuration file describes and return the exit status."""
+def main(
+    config_path: Path | None,
+    *,
+    environment: Environment | None = None,
+    node_class: type[ChatNode] = ChatNode,
+    bootstrap: bool = False,
+) -> int:
+    """Run the node that a configuration file or the environment describes, and return the exit status."""
     configure_logging()
     try:
         config = load_config(config_path)
@@ -257,6 +275,8 @@ def main(config_path: Path, *, environment: Environment | None = None, node_clas
         raise_open_file_limit()
         warn_about_slow_checksums()
         warn_about_plaintext(config)
+        if bootstrap:
+            trio.run(format_if_empty, config)
         trio.run(run_node, config, environment or Environment(), node_class)
     except BaseException as raised:
         return report_errors(raised, OPERATOR_ERRORS, FATAL_ERRORS)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import os
+import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -33,14 +34,18 @@ def fast_imports() -> Iterator[None]:
         yield
 
 
-def run_node(config: str, *, end_with_parent: bool = False, parent_id: int | None = None) -> int:
-    """Run a node from its configuration file until it stops, and return the exit code."""
+def run_node(
+    config: str | None, *, end_with_parent: bool = False, parent_id: int | None = None, bootstrap: bool = False
+) -> int:
+    """Run a node from its configuration file or the environment until it stops, and return the exit code."""
+    if os.getpid() == 1:  # a container's first process would ignore SIGTERM until the node is ready to handle it
+        signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
     with fast_imports():
         from impl.cli import node_process
         from impl.runtime import shutdown
     if end_with_parent:
         shutdown.end_with_parent(parent_id)
-    return node_process.main(Path(config))
+    return node_process.main(None if config is None else Path(config), bootstrap=bootstrap)
 
 
 def run_state_machine(data_dir: str, *, parent_id: int | None = None) -> int:

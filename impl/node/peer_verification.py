@@ -57,6 +57,9 @@ STOP_ONE_ADVICE = (
     "one of the two nodes was replaced, or belongs to a cluster that was restored under the same name: stop it"
 )
 
+NO_INCARNATION = 0
+"""Presented by a node without a data directory, which asks how to format one (``impl.cli.bootstrap``)."""
+
 MAX_REMEMBERED_WARNINGS = 1000
 """Limit on rejected directories that are logged. Each is logged once, although it retries twice a second."""
 
@@ -120,6 +123,8 @@ class PeerVerifier:
         ``configuration`` is the local active configuration, from log index ``index``. Raises ``NotAdmitted``, or the
         fatal ``StorageFailed`` if the directory cannot be recorded.
         """
+        if hello.incarnation == NO_INCARNATION:
+            raise NotAdmitted  # the refusal tells it what this node knows
         presented = Pin(hello.source, hello.incarnation, hello.directory_id)
         here = member_at(index, configuration, presented.node_id)
         own = self._identity.incarnation

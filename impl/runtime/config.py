@@ -1,11 +1,13 @@
-"""Loads and validates a node's configuration from a TOML file and environment variables.
+"""Loads and validates a node's configuration from a TOML file, environment variables, or both.
 
 Environment variables take precedence: ``TELEGRAFT_HTTP=127.0.0.1:8107`` sets one value, and tables are JSON, as in
-``TELEGRAFT_PEERS='{"2": "127.0.0.1:9102"}'``. Each error names the file, the key and the remedy.
+``TELEGRAFT_PEERS='{"2": "127.0.0.1:9102"}'``. Empty variables are ignored. Each error names the file, the key and the
+remedy.
 """
 
 from __future__ import annotations
 
+import codecs
 import difflib
 import json
 import os
@@ -16,7 +18,16 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
-from pydantic import AfterValidator, BaseModel, ConfigDict, Field, ValidationError, ValidationInfo, model_validator
+from pydantic import (
+    AfterValidator,
+    BaseModel,
+    BeforeValidator,
+    ConfigDict,
+    Field,
+    ValidationError,
+    ValidationInfo,
+    model_validator,
+)
 
 from impl.runtime.node_ids import MAX_NODE_ID
 
@@ -32,6 +43,11 @@ may belong to a proxy."""
 
 CLIENT_VARIABLES = frozenset({"ca", "client_certificate", "token", "url"})
 """Environment variables with the same prefix that configure clients, not nodes."""
+
+SERVICE_LINK = re.compile(r"tcp://|udp://|sctp://")
+"""Starts the value of ``NAME_PORT``, which Kubernetes sets for each service ``name`` in a pod's namespace."""
+
+MAX_FILE_BYTES = 1024 * 1024
 
 WILDCARD_HOSTS = ("0.0.0.0", "::")
 """Wildcard hosts. A node can listen on them, but a node that dials one reaches itself."""
@@ -77,6 +93,15 @@ def _ip_address(text: str) -> str:
         raise ValueError(f"{text!r} is not an IP address: write one like 10.0.0.5, without a port") from None
 
 
+def _from_pod_name(value: object) -> object:
+    """Convert ``pod:NAME-ORDINAL`` to a node id. Ordinals start at 0, and node ids at 1."""
+    if not isinstance(value, str) or not value.startswith("pod:"):
+        return value
+    if not (found := re.fullmatch(r"pod:.+-([0-9]{1,9})", value)):
+        raise ValueError("the pod's name must end in its ordinal, as in pod:telegraft-0: use a StatefulSet")
+    return int(found[1]) + 1
+
+
 IpAddress = Annotated[str, AfterValidator(_ip_address)]
 Address = Annotated[str, AfterValidator(_address)]
 Origin = Annotated[str, AfterValidator(_origin)]
@@ -90,7 +115,8 @@ class NodeConfig(BaseModel):
     model_config = ConfigDict(extra="forbid", frozen=True, validate_default=True)
 
     cluster: Annotated[str, Field(min_length=1, max_length=64, pattern=r"^[A-Za-z0-9._-]+$")]
-    node_id: NodeKey
+    node_id: Annotated[NodeKey, BeforeValidator(_from_pod_name)]
+    """A number, or ``pod:NAME`` for the ordinal of that StatefulSet pod plus one."""
     data_dir: Path
     http: Address
     """The listen address for clients."""
@@ -227,7 +253,7 @@ def _environment(variables: Mapping[str, str]) -> dict[str, Any]:
     options: dict[str, Any] = {}
     for variable, text in variables.items():
         name = variable.lower().removeprefix(PREFIX.lower())
-        if name == variable.lower() or name not in NodeConfig.model_fields:
+        if name == variable.lower() or name not in NodeConfig.model_fields or not text:
             continue
         options[name] = text
         if isinstance(NodeConfig.model_fields[name].default, dict | tuple):
@@ -255,23 +281,53 @@ def is_loopback(address: str) -> bool:
         return host == "localhost"
 
 
-def load_config(path: Path) -> NodeConfig:
-    """Read a node's configuration, resolving relative paths against the file's folder. Raises ``ConfigError``."""
-    try:
-        values: dict[str, Any] = tomllib.loads(path.read_text(encoding="utf-8"))
-    except OSError as error:
-        raise ConfigError(f"{path}: cannot be read ({error.strerror}): pass an existing file with --config") from error
-    except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
-        raise ConfigError(f"{path}: not a TOML file: {error}") from error
-    for key, field in NodeConfig.model_fields.items():
-        if field.annotation in (Path, Path | None) and isinstance(values.get(key), str):
-            values[key] = path.parent / values[key]
+def is_configured_by_environment() -> bool:
+    """Return whether environment variables set every required option."""
+    given = {variable.upper() for variable, text in os.environ.items() if text}
+    return all(PREFIX + name.upper() in given for name, field in NodeConfig.model_fields.items() if field.is_required())
+
+
+def load_config(path: Path | None = None) -> NodeConfig:
+    """Read a node's configuration from the environment and the file, if there is one. Raises ``ConfigError``."""
+    values = {} if path is None else _read_file(path)
     if misspelled := _misspelled_variables():
         raise ConfigError("\n".join(misspelled))
     try:
         return NodeConfig(**values)
     except ValidationError as error:
         raise ConfigError("\n".join(_format_error(path, each) for each in error.errors())) from error
+
+
+def _read_file(path: Path) -> dict[str, Any]:
+    """Parse a TOML file in UTF-8, or in UTF-16 as Windows writes it. Resolve relative paths against its folder."""
+    try:
+        with path.open("rb") as file:
+            content = file.read(MAX_FILE_BYTES + 1)
+    except OSError as error:
+        raise ConfigError(f"{path}: cannot be read ({error.strerror}): pass an existing file with --config") from error
+    if len(content) > MAX_FILE_BYTES:
+        raise ConfigError(f"{path}: larger than {MAX_FILE_BYTES:,} bytes: pass a node's TOML file with --config")
+    is_utf_16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    try:
+        text = re.sub(r"\r\n?", "\n", content.decode("utf-16" if is_utf_16 else "utf-8-sig"))
+        values = tomllib.loads(text)
+    except UnicodeDecodeError as error:
+        line = content.count(b"\n", 0, error.start) + 1
+        raise ConfigError(f"{path}: line {line} is not valid {error.encoding}: save the file as UTF-8") from error
+    except tomllib.TOMLDecodeError as error:
+        raise ConfigError(f"{path}: not a TOML file: {error}{_offending_line(text, error)}") from error
+    for key, field in NodeConfig.model_fields.items():
+        if field.annotation in (Path, Path | None) and isinstance(values.get(key), str):
+            values[key] = path.parent / values[key]
+    return values
+
+
+def _offending_line(text: str, error: tomllib.TOMLDecodeError) -> str:
+    """Quote the line of a syntax error, with escapes that expose typographic quotes and invisible characters."""
+    found = re.search(r"at line (\d+)", str(error))
+    line = text.split("\n")[int(found[1]) - 1] if found else ""
+    advice = "" if line.isascii() else ": use plain quotes and spaces"
+    return f": {line[:120]!a}{advice}" if line else ""
 
 
 def _misspelled_variables() -> list[str]:
@@ -281,7 +337,7 @@ def _misspelled_variables() -> list[str]:
     messages = []
     for variable in sorted(os.environ):
         name = variable.lower().removeprefix(PREFIX.lower())
-        if name == variable.lower() or name in options | CLIENT_VARIABLES:
+        if name == variable.lower() or name in options | CLIENT_VARIABLES or SERVICE_LINK.match(os.environ[variable]):
             continue
         if near := difflib.get_close_matches(name, options - COMMON_NAMES, n=1, cutoff=TYPO_SIMILARITY):
             messages.append(
@@ -291,16 +347,18 @@ def _misspelled_variables() -> list[str]:
     return messages
 
 
-def _format_error(path: Path, error: Any) -> str:
+def _format_error(path: Path | None, error: Any) -> str:
     """Format one validation error with its location and remedy."""
     key = ".".join(str(part) for part in error["loc"])
     variable = f"TELEGRAFT_{str(error['loc'][0]).upper()}" if error["loc"] else ""
-    where = f"environment variable {variable}" if variable in os.environ else str(path)
+    where = f"environment variable {variable}" if os.environ.get(variable) else str(path or "environment")
     match error["type"]:
         case "extra_forbidden":
             near = difflib.get_close_matches(key, NodeConfig.model_fields, n=1)
             hint = f"did you mean {near[0]!r}?" if near else f"known keys: {', '.join(NodeConfig.model_fields)}"
             return f"{where}: unknown key {key!r}: {hint}"
+        case "missing" if path is None:
+            return f"environment variable {variable} is not set: set it, or pass a file with --config"
         case "missing":
             return f"{where}: key {key!r} is missing"
         case "value_error" if not key:

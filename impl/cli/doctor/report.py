@@ -11,7 +11,7 @@ from impl.chat.store.database import StateUnusable, check_sqlite_version
 from impl.cli.doctor.inspection import CertificateReport, Report, Verdict, examine
 from impl.raft.messages import Configuration
 from impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
-from impl.runtime.config import ConfigError, is_reachable, load_config
+from impl.runtime.config import ConfigError, is_configured_by_environment, is_reachable, load_config
 from impl.runtime.output import EXIT_FAILED, EXIT_USAGE, print_confirmation, print_error, print_result
 from impl.storage.disk import RealDisk
 from impl.storage.errors import DiskFull, StorageError
@@ -132,21 +132,23 @@ def _set_aside(directory: Path) -> int:
 
 
 def main(
-    directory: Path,
+    directory: Path | None,
     *,
     as_json: bool = False,
     aside: bool = False,
     config: Path | None = None,
     compare_state: bool = False,
 ) -> int:
-    """Run ``telegraft doctor`` and return the exit status: 0 if healthy, 1 if damaged, 2 if it cannot be inspected."""
+    """Run ``telegraft doctor`` and return the exit status: 0 if healthy, 1 if damaged, 2 if it cannot be inspected.
+    The directory defaults to that of the node that ``config`` or the environment describes."""
     try:
         check_sqlite_version()
         if problem := slow_checksum_warning():
             print_error(f"{problem}, and so is this inspection: {SLOW_CHECKSUM_ADVICE}.")
+        directory = directory or load_config(config).data_dir
         if aside:
             return _set_aside(directory)
-        loaded = load_config(config) if config is not None else None
+        loaded = load_config(config) if config is not None or is_configured_by_environment() else None
     except (StateUnusable, StorageError, ConfigError) as error:
         return print_error(error)
     report = examine(directory, compare_state=compare_state, program=loaded.state_machine if loaded else None)

@@ -156,7 +156,8 @@ def test_a_node_starts_without_what_only_other_commands_need(tmp_path):
 def test_a_node_is_the_same_however_its_options_are_read(monkeypatch, main, words, asked):
     runs = []
 
-    def run_node(config, *, end_with_parent=False, parent_id=None):
+    def run_node(config, *, end_with_parent=False, parent_id=None, bootstrap=False):
+        assert not bootstrap
         runs.append((config, {"end_with_parent": end_with_parent, "parent_id": parent_id}))
         return 5
 

@@ -4,7 +4,7 @@ import pytest
 
 from impl.cli.dev_cluster_layout import node_config
 from impl.client.connections import CA_VARIABLE, CERTIFICATE_VARIABLE
-from impl.runtime.config import ConfigError, load_config
+from impl.runtime.config import MAX_FILE_BYTES, ConfigError, is_configured_by_environment, load_config
 
 GOOD = """
 cluster = "tea"
@@ -161,3 +161,80 @@ def test_the_local_cluster_writes_configurations_that_load(tmp_path):
         config = load_config(write(tmp_path, tomli_w.dumps(node_config(node_id, 3, 8101, 9101))))
         assert config.node_id == node_id
         assert config.voters == (1, 2, 3)
+
+
+REQUIRED = {"CLUSTER": "tea", "NODE_ID": "1", "DATA_DIR": "/data", "HTTP": "127.0.0.1:8101", "PEER": "127.0.0.1:9101"}
+
+
+@pytest.fixture
+def variables(monkeypatch):
+    """Set the required options in the environment, and return a function that sets more."""
+
+    def set_all(**values):
+        for name, value in values.items():
+            monkeypatch.setenv(f"TELEGRAFT_{name}", value)
+
+    set_all(**REQUIRED)
+    return set_all
+
+
+def test_the_environment_alone_configures_a_node(variables):
+    variables(PEERS='{"2": "b:9101", "3": "c:9101"}', HTTP_CERTIFICATE="", PROXIES="")
+    config = load_config()
+    assert (config.voters, str(config.data_dir), config.url) == ((1, 2, 3), "/data", "http://127.0.0.1:8101")
+    assert is_configured_by_environment()
+
+
+@pytest.mark.parametrize("name", REQUIRED)
+def test_a_missing_variable_is_named(variables, name):
+    variables(**{name: ""})
+    with pytest.raises(ConfigError, match=f"^environment variable TELEGRAFT_{name} is not set: .* --config$"):
+        load_config()
+    assert not is_configured_by_environment()
+
+
+@pytest.mark.parametrize(("pod", "node_id"), [("telegraft-0", 1), ("eu-2-chat-11", 12)])
+def test_a_node_id_is_the_ordinal_of_its_pod_plus_one(variables, pod, node_id):
+    variables(NODE_ID=f"pod:{pod}")
+    assert load_config().node_id == node_id
+
+
+@pytest.mark.parametrize("pod", ["telegraft-7d9f8c6b5-x2k4q", "$(POD_NAME)", "", "telegraft-" + "9" * 5000])
+def test_a_pod_without_an_ordinal_is_refused(variables, pod):
+    variables(NODE_ID=f"pod:{pod}")
+    with pytest.raises(ConfigError, match=r"TELEGRAFT_NODE_ID: .*must end in its ordinal"):
+        load_config()
+
+
+@pytest.mark.parametrize("service", ["", "PEERS_", "HTTP_", "STATE_MACHINE_"])
+def test_service_links_of_kubernetes_are_ignored(variables, service):
+    links = {"PORT": "tcp://10.96.0.7:8101", "PORT_8101_TCP_PORT": "8101", "SERVICE_HOST": "10.96.0.7"}
+    variables(**{service + name: value for name, value in links.items()})
+    assert load_config().http == REQUIRED["HTTP"]
+
+
+@pytest.mark.parametrize("newline", ["\n", "\r\n", "\r"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
+def test_a_file_may_have_a_byte_order_mark(tmp_path, encoding, newline):
+    text = GOOD.replace('"data"', '"données"')
+    expected = load_config(path := write(tmp_path, text))
+    path.write_bytes(("\ufeff" + text.replace("\n", newline)).encode(encoding))
+    assert load_config(path) == expected
+
+
+@pytest.mark.parametrize(
+    ("content", "words"),
+    [
+        ("\n# Zürich".encode("cp1252"), "line 2 is not valid utf-8: save the file as UTF-8"),
+        ("cluster = “tea”".encode(), r"\u201ctea\u201d': use plain quotes and spaces"),
+        ('cluster =\xa0"tea"'.encode(), r"=\xa0"),
+        (b"```toml\n", "'```toml'"),
+        (b"#" * (MAX_FILE_BYTES + 1), "larger than"),
+    ],
+    ids=["legacy encoding", "typographic quotes", "no-break space", "code fence", "too large"],
+)
+def test_the_cause_of_an_unreadable_file_is_named(tmp_path, content, words):
+    (path := tmp_path / "node.toml").write_bytes(content)
+    with pytest.raises(ConfigError) as caught:
+        load_config(path)
+    assert words in str(caught.value)

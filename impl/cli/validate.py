@@ -1,0 +1,69 @@
+"""``telegraft validate``: checks a node's configuration without writing a file or opening a port."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from impl.cli.node_process import OPERATOR_ERRORS, https
+from impl.client.operator import InvalidUrl, is_url_of_a_node
+from impl.node.data_directory import check_owner
+from impl.runtime.config import ConfigError, NodeConfig, load_config
+from impl.runtime.output import print_error, print_result
+from impl.storage.disk import RealDisk
+from impl.storage.errors import NotFormatted, QuarantineInterrupted
+from impl.transport.peer_tls import peer_security
+
+
+def _check_https(config: NodeConfig) -> None:
+    if (secured := https(config)) is not None and (secured.certificates.expiry.days(time.time()) or 0) < 0:
+        raise ConfigError(f"{config.http_certificate} has expired: renew it, or clients will reject this node")
+
+
+def _check_urls(config: NodeConfig) -> None:
+    for node_id, url in config.peer_urls.items():
+        if not is_url_of_a_node(url):
+            raise ConfigError(f"peer_urls.{node_id}: {InvalidUrl(url)}")
+
+
+def _check_state_machine(config: NodeConfig) -> None:
+    if config.state_machine is not None and not config.state_machine.is_file():
+        raise ConfigError(f"state_machine: {config.state_machine} is not a file: set it to the program's path")
+
+
+def _check_data_directory(config: NodeConfig) -> None:
+    """Accept a directory that belongs to this node, or that is yet to be formatted."""
+    try:
+        check_owner(RealDisk(), config)
+    except QuarantineInterrupted:
+        raise
+    except NotFormatted:
+        pass
+
+
+CHECKS: tuple[Callable[[NodeConfig], object], ...] = (
+    peer_security,
+    _check_https,
+    _check_urls,
+    _check_state_machine,
+    _check_data_directory,
+)
+
+
+def main(config_path: Path | None) -> int:
+    """Run ``telegraft validate`` and return the exit status."""
+    try:
+        config = load_config(config_path)
+    except ConfigError as error:
+        return print_error(error)
+    status = 0
+    for check in CHECKS:
+        try:
+            check(config)
+        except OPERATOR_ERRORS as error:
+            status = print_error(error)
+    return status or print_result(
+        f"valid: node {config.node_id} of cluster {config.cluster!r}, data in {config.data_dir}, "
+        f"clients at {config.url}, peers at {config.reply_to}"
+    )
