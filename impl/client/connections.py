@@ -10,7 +10,9 @@ Proxy settings in the environment are ignored.
 from __future__ import annotations
 
 import os
+import socket
 import ssl
+from typing import TypeVar
 
 import httpx2
 import msgspec
@@ -22,6 +24,8 @@ LIMITS = httpx2.Limits(max_connections=100, max_keepalive_connections=20, keepal
 """One client's connection pool limits, across all nodes. Idle connections close before the server's 30 s timeout,
 because a request sent just as the server closes one has an unknown outcome."""
 
+E = TypeVar("E", bound=BaseException)
+
 _WITHOUT_CERTIFICATES = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
 decode_status = msgspec.json.Decoder(NodeStatus, strict=False).decode  # 64-bit numbers come as strings
@@ -29,6 +33,13 @@ decode_status = msgspec.json.Decoder(NodeStatus, strict=False).decode  # 64-bit 
 
 CA_VARIABLE = "TELEGRAFT_CA"
 CERTIFICATE_VARIABLE = "TELEGRAFT_CLIENT_CERTIFICATE"
+
+CERTIFICATE_ADVICE = {
+    9: "check the clocks of this machine and of the CA",  # not yet valid
+    10: "renew it (telegraft certs --renew), or correct this machine's clock",  # expired
+    **dict.fromkeys((62, 64), "use a host name that the certificate lists, or issue one for this host"),
+}
+"""Remedies by OpenSSL's verification code. Any other code calls for another CA."""
 
 
 def _tls_of_environment() -> ssl.SSLContext | None:
@@ -53,15 +64,35 @@ def client_tls_context() -> ssl.SSLContext:
     return _tls_of_environment() or ssl.create_default_context()
 
 
+def _cause(error: BaseException | None, kind: type[E]) -> E | None:
+    """Return the first exception of this type among an error and its causes."""
+    while error is not None and not isinstance(error, kind):
+        # A group holds one exception for each address of the host.
+        error = error.exceptions[0] if isinstance(error, BaseExceptionGroup) else error.__cause__ or error.__context__
+    return error
+
+
+def describe_failure(error: httpx2.RequestError) -> str:
+    """Describe why a request got no response and, where the cause is known, how to fix it."""
+    if failure := describe_tls_failure(error):
+        return failure
+    if lookup := _cause(error, socket.gaierror):
+        return f"its host name cannot be resolved ({lookup.strerror}): check the URL"
+    if _cause(error, ConnectionRefusedError):
+        return "the connection was refused: check the URL, and that the node is running"
+    if isinstance(error, httpx2.ConnectTimeout):
+        return "the connection timed out: check the URL, the node and the network"
+    return f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
+
+
 def describe_tls_failure(error: BaseException) -> str:
     """Describe a TLS failure and how to fix it. Return an empty string if ``error`` has another cause."""
-    cause: BaseException | None = error
-    while cause is not None and not isinstance(cause, ssl.SSLError):
-        cause = cause.__cause__ or cause.__context__
-    if cause is None:
+    cause = _cause(error, ssl.SSLError)
+    if cause is None or isinstance(cause, ssl.SSLWantReadError):  # the latter is the context of a timeout or a reset
         return ""
     if isinstance(cause, ssl.SSLCertVerificationError):
-        return f"its certificate was rejected ({describe_ssl_error(cause)}): set {CA_VARIABLE} to the file of its CA"
+        advice = CERTIFICATE_ADVICE.get(cause.verify_code, f"set {CA_VARIABLE} to the file of its CA")
+        return f"its certificate was rejected ({describe_ssl_error(cause)}): {advice}"
     return f"the TLS handshake failed ({describe_ssl_error(cause)}): use http:// for a node without a certificate"
 
 

@@ -1,22 +1,31 @@
-"""The HTTP client of the operator commands, which talks to a single node.
+"""The HTTP client of the operator commands, which talks to one node at a time.
 
 A node without a leader responds with 503, in which case the request is retried for ``LEADER_TIMEOUT_S``.
+
+Given several URLs, the client asks the nodes for their status and uses the first that knows a leader, so it sends no
+change to a node that hangs. It chooses again after a failure, but never repeats a change that may have been applied.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
 import httpx2
 import msgspec
 import trio
 
-from impl.client.connections import decode_status, describe_tls_failure
+from impl.client.connections import decode_status, describe_failure, describe_tls_failure
 from impl.node.service import NodeStatus
 
 REQUEST_TIMEOUT_S = 15.0
 """The timeout of one request, which is longer than a membership change takes."""
+
+STATUS_TIMEOUT_S = 2.0
+"""How long each of several nodes has to report its status."""
+
+STAGGER_S = 0.1
+"""The head start of each URL over the next."""
 
 POLL_S = 0.25
 LEADER_TIMEOUT_S = 15.0
@@ -35,10 +44,11 @@ decode_object = msgspec.json.Decoder(Json).decode
 
 class OperatorError(Exception):
     """An operator request failed. ``reason`` is the node's reason code, if any, and ``outcome_unknown`` means that the
-    request may have been applied, or may still be."""
+    request may have been applied, or may still be. ``status`` is that of the HTTP response, or 0."""
 
-    def __init__(self, message: str, *, reason: str = "", outcome_unknown: bool = False) -> None:
+    def __init__(self, message: str, *, reason: str = "", outcome_unknown: bool = False, status: int = 0) -> None:
         super().__init__(message)
+        self.status = status
         self.reason = reason
         self.outcome_unknown = outcome_unknown
 
@@ -61,20 +71,55 @@ def is_url_of_a_node(text: str) -> bool:
 
 
 class NodeApi:
-    """A client for the administrative endpoints of one node. Its methods raise ``OperatorError`` on failure."""
+    """A client for the administrative endpoints of one node, or of any of several. ``url`` is the one in use. Its
+    methods raise ``OperatorError`` on failure."""
 
-    def __init__(self, url: str, http: httpx2.AsyncClient) -> None:
-        self.url = url.rstrip("/")
-        if not is_url_of_a_node(self.url):
-            raise InvalidUrl(url)
+    def __init__(self, url: str | Sequence[str], http: httpx2.AsyncClient) -> None:
+        given = [url] if isinstance(url, str) else url
+        for one in given:
+            if not is_url_of_a_node(one.rstrip("/")):
+                raise InvalidUrl(one)
+        self.urls = tuple(dict.fromkeys(one.rstrip("/") for one in given))
+        self.url = self.urls[0]
         self.http = http
+        self.leader_timeout_s = LEADER_TIMEOUT_S
+        self._is_chosen = False
 
-    def at(self, url: str) -> NodeApi:
+    def at(self, url: str | Sequence[str]) -> NodeApi:
         """Return a ``NodeApi`` for the node at ``url`` that shares this one's HTTP client."""
         return NodeApi(url, self.http)
 
     async def status(self) -> NodeStatus:
         return self._decoded(decode_status, await self._send("GET", "/v1/status", None))
+
+    async def probe(self, url: str, timeout_s: float = STATUS_TIMEOUT_S) -> NodeStatus | OperatorError:
+        """Return the status of the node at ``url``, or the error that explains why it gave none in time."""
+        with trio.move_on_after(timeout_s):
+            try:
+                return await self.at(url).status()
+            except OperatorError as error:
+                return error if url in str(error) else OperatorError(f"{url}: {error}")
+        return OperatorError(f"{url} does not respond within {timeout_s:.2g} s")
+
+    async def _choose(self) -> None:
+        """Set ``url`` to the first node that knows a leader, or else to the first that responds."""
+        found: dict[str, NodeStatus | OperatorError] = {}
+
+        async def ask(url: str, delay_s: float) -> None:
+            await trio.sleep(delay_s)
+            found[url] = status = await self.probe(url)
+            if isinstance(status, NodeStatus) and status.leader_id and status.membership in ("voter", "learner"):
+                self.url, self._is_chosen = url, True
+                nursery.cancel_scope.cancel()
+
+        async with trio.open_nursery() as nursery:
+            for position, url in enumerate(self.urls):
+                nursery.start_soon(ask, url, position * STAGGER_S)
+        if not self._is_chosen:
+            responding = [url for url in self.urls if isinstance(found[url], NodeStatus)]
+            if not responding:
+                raise OperatorError("no node responds:" + "".join(f"\n  {found[url]}" for url in self.urls))
+            self.url, self._is_chosen = responding[0], True
 
     async def cluster(self) -> Json:
         """Return the cluster membership as the leader sees it: the ``Cluster`` schema of the API."""
@@ -98,33 +143,43 @@ class NodeApi:
     async def _send(
         self, method: str, path: str, body: Json | None, headers: dict[str, str] | None = None
     ) -> httpx2.Response:
-        deadline = trio.current_time() + LEADER_TIMEOUT_S
+        deadline = trio.current_time() + self.leader_timeout_s
+        failovers_left = len(self.urls) - 1
         while True:
+            if len(self.urls) > 1 and not self._is_chosen:
+                await self._choose()
             try:
                 response = await self.http.request(
                     method, self.url + path, json=body, headers=headers, timeout=REQUEST_TIMEOUT_S
                 )
             except httpx2.RequestError as error:
-                if failure := describe_tls_failure(error):
-                    raise OperatorError(f"{self.url}: {failure}") from error
-                if method == "GET" and isinstance(error, httpx2.RemoteProtocolError):  # a change may have been made
-                    hint = "use the client port, not the peer port"
-                    raise OperatorError(f"{self.url} responded, but not with HTTP ({error}): {hint}") from error
-                outcome_unknown = method != "GET" and not isinstance(error, httpx2.ConnectError | httpx2.ConnectTimeout)
-                more = "; the request may have been applied, or may still be: see `telegraft member list`"
-                raise OperatorError(
-                    f"{self.url} does not respond ({type(error).__name__}): start the node there, or use another node "
-                    f"of the cluster{more if outcome_unknown else ''}",
-                    outcome_unknown=outcome_unknown,
-                ) from error
+                self._is_chosen = False
+                failure = self._error_from_transport(method, error)
+                if failure.outcome_unknown or not failovers_left:
+                    raise failure from error
+                failovers_left -= 1
+                continue
             if response.is_success:
                 return response
+            if response.status_code >= 500:
+                self._is_chosen = False  # this node may be cut off from the others
             if response.status_code != 503 or trio.current_time() >= deadline:
-                raise error_from_response(response)
+                raise error_from_response(response, has_waited=self.leader_timeout_s > 0)
             await trio.sleep(POLL_S)
 
+    def _error_from_transport(self, method: str, error: httpx2.RequestError) -> OperatorError:
+        if method == "GET" and isinstance(error, httpx2.RemoteProtocolError):  # a change may have been made
+            hint = "use the client port, not the peer port"
+            return OperatorError(f"{self.url} responded, but not with HTTP ({error}): {hint}")
+        outcome_unknown = method != "GET" and not isinstance(error, httpx2.ConnectError | httpx2.ConnectTimeout)
+        more = "; the request may have been applied, or may still be: see `telegraft member list`"
+        what = self.url if describe_tls_failure(error) else f"{self.url} does not respond"
+        return OperatorError(
+            f"{what}: {describe_failure(error)}{more if outcome_unknown else ''}", outcome_unknown=outcome_unknown
+        )
 
-def error_from_response(response: httpx2.Response) -> OperatorError:
+
+def error_from_response(response: httpx2.Response, *, has_waited: bool = True) -> OperatorError:
     """Convert an error response into an ``OperatorError`` with the node's message."""
     try:
         members = decode_object(response.content)
@@ -133,7 +188,8 @@ def error_from_response(response: httpx2.Response) -> OperatorError:
     reason = members.get("reason") or ""
     message = members.get("detail") or f"{response.request.url} returned {response.status_code}"
     return OperatorError(
-        message.removesuffix(".") + (NO_MAJORITY if reason == "no-leader" else ""),
+        message.removesuffix(".") + (NO_MAJORITY if reason == "no-leader" and has_waited else ""),
         reason=reason,
         outcome_unknown=response.status_code == 504,
+        status=response.status_code,
     )

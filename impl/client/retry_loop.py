@@ -45,6 +45,7 @@ from impl.client.coalescing import Result, SendCoalescer
 from impl.client.connections import open_http
 from impl.client.credentials import Credentials, user_header
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+from impl.client.failures import Failures
 from impl.client.node_selection import NodeSelector, ReaderSelector
 from impl.client.outcomes import Attempt, AttemptOutcome
 from impl.client.requests import Request, request_of, requests_of_many
@@ -250,6 +251,7 @@ class RetryingClient:
         attempts = 0
         maybe_applied = False
         failed_in_call: set[str] = set()
+        failures: Failures | None = None  # most calls have none
         nodes, follows_leader = self._nodes, self._follow_leader
         if self._readers is not None and not request.is_write:
             self._readers.return_if_due()
@@ -258,15 +260,17 @@ class RetryingClient:
         while True:
             attempts += 1
             self._calls.attempts += 1
-            attempt, leader = await self._attempt(request, target, deadline - trio.current_time())
+            left_s = deadline - trio.current_time()
+            attempt, leader = await self._attempt(request, target, left_s)
             node = nodes.id_of(target)
-            if maybe_applied and hides_outcome(attempt.value, has_txn_id=request.has_txn_id):
-                break
-            if attempt.outcome is AttemptOutcome.REPLY:
+            is_hidden = maybe_applied and hides_outcome(attempt.value, has_txn_id=request.has_txn_id)
+            if attempt.outcome is AttemptOutcome.REPLY and not is_hidden:
                 if only is None:
                     nodes.current = leader if leader is not None and follows_leader else target
                 return (attempt._replace(follows_unknown=True) if maybe_applied else attempt), attempts, node
-            if attempt.outcome is AttemptOutcome.INVALID:
+            failures = failures or Failures()
+            failures.add(target, attempt, is_cut_short=left_s < self._attempt_timeout_s)
+            if is_hidden or attempt.outcome is AttemptOutcome.INVALID:
                 break
             maybe_applied = maybe_applied or attempt.outcome is AttemptOutcome.UNKNOWN
             if attempt.wait_s:
@@ -283,12 +287,13 @@ class RetryingClient:
                 break
 
         taken_s = round(trio.current_time() - began_s, 1)
-        summary = f"{attempts} attempt{'s' if attempts > 1 else ''} in {taken_s:g} s; last error: {attempt.detail}"
+        summary = f"{attempts} attempt{'s' if attempts > 1 else ''} in {taken_s:g} s; last error: {failures}"
         if maybe_applied:
             raise OutcomeUnknown(summary, attempts=attempts, node=node)
         if attempt.outcome is AttemptOutcome.INVALID:
             raise RequestInvalid(attempt.status, attempt.problem or {}, attempts=attempts, node=node)
-        raise NotDone(attempt.reason, summary, attempts=attempts, node=node, wait_s=attempt.wait_s)
+        reason = attempt.reason if attempt.wait_s else failures.reason
+        raise NotDone(reason, summary, attempts=attempts, node=node, wait_s=attempt.wait_s)
 
     async def _back_off(self, attempts: int, deadline: float) -> bool:
         """Sleep for a random time whose limit doubles with each attempt. Return False if no time is left to retry."""
