@@ -1,5 +1,5 @@
-// The cluster view: each node's role, applied index and latency, a log of changes and, during a harness run,
-// the injected faults.
+// The cluster view: each node's role, health, applied index and latency, a log of changes and, during a harness run,
+// the injected faults. Roles and latencies come from the nodes themselves, and health from the leader.
 
 import { sleep } from "./cluster.js";
 import { formatSeconds, h, reuseIfEqual, setChildren } from "./dom.js";
@@ -7,9 +7,10 @@ import { formatSeconds, h, reuseIfEqual, setChildren } from "./dom.js";
 const POLL_MS = 1000;
 const REQUEST_TIMEOUT_MS = 800; // plus REPORT_MS is below POLL_MS, so polls never overlap
 const REPORT_MS = 100; // time for the browser to report a blocked request
+const HEALTH_TIMEOUT_MS = 2500; // the leader waits up to two seconds for a silent member
 const CHART_SECONDS = 60; // seconds in the chart
 const MAX_CHANGES = 100;
-const HEADINGS = ["Node", "Role", "Term", "Applied index", "Latency"];
+const HEADINGS = ["Node", "Role", "Health", "Term", "Applied index", "Last contact", "Version", "Latency"];
 const WIDTH = 600;
 const HEIGHT = 90;
 
@@ -17,6 +18,8 @@ export class ClusterView {
   constructor(cluster) {
     this.cluster = cluster;
     this.states = new Map(); // by URL
+    this.health = null; // the leader's view; null without a leader, or if the node runs an earlier release
+    this.isPollingHealth = false;
     this.rates = []; // entries per second
     this.rows = h("tbody");
     this.isHarnessRun = true; // assume a harness run until a node reports otherwise
@@ -52,6 +55,7 @@ export class ClusterView {
   }
 
   async poll() {
+    this.pollHealth(); // not awaited: it can take longer than one poll
     await Promise.all([this.pollFaults(), ...this.cluster.urls.map((url) => this.pollNode(url))]);
     this.dropRemoved();
     this.events.setAttribute("role", "log"); // set late, so that screen readers skip the initial content
@@ -63,6 +67,20 @@ export class ClusterView {
     }
     this.last = { applied, at: now };
     this.draw();
+  }
+
+  /** Poll the leader's view of the members, through a node that knows a leader if there is one. */
+  async pollHealth() {
+    if (this.isPollingHealth) return;
+    this.isPollingHealth = true;
+    const [url = this.cluster.url] = [...this.states].find(([, state]) => state.latency_ms !== null && state.leader_id) ?? [];
+    try {
+      const response = await fetch(`${url}/v1/cluster/health`, { credentials: "omit", signal: AbortSignal.timeout(HEALTH_TIMEOUT_MS) });
+      this.health = response.ok ? await response.json() : null;
+    } catch {
+      this.health = null;
+    }
+    this.isPollingHealth = false;
   }
 
   /** Poll the faults. In a harness run the proxy responds, even if its node is down; otherwise nodes respond with null. */
@@ -137,25 +155,42 @@ export class ClusterView {
     this.events.lastChild.remove();
   }
 
-  draw() {
-    const states = [...this.states.entries()].sort(([a], [b]) => this.nameOf(a).localeCompare(this.nameOf(b), undefined, { numeric: true }));
-    this.rows.replaceChildren(
-      ...states.map(([url, state]) =>
-        h(
-          "tr",
-          { className: state.role === "unreachable" ? "gone" : state.role === "leader" && "leader" },
-          h("th", { scope: "row", title: url }, this.nameOf(url)),
-          h("td", null, displayRole(state)),
-          h("td", { "data-head": HEADINGS[2] }, state.term),
-          h("td", { "data-head": HEADINGS[3] }, state.applied_index),
-          h("td", { "data-head": HEADINGS[4] }, state.latency_ms !== null && `${Math.round(state.latency_ms)} ms`),
-        ),
-      ),
+  /** Return a node's row. `state` is its own status and `member` the leader's view of it; one may be missing. */
+  row(name, { url, state, member }) {
+    const role = state ? displayRole(state) : member.node_id === this.health.leader_id ? "leader" : member.role;
+    const hasNoLeader = state?.leader_id === 0 && state.latency_ms !== null;
+    const health = member?.state ?? (hasNoLeader ? "no leader" : "unknown");
+    const contact_ms = member?.last_contact_ms ?? null;
+    const values = [
+      health,
+      state?.term,
+      state?.applied_index ?? member?.applied_index ?? "unknown",
+      contact_ms === null ? "unknown" : `${(contact_ms / 1000).toFixed(1)} s ago`,
+      state?.version || member?.version || "unknown",
+      state && state.latency_ms !== null && `${Math.round(state.latency_ms)} ms`,
+    ];
+    const hasProblem = role === "unreachable" || !["healthy", "unknown"].includes(health);
+    return h(
+      "tr",
+      { className: hasProblem ? "gone" : role === "leader" && "leader" },
+      h("th", { scope: "row", title: url }, name),
+      h("td", null, role),
+      values.map((value, at) => h("td", { "data-head": HEADINGS[at + 2] }, value)),
     );
+  }
+
+  draw() {
+    const nodes = new Map([...this.states].map(([url, state]) => [this.nameOf(url), { url, state }]));
+    for (const member of this.health?.members ?? []) {
+      const name = String(member.node_id);
+      nodes.set(name, { url: member.url, ...nodes.get(name), member }); // behind a proxy, most have no state
+    }
+    const names = [...nodes.keys()].sort((a, b) => a.localeCompare(b, undefined, { numeric: true }));
+    this.rows.replaceChildren(...names.map((name) => this.row(name, nodes.get(name))));
     const most = Math.max(10, ...this.rates);
     const points = this.rates.map((rate, at) => `${(at / (CHART_SECONDS - 1)) * WIDTH},${HEIGHT - 2 - (rate / most) * (HEIGHT - 4)}`);
     this.line.setAttribute("points", points.join(" "));
-    const leaders = states.map(([, state]) => state).filter(({ role }) => role === "leader");
+    const leaders = [...this.states.values()].filter(({ role }) => role === "leader");
     const { write_ms } = leaders.sort((one, other) => other.term - one.term)[0] ?? {};
     this.writes.hidden = !write_ms;
     this.writeTime.textContent = `${write_ms < 10 ? write_ms : Math.round(write_ms)} ms`;

@@ -16,6 +16,7 @@ class Cluster:
         self.asked = []
         self.faults = None  # as the harness tells them; None: there is no run
         self.faults_asked = 0
+        self.health = None  # the leader's view; None: there is no leader
         self.silent = None  # the id of a node that takes requests and does not answer
         self.statuses = {node_id: self.status(node_id) for node_id in (1, 2, 3)}
         self.statuses[1]["role"] = "leader"
@@ -36,6 +37,8 @@ class Cluster:
         if request["url"] == "/page/faults.json":
             self.faults_asked += 1
             return {"status": 200, "content": self.faults}
+        if request["url"].endswith("/v1/cluster/health"):
+            return {"status": 200 if self.health else 503, "content": self.health or {}}
         node_id = int(request["url"].removeprefix("http://n").partition("/")[0])
         self.asked.append(node_id)
         if node_id == self.silent:
@@ -142,6 +145,43 @@ def test_a_silent_node_is_logged_as_unreachable_once(cluster, page):
     page.run(5000)
     assert page.call(ROWS)[-1] == ["3", "unreachable"]
     assert page.call(NOTES).count("Node 3 is unreachable.") == 1
+
+
+CELLS = """() => shown.rows.children.map(
+  (row) => [row.getAttribute("className"), ...row.children.map((cell) => cell.textContent)]
+)"""
+
+
+def leaders_view(**third):
+    member = {"role": "voter", "state": "healthy", "last_contact_ms": 40, "applied_index": 5, "version": "0.2.0"}
+    return {"leader_id": 1, "members": [member | {"node_id": n} | (third if n == 3 else {}) for n in (1, 2, 3)]}
+
+
+def test_a_node_that_only_the_browser_reaches_is_not_healthy(cluster, page):
+    cluster.health = leaders_view(state="unreachable", last_contact_ms=30_000, version=None)
+    page.run(2000)
+    assert [row[3:8] for row in page.call(CELLS)[1:]] == [
+        ["healthy", "1", "5", "0.0 s ago", "0.2.0"],
+        ["unreachable", "1", "5", "30.0 s ago", "unknown"],
+    ]
+    assert page.call(CELLS)[2][0] == "gone"
+    cluster.health = None
+    cluster.statuses[2]["leader_id"] = 0
+    page.run(2000)
+    assert [row[3] for row in page.call(CELLS)] == ["unknown", "no leader", "unknown"]
+
+
+def test_behind_one_address_all_members_are_shown(cluster):
+    cluster.statuses[1]["peers"] = dict.fromkeys("123", "http://n1")
+    cluster.health = leaders_view(state="unreachable")
+    page = Engine("cluster.js", "cluster_view.js", answer=cluster.answer)
+    page.call(OPEN)
+    page.run(2500)
+    assert [row[1:4] for row in page.call(CELLS)] == [
+        ["1", "leader", "healthy"],
+        ["2", "voter", "healthy"],
+        ["3", "voter", "unreachable"],
+    ]
 
 
 def test_without_a_run_no_faults_are_shown_and_none_are_asked_for_again(cluster, page):
