@@ -119,7 +119,9 @@ def require_folder(folder: Path | None, option: str, hint: str = "Choose an exis
 def load_command(
     cluster: Annotated[
         list[str] | None,
-        typer.Option("--cluster", metavar="URL", help="URL of one node of a running cluster, or repeat it for all."),
+        typer.Option(
+            "--cluster", metavar="URL", help="A running cluster: one node's URL, or all, repeated or with commas."
+        ),
     ] = None,
     nodes: Annotated[int, typer.Option("--nodes", min=1, max=9, help="Nodes to start, without --cluster.")] = 3,
     workload: Workloads = "send,read",
@@ -140,10 +142,12 @@ def load_command(
     """Measure the throughput, latency, errors and CPU time of a running or temporary cluster under load."""
     from harness.bench.load import report, results, runner, workloads
     from harness.bench.load.cluster import parse_url, temporary_cluster
+    from impl.cli.options import node_urls
     from impl.transport.tls.certificates import CertificateUnusable
     from linearizability.report.html_document import write_atomically
 
     loads = parse_loads(workload, clients, rate, workloads.WORKLOADS)
+    cluster = cluster and node_urls(cluster)
     if not cluster:
         require_disk(directory)
     try:

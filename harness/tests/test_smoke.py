@@ -236,7 +236,7 @@ def test_terminal_chat(shell):
     assert chat.wait(TIMEOUT_S) == 0
 
 
-@pytest.mark.smoke("init", "node", "statemachine", "transfer", "backup", "restore", "doctor")
+@pytest.mark.smoke("init", "node", "statemachine", "transfer", "backup", "restore", "doctor", "cluster health")
 @pytest.mark.smoke("member list", "member add", "member promote", "member replace", "member remove")
 def test_operating_a_cluster(shell):
     urls = {1: shell.configure("node1", 1, chat_process="separate")}
@@ -252,6 +252,7 @@ def test_operating_a_cluster(shell):
     shell.run(f"member add {urls[2]} --learner")
     shell.run("member promote 2")
     shell.run(f"member replace 2 {urls[3]}")
+    assert shell.json(f"cluster health --wait 30 --cluster {urls[2]},{urls[3]}")["status"] == "healthy"
     shell.run("transfer 3")
     shell.environment["TELEGRAFT_URL"] = urls[3]
     shell.run("member remove 1")

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from impl.cli.options import DEFAULT_CLUSTER, TOKEN_VARIABLE, ClusterOption, PlainGroup, operate, token
+from impl.cli.options import TOKEN_VARIABLE, ClusterOption, PlainGroup, operate, token
 from impl.http.header_formats import USER_HEADER
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ Username = Annotated[str, typer.Argument(metavar="USERNAME")]
 @app.command()
 def register(
     username: Username,
-    cluster: ClusterOption = DEFAULT_CLUSTER,
+    cluster: ClusterOption = None,
     other: Annotated[
         bool, typer.Option("--other", help="Register another user as an administrator, even if registration is closed.")
     ] = False,
@@ -36,14 +36,14 @@ def register(
 
 
 @app.command("close-registration")
-def close_registration(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
+def close_registration(cluster: ClusterOption = None) -> None:
     """Allow only administrators to register users, with `telegraft auth register USERNAME --other`."""
     _require_token()
     operate(cluster, lambda api: api.request("PUT", "/v1/registration/closed", None))
 
 
 @app.command("open-registration")
-def open_registration(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
+def open_registration(cluster: ClusterOption = None) -> None:
     """Allow anyone to register again."""
     _require_token()
     operate(cluster, lambda api: api.request("DELETE", "/v1/registration/closed", None))
@@ -52,7 +52,7 @@ def open_registration(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
 @app.command("log-in")
 def log_in(
     username: Username,
-    cluster: ClusterOption = DEFAULT_CLUSTER,
+    cluster: ClusterOption = None,
     label: Annotated[str, typer.Option("--label", help="A label for the session.")] = "telegraft auth",
 ) -> None:
     """Open a session and print its token: export TELEGRAFT_TOKEN=$(telegraft auth log-in USERNAME)."""
@@ -63,7 +63,7 @@ def log_in(
 @app.command("password")
 def set_password(
     username: Username,
-    cluster: ClusterOption = DEFAULT_CLUSTER,
+    cluster: ClusterOption = None,
     reset: Annotated[
         bool, typer.Option("--reset", help="Reset the password as an administrator, without the old one.")
     ] = False,
@@ -89,7 +89,7 @@ def set_password(
 @app.command("close")
 def close_account(
     username: Username,
-    cluster: ClusterOption = DEFAULT_CLUSTER,
+    cluster: ClusterOption = None,
     other: Annotated[bool, typer.Option("--other", help="Close another user's account as an administrator.")] = False,
     messages: Annotated[bool, typer.Option("--messages", help="Also erase the user's messages.")] = False,
 ) -> None:
@@ -110,7 +110,7 @@ def close_account(
 
 
 @app.command("log-out")
-def log_out(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
+def log_out(cluster: ClusterOption = None) -> None:
     """End the session whose token is in TELEGRAFT_TOKEN."""
     from impl.client.credentials import session_of
 
@@ -124,7 +124,7 @@ def log_out(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
 @app.command("token")
 def make_token(
     label: Annotated[str, typer.Argument(help="A label for the token.")],
-    cluster: ClusterOption = DEFAULT_CLUSTER,
+    cluster: ClusterOption = None,
     write: Annotated[bool, typer.Option("--write", help="Allow writes as well.")] = False,
     chat: Annotated[int | None, typer.Option("--chat", metavar="ID", help="Restrict the token to this chat.")] = None,
     days: Annotated[int | None, typer.Option("--days", min=1, help="Expire the token after this many days.")] = None,
@@ -137,7 +137,7 @@ def make_token(
 
 
 @app.command("sessions")
-def sessions(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
+def sessions(cluster: ClusterOption = None) -> None:
     """List the sessions and API tokens of the user of TELEGRAFT_TOKEN."""
     for item in operate(cluster, lambda api: api.request("GET", "/v1/sessions", None))["items"]:
         where = f" in chat {item['chat_id']}" if item["chat_id"] else ""
@@ -149,7 +149,7 @@ def sessions(cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
 @app.command("end")
 def end_session(
     session_id: Annotated[int, typer.Argument(metavar="SESSION", help="The id shown by `telegraft auth sessions`.")],
-    cluster: ClusterOption = DEFAULT_CLUSTER,
+    cluster: ClusterOption = None,
 ) -> None:
     """End a session or revoke an API token of the user of TELEGRAFT_TOKEN."""
 
@@ -163,7 +163,7 @@ def end_session(
 
 
 @app.command()
-def require(username: Username, cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
+def require(username: Username, cluster: ClusterOption = None) -> None:
     """Make a user an administrator. Once an administrator exists, login is permanently required."""
 
     async def work(api: NodeApi) -> None:
@@ -174,7 +174,7 @@ def require(username: Username, cluster: ClusterOption = DEFAULT_CLUSTER) -> Non
 
 
 @app.command()
-def demote(username: Username, cluster: ClusterOption = DEFAULT_CLUSTER) -> None:
+def demote(username: Username, cluster: ClusterOption = None) -> None:
     """Revoke a user's administrator role. The last administrator cannot be demoted."""
 
     async def work(api: NodeApi) -> None:
@@ -188,7 +188,7 @@ def claim(
     file: Annotated[
         Path, typer.Argument(help="The claim file named in the log of the node that bootstrapped the cluster.")
     ],
-    cluster: ClusterOption = DEFAULT_CLUSTER,
+    cluster: ClusterOption = None,
 ) -> None:
     """Become the first administrator of a new cluster, as the user of TELEGRAFT_TOKEN."""
     try:

@@ -11,6 +11,7 @@ two in one change. Adding an existing member only updates its address.
 from __future__ import annotations
 
 import math
+from collections import defaultdict
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
@@ -312,13 +313,17 @@ def voters_of(group: Json) -> list[int]:
 
 
 def table(group: Json) -> str:
-    """Format the members as a table."""
+    """Format the members as a table, with a question mark for each unknown value."""
     lines = [f"cluster {group['cluster']}, configuration {group['configuration_index']}, term {group['term']}"]
     for member in group["members"]:
-        behind = member["behind"] if member["match_index"] else "?"  # it has not answered this leader yet
+        shown = defaultdict(lambda: "?", {name: value for name, value in member.items() if value is not None})
+        is_current = member["match_index"] and shown["state"] not in ("unreachable", "no-leader", "unknown")
+        contact_ms = member.get("last_contact_ms")
+        contact = "?" if contact_ms is None else f"{contact_ms / 1000:.1f} s ago"
         leads = " (leads)" if member["node_id"] == group["leader_id"] else ""
         lines.append(
-            f"{member['node_id']:>5}  {member['role']:<8} {behind:>8} behind  "
-            f"{member['url'] or '-'}{leads}  incarnation {member['incarnation']}"
+            f"{member['node_id']:>5}  {member['role']:<8} {member['behind'] if is_current else '?':>6} behind  "
+            f"{shown['state']:<11}  contact {contact:<11}  applied {shown['applied_index']:<8}  "
+            f"version {shown['version']:<6}  {member['url'] or '-'}{leads}  incarnation {shown['incarnation']}"
         )
     return "\n".join(lines)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import json
+import math
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, TypeVar
@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 import typer
 
 from impl.cli import auth
-from impl.cli.options import DEFAULT_CLUSTER, URL_VARIABLE, ClusterOption, JsonOption, PlainGroup, operate
+from impl.cli.options import DEFAULT_CLUSTER, ClusterOption, JsonOption, PlainGroup, node_urls, operate
 from impl.runtime.node_ids import MAX_NODE_ID
-from impl.runtime.output import ERROR, print_error, print_result
+from impl.runtime.output import ERROR, EXIT_FAILED, print_error, print_result
 from impl.runtime.shutdown import sigterm_as_interrupt
 
 if TYPE_CHECKING:
@@ -23,7 +23,9 @@ T = TypeVar("T")
 app = typer.Typer()
 member_app = typer.Typer(cls=PlainGroup, help="List, add, remove and replace cluster members.", no_args_is_help=True)
 app.add_typer(member_app, name="member")
-cluster_app = typer.Typer(cls=PlainGroup, help="Run a local development cluster.", no_args_is_help=True)
+cluster_app = typer.Typer(
+    cls=PlainGroup, help="Check a cluster's health, or run a local development cluster.", no_args_is_help=True
+)
 app.add_typer(cluster_app, name="cluster")
 app.add_typer(auth.app, name="auth")
 
@@ -119,13 +121,33 @@ def up(
     )
 
 
+@cluster_app.command("health")
+def check_health(
+    cluster: ClusterOption = None,
+    as_json: JsonOption = False,
+    timeout_s: Annotated[
+        float, typer.Option("--timeout", metavar="SECONDS", min=1, max=3600, help="The time limit of one check.")
+    ] = 12,
+    wait_s: Annotated[
+        float, typer.Option("--wait", metavar="SECONDS", min=0, help="Repeat the check this long, until healthy.")
+    ] = 0,
+) -> None:
+    """Check that every member is reachable and up to date. Needs no token.
+
+    Exits with 0 if healthy, 1 if degraded but serving, and 3 if there is no quorum or no node responds.
+    """
+    from impl.cli import health
+
+    if not math.isfinite(timeout_s + wait_s):
+        raise typer.BadParameter("expected a finite number of seconds", param_hint="--timeout or --wait")
+    group = operate(cluster, lambda api: health.check(api, timeout_s, wait_s))
+    raise typer.Exit(print_result(health.report(group, as_json=as_json), health.EXIT_CODES[group["status"]]))
+
+
 @app.command()
 def chat(
     username: Annotated[str, typer.Argument(metavar="USERNAME")],
-    cluster: Annotated[
-        list[str] | None,
-        typer.Option("--cluster", metavar="URL", envvar=URL_VARIABLE, help="The URL of a node; can be repeated."),
-    ] = None,
+    cluster: ClusterOption = None,
     link: Annotated[
         str | None,
         typer.Option("--join", metavar="LINK", help="The chat to open: its id, or a link that also names a node."),
@@ -139,30 +161,30 @@ def chat(
         raise typer.BadParameter(
             f"{link!r} is not a chat link, such as {DEFAULT_CLUSTER}/#1234567", param_hint="--join"
         )
-    urls = cluster or [url.rstrip("/") or DEFAULT_CLUSTER]
+    urls = node_urls(cluster, url.rstrip("/") or DEFAULT_CLUSTER)
     raise typer.Exit(command.main(urls, username, int(number) if number else None))
 
 
-def _operate(url: str, work: Callable[[ClusterAdmin], Awaitable[T]], *, force: bool = False) -> T:
+def _operate(cluster: list[str] | None, work: Callable[[ClusterAdmin], Awaitable[T]], *, force: bool = False) -> T:
     """Run a membership operation against a running cluster."""
     from impl.cli.members import ClusterAdmin
 
-    return operate(url, lambda api: work(ClusterAdmin(api, ERROR.write_line, force=force)))
+    return operate(cluster, lambda api: work(ClusterAdmin(api, ERROR.write_line, force=force)))
 
 
 @member_app.command("list")
-def list_members(cluster: ClusterOption = DEFAULT_CLUSTER, as_json: JsonOption = False) -> None:
-    """List the members, the leader and each member's replication lag."""
-    from impl.cli.members import table
+def list_members(cluster: ClusterOption = None, as_json: JsonOption = False) -> None:
+    """List the members with their health, lag, last contact, applied index and version."""
+    from impl.cli import health
 
-    group = _operate(cluster, lambda admin: admin.look())
-    raise typer.Exit(print_result(json.dumps(group) if as_json else table(group)))
+    group = _operate(cluster, health.list_members)
+    raise typer.Exit(print_result(health.report(group, as_json=as_json), 0 if group["leader_id"] else EXIT_FAILED))
 
 
 @member_app.command("add")
 def add_member(
     url: Annotated[str, typer.Argument(metavar="NEW_URL", help="A running node formatted with init --join.")],
-    cluster: ClusterOption = DEFAULT_CLUSTER,
+    cluster: ClusterOption = None,
     learner: Annotated[bool, typer.Option("--learner", help="Keep the node as a non-voting learner.")] = False,
     force: ForceOption = False,
 ) -> None:
@@ -171,17 +193,13 @@ def add_member(
 
 
 @member_app.command("remove")
-def remove_member(
-    node_id: NodeIdArgument, cluster: ClusterOption = DEFAULT_CLUSTER, force: ForceOption = False
-) -> None:
+def remove_member(node_id: NodeIdArgument, cluster: ClusterOption = None, force: ForceOption = False) -> None:
     """Remove a node from the cluster."""
     _operate(cluster, lambda admin: admin.remove(node_id), force=force)
 
 
 @member_app.command("promote")
-def promote_member(
-    node_id: NodeIdArgument, cluster: ClusterOption = DEFAULT_CLUSTER, force: ForceOption = False
-) -> None:
+def promote_member(node_id: NodeIdArgument, cluster: ClusterOption = None, force: ForceOption = False) -> None:
     """Make a learner a voter, once it has caught up."""
     _operate(cluster, lambda admin: admin.promote(node_id), force=force)
 
@@ -190,7 +208,7 @@ def promote_member(
 def replace_member(
     old: Annotated[int, typer.Argument(min=1, max=MAX_NODE_ID, metavar="OLD", help="The member to remove.")],
     url: Annotated[str, typer.Argument(metavar="NEW_URL", help="The URL of the replacement node.")],
-    cluster: ClusterOption = DEFAULT_CLUSTER,
+    cluster: ClusterOption = None,
     force: ForceOption = False,
 ) -> None:
     """Replace a member: the new node catches up, then the two are swapped in one change."""
@@ -199,7 +217,7 @@ def replace_member(
 
 @app.command()
 def transfer(
-    cluster: ClusterOption = DEFAULT_CLUSTER,
+    cluster: ClusterOption = None,
     target: Annotated[
         int, typer.Argument(min=0, max=MAX_NODE_ID, help="A voter's id; 0 picks the one with the longest log.")
     ] = 0,
@@ -211,7 +229,7 @@ def transfer(
 @app.command()
 def backup(
     file: Annotated[Path, typer.Argument(help="The output file, which must not exist.")],
-    cluster: ClusterOption = DEFAULT_CLUSTER,
+    cluster: ClusterOption = None,
     fresh: Annotated[bool, typer.Option("--fresh/--newest", help="Take a snapshot now, or use the newest.")] = True,
     config: Annotated[
         Path | None, typer.Option("--config", help="Read the data directory of this stopped node instead.")
@@ -220,7 +238,7 @@ def backup(
     """Save a snapshot of a node's state for `telegraft restore`."""
     from impl.cli import backup as command
 
-    raise typer.Exit(command.main(file, cluster, config, fresh=fresh))
+    raise typer.Exit(command.main(file, ",".join(node_urls(cluster)), config, fresh=fresh))
 
 
 @app.command()
@@ -268,7 +286,7 @@ def doctor(
         ),
     ] = None,
     cluster: Annotated[
-        str | None,
+        list[str] | None,
         typer.Option(
             "--cluster",
             metavar="URL",
@@ -286,7 +304,7 @@ def doctor(
     if data_dir is None:
         from impl.cli.doctor.plugin_determinism import ask, print_comparison
 
-        raise typer.Exit(print_comparison(operate(cluster or "", ask), as_json=as_json))
+        raise typer.Exit(print_comparison(operate(cluster, ask), as_json=as_json))
     from impl.cli.doctor import report as doctor
 
     with sigterm_as_interrupt():  # so that a signal removes the temporary copy of the state

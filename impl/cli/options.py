@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 from typer.core import TyperGroup
 
-from impl.runtime.output import EXIT_FAILED, print_error
+from impl.runtime.output import EXIT_FAILED, leaf_exceptions, print_error
 
 if TYPE_CHECKING:
     from impl.client.operator import NodeApi
@@ -24,7 +24,14 @@ URL_VARIABLE = "TELEGRAFT_URL"
 """The environment variable that supplies the default for ``--cluster``."""
 
 ClusterOption = Annotated[
-    str, typer.Option("--cluster", metavar="URL", envvar=URL_VARIABLE, help="The URL of any node in the cluster.")
+    list[str] | None,
+    typer.Option(
+        "--cluster",
+        metavar="URL",
+        envvar=URL_VARIABLE,
+        show_default=DEFAULT_CLUSTER,
+        help="The URL of any node. Repeat it or separate URLs with commas to fail over.",
+    ),
 ]
 JsonOption = Annotated[bool, typer.Option("--json", help="Print the result as one JSON object on stdout.")]
 
@@ -43,29 +50,47 @@ def token() -> str:
     return os.environ.get(TOKEN_VARIABLE, "").strip()
 
 
-def operate(url: str, work: Callable[[NodeApi], Awaitable[T]], *, in_session: bool = True) -> T:
-    """Call ``work`` with an API client for the node at ``url`` and return its result. On error, print it and exit."""
+def node_urls(cluster: str | Sequence[str] | None, default: str = DEFAULT_CLUSTER) -> list[str]:
+    """Return the URLs in the values of ``--cluster``, each of which may hold several, separated by commas."""
+    if cluster is None:
+        return [default]
+    text = cluster if isinstance(cluster, str) else ",".join(cluster)
+    return text.replace(",", " ").split() or [text]  # an empty value is an invalid URL, not a request for the default
+
+
+def operate(
+    cluster: str | Sequence[str] | None, work: Callable[[NodeApi], Awaitable[T]], *, in_session: bool = True
+) -> T:
+    """Call ``work`` with an API client for the nodes of ``--cluster`` and return its result. On error, print it and
+    exit."""
     import trio
 
     from impl.client.connections import open_http
     from impl.client.operator import REQUEST_TIMEOUT_S, InvalidUrl, NodeApi, OperatorError
     from impl.transport.tls.certificates import CertificateUnusable
 
+    urls = node_urls(cluster)
+
     async def run() -> T:
         async with open_http(REQUEST_TIMEOUT_S, token=token() if in_session else "") as http:
-            return await work(NodeApi(url, http))
+            return await work(NodeApi(urls, http))
 
     try:
         return trio.run(run)
+    except BaseExceptionGroup as group:  # from concurrent requests
+        unusable, others = group.split(CertificateUnusable)
+        if unusable is None or others is not None:
+            raise
+        raise typer.Exit(print_error(leaf_exceptions(unusable)[0])) from group
     except (InvalidUrl, CertificateUnusable) as error:
         raise typer.Exit(print_error(error)) from error
     except OperatorError as error:
         words = str(error)
         if error.reason in NO_SESSION:
-            named = "" if url == DEFAULT_CLUSTER else f" --cluster {url}"
+            named = "" if urls == [DEFAULT_CLUSTER] else f" --cluster {','.join(urls)}"
             words = f"{NO_SESSION[error.reason]}: export {TOKEN_VARIABLE}=$(telegraft auth log-in USERNAME{named})"
-        elif url == DEFAULT_CLUSTER:
-            words += f". The default node is {url}; use `--cluster URL` to choose another"
+        elif urls == [DEFAULT_CLUSTER]:
+            words += f". The default node is {DEFAULT_CLUSTER}; use `--cluster URL` to choose another"
         raise typer.Exit(print_error(words, EXIT_FAILED)) from error
 
 

@@ -20,7 +20,8 @@ from harness.bench.load.http1 import tls_context
 from harness.chat.cluster import Cluster, Node, prepare_direct
 from harness.cluster.fault_interface import NodeFailed
 from impl.cli.dev_cluster import node_command
-from impl.client.connections import client_tls_context, describe_tls_failure, open_http, status_of
+from impl.client.connections import client_tls_context, open_http
+from impl.client.operator import NodeApi
 from impl.node.service import NodeStatus
 
 RESPONSE_TIMEOUT_S = 5.0
@@ -87,8 +88,8 @@ def host_header(address: Address) -> str:
 
 
 async def discover(urls: Sequence[str]) -> Endpoints:
-    """Return the addresses and the leader of the cluster at ``urls``; a single node is asked for its peers. Raises
-    ``BenchmarkError`` or ``CertificateUnusable``."""
+    """Return the addresses and the leader of the cluster at ``urls``; a single node is asked for its peers, and of
+    several, those that do not respond are left out. Raises ``BenchmarkError`` or ``CertificateUnusable``."""
     for url in urls:
         parse_url(url)
     schemes = {url.startswith("https:") for url in urls}
@@ -98,7 +99,7 @@ async def discover(urls: Sequence[str]) -> Endpoints:
     async with open_http(RESPONSE_TIMEOUT_S) as http:
         with trio.move_on_after(RESPONSE_TIMEOUT_S * 2):
             while True:
-                found = {url.rstrip("/"): await _status(http, url.rstrip("/")) for url in urls}
+                found = await _statuses(http, [url.rstrip("/") for url in urls])
                 known = {status.node_id: url for url, status in found.items()}
                 any_status = next(iter(found.values()))
                 if len(known) == 1:
@@ -113,16 +114,14 @@ async def discover(urls: Sequence[str]) -> Endpoints:
     raise BenchmarkError("the cluster has no leader; a majority of its nodes must be running")
 
 
-async def _status(http: httpx2.AsyncClient, url: str) -> NodeStatus:
-    """Return a node's status. Raise ``BenchmarkError``, with the TLS error if there is one, if it does not respond."""
-    if status := await status_of(http, url):
-        return status
-    reason = "is it running? Check the address"
-    try:
-        await http.get(url)
-    except httpx2.RequestError as error:
-        reason = describe_tls_failure(error) or reason
-    raise BenchmarkError(f"{url} does not respond as a Telegraft node: {reason}")
+async def _statuses(http: httpx2.AsyncClient, urls: Sequence[str]) -> dict[str, NodeStatus]:
+    """Return the statuses of the nodes that respond. Raise ``BenchmarkError``, with the causes, if none does."""
+    results = {url: await NodeApi(url, http).probe(url) for url in urls}
+    if found := {url: status for url, status in results.items() if isinstance(status, NodeStatus)}:
+        return found
+    raise BenchmarkError(
+        "; ".join(f"{url} does not respond as a Telegraft node ({why})" for url, why in results.items())
+    )
 
 
 def fetch_counters(address: Address, *, use_tls: bool = False) -> Counters:

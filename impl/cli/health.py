@@ -1,0 +1,169 @@
+"""``telegraft cluster health`` and ``member list``: finds out the state of each member, with or without a leader.
+
+The leader's view is the authority, and any node forwards the request for it. Without a leader, or with one of an
+earlier release, the command asks each node for its own status instead. That shows only what this machine can reach,
+and gives no time of last contact.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Awaitable, Callable, Iterable
+
+import msgspec
+import trio
+
+from impl.cli.members import CAUGHT_UP_ENTRIES, ClusterAdmin, table
+from impl.client.operator import POLL_S, STATUS_TIMEOUT_S, Json, NodeApi, OperatorError
+from impl.node.service import MemberHealth, NodeStatus, cluster_status
+
+EXIT_CODES = {"healthy": 0, "degraded": 1, "unavailable": 3}
+
+NO_LEADER = "no leader was found: a majority of the voters may be down or cut off"
+
+UNKNOWN_HEALTH = msgspec.structs.asdict(MemberHealth())
+
+Statuses = dict[str, NodeStatus | OperatorError]
+"""The result of asking each URL for its status."""
+
+
+async def list_members(admin: ClusterAdmin) -> Json:
+    """Return the cluster as ``check`` does, but wait for a leader and require an administrator. Raises
+    ``OperatorError`` if the request is refused or no node responds."""
+    view: Json | OperatorError
+    try:
+        view = await admin.look()
+    except OperatorError as error:
+        if error.status != 503:
+            raise
+        view = error
+    return await _complete(admin.api, view, NodeApi.cluster, STATUS_TIMEOUT_S)
+
+
+async def check(api: NodeApi, timeout_s: float, wait_s: float = 0.0) -> Json:
+    """Return the ``ClusterHealth`` schema of the API plus a ``detail``, also if no node responds. One check takes at
+    most ``timeout_s``. It is repeated for ``wait_s`` until the cluster is healthy."""
+    give_up_s = trio.current_time() + wait_s
+    step_s = min(STATUS_TIMEOUT_S, timeout_s / 6)  # ``_complete`` takes up to three steps
+    while True:
+        view = await _view(api.at(api.urls), _public_view, timeout_s - 3 * step_s)
+        group = await _complete(api, view, _public_view, step_s)
+        if group["status"] == "healthy" or trio.current_time() + POLL_S >= give_up_s:
+            return group
+        await trio.sleep(POLL_S)
+
+
+async def _public_view(api: NodeApi) -> Json:
+    try:
+        return await api.request("GET", "/v1/cluster/health", None)
+    except OperatorError as error:
+        if error.status != 404:
+            raise
+        return await api.cluster()  # an earlier release
+
+
+async def _view(api: NodeApi, ask: Callable[[NodeApi], Awaitable[Json]], timeout_s: float) -> Json | OperatorError:
+    """Ask once for the leader's view, and return it or the error."""
+    api.leader_timeout_s = 0.0
+    with trio.move_on_after(timeout_s):
+        try:
+            view = await ask(api)
+        except OperatorError as error:
+            return error
+        return view if "members" in view else OperatorError(f"{api.url} is not a Telegraft node")
+    return OperatorError(f"{api.url} gave no view of the cluster within {timeout_s:.2g} s")
+
+
+async def _complete(
+    api: NodeApi, view: Json | OperatorError, ask: Callable[[NodeApi], Awaitable[Json]], step_s: float
+) -> Json:
+    """Fill in what the leader's view lacks, or replace a missing one, from the nodes' statuses. Add the verdict."""
+    statuses: Statuses = {}
+    if isinstance(view, OperatorError):
+        await _survey(api, api.urls, statuses, step_s)
+        await _survey(api, [url for one in _responding(statuses) for url in one.peers.values()], statuses, step_s)
+        view = _view_from(statuses)
+        for url, status in statuses.items():  # the node that was asked may be cut off from a working leader
+            if isinstance(status, NodeStatus) and status.node_id == view["leader_id"]:
+                view = found if isinstance(found := await _view(api.at(url), ask, step_s), dict) else view
+                break
+    view["members"] = [UNKNOWN_HEALTH | member for member in view["members"]]
+    unknown = [member for member in view["members"] if member["state"] == "unknown"]
+    if not statuses:
+        await _survey(api, [member["url"] for member in unknown], statuses, step_s)
+    for member in unknown:
+        member |= _health_from(statuses, member, view)
+        if member["behind"] == 0 and member["state"] in ("unreachable", "no-leader"):
+            member["behind"] = 1  # as a leader of this release reports it
+    states = [(member["role"], member["state"]) for member in view["members"]]
+    verdict = cluster_status(states, changing=view["changing"]) if view["leader_id"] else "unavailable"
+    return view | {"status": verdict, "detail": _detail(view, statuses)}
+
+
+async def _survey(api: NodeApi, urls: Iterable[str], statuses: Statuses, timeout_s: float) -> None:
+    """Add the statuses of these nodes, asking all at once."""
+
+    async def ask(url: str) -> None:
+        statuses[url] = await api.probe(url, timeout_s)
+
+    async with trio.open_nursery() as nursery:
+        for url in {url.rstrip("/") for url in urls if url} - statuses.keys():
+            nursery.start_soon(ask, url)
+
+
+def _responding(statuses: Statuses) -> list[NodeStatus]:
+    return [status for status in statuses.values() if isinstance(status, NodeStatus)]
+
+
+def _view_from(statuses: Statuses) -> Json:
+    """Build a view from the node that claims to lead, or else from the one with the newest configuration."""
+    found = {one.node_id: one for one in _responding(statuses) if one.membership in ("voter", "learner")}
+    best = max(found.values(), key=lambda one: (one.role == "leader", one.configuration_index, one.term), default=None)
+    members = [
+        {
+            "node_id": node_id,
+            "incarnation": str(found[node_id].incarnation) if node_id in found else None,
+            "url": url,
+            "role": found[node_id].membership if node_id in found else "unknown",
+            **dict.fromkeys(("peer", "match_index", "behind")),
+        }
+        for node_id, url in sorted(best.peers.items() if best else ())
+    ]
+    shared = {name: getattr(best, name, None) for name in ("cluster", "configuration_index", "term", "commit_index")}
+    leader_id = best.node_id if best and best.role == "leader" else 0
+    return shared | {"leader_id": leader_id, "changing": False, "members": members}
+
+
+def _health_from(statuses: Statuses, member: Json, view: Json) -> Json:
+    """Return the fields of a member's health that its own status shows."""
+    identity = member["node_id"], member["incarnation"]
+    status = next((one for one in _responding(statuses) if (one.node_id, str(one.incarnation)) == identity), None)
+    if status is None:
+        is_down = isinstance(statuses.get(member["url"].rstrip("/")), OperatorError)
+        return {"state": "unreachable", "reachable": False} if is_down else {}
+    if not view["leader_id"] or status.leader_id != view["leader_id"]:
+        state = "no-leader"
+    elif status.refuses_reads == "disk-full":
+        state = "disk-full"
+    else:
+        is_lagging = status.refuses_reads or status.applied_index + CAUGHT_UP_ENTRIES < view["commit_index"]
+        state = "lagging" if is_lagging else "healthy"
+    return {"state": state, "reachable": True, "applied_index": status.applied_index, "version": status.version or None}
+
+
+def _detail(view: Json, statuses: Statuses) -> str:
+    """Say what is wrong, with one line for each node that this machine cannot reach."""
+    problems = [f"node {one['node_id']}: {one['state']}" for one in view["members"] if one["state"] != "healthy"]
+    problems += ["a membership change is in progress"] * view["changing"]
+    summary = ", ".join(problems) or f"node {view['leader_id']} leads, and every member is up to date"
+    if not view["leader_id"]:
+        summary = NO_LEADER if view["members"] else "no member of a cluster responds"
+    errors = sorted(f"  {error}" for error in statuses.values() if isinstance(error, OperatorError))
+    return "\n".join([summary, *errors])
+
+
+def report(group: Json, *, as_json: bool) -> str:
+    """Format the result of ``check`` or ``list_members``."""
+    if as_json:
+        return json.dumps(group)
+    return (f"{table(group)}\n" if group["members"] else "") + f"{group['status']}: {group['detail']}"

@@ -1,0 +1,175 @@
+"""``cluster health``, ``member list`` and failover between URLs, against fake nodes in virtual time."""
+
+import json
+
+import httpx2
+import msgspec
+import pytest
+import trio
+from trio.testing import MockClock
+from typer.testing import CliRunner
+
+from impl.api.tests.fake_service import STATUS
+from impl.cli.app import app
+from impl.cli.options import URL_VARIABLE
+from impl.client.connections import Transport
+
+URLS = {n: f"http://node-{n}" for n in (1, 2, 3)}
+HEALTH = {"state": "healthy", "reachable": True, "last_contact_ms": 40, "applied_index": 9, "version": "0.2.0"}
+
+
+class Nodes:
+    """Three nodes, of which the first leads while it has a majority."""
+
+    def __init__(self):
+        self.faults = {}  # node id -> "down", "hangs" or "cut off"
+        self.heal_at_s = float("inf")
+        self.is_old = self.needs_login = False
+        self.on_change = lambda node_id: httpx2.Response(200, json={})
+        self.changes = []  # the nodes that received one
+        self.now_s = 0.0
+
+    async def answer(self, request):
+        node_id, path = int(request.url.host.removeprefix("node-")), request.url.path
+        self.now_s = trio.current_time()
+        if self.now_s >= self.heal_at_s:
+            self.faults.clear()
+        if self.faults.get(node_id) == "down":
+            raise httpx2.ConnectError("") from ConnectionRefusedError()
+        if self.faults.get(node_id) == "hangs":
+            await trio.sleep(request.extensions["timeout"]["read"])
+            raise httpx2.ReadTimeout("")
+        leader = min(URLS.keys() - self.faults.keys()) if len(self.faults) < 2 and node_id not in self.faults else 0
+        if path == "/v1/status":
+            own = {"node_id": node_id, "incarnation": "1", "role": "leader" if leader == node_id else "follower"}
+            shared = {"leader_id": leader, "peers": URLS, "membership": "voter", "applied_index": 9, "commit_index": 9}
+            return httpx2.Response(200, json=msgspec.to_builtins(STATUS) | own | shared)
+        if path == "/v1/cluster/health" and self.is_old:
+            return httpx2.Response(404, json={"detail": "no such path"})
+        if not leader:
+            return httpx2.Response(503, json={"detail": "no leader", "reason": "no-leader"})
+        if path != "/v1/cluster/health" and self.needs_login:
+            return httpx2.Response(401, json={"detail": "log in", "reason": "session-needed"})
+        if request.method != "GET":
+            self.changes.append(node_id)
+            return self.on_change(node_id)
+        shared = {"cluster": "tea", "changing": False, "term": 3, "commit_index": 9, "configuration_index": 0}
+        members = [self.member(one) for one in URLS]
+        return httpx2.Response(200, json=shared | {"configuration_term": 0, "leader_id": leader, "members": members})
+
+    def member(self, node_id):
+        member = {"node_id": node_id, "incarnation": "1", "peer": "", "url": URLS[node_id], "role": "voter"}
+        down = {"state": "unreachable", "reachable": False, "last_contact_ms": 30_000, "behind": 1}
+        health = HEALTH | (down if node_id in self.faults else {})
+        return member | {"match_index": 9, "behind": 0} | ({} if self.is_old else health)
+
+
+@pytest.fixture
+def nodes(monkeypatch):
+    nodes = Nodes()
+    monkeypatch.setattr(Transport, "handle_async_request", lambda _, request: nodes.answer(request))
+    run = trio.run
+    monkeypatch.setattr(trio, "run", lambda main: run(main, clock=MockClock(autojump_threshold=0)))
+    monkeypatch.setenv(URL_VARIABLE, URLS[2])
+    return nodes
+
+
+def run(command, **options):
+    return CliRunner().invoke(app, command.split(), **options)
+
+
+def states(result):
+    return " ".join(member["state"] for member in json.loads(result.stdout)["members"])
+
+
+@pytest.mark.parametrize("release", ["current", "earlier"])
+@pytest.mark.parametrize("needs_login", [False, True])
+@pytest.mark.parametrize(
+    ("faults", "code", "expected"),
+    [
+        ({}, 0, "healthy healthy healthy"),
+        ({3: "down"}, 1, "healthy healthy unreachable"),
+        ({3: "hangs"}, 1, "healthy healthy unreachable"),
+        ({1: "down", 3: "hangs"}, 3, "unreachable no-leader unreachable"),
+        ({2: "down"}, 3, ""),
+        ({2: "hangs"}, 3, ""),
+    ],
+)
+def test_the_exit_code_tells_the_health(nodes, release, needs_login, faults, code, expected):
+    nodes.faults, nodes.is_old, nodes.needs_login = faults, release == "earlier", needs_login
+    result = run("cluster health --json --timeout 5")
+    assert (result.exit_code, states(result)) == (code, expected)
+    assert nodes.now_s <= 5
+    result = run("cluster health")
+    assert result.exit_code == code
+    assert {0: "healthy: ", 1: "degraded: node 3: unreachable", 3: "unavailable: no "}[code] in result.stdout
+
+
+def test_asking_a_partitioned_node_still_finds_the_leader(nodes):
+    nodes.faults = {2: "cut off"}
+    for command, code in (("cluster health", 1), ("member list", 0)):
+        result = run(f"{command} --json")
+        assert (result.exit_code, states(result)) == (code, "healthy unreachable healthy")
+
+
+@pytest.mark.parametrize(("wait_s", "code"), [(10, 1), (60, 0)])
+def test_waiting_ends_at_health_or_at_the_limit(nodes, wait_s, code):
+    nodes.faults, nodes.heal_at_s = {3: "down"}, 20
+    assert run(f"cluster health --wait {wait_s}").exit_code == code
+    assert nodes.now_s == pytest.approx(min(wait_s, 20), abs=0.5)
+
+
+@pytest.mark.parametrize("options", ["--wait -1", "--wait nan", "--timeout 0", "--cluster node-1", "--cluster ,"])
+def test_usage_errors_exit_with_2(nodes, options):
+    assert run(f"cluster health {options}").exit_code == 2
+
+
+@pytest.mark.parametrize(
+    ("is_old", "row"),
+    [(False, "contact 30.0 s ago applied 9 version 0.2.0"), (True, "contact ? applied ? version ?")],
+)
+def test_a_dead_member_is_not_listed_as_0_behind(nodes, is_old, row):
+    nodes.faults, nodes.is_old = {3: "down"}, is_old
+    assert f"3 voter ? behind unreachable {row}" in " ".join(run("member list").stdout.split())
+    assert json.loads(run("member list --json").stdout)["members"][2]["behind"] == 1
+
+
+def test_members_are_listed_without_a_leader(nodes):
+    nodes.faults = {1: "down", 3: "down"}
+    result = run("member list --json")
+    assert (result.exit_code, states(result)) == (1, "unreachable no-leader unreachable")
+    assert "0 behind" not in run("member list").stdout
+
+
+@pytest.mark.parametrize("fault", ["down", "hangs", "cut off"])
+@pytest.mark.parametrize("command", ["member remove 1", "auth register ann"])
+@pytest.mark.parametrize("given", ["--cluster {1} --cluster {2}", "--cluster {1},{2}/,", ""])
+def test_commands_fail_over_to_the_next_url(nodes, fault, command, given, monkeypatch):
+    monkeypatch.setenv(URL_VARIABLE, f"{URLS[3]}" if given else f"{URLS[1]}, {URLS[2]}")
+    nodes.faults = {1: fault}
+    result = run(f"{command} {given.format('', *URLS.values())}", input="a long password\n")
+    assert (result.exit_code, nodes.changes) == (0, [2])
+    assert nodes.now_s < 1
+
+
+@pytest.mark.parametrize(("error", "code", "changes"), [(httpx2.ConnectError, 0, [1, 2]), (httpx2.ReadError, 1, [1])])
+def test_a_change_goes_to_another_node_only_if_it_was_not_sent(nodes, error, code, changes):
+    def fail_at_first(node_id):
+        if node_id == 1:
+            nodes.faults[1] = "down"
+            raise error("")
+        return httpx2.Response(200, json={})
+
+    nodes.on_change = fail_at_first
+    result = run(f"auth register ann --cluster {URLS[1]},{URLS[2]}", input="a long password\n")
+    assert (result.exit_code, nodes.changes) == (code, changes)
+
+
+@pytest.mark.parametrize("command", ["member list", "transfer", "backup a.backup", "doctor", "auth sessions"])
+def test_if_no_url_works_each_is_named_with_its_cause(nodes, command, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    nodes.faults = {1: "down", 2: "hangs"}
+    result = run(f"{command} --cluster {URLS[1]},{URLS[2]}")
+    assert result.exit_code == 1
+    assert f"{URLS[1]} does not respond: the connection was refused" in result.stderr
+    assert f"{URLS[2]} does not respond within 2 s" in result.stderr
