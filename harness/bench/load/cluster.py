@@ -102,7 +102,7 @@ async def discover(urls: Sequence[str]) -> Endpoints:
                 found = await _statuses(http, [url.rstrip("/") for url in urls])
                 known = {status.node_id: url for url, status in found.items()}
                 any_status = next(iter(found.values()))
-                if len(known) == 1:
+                if len(known) == 1 and all(url.rstrip("/") in found for url in urls):
                     known = {**any_status.peers, **known}
                 if any_status.leader_id in known:
                     ids = tuple(sorted(known))

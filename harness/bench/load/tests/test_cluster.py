@@ -31,6 +31,7 @@ from harness.bench.load.runner import (
 from harness.bench.tests.small_server import answer, served
 from harness.run.checker_process import check_history
 from impl.chat import commands
+from impl.client.tests.addresses import refusing_address
 
 STATUS = dict.fromkeys(("cluster", "run_id", "incarnation", "role", "leader_url", "peer", "url"), "1") | dict.fromkeys(
     ("term", "commit_index", "applied_index", "last_index", "configuration_index"), 1
@@ -79,6 +80,13 @@ def test_one_node_names_the_others():
         assert trio.run(discover, urls[:1]) == Endpoints((1, 2), (one, two), leader=1)
         assert trio.run(discover, [urls[1] + "/", urls[0]]) == Endpoints((1, 2), (one, two), leader=1)
         assert fetch_counters(one).commits == 21
+
+
+def test_a_node_that_is_down_is_left_out():
+    peers = {}
+    with refusing_address() as down, served(node(2, 2, peers)) as two:
+        peers |= {"1": f"http://{down}", "2": "http://{}:{}".format(*two)}
+        assert trio.run(discover, list(peers.values())) == Endpoints((2,), (two,), leader=0)
 
 
 def test_a_leader_that_is_not_among_the_given_nodes_is_named():
