@@ -23,9 +23,12 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import IN_MEMORY, Origin
 from impl.chat.store.snapshots import prepare_state
 from impl.client.operator import Json
+from impl.node.member_health import answer_timeout_s
 from impl.raft import Core
 from impl.raft.configuration import configuration_of, final, initial_configuration
 from impl.raft.messages import Configuration, Entry, Member
+from impl.raft.progress import Progress
+from impl.runtime.config import NodeConfig
 from impl.storage.disk import RealDisk
 from impl.storage.snapshot_file import payload, read_header
 
@@ -46,16 +49,24 @@ class _Change:
         return self.status in (0, 200, 504)
 
 
+def _true_progress(progress: Progress | None, last_index: int, config: NodeConfig) -> Json:
+    """Return a member's lag and reachability, as the API encodes them. The leader has no ``progress``."""
+    if progress is None:
+        return {"match_index": last_index, "behind": 0, "reachable": True, "last_contact_ms": 0}
+    contact_ms = None if progress.silent_ticks is None else progress.silent_ticks * config.tick_ms
+    reachable = progress.reachable and contact_ms is not None and contact_ms < answer_timeout_s(config) * 1000
+    behind = max(last_index - progress.match + progress.backlog, 0 if reachable else 1)
+    return {"match_index": progress.match, "behind": behind, "reachable": reachable, "last_contact_ms": contact_ms}
+
+
 def _true_state(process: NodeProcess, core: Core) -> Json:
     """Return the fields of a node's status and, on a leader, of its view of the cluster, as the API encodes them."""
     configuration, last_index = core.configuration, core.log.last_index
     voters, before = configuration.voters, configuration.outgoing or configuration.voters
-    matches = {peer: progress.match for peer, progress in core.progress.items()} | {core.node_id: last_index}
-    backlogs = {peer: progress.backlog for peer, progress in core.progress.items()}
     members = [
         {"node_id": node_id, "incarnation": str(member.incarnation), "peer": member.peer}
         | {"role": _ROLES[node_id in voters, node_id in before]}
-        | {"match_index": matches[node_id], "behind": last_index - matches[node_id] + backlogs.get(node_id, 0)}
+        | _true_progress(core.progress.get(node_id), last_index, process.node.config)
         for node_id, member in ((member.node_id, member) for member in configuration.members if core.leader)
     ]
     return {
@@ -147,7 +158,11 @@ class OperatorResponses(httpx2.AsyncBaseTransport):
                 self._fail("a leadership transfer is reported as done, but no node has entered a new term")
         elif response.is_success:
             for member in answer.get("members", ()):
-                del member["url"]
+                del member["url"], member["version"]
+                if (member.pop("state") == "unreachable") == member["reachable"]:
+                    self._fail(f"GET {request.url} returns a state that contradicts the reachability: {member}")
+                if (member.pop("applied_index") or 0) > len(self._entries):
+                    self._fail(f"GET {request.url} returns an applied index that is not committed: {member}")
             if not any(all(answer.get(key, value) == value for key, value in state.items()) for state in states):
                 self._fail(f"GET {request.url} returns what was never true during the request: {answer}")
         return response
