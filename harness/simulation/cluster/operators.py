@@ -178,6 +178,7 @@ async def _inspect(it: Injection, operator: Operator) -> None:
     api = NodeApi(it.target.url, operator.http)
     await api.status()
     await api.cluster()
+    await api.request("GET", "/v1/cluster/health", None)
     it.count()
 
 
