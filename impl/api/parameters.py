@@ -27,6 +27,7 @@ CONSISTENCIES: tuple[Consistency, ...] = get_args(Consistency)
 
 _INTEGER = re.compile(r"-?[0-9]{1,400}")
 _TXN_ID = re.compile(header_formats.TXN_ID_PATTERN)
+_SOCKET_KEY = re.compile(r"[A-Za-z0-9+/]{22}==")
 _NOT_VISIBLE = re.compile(r"[^\x21-\x7e]")
 
 
@@ -247,17 +248,31 @@ def _event_position(request: Request) -> int:
 
 
 def _parsed_position(field: str, text: str) -> int:
-    if not text.isascii() or not text.isdecimal() or int(text[:20]) > header_formats.ID_MAX:
+    position = parse_id(text.lstrip("0")) if text.strip("0") or not text else 0
+    if position is None:
         raise invalid([(field, f"{text[:64]!r} is not a valid position: send the last event id, or 0 for the start")])
-    return int(text)
+    return position
 
 
 def _socket_key(request: Request) -> str:
     """Validate a WebSocket handshake and return its key (RFC 6455, section 4.2.1)."""
-    wanted = {"Upgrade": "websocket", "Sec-WebSocket-Version": "13"}
-    key = request.headers.get("Sec-WebSocket-Key", "")
-    if any(request.headers.get(name, "").lower() != value for name, value in wanted.items()) or not key.isascii():
-        raise Problem(problems.UPGRADE_REQUIRED, "This endpoint requires a WebSocket handshake (version 13).")
+
+    def values(name: str) -> list[str]:
+        return [one.strip() for one in ",".join(request.headers.getlist(name)).lower().split(",")]
+
+    requirements = {
+        "the method GET": request.method == "GET",
+        "HTTP/1.1": request.scope["http_version"] != "1.0",
+        "'Upgrade: websocket'": "websocket" in values("Upgrade"),
+        "'Connection: Upgrade'": "upgrade" in values("Connection"),
+        "'Sec-WebSocket-Version: 13'": values("Sec-WebSocket-Version") == ["13"],
+    }
+    if missing := ", ".join(name for name, is_met in requirements.items() if not is_met):
+        detail = f"This endpoint requires a WebSocket handshake; the request lacks {missing}."
+        raise Problem(problems.UPGRADE_REQUIRED, f"{detail} A proxy must be configured to forward it.")
+    key = ",".join(request.headers.getlist("Sec-WebSocket-Key"))
+    if _SOCKET_KEY.fullmatch(key) is None:
+        raise Problem(problems.MALFORMED_REQUEST, "Send one Sec-WebSocket-Key header with 16 random bytes in base64.")
     return key
 
 
