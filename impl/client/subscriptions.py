@@ -23,6 +23,7 @@ from impl.chat.commands import Event, Missed, Rejected
 from impl.chat.subscriptions.subscriber import ChatPresence
 from impl.client import outcomes
 from impl.client.errors import NotDone, RequestInvalid, RequestRejected
+from impl.client.failures import Failures
 from impl.client.outcomes import AttemptOutcome
 from impl.client.requests import Request, event_of
 
@@ -143,7 +144,7 @@ class Events(trio.abc.AsyncResource):
 
     async def _open(self) -> tuple[str, _Stream]:
         """Open a stream from the current position on the first node that accepts. Return its URL and the stream."""
-        source, attempts = self._source, 0
+        source, attempts, failures = self._source, 0, Failures()
         deadline = trio.current_time() + source.timeout_s
         while True:
             attempts, request, url = attempts + 1, self._request(self.position), next(self._urls)
@@ -159,9 +160,10 @@ class Events(trio.abc.AsyncResource):
                 raise RequestRejected(attempt.value, attempts=attempts, node=0, detail=attempt.detail)
             if attempt.outcome is AttemptOutcome.INVALID:
                 raise RequestInvalid(attempt.status, attempt.problem or {}, attempts=attempts, node=0)
+            failures.add(url, attempt)
             if not await source.pause(attempts, deadline):
-                detail = f"no node opened a stream within {source.timeout_s:g} s; last error: {attempt.detail}"
-                raise NotDone(attempt.reason, detail, attempts=attempts, node=0)
+                detail = f"no node opened a stream within {source.timeout_s:g} s; last error: {failures}"
+                raise NotDone(failures.reason, detail, attempts=attempts, node=0)
 
     def _set_link(self, url: str) -> None:
         if url != self.link.url:

@@ -26,6 +26,7 @@ A, B, C = "http://a:1", "http://b:2", "http://c:3"
 CALLS = {
     "query": lambda client: client.status(),
     "write": lambda client: client.send(9, "hello"),
+    "subscription": lambda client: client.events().begin(),
 }
 
 
