@@ -70,6 +70,8 @@ REFUSED_BY_STATE_MACHINE = _kind("refused-by-state-machine", 409, "Rejected by t
 LAST_ADMINISTRATOR = _kind("last-administrator", 409, "The last administrator cannot be removed")
 CHANGE_REFUSED = _kind("change-refused", 409, "Membership or leadership change rejected")
 BODY_TOO_LARGE = _kind("body-too-large", 413, "The body is too large")
+TARGET_TOO_LONG = _kind("target-too-long", 414, "The path and query are too long")
+PRECONDITION_FAILED = _kind("precondition-failed", 412, "The condition in the request's headers is not met")
 INVALID_REQUEST = _kind("invalid-request", 422, "A request field is missing or invalid")
 TOO_MANY_ATTEMPTS = _kind("too-many-attempts", 429, "Too many attempts")
 TOO_MANY_WRITES = _kind("too-many-writes", 429, "Write rate limit exceeded")
@@ -85,7 +87,7 @@ OUTCOME_UNKNOWN = _kind(
 
 HEADERS: Mapping[int, Mapping[str, str]] = {
     401: {"WWW-Authenticate": header_formats.AUTHENTICATE},
-    426: {"Upgrade": "websocket"},
+    426: {"Upgrade": "websocket", "Sec-WebSocket-Version": "13"},
     429: {"Retry-After": str(RETRY_AFTER_S)},
     503: {"Retry-After": str(RETRY_AFTER_S)},
 }
