@@ -173,7 +173,7 @@ def import_state(disk: Disk, directory: Path, backup: Path, header: Header, iden
     SnapshotStore(disk, directory / SNAPSHOTS_FOLDER, identity, has_accounts=header.has_accounts).save(base, build)
 
 
-def main(config_path: Path, backup: Path, *, same_name: bool) -> int:
+def main(config_path: Path | None, backup: Path, *, same_name: bool) -> int:
     """Run ``telegraft restore`` and return the exit status."""
     try:
         check_sqlite_version()
