@@ -23,8 +23,8 @@ from __future__ import annotations
 
 import hashlib
 import sqlite3
-from collections.abc import Callable, Iterable
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
@@ -184,7 +184,7 @@ def _set_aside(disk: Disk, file: Path) -> None:
 # --- verifying the database -------------------------------------------------------------------------------------
 
 VERIFY_BATCH: Final = 512
-"""The number of entries that ``verify`` applies in one transaction."""
+"""The number of entries that ``replayed`` applies in one transaction."""
 
 
 def verify(
@@ -198,15 +198,30 @@ def verify(
     """Rebuild the state from a snapshot and the log, compare it with the database ``actual``, and describe each
     difference.
 
-    ``blocks`` is a snapshot at or before the applied index of ``actual``, or None for the initial state, and
-    ``entries`` follow it. The copy is built next to ``path``, or in memory if that is None. ``plugin`` applies plug-in
-    commands. Nothing may write to ``actual`` meanwhile.
+    The arguments and errors are those of ``replayed``. Nothing may write to ``actual`` meanwhile.
+    """
+    with replayed(origin, blocks, entries, progress_of(actual).applied_index, path, plugin) as copy:
+        return _compare(actual, copy)
 
-    Raises ``SnapshotUnusable`` for a corrupt snapshot, ``ValueError`` if it is ahead of the state or ``entries`` do not
-    reach the state, ``UnusableEntry`` for a plug-in command without ``plugin``, and ``sqlite3.Error`` or ``OSError`` if
+
+@contextmanager
+def replayed(
+    origin: Origin,
+    blocks: Iterable[bytes] | None,
+    entries: Iterable[Entry],
+    wanted: int,
+    path: Path | None = None,
+    plugin: PluginProcess | None = None,
+) -> Iterator[ChatStateMachine]:
+    """Yield a temporary state machine that has applied the log up to the index ``wanted``.
+
+    ``blocks`` is a snapshot at or before that index, or None for the initial state, and ``entries`` follow it. The copy
+    is built next to ``path``, or in memory if that is None. ``plugin`` applies plug-in commands.
+
+    Raises ``SnapshotUnusable`` for a corrupt snapshot, ``ValueError`` if it is ahead of ``wanted`` or ``entries`` do
+    not reach that, ``UnusableEntry`` for a plug-in command without ``plugin``, and ``sqlite3.Error`` or ``OSError`` if
     the copy cannot be written.
     """
-    wanted = progress_of(actual).applied_index
     scratch = IN_MEMORY if path is None else path.with_name(path.name + SCRATCH_SUFFIX)
     prepared = prepare_state(scratch, blocks, origin)
     with ExitStack() as cleanup:
@@ -232,7 +247,7 @@ def verify(
             raise ValueError(
                 f"the entries end at {copy.applied_index}, and the state at {wanted}: pass all entries between"
             )
-        return _compare(actual, copy)
+        yield copy
 
 
 def _compare(actual: sqlite3.Connection, copy: ChatStateMachine) -> list[str]:

@@ -2,31 +2,43 @@
 
 A backup may take any time, and fails only if it stalls. While the node writes and verifies its snapshot, the sign of
 progress is ``snapshot_progress_bytes`` in its status; after that, the bytes that arrive.
+
+The backup of a stopped node holds its whole log, because it is also the way to recover from a lost majority: a node
+learns that an entry is committed only after the leader may have acknowledged it. Entries that turn out not to be
+committed must never reach the node's own database, so the state is rebuilt next to the backup file.
 """
 
 from __future__ import annotations
 
 import math
+import sqlite3
 import sys
 import time
-from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager, suppress
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import httpx2
 
-from impl.chat.node.data_directory import DATABASE, open_chat_directory
-from impl.chat.store.database import StateUnusable
+from impl.chat.node.data_directory import DATABASE, origin_of
+from impl.chat.recovery import applied_in, replayed
+from impl.chat.store.database import StateUnusable, check_sqlite_version
+from impl.chat.store.logical_state import UnusableEntry
+from impl.chat.store.snapshots import SnapshotUnusable
 from impl.cli.options import operate
+from impl.cli.stored_log import StoredLog, running_plugin
 from impl.client.operator import NodeApi, OperatorError, error_from_response
 from impl.http import header_formats
-from impl.raft.log import RaftLog
+from impl.node.data_directory import check_owner
+from impl.plugin.process import ProcessFailed
+from impl.raft.messages import Entry
 from impl.runtime.config import ConfigError, NodeConfig, load_config
 from impl.runtime.output import ERROR, print_confirmation, print_error, report_errors
 from impl.runtime.stall import run_until_stalled
 from impl.storage.disk import RealDisk, RealFile
-from impl.storage.errors import DiskFull, FormatTooNew, SnapshotDamaged, StorageError, StorageFailed
+from impl.storage.errors import DiskFull, EntriesLost, FormatTooNew, SnapshotDamaged, StorageError, StorageFailed
+from impl.storage.identity import lock_directory, read_identity_file
 from impl.storage.snapshot_file import verify_snapshot
 from impl.storage.snapshots import Snapshot, SnapshotStore
 
@@ -35,6 +47,12 @@ STALL_TIMEOUT_S = 90.0
 
 TERMINAL_PERIOD_S, LOG_PERIOD_S = 0.2, 10.0
 """The time between reports of progress on a terminal, and elsewhere."""
+
+WHAT_MAY_BE_LOST = """\
+The backup holds this node's whole log. If you restore it:
+- Acknowledged writes that had not reached this node are lost.
+- Its last writes take effect, even if their clients got no acknowledgment or an error.
+If several nodes survive, back up each, and restore the file with the highest term, and then the highest entry."""
 
 Report = Callable[[str], None]
 """Receives a description of the progress, many times a second."""
@@ -144,33 +162,63 @@ def _draft_of(file: Path) -> Iterator[RealFile]:
             draft.unlink(missing_ok=True)
 
 
+class CannotSave(Exception):
+    """A stopped node cannot be backed up. The message gives the cause and the remedy."""
+
+
 def save(config: NodeConfig, file: Path, report: Report = lambda _: None) -> Snapshot:
-    """Write a stopped node's applied state to a new snapshot file, leaving no file on error.
+    """Write the state at the end of a stopped node's log to a new snapshot file, leaving no file on error.
 
-    Unlike an online backup, which needs a quorum to verify the operator's token, this works without one. Raises
-    ``StorageError``, ``StateUnusable`` and ``OSError``.
+    Unlike an online backup, which needs a quorum to verify the operator's token, this works without one. It only reads
+    the data directory. Raises ``CannotSave``, ``StorageError``, ``StateUnusable`` and ``OSError``.
     """
-    disk = RealDisk()
-    with (
-        closing(open_chat_directory(disk, config, config.data_dir / DATABASE)) as opened,
-        TemporaryDirectory(prefix=f"{file.name}.", dir=file.parent) as folder,
-    ):
-        with closing(opened.machine.open_snapshot()) as state:
-            base = RaftLog(opened.entries, opened.base).base_at(state.applied_index)
-            store = SnapshotStore(disk, Path(folder), opened.identity, has_accounts=opened.snapshots.has_accounts)
+    check_sqlite_version()
+    disk, directory = RealDisk(), config.data_dir
+    identity = check_owner(disk, config)
+    with ExitStack() as stack:
+        stack.callback(lock_directory(disk, directory).release)
+        log = StoredLog(disk, directory, identity)
+        end, origin = log.end(), origin_of(identity)
+        if (applied_index := applied_in(directory / DATABASE, origin)) > end.index:
+            raise EntriesLost(directory, end.index, applied_index)
+        if not end.index:
+            raise CannotSave(f"{directory} holds no entries: back up another node")
+        folder = Path(stack.enter_context(TemporaryDirectory(prefix=f"{file.name}.", dir=file.parent)))
+        owner = read_identity_file(disk, directory)
+        store = SnapshotStore(disk, folder, identity, has_accounts=owner is not None and owner.has_accounts)
 
-            def export(write: Callable[[bytes], None]) -> None:
+        def reported(entries: Iterable[Entry]) -> Iterator[Entry]:
+            for entry in entries:
+                report(f"replayed {entry.index:,} of {end.index:,} entries")
+                yield entry
+
+        def export(write: Callable[[bytes], None]) -> None:
+            with closing(machine.open_snapshot()) as state:
                 for block in state.blocks():
                     write(block)
                     report(f"wrote {store.progress_bytes / 1e6:,.0f} MB")
 
-            saved = store.save(base, export)
+        blocks, entries = log.up_to(end.index)
+        try:
+            with (
+                running_plugin(config.state_machine) as plugin,
+                replayed(origin, blocks, reported(entries), end.index, folder / DATABASE, plugin) as machine,
+            ):
+                saved = store.save(end, export)
+        except (UnusableEntry, SnapshotUnusable, ProcessFailed, sqlite3.Error) as error:
+            raise CannotSave(
+                f"the state of {directory} cannot be rebuilt in {file.parent}: {error}. Check the free space there, "
+                "the option state_machine, and `telegraft doctor`"
+            ) from error
         saved.path.rename(file)
+    with suppress(OSError):  # some network file systems cannot sync a directory
+        disk.sync_directory(file.parent)
     return saved
 
 
-def main(file: Path, cluster: str, config: Path | None, *, fresh: bool) -> int:
-    """Run ``telegraft backup`` and return the exit status. With ``config``, read that stopped node's files instead."""
+def main(file: Path, cluster: str, config: Path | None, *, fresh: bool, offline: bool = False) -> int:
+    """Run ``telegraft backup`` and return the exit status. With ``config`` or ``offline``, read the files of the
+    stopped node that this file or the environment describes."""
     if file.exists():
         return print_error(f"{file} exists: choose another name")
 
@@ -178,14 +226,16 @@ def main(file: Path, cluster: str, config: Path | None, *, fresh: bool) -> int:
         with progress_display() as report:
             return await download(api, file, fresh=fresh, report=report)
 
-    if config is None:
+    if config is None and not offline:
         index, size_bytes = operate(cluster, download_from)
-    else:
-        try:
-            with progress_display() as report:
-                saved = save(load_config(config), file, report)
-        except Exception as raised:
-            return report_errors(raised, (ConfigError, StorageError, StateUnusable, OSError), (StorageFailed, DiskFull))
-        index, size_bytes = saved.base.index, saved.size_bytes
-    print_confirmation(f"{file}: everything up to entry {index}, {size_bytes:,} bytes")
+        print_confirmation(f"{file}: everything up to entry {index}, {size_bytes:,} bytes")
+        return 0
+    try:
+        with progress_display() as report:
+            saved = save(load_config(config), file, report)
+    except Exception as raised:
+        known = (CannotSave, ConfigError, StorageError, StateUnusable, OSError)
+        return report_errors(raised, known, (StorageFailed, DiskFull))
+    summary = f"{file}: everything up to entry {saved.base.index}, {saved.size_bytes:,} bytes, term {saved.base.term}"
+    print_confirmation(f"{summary}\n{WHAT_MAY_BE_LOST}")
     return 0
