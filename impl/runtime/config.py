@@ -251,8 +251,9 @@ def _environment(variables: Mapping[str, str]) -> dict[str, Any]:
     """Return the options set by environment variables: lists and tables parsed as JSON, others as strings. Raise
     ``ConfigError`` on invalid JSON."""
     options: dict[str, Any] = {}
-    for variable, text in variables.items():
+    for variable, line in variables.items():
         name = variable.lower().removeprefix(PREFIX.lower())
+        text = line.rstrip("\r\n")  # left by a Windows env file, or by a secret that was written with echo
         if name == variable.lower() or name not in NodeConfig.model_fields or not text:
             continue
         options[name] = text
@@ -283,7 +284,7 @@ def is_loopback(address: str) -> bool:
 
 def is_configured_by_environment() -> bool:
     """Return whether environment variables set every required option."""
-    given = {variable.upper() for variable, text in os.environ.items() if text}
+    given = {variable.upper() for variable, text in os.environ.items() if text.strip()}
     return all(PREFIX + name.upper() in given for name, field in NodeConfig.model_fields.items() if field.is_required())
 
 

@@ -185,6 +185,13 @@ def test_the_environment_alone_configures_a_node(variables):
     assert is_configured_by_environment()
 
 
+@pytest.mark.parametrize("ending", ["\r", "\n", "\r\n"])
+def test_line_endings_in_variables_are_ignored(variables, ending):
+    expected = load_config()
+    variables(**{name: value + ending for name, value in REQUIRED.items()}, HTTP_CERTIFICATE=ending)
+    assert load_config() == expected
+
+
 @pytest.mark.parametrize("name", REQUIRED)
 def test_a_missing_variable_is_named(variables, name):
     variables(**{name: ""})
