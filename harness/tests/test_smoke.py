@@ -236,10 +236,13 @@ def test_terminal_chat(shell):
     assert chat.wait(TIMEOUT_S) == 0
 
 
-@pytest.mark.smoke("init", "node", "statemachine", "transfer", "backup", "restore", "doctor", "cluster health")
+@pytest.mark.smoke(
+    "validate", "init", "node", "statemachine", "transfer", "backup", "restore", "doctor", "cluster health"
+)
 @pytest.mark.smoke("member list", "member add", "member promote", "member replace", "member remove")
 def test_operating_a_cluster(shell):
     urls = {1: shell.configure("node1", 1, chat_process="separate")}
+    shell.run("validate --config node1.toml")
     shell.run("init --config node1.toml")
     shell.start("statemachine --data-dir node1")
     shell.start("node --config node1.toml")

@@ -14,16 +14,11 @@ from typing import Annotated
 import typer
 
 from impl.cli import operator_commands as commands
-from impl.cli.options import PlainGroup
+from impl.cli.options import ConfigOption, PlainGroup
 from impl.cli.startup import run_node, run_state_machine
 from impl.runtime.output import EXIT_INTERRUPTED, EXIT_USAGE, crash_guard, leaf_exceptions
 
 COMMANDS_GROUP = "telegraft.commands"
-
-ConfigOption = Annotated[
-    Path | None,
-    typer.Option("--config", help="The node's configuration, a TOML file. Default: only TELEGRAFT_* variables."),
-]
 
 app = typer.Typer(
     name="telegraft",

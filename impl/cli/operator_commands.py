@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import os
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, TypeVar
@@ -10,7 +11,16 @@ from typing import TYPE_CHECKING, Annotated, TypeVar
 import typer
 
 from impl.cli import auth
-from impl.cli.options import DEFAULT_CLUSTER, ClusterOption, JsonOption, PlainGroup, node_urls, operate
+from impl.cli.options import (
+    DEFAULT_CLUSTER,
+    URL_VARIABLE,
+    ClusterOption,
+    ConfigOption,
+    JsonOption,
+    PlainGroup,
+    node_urls,
+    operate,
+)
 from impl.runtime.node_ids import MAX_NODE_ID
 from impl.runtime.output import ERROR, EXIT_FAILED, print_error, print_result
 from impl.runtime.shutdown import sigterm_as_interrupt
@@ -37,7 +47,7 @@ ForceOption = Annotated[
 
 @app.command()
 def init(
-    config: Annotated[Path, typer.Option("--config", help="The node's configuration, a TOML file.")],
+    config: ConfigOption = None,
     join: Annotated[
         bool,
         typer.Option("--join", help="Prepare to join an existing cluster with `telegraft member add`."),
@@ -263,7 +273,8 @@ def restore(
 @app.command()
 def doctor(
     data_dir: Annotated[
-        Path | None, typer.Argument(metavar="DATA_DIR", help="The data directory of a stopped node.")
+        Path | None,
+        typer.Argument(metavar="DATA_DIR", help="The data directory of a stopped node. Default: the configured one."),
     ] = None,
     as_json: JsonOption = False,
     set_aside: Annotated[
@@ -290,18 +301,24 @@ def doctor(
         typer.Option(
             "--cluster",
             metavar="URL",
-            help="Instead, check that a running cluster's custom state machine agrees on all nodes.",
+            help="Instead, check that a running cluster's custom state machine agrees on all nodes. "
+            f"Default, if no node is configured: {URL_VARIABLE}.",
         ),
     ] = None,
 ) -> None:
     """Inspect a data directory and check it for corruption. Read-only by default."""
-    if (data_dir is None) == (cluster is None):
+    from impl.runtime.config import is_configured_by_environment
+
+    is_local = data_dir is not None or (cluster is None and (config is not None or is_configured_by_environment()))
+    if not (is_local or cluster or set_aside) and (urls := os.environ.get(URL_VARIABLE)):
+        cluster = [urls]
+    if is_local == (cluster is not None):
         raise typer.BadParameter("specify either a data directory or --cluster", param_hint="DATA_DIR")
-    if compare_state and (data_dir is None or set_aside):
+    if compare_state and (not is_local or set_aside):
         raise typer.BadParameter(
             "requires a data directory and conflicts with --set-aside", param_hint="--compare-state"
         )
-    if data_dir is None:
+    if not is_local:
         from impl.cli.doctor.plugin_determinism import ask, print_comparison
 
         raise typer.Exit(print_comparison(operate(cluster, ask), as_json=as_json))

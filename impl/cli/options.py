@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Awaitable, Callable, Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
@@ -32,6 +33,10 @@ ClusterOption = Annotated[
         show_default=DEFAULT_CLUSTER,
         help="The URL of any node. Repeat it or separate URLs with commas to fail over.",
     ),
+]
+ConfigOption = Annotated[
+    Path | None,
+    typer.Option("--config", help="The node's configuration, a TOML file. Default: only TELEGRAFT_* variables."),
 ]
 JsonOption = Annotated[bool, typer.Option("--json", help="Print the result as one JSON object on stdout.")]
 

@@ -1,0 +1,100 @@
+"""``telegraft node --bootstrap`` formats an initial member only if no earlier directory of the node can have voted."""
+
+import msgspec
+import pytest
+import trio
+
+from harness.cluster.ports import free_ports
+from impl.cli import bootstrap
+from impl.cli.bootstrap import awaited_members, format_if_empty, reason_to_join
+from impl.cli.init import format_node
+from impl.runtime.config import NodeConfig
+from impl.storage.disk import RealDisk
+from impl.storage.errors import LogDamaged, OrphanedNodeFiles, QuarantineInterrupted
+from impl.storage.identity import IDENTITY_DRAFT, IDENTITY_FILE, read_identity_file
+from impl.storage.peer_pins import Pin
+from impl.transport.framing import WIRE_VERSION, Hello
+
+
+def configs(folder, count=3):
+    peers = {node_id: f"127.0.0.1:{port}" for node_id, port in enumerate(free_ports(count), 1)}
+    return [
+        NodeConfig(cluster="tea", node_id=n, data_dir=folder / str(n), http="127.0.0.1:1", peer=peer, peers=peers)
+        for n, peer in peers.items()
+    ]
+
+
+def empty(source, **fields):
+    return msgspec.structs.replace(Hello(WIRE_VERSION, "tea", source, 1, "", expects=1), **fields)
+
+
+def running(source, knows=(), **fields):
+    pins = tuple(Pin(node_id, 1, "id") for node_id in (source, *knows))
+    return empty(source, **{"incarnation": 1, "directory_id": "id", "pins": pins} | fields)
+
+
+@pytest.mark.parametrize(
+    ("answers", "decision"),
+    [
+        pytest.param([empty(2), empty(3)], "initial", id="all are new"),
+        pytest.param([running(2), empty(3)], "initial", id="one was faster"),
+        pytest.param([running(2, [3]), running(3, [2])], "initial", id="the others began without this node"),
+        pytest.param([], [2, 3], id="the others are down"),
+        pytest.param([empty(2)], [3], id="two lost, and the survivor down"),
+        pytest.param([running(2)], [3], id="the only witness may be down"),
+        pytest.param([empty(2), running(3, [2])], [2], id="the only witness may be lost"),
+        pytest.param([empty(2, expects=0), empty(3, expects=0)], [2, 3], id="an extra replica at the first start"),
+        pytest.param([running(2, [1])], "join", id="lost"),
+        pytest.param([running(4, [1])], "join", id="known to a later member"),
+        pytest.param([running(2, expects=0)], "join", id="an extra replica"),
+        pytest.param([running(2, incarnation=77), running(3)], "join", id="a peer was replaced or restored"),
+        pytest.param([running(2, configuration_index=9), running(3)], "join", id="the membership has changed"),
+    ],
+)
+def test_the_decision_of_node_1(tmp_path, answers, decision):
+    config = configs(tmp_path)[0]
+    joins = any(reason_to_join(config, hello) for hello in answers)
+    awaited = awaited_members(config, {hello.source: hello for hello in answers})
+    assert ("join" if joins else awaited or "initial") == decision
+
+
+async def test_new_nodes_agree_over_the_network(tmp_path):
+    reasons = []
+
+    async def ask(config):
+        reasons.append(await bootstrap.ask_peers(config))
+
+    with trio.fail_after(60):
+        async with trio.open_nursery() as nursery:
+            for config in configs(tmp_path, 2):
+                nursery.start_soon(ask, config)
+    assert reasons == ["", ""]
+
+
+async def test_formatting_is_finished_after_a_crash_and_never_repeated(tmp_path):
+    (config,) = configs(tmp_path, 1)
+    (config.data_dir / "lost+found").mkdir(parents=True)
+    await format_if_empty(config)
+    (config.data_dir / IDENTITY_FILE).rename(config.data_dir / IDENTITY_DRAFT)  # the state before the last step
+    await format_if_empty(config)
+    first = read_identity_file(RealDisk(), config.data_dir)
+    await format_if_empty(config)
+    assert first.identity.incarnation == 1
+    assert read_identity_file(RealDisk(), config.data_dir) == first
+
+
+@pytest.mark.parametrize(("name", "error"), [("chat.db", OrphanedNodeFiles), ("damaged-1", QuarantineInterrupted)])
+async def test_the_remains_of_a_node_are_not_formatted(tmp_path, name, error):
+    (config,) = configs(tmp_path, 1)
+    (config.data_dir / name).mkdir(parents=True)
+    with pytest.raises(error):
+        await format_if_empty(config)
+    assert [path.name for path in config.data_dir.iterdir()] == [name]
+
+
+async def test_a_log_without_its_identity_is_not_formatted(tmp_path):
+    (config,) = configs(tmp_path, 1)
+    format_node(config, join=False)
+    (config.data_dir / IDENTITY_FILE).unlink()
+    with pytest.raises(LogDamaged):
+        await format_if_empty(config)

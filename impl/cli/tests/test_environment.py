@@ -1,0 +1,83 @@
+"""``telegraft validate``, and the commands that take a node's configuration from the environment alone."""
+
+import os
+
+import httpx2
+import pytest
+from typer.testing import CliRunner
+
+from impl.cli.app import app
+from impl.client.connections import Transport
+from impl.transport.tls.tests.authority import YESTERDAY, files_of_node
+
+
+@pytest.fixture
+def telegraft(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    node = {"cluster": "tea", "node_id": 1, "data_dir": "data", "http": "127.0.0.1:1", "peer": "127.0.0.1:2"}
+
+    def run(line, **options):
+        variables = {f"TELEGRAFT_{name.upper()}": str(value) for name, value in (node | options).items()}
+        done = CliRunner().invoke(app, line.split(), env=variables, catch_exceptions=False)
+        return done.exit_code, done.output
+
+    return run
+
+
+def tls(files):
+    return {"peer_certificate": files.certificate, "peer_key": files.key, "peer_ca": files.ca}
+
+
+def test_validation_changes_nothing(telegraft, tmp_path):
+    options = tls(files_of_node(tmp_path, 1))
+    before = sorted(tmp_path.rglob("*"))
+    code, output = telegraft("validate", **options)
+    assert (code, output.startswith("valid: node 1 of cluster 'tea'")) == (0, True)
+    assert sorted(tmp_path.rglob("*")) == before
+
+
+def test_validation_reports_every_problem(telegraft, tmp_path):
+    assert telegraft("init", node_id=3)[0] == 0
+    expired = files_of_node(tmp_path, 1, expires=YESTERDAY)
+    code, output = telegraft(
+        "validate",
+        **tls(files_of_node(tmp_path, 2)),
+        http_certificate=expired.certificate,
+        http_key=expired.key,
+        peer_urls='{"2": "b:8101"}',
+        state_machine="absent.py",
+    )
+    problems = ["issued for node-1.tea.telegraft", "has expired", "peer_urls.2", "absent.py is not a file", "node 3"]
+    assert code == 2
+    assert all(words in line for words, line in zip(problems, output.splitlines(), strict=True)), output
+
+
+def test_validation_reports_an_invalid_option(telegraft):
+    code, output = telegraft("validate", http="8101")
+    assert (code, "TELEGRAFT_HTTP" in output) == (2, True)
+
+
+def test_commands_need_no_file(telegraft, tmp_path):
+    assert telegraft("init")[0] == 0
+    files = files_of_node(tmp_path, 1)
+    code, output = telegraft("doctor", **tls(files))
+    assert (code, str(files.certificate) in output) == (0, True)
+    assert telegraft("doctor", data_dir="")[0] == 2
+    assert telegraft(f"doctor --config {os.devnull}")[0] == 0
+
+
+def test_the_doctor_asks_the_default_cluster_only_without_a_data_directory(telegraft, monkeypatch):
+    asked = []
+
+    async def refuse(self, request):
+        asked.append(request.url.host)
+        raise httpx2.ConnectError("refused")
+
+    monkeypatch.setattr(Transport, "handle_async_request", refuse)
+    assert telegraft("init")[0] == 0
+    assert telegraft("doctor", url="http://a")[0] == telegraft("doctor data", url="http://a", data_dir="")[0] == 0
+    assert telegraft("doctor --set-aside", url="http://a", data_dir="")[0] == 2
+    assert asked == []
+    telegraft("doctor", url="http://a", data_dir="")
+    telegraft("doctor --cluster http://b", url="http://a")
+    assert asked == ["a", "b"]
