@@ -234,6 +234,8 @@ def _message(state: sqlite3.Connection, message_id: int, query: SearchQuery) -> 
     if row is None:
         return None
     chat_id, seq, kind, author, txn_id, text, edit = row
+    if not _remark(kind, text):
+        return None  # a deletion in several steps may not have reached its edits yet
     remark = _remark(kind, text) if edit is None else _remark("edit", edit)
     text = remark if kind == "text" else f"{text.partition(' ')[0]} {remark}"
     message = Message(seq, message_id, kind, author, txn_id, text)

@@ -60,9 +60,9 @@ def texts_of(subject: chat.Chat) -> Iterator[Hit]:
     now: dict[int, str] = {}
     for message in subject.messages:
         number, _, remark = message.text.partition(" ")
-        if message.kind == "text":
+        if message.kind == "text" and not chat.is_deleted(message):
             now[message.seq] = message.text
-        elif message.kind == "reply":
+        elif message.kind == "reply" and not chat.is_deleted(message):
             now[message.seq] = remark
         elif message.kind == "edit" and int(number) in now:
             now[int(number)] = remark

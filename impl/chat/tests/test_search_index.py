@@ -91,6 +91,14 @@ def test_a_search_after_an_erasure_costs_the_same_with_more_messages_windows_and
     assert work[1] < 1.1 * work[0]
 
 
+def test_an_erased_message_is_not_found_by_an_edit_that_awaits_erasure(indexed):
+    both = indexed(["tea"])
+    both.write("INSERT INTO messages VALUES (2, 1, 2, 'edit', 1, '', '1 coffee'); UPDATE progress SET last_id = 2")
+    assert both.search("coffee") == [1]
+    both.erase(1)
+    assert both.search("coffee") == []
+
+
 def test_a_page_reads_one_window_of_words_that_never_meet(indexed):
     both = indexed(["odd even", *["odd", "even"] * 50], search_index_batch=10, search_window_messages=10)
     assert both.search("odd even") == [1]
