@@ -65,6 +65,10 @@ FIRST_PROCESS: Final = 2_000_000
 STATUSES: Final = {"/livez": {200}, "/readyz": {200, 503}, "/metrics": {200}, "/openapi.json": {200}}
 """The statuses of plain requests, by the end of their path. Other paths may have any but 500."""
 
+FREE_PATHS: Final = ("/livez", "/readyz")
+QUOTA_REFUSALS: Final = {429: b"too-many-requests", 503: b"overloaded"}
+"""By status, a part of the body with which the caller's quota may refuse any path that is not free."""
+
 
 @dataclass
 class Visitor:
@@ -371,7 +375,8 @@ class Visitors:
         allowed = next((statuses | {304} for end, statuses in STATUSES.items() if path.endswith(end)), {status} - {500})
         error = ""
         is_at_connection_limit = status == 503 and b"connections open" in response.content
-        if status not in allowed and not is_at_connection_limit:
+        is_over_quota = status in QUOTA_REFUSALS and QUOTA_REFUSALS[status] in response.content
+        if status not in allowed and not is_at_connection_limit and (path.endswith(FREE_PATHS) or not is_over_quota):
             error = "an unexpected status"
         elif (status == 304) != (etag is not None and known in (etag, "*")):
             error = f"the ETag {etag} for If-None-Match {known}"

@@ -7,9 +7,11 @@ The operator's tools must then repair the directory, and at the end tell a corre
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Sequence
 from contextlib import closing
 from contextvars import Context
+from dataclasses import replace
 from functools import partial
 from io import BytesIO
 from typing import Any
@@ -46,8 +48,8 @@ VERIFIED = "database verified"
 def _open(process: NodeProcess, disk: SimulatedDisk, applied_index: int = 0) -> OpenDirectory[Any]:
     """Open a data directory. In place of a state machine, it gets the payload of its newest snapshot."""
     read_snapshot: Any = lambda _identity, _base, _entries, read: BytesIO(b"".join(read() or ()))  # noqa: E731
-    config, limits = process.machine.config(), process.machine.cluster.limits
-    return open_directory(disk, config, read_snapshot, lambda _: applied_index, limits)
+    limits = replace(process.machine.cluster.limits, max_log_memory_bytes=sys.maxsize)  # to compare all entries
+    return open_directory(disk, process.machine.config(), read_snapshot, lambda _: applied_index, limits)
 
 
 def _content(opened: OpenDirectory[Any]) -> tuple[object, ...]:

@@ -77,6 +77,10 @@ async def test_each_call_requests_the_route_that_it_names():
         ("poll", [(500, "", b"")], "500 with an unexpected status"),
         ("livez", [(503, "", b"")], "503 with an unexpected status"),
         ("livez", [(503, "", b"The address has 5 connections open")], ""),
+        ("livez", [(429, "", b"too-many-requests")], "429 with an unexpected status"),
+        ("metrics", [(429, "", b"too-many-requests")], ""),
+        ("metrics", [(503, "", b"overloaded")], ""),
+        ("metrics", [(503, "", b"no-leader")], "503 with an unexpected status"),
         ("openapi", [(304, "a", b"")], ""),
     ],
 )
