@@ -3,10 +3,14 @@
 Each component keeps its own counters (``statistics()``), and the collector converts them on every scrape. The labels
 are ``group`` (Raft group), ``peer`` and ``status`` (HTTP status). The Prometheus library adds the ``process_*`` metrics
 where the platform supports them.
+
+Prometheus takes a counter that falls for one that restarted at 0, so every counter starts at 0 with the process. It
+also misses the first increase of a new series, so the series that alerts depend on exist from the start.
 """
 
 from __future__ import annotations
 
+import platform
 from collections.abc import Callable, Iterator, Mapping
 from itertools import accumulate
 from typing import Any
@@ -32,14 +36,20 @@ Family = type[CounterMetricFamily | GaugeMetricFamily]
 GROUP = "0"
 """The ``group`` label. Each process runs one Raft group."""
 
+INITIAL_STATUSES = (200, 500, 503, 504)
+"""The HTTP statuses that are reported even before their first response."""
+
+DAY_S = 24 * 60 * 60
+
 
 def _node(node: ChatStatistics, status: NodeStatus) -> Iterator[Metric]:
     raft = node.raft
     driver, applier, snapshots, persistence = node.driver, node.applier, node.snapshots, node.persistence
+    committed, applied = (max(index - node.recovered_index, 0) for index in (raft.commit_index, status.applied_index))
     counters = {
         "telegraft_server_leader_changes_seen": ("Leader changes seen by this node.", driver.leader_changes),
-        "telegraft_server_proposals_committed": ("The commit index.", raft.commit_index),
-        "telegraft_server_proposals_applied": ("The applied index.", status.applied_index),
+        "telegraft_server_proposals_committed": ("Entries committed, except those in the log at startup.", committed),
+        "telegraft_server_proposals_applied": ("Entries applied, except those in the log at startup.", applied),
         "telegraft_server_proposals_failed": ("Requests that ended as not done or unknown.", node.requests.failed),
         "telegraft_server_requests_repeated": ("Request retries.", node.requests.repeated),
         "telegraft_server_read_indexes": ("Read indexes confirmed for queries.", node.reads.confirmed),
@@ -72,12 +82,10 @@ def _node(node: ChatStatistics, status: NodeStatus) -> Iterator[Metric]:
             "1 if another data directory has superseded this node: replace it.",
             int(status.membership == "superseded"),
         ),
-        "telegraft_server_certificate_days": (
-            "Days until the earliest certificate expiry; infinite without certificates.",
-            float("inf") if status.certificate_days is None else status.certificate_days,
-        ),
         "telegraft_disk_full": ("1 while writes are blocked by a full disk.", int(node.disk_full)),
         "telegraft_server_term": ("The term of this node.", raft.term),
+        "telegraft_server_commit_index": ("The commit index.", raft.commit_index),
+        "telegraft_server_applied_index": ("The applied index.", status.applied_index),
         "telegraft_server_proposals_pending": ("Entries in the log and not committed.", raft.uncommitted_entries),
         "telegraft_server_apply_backlog": ("Committed entries to be applied.", applier.backlog),
         "telegraft_server_search_backlog": ("Messages to be indexed for search (estimate).", node.search_backlog),
@@ -103,6 +111,30 @@ def _node(node: ChatStatistics, status: NodeStatus) -> Iterator[Metric]:
     yield writes
 
 
+def _info(status: NodeStatus) -> Iterator[Metric]:
+    build = {"version": status.version, "python_version": platform.python_version()}
+    identity = {"cluster_name": status.cluster, "node_id": str(status.node_id)}
+    for name, help_text, labels in (
+        ("telegraft_build_info", "The versions of Telegraft and Python; always 1.", build),
+        ("telegraft_server_info", "The cluster and id of this node; always 1.", identity),
+    ):
+        metric = GaugeMetricFamily(name, help_text, labels=tuple(labels))
+        metric.add_metric(tuple(labels.values()), 1)
+        yield metric
+
+
+def _certificates(status: NodeStatus) -> Iterator[Metric]:
+    days = {} if status.certificate_days is None else {GROUP: status.certificate_days}
+    gauges = {
+        "telegraft_server_certificate_remaining_seconds": (
+            "Time until the earliest certificate expiry, rounded down to whole days; reported only with TLS.",
+            {group: left * DAY_S for group, left in days.items()},
+        ),
+        "telegraft_server_certificate_days": ("Days until the earliest certificate expiry; only with TLS.", days),
+    }
+    yield from labeled(GaugeMetricFamily, "group", gauges)
+
+
 def _syncs(node: ChatStatistics) -> Metric:
     histogram = HistogramMetricFamily(
         "telegraft_disk_wal_fsync_duration_seconds", "Time to write and sync a log frame.", labels=("group",)
@@ -120,7 +152,7 @@ def _peers(node: ChatStatistics, network: NetworkStatistics) -> Iterator[Metric]
     counters = {
         "telegraft_network_refused_streams": (
             "Streams rejected because the peer's data directory is not the known one: replace that peer.",
-            node.peer_verifier.refused,
+            dict.fromkeys(network.links, 0) | node.peer_verifier.refused,
         ),
         "telegraft_network_peer_sent_bytes": ("Bytes sent to a peer.", sent),
         "telegraft_network_peer_received_bytes": ("Bytes received from a peer.", network.received_bytes),
@@ -130,6 +162,14 @@ def _peers(node: ChatStatistics, network: NetworkStatistics) -> Iterator[Metric]
         "telegraft_network_active_peers": (
             "1 while the peer is connected.",
             {peer: int(link.connected) for peer, link in links},
+        ),
+        "telegraft_server_member_is_reachable": (
+            "1 if a member answers the leader's heartbeats; reported only by the leader, also for itself.",
+            {peer: int(bool(health.reachable)) for peer, health in node.members.items()},
+        ),
+        "telegraft_server_member_is_lagging": (
+            "1 if a reachable member does not keep up with the log; reported only by the leader, also for itself.",
+            {peer: int(health.state == "lagging") for peer, health in node.members.items()},
         ),
         "telegraft_server_member_behind_entries": (
             "A member's replication lag in entries; reported only by the leader.",
@@ -169,7 +209,8 @@ def _clients(http: HttpCounters) -> Iterator[Metric]:
         yield CounterMetricFamily(name, help_text, value=count)
     for name, (help_text, value) in gauges.items():
         yield GaugeMetricFamily(name, help_text, value=value)
-    responses = ("Responses, by status.", dict(sorted(http.responses.items())))
+    by_status = {status: http.responses.get(status, 0) for status in sorted({*INITIAL_STATUSES, *http.responses})}
+    responses = ("Responses, by status.", by_status)
     yield from labeled(CounterMetricFamily, "status", {"telegraft_http_requests": responses})
 
 
@@ -193,8 +234,8 @@ def metrics_of(
 
     class NodeCollector(Collector):
         def collect(self) -> list[Metric]:
-            now = node()
-            return [*_node(now, status()), *_peers(now, network()), *_clients(http())]
+            now, own = node(), status()
+            return [*_info(own), *_node(now, own), *_certificates(own), *_peers(now, network()), *_clients(http())]
 
     registry = CollectorRegistry()
     registry.register(NodeCollector())
