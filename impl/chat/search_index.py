@@ -294,6 +294,7 @@ class _IndexFile:
         self.connection = self._connect_file(self._path or IN_MEMORY, check_same_thread=False)
         self._is_open = True
         with suppress(sqlite3.DatabaseError):  # corruption is reported again on the first read
+            self.connection.execute("PRAGMA fullfsync = ON")  # on macOS, also flush the drive's cache
             self.connection.execute("PRAGMA locking_mode = EXCLUSIVE")  # avoids memory mapping
             self.connection.execute("PRAGMA journal_mode = WAL")
             self.connection.execute("PRAGMA synchronous = NORMAL")

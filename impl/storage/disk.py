@@ -18,6 +18,7 @@ the next is read, or the following file would take the memory meant for entries.
 from __future__ import annotations
 
 import ctypes
+import errno
 import fcntl
 import os
 import sys
@@ -140,6 +141,19 @@ class Disk(Protocol):
         ...
 
 
+def full_sync(descriptor: int) -> None:
+    """Make a file or directory durable. Use it instead of ``os.fsync``, which on macOS stops at the drive's cache."""
+    if sys.platform == "darwin":
+        try:
+            fcntl.fcntl(descriptor, fcntl.F_FULLFSYNC)
+            return
+        except OSError as error:
+            # Network file systems may lack the request. After any other error, a second sync would prove nothing.
+            if error.errno not in (errno.ENOTSUP, errno.ENOTTY, errno.EINVAL):
+                raise
+    os.fsync(descriptor)
+
+
 class RealFile:
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
@@ -166,9 +180,8 @@ class RealFile:
             _LIBC.sync_file_range(self._descriptor, whole, whole, _SYNC_FILE_RANGE_WRITE)
 
     def sync(self) -> None:
-        if sys.platform == "darwin":
-            # On macOS fsync stops at the drive's cache; only this request flushes the cache, too.
-            fcntl.fcntl(self._descriptor, fcntl.F_FULLFSYNC)
+        if sys.platform == "darwin":  # which has no fdatasync
+            full_sync(self._descriptor)
         else:
             os.fdatasync(self._descriptor)
 
@@ -233,7 +246,7 @@ class RealDisk:
     def sync_directory(self, path: Path) -> None:
         descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            os.fsync(descriptor)
+            full_sync(descriptor)
         finally:
             os.close(descriptor)
 

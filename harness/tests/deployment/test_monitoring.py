@@ -50,7 +50,7 @@ async def test_every_metric_and_label_of_the_alerts_and_the_dashboard_is_served(
     for text in (*RULES.values(), *panels, DASHBOARD["templating"]["list"][1]["query"]):
         names = set(METRIC.findall(text))
         assert names, text
-        if not os.path.exists("/proc"):  # noqa: ASYNC240
+        if not os.path.exists("/proc"):
             names = {name for name in names if not name.startswith("process_")}
         assert names <= served.keys(), text
         labels = {label for found in LABEL_LISTS.findall(text) for label in "".join(found).split(", ")}

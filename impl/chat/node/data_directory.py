@@ -26,7 +26,7 @@ from impl.node.data_directory import OpenDirectory, last_index, open_directory, 
 from impl.raft.messages import Base, Entry
 from impl.runtime.config import ConfigError, NodeConfig
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
-from impl.storage.disk import Disk
+from impl.storage.disk import Disk, full_sync
 from impl.storage.errors import is_out_of_space
 from impl.storage.identity import Identity, read_identity_file
 from impl.storage.initialization import STATE_FILE
@@ -149,7 +149,7 @@ def _can_grow(database: Path) -> bool:
             probe.seek(length)
             probe.write(os.urandom(PROBE_BYTES))
             probe.flush()
-            os.fsync(probe.fileno())
+            full_sync(probe.fileno())
     except OSError as error:
         return not is_out_of_space(error)
     return True

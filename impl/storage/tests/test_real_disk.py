@@ -96,17 +96,37 @@ def test_a_sync_that_the_system_refuses_is_an_error(tmp_path, monkeypatch):
     file.close()
 
 
-def test_on_macos_the_cache_of_the_drive_is_flushed_too(tmp_path, monkeypatch):
-    asked = []
+@pytest.fixture
+def macos(monkeypatch):
     monkeypatch.setattr(sys, "platform", "darwin")
     monkeypatch.setattr(fcntl, "F_FULLFSYNC", 51, raising=False)
+    monkeypatch.delattr(os, "fdatasync", raising=False)
+    monkeypatch.setattr(os, "fsync", Mock())
+
+
+def test_on_macos_the_cache_of_the_drive_is_flushed_too(tmp_path, monkeypatch, macos):
+    asked = []
     monkeypatch.setattr(
         fcntl, "fcntl", lambda descriptor, request: asked.append((os.fstat(descriptor).st_ino, request))
     )
     file = RealDisk().open_file(tmp_path / "file", create=True)
     file.sync()
     file.close()
-    assert asked == [((tmp_path / "file").stat().st_ino, 51)]
+    RealDisk().sync_directory(tmp_path)
+    assert asked == [(path.stat().st_ino, 51) for path in (tmp_path / "file", tmp_path)]
+    assert not os.fsync.called
+
+
+def test_on_macos_only_an_unsupported_flush_falls_back_to_fsync(tmp_path, monkeypatch, macos):
+    errors = [OSError(errno.EIO, "not written"), OSError(errno.ENOTSUP, "not supported")] * 2
+    monkeypatch.setattr(fcntl, "fcntl", Mock(side_effect=errors))
+    file = RealDisk().open_file(tmp_path / "file", create=True)
+    for earlier, sync in enumerate([file.sync, lambda: RealDisk().sync_directory(tmp_path)]):
+        with pytest.raises(OSError, match="not written"):
+            sync()
+        sync()
+        assert os.fsync.call_count == earlier + 1
+    file.close()
 
 
 def test_only_the_account_of_the_node_can_read_its_files(tmp_path):
