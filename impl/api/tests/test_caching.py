@@ -4,12 +4,13 @@ import json
 
 import pytest
 
+from harness.chat.workloads.websocket_client import Socket
 from impl.api import openapi
 from impl.api.app import create_app
 from impl.api.auth import passwords
 from impl.api.tests.asgi import call
 from impl.api.tests.fake_service import FakeCluster, FakeService
-from impl.api.tests.subscription_server import SubscribableService
+from impl.api.tests.subscription_server import SubscribableService, subscription_server
 
 PASSWORD = "correct horse"
 
@@ -28,6 +29,7 @@ COMPARED = {
     "GET /v1/chats/{chat}/messages": "/v1/chats/9/messages",
     "GET /v1/state-machine/digests": "/v1/state-machine/digests",
     "GET /v1/cluster": "/v1/cluster",
+    "GET /v1/cluster/health": "/v1/cluster/health",
     "GET /v1/status": "/v1/status",
     "GET /livez": "/livez",
     "GET /readyz": "/readyz",
@@ -95,7 +97,6 @@ LISTENING = {
     "GET /v1/search": ("GET", "/v1/search?text=tea", True),
     "GET /v1/sync": ("GET", "/v1/sync", True),
     "GET /v1/events": ("HEAD", "/v1/events", False),
-    "GET /v1/socket": ("HEAD", "/v1/socket", False),
     "PUT /v1/chats/{chat}/typing": ("PUT", "/v1/chats/{chat}/typing", False),
 }
 """Those that need a chat with a feed and an index, and whether they have an ETag."""
@@ -130,10 +131,17 @@ async def test_so_does_a_response_to_a_subscriber(name):
     method, path, has_etag = LISTENING[name]
     service = SubscribableService()
     await service.begin()
-    key = {"Upgrade": "websocket", "Sec-WebSocket-Version": "13", "Sec-WebSocket-Key": "x"}
-    answer = await call(create_app(service), method, path.format(chat=service.chat), user=str(service.ann), headers=key)
-    assert 100 < answer.status < 300, answer
+    answer = await call(create_app(service), method, path.format(chat=service.chat), user=str(service.ann))
+    assert 200 <= answer.status < 300, answer
     assert (answer.headers["cache-control"], "etag" in answer.headers) == ("no-store", has_etag)
+
+
+async def test_so_does_the_response_to_a_handshake():
+    async with subscription_server() as (service, connect):
+        await (socket := Socket(connect())).open(service.ann)
+        assert [one for one in socket.headers if one[0] in (b"cache-control", b"etag")] == [
+            (b"cache-control", b"no-store")
+        ]
 
 
 @pytest.mark.parametrize("path", ["/nowhere", "/v1/chats/x", "/v1/users"])
@@ -145,4 +153,4 @@ async def test_an_error_is_never_cached(app, path):
 
 def test_no_route_is_missing_here():
     routes = {f"{operation.method} {openapi.template(operation.path)}" for operation in openapi.OPERATIONS}
-    assert {row[0] for row in TABLE} | LISTENING.keys() == routes | {"GET /", "GET /page/main.js"}
+    assert {row[0] for row in TABLE} | LISTENING.keys() == routes - {"GET /v1/socket"} | {"GET /", "GET /page/main.js"}

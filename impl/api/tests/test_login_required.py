@@ -5,6 +5,7 @@ from urllib.parse import urlencode
 
 import pytest
 
+from harness.chat.workloads.websocket_client import HANDSHAKE_HEADERS
 from impl.api import openapi
 from impl.api.app import create_app
 from impl.api.openapi import OPERATIONS
@@ -16,8 +17,6 @@ DOCUMENT = json.loads(openapi.document())
 
 OPEN = {"status", "metrics", "livez", "readyz", "cluster_health", "openapi", "openapi_at_the_root"}
 """What anybody may ask."""
-
-WEB_SOCKET = {"Upgrade": "websocket", "Connection": "Upgrade", "Sec-WebSocket-Version": "13", "Sec-WebSocket-Key": "A"}
 
 
 def minimal_value(schema):
@@ -47,7 +46,7 @@ def minimal_request(operation, user, chat):
     )
     told = DOCUMENT["paths"][openapi.template(operation.path)][operation.method.lower()].get("requestBody")
     body = json.dumps(minimal_value(told["content"]["application/json"]["schema"])).encode() if told else b""
-    return f"{path}?{urlencode(query)}", body, WEB_SOCKET if operation.endpoint == "socket" else {}
+    return f"{path}?{urlencode(query)}", body, HANDSHAKE_HEADERS if operation.endpoint == "socket" else {}
 
 
 @pytest.fixture

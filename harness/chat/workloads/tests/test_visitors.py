@@ -18,6 +18,7 @@ from impl.api.openapi import OPERATIONS
 EXERCISED_ELSEWHERE = {
     *(f"GET /v1/{transport}" for transport in TRANSPORTS),
     "GET /v1/cluster",
+    "GET /v1/cluster/health",
     "GET /v1/cluster/snapshot",
     "POST /v1/cluster/changes",
     "POST /v1/cluster/transfer",
