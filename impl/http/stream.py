@@ -133,10 +133,17 @@ class ClientStream(trio.abc.AsyncResource):
             while await self._inner.receive_some(READ_BYTES):
                 pass
 
+    def _send_now(self, data: bytes) -> None:
+        """Send as much of ``data`` as the kernel takes without waiting, and drop the rest."""
+        if data and self._direct is not None and not self._is_closed:
+            with suppress(OSError):
+                self._direct.write(data)
+
     async def aclose(self) -> None:
         """Close the connection gracefully: the kernel still sends the data that was written."""
         self._forget_file()
-        await self._inner.aclose()
+        with suppress(OSError):  # some systems report a reset here; the descriptor is closed all the same
+            await self._inner.aclose()
 
     async def abort(self) -> None:
         """Close at once, even while a task reads or writes; data that the kernel has not yet sent is discarded."""
@@ -145,7 +152,7 @@ class ClientStream(trio.abc.AsyncResource):
                 with suppress(OSError):  # macOS returns EINVAL once the peer has reset the connection
                     self._inner.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
             self._forget_file()
-            await trio.aclose_forcefully(self._inner)
+            await trio.aclose_forcefully(self)
 
     def _forget_file(self) -> None:
         if self._direct is not None and not self._is_closed:

@@ -77,7 +77,7 @@ class AddressBook:
 
     def receive_answer(self, _source: NodeId, body: bytes) -> None:
         """Take the addresses that are still lacking from another member's answer."""
-        with suppress(msgspec.MsgspecError):
+        with suppress(msgspec.MsgspecError, UnicodeDecodeError):
             found = msgspec.msgpack.decode(body, type=dict[int, str])
             for peer in self._lacking():
                 self.learn(peer, found.get(peer, ""))

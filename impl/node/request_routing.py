@@ -225,7 +225,7 @@ class RequestRouter:
                 return kind.decode_response(await future.wait())
             except DeadlineExceeded:
                 raise OutcomeUnknown(f"the leader, node {leader}, did not respond in time") from None
-            except (msgspec.MsgspecError, RecursionError) as error:
+            except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
                 raise OutcomeUnknown(
                     f"the reply of node {leader} cannot be decoded; it may run another release: {error}"
                 ) from error

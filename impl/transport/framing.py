@@ -128,7 +128,7 @@ class FrameReader:
                 raise BadFrame("frame has an invalid checksum")
             try:
                 messages.append(_decoder.decode(body))
-            except (msgspec.DecodeError, RecursionError) as error:  # the latter: nested too deeply
+            except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:  # the last: nested too deeply
                 raise BadFrame(f"frame is not a message of this version: {error}") from error
             start = end
         if data is self._buffer:

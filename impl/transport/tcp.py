@@ -27,8 +27,8 @@ import ipaddress
 import math
 import socket
 from collections import deque
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from random import Random
@@ -39,11 +39,13 @@ import structlog
 import trio
 
 from impl.raft.messages import NodeId
+from impl.runtime.accept import accept
 from impl.runtime.direct_socket import DirectSocket, direct_socket
 from impl.runtime.event_loop import Wakeup
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.runtime.node_ids import MAX_NODE_ID
 from impl.runtime.port_conflicts import holder
+from impl.storage.errors import StorageError
 from impl.transport.framing import WIRE_VERSION, BadFrame, FrameReader, Hello, WireMessage, encode
 from impl.transport.links import LINGER_S, Address, Links
 from impl.transport.peer_tls import PeerSecurity, PeerStream
@@ -133,6 +135,7 @@ class NetworkStatistics(msgspec.Struct, frozen=True):
     links: dict[NodeId, LinkStatistics]
     received_bytes: dict[NodeId, int]
     refused_streams: int
+    failed_streams: int = 0  # ended by an unexpected exception
 
 
 class _Inbound(NamedTuple):
@@ -154,6 +157,7 @@ class _Link:
     _on_hello: Callable[[WireMessage | Hello], Awaitable[None]]
     _security: PeerSecurity | None
     _limits: Limits
+    _isolated: Callable[[], AbstractContextManager[None]]
 
     def __post_init__(self) -> None:
         self.cancel_scope = trio.CancelScope()
@@ -233,7 +237,9 @@ class _Link:
         pause_s = RECONNECT_MIN_S
         while True:
             self._peer_dialed_in = trio.Event()
-            stream = await self._connect()
+            stream = None
+            with self._isolated():
+                stream = await self._connect()
             if stream is not None:
                 started = trio.current_time()
                 await self._use(stream)
@@ -281,19 +287,20 @@ class _Link:
 
     async def _use(self, stream: PeerStream) -> None:
         """Send queued messages on one stream until it breaks."""
-        async with stream, trio.open_nursery() as nursery:
-            _enable_keepalive(stream)
-            self._up = True
-            self._connections += 1
-            self._frames.append(encode(self._introduce(self._peer)))
-            self._wake.notify()
-            nursery.start_soon(self._read_until_closed, stream, nursery.cancel_scope)
-            try:
-                await self._send_queued(stream)
-            except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError):
-                nursery.cancel_scope.cancel()
-            finally:
-                self._idle = None  # before the socket is closed
+        with self._isolated():
+            async with stream, trio.open_nursery() as nursery:
+                _enable_keepalive(stream)
+                self._up = True
+                self._connections += 1
+                self._frames.append(encode(self._introduce(self._peer)))
+                self._wake.notify()
+                nursery.start_soon(self._read_until_closed, stream, nursery.cancel_scope)
+                try:
+                    await self._send_queued(stream)
+                except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError):
+                    nursery.cancel_scope.cancel()
+                finally:
+                    self._idle = None  # before the socket is closed
         self._up = False
         self._frames.clear()
         self._queued_bytes = 0
@@ -369,7 +376,8 @@ class TcpNetwork:
 
     ``deliver`` is awaited for each incoming message, in stream order. Its exceptions propagate from ``run`` and stop
     the node, so it must drop a peer's invalid messages instead of raising. ``on_loss`` is called when messages to a
-    peer may have been lost.
+    peer may have been lost. A storage error or a failed assertion in ``admit`` also stops the node. Any other exception
+    ends only the stream on which it occurred.
     """
 
     def __init__(
@@ -402,7 +410,8 @@ class TcpNetwork:
         self._links: Links[_Link] = Links(self._new_link, lambda link: link.cancel_scope.cancel(), self._linger)
         self._inbound: dict[NodeId, _Inbound] = {}  # each peer's latest stream, which may have ended
         self._received_bytes: dict[NodeId, int] = {}
-        self._refused = 0
+        self._refused = self._failed = 0
+        self._has_fatal_error = False
         self._nursery: trio.Nursery | None = None
         self.set_peers(peers)
 
@@ -411,7 +420,8 @@ class TcpNetwork:
         self._links.set_peers(peers)
 
     def _new_link(self, peer: NodeId, address: Address) -> _Link:
-        link = _Link(self._introduce, peer, *address, self._on_loss, self._on_reply_hello, self._security, self._limits)
+        callbacks = self._on_loss, self._on_reply_hello
+        link = _Link(self._introduce, peer, *address, *callbacks, self._security, self._limits, self._isolated)
         if self._nursery is not None:
             self._nursery.start_soon(link.run, self._random)
         return link
@@ -448,6 +458,7 @@ class TcpNetwork:
             {peer: link.statistics() for peer, link in self._links.all().items()},
             dict(sorted(self._received_bytes.items())),
             self._refused,
+            self._failed,
         )
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -468,15 +479,45 @@ class TcpNetwork:
             self._nursery = nursery
             for link in self._links.all().values():
                 nursery.start_soon(link.run, self._random)
-            await nursery.start(trio.serve_listeners, self._receive, listeners)
+            for listener in listeners:
+                nursery.start_soon(self._listen_on, listener, nursery)
             task_status.started()
+
+    async def _listen_on(self, listener: trio.SocketListener, nursery: trio.Nursery) -> None:
+        async with listener:
+            while True:
+                nursery.start_soon(self._serve, await accept(listener, "peer"))
+
+    async def _serve(self, accepted: trio.SocketStream) -> None:
+        with self._isolated():
+            async with accepted:
+                await self._receive(accepted)
+
+    @contextmanager
+    def _isolated(self) -> Iterator[None]:
+        """Log and count an exception of one stream. It propagates only if the node itself has failed."""
+        try:
+            yield
+        except Exception:
+            if self._has_fatal_error:
+                raise
+            self._failed += 1
+            log.exception("peer connection failed")
+
+    async def _verify(self, hello: Hello) -> None:
+        """Call ``admit``, if there is one. Raises ``NotAdmitted``."""
+        try:
+            if self._admit is not None:
+                await self._admit(hello)
+        except (StorageError, AssertionError):
+            self._has_fatal_error = True
+            raise
 
     async def _receive(self, accepted: trio.SocketStream) -> None:
         """Deliver the messages of one inbound stream.
 
         The stream ends when it is closed, broken or replaced, or if no ``Hello`` arrives in time. A corrupt,
-        incompatible or misaddressed frame ends it with a warning, and preceding messages may be lost. Only an exception
-        from ``deliver`` stops the node; bytes from a peer alone cannot.
+        incompatible or misaddressed frame ends it with a warning, and preceding messages may be lost.
         """
         stream = accepted if self._security is None else self._security.accepted(accepted)
         reader, frames = _Reader(stream), FrameReader()
@@ -494,8 +535,7 @@ class TcpNetwork:
                                 if self._security is not None:
                                     self._security.check(stream, hello.source)
                                 cancel_scope.deadline = float("inf")
-                                if self._admit is not None:
-                                    await self._admit(hello)
+                                await self._verify(hello)
                                 source = self._accept(hello, inbound)
                             elif messages and self._links.to(hello.source) is None:
                                 self._link_to_stranger(hello)  # a former peer is still sending
@@ -512,7 +552,11 @@ class TcpNetwork:
                             if isinstance(message, Hello) or message.source != source:
                                 self._refuse(f"unexpected Hello or wrong source: {type(message).__name__}", source)
                                 return
-                            await self._deliver(message)
+                            try:
+                                await self._deliver(message)
+                            except Exception:
+                                self._has_fatal_error = True
+                                raise
                 finally:
                     if source is not None and self._inbound.get(source) is inbound:
                         del self._inbound[source]
@@ -530,7 +574,7 @@ class TcpNetwork:
 
     async def _send_removal(self, stream: PeerStream, peer: NodeId) -> None:
         """Tell a former peer that it was removed, by sending it a ``Hello`` with the current configuration index."""
-        with trio.move_on_after(SEND_TIMEOUT_S), suppress(*CANNOT_SEND):
+        with self._isolated(), trio.move_on_after(SEND_TIMEOUT_S), suppress(*CANNOT_SEND):
             await stream.send_all(encode(self._introduce(peer)))
 
     async def _on_reply_hello(self, message: WireMessage | Hello) -> None:
@@ -539,9 +583,8 @@ class TcpNetwork:
         Shielded from cancellation, because the ``Hello`` may not be sent again.
         """
         hello = self._check(message)
-        if self._admit is not None:
-            with trio.CancelScope(shield=True), suppress(NotAdmitted):
-                await self._admit(hello)
+        with trio.CancelScope(shield=True), suppress(NotAdmitted):
+            await self._verify(hello)
 
     def _refuse(self, error: str, source: NodeId | None) -> None:
         self._refused += 1
@@ -583,6 +626,6 @@ class TcpNetwork:
 def _parse_address(text: str) -> tuple[str, int]:
     """Parse the host:port of a ``Hello``. Raises ``BadFrame``."""
     host, _, port = text.rpartition(":")
-    if not host or not port.isascii() or not port.isdecimal() or not 1 <= int(port) <= 65_535:
+    if not host or not port.isascii() or not port.isdecimal() or len(port) > 5 or not 1 <= int(port) <= 65_535:
         raise BadFrame(f"an unknown node sent the invalid reply address {text[:64]!r}")
     return host.strip("[]"), int(port)

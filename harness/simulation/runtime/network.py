@@ -187,6 +187,8 @@ class Socket(trio.socket.SocketType):
         return self._backlog is not None  # trio asks only for SO_ACCEPTCONN
 
     def setsockopt(self, level: int, optname: int, *value: Any, **length: Any) -> None:
+        if self._errno:  # as on macOS
+            raise _error(errno.EINVAL)
         if (level, optname) == (socket.SOL_SOCKET, socket.SO_KEEPALIVE):
             self._network.clock.call_later(PROBE_INTERVAL_S, self._probe, 0)
         elif (level, optname) == (socket.SOL_SOCKET, socket.SO_LINGER):

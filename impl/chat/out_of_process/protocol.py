@@ -263,4 +263,5 @@ class Channel(Generic[T]):
             self._connection.shutdown(socket.SHUT_RDWR)
 
     def close(self) -> None:
-        self._connection.close()
+        with suppress(OSError):  # some systems report a reset here; the descriptor is closed all the same
+            self._connection.close()

@@ -16,9 +16,10 @@ import secrets
 import socket
 import sqlite3
 import threading
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
 from concurrent.futures import Executor, Future, ThreadPoolExecutor
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import Final, NoReturn
 
@@ -30,6 +31,7 @@ from impl.chat.search_index import SearchIndex
 from impl.chat.state_machine import ChatStateMachine, query_reader
 from impl.chat.store.database import StateUnusable
 from impl.chat.store.snapshots import StateSnapshot
+from impl.runtime.accept import ACCEPT_RETRY_S
 from impl.runtime.log_config import configure_logging
 from impl.runtime.output import report_errors
 from impl.storage.initialization import STATE_FILE
@@ -70,9 +72,12 @@ class StateMachineServer:
         self._checkpoint: Future[None] | None = None
 
     def serve(self, connection: socket.socket) -> None:
-        """Serve one connection until it closes."""
-        for _ in self.serve_in_steps(connection):
-            pass
+        """Serve one connection until it closes. An error in it ends only that connection."""
+        try:
+            for _ in self.serve_in_steps(connection):
+                pass
+        except Exception:
+            log.exception("connection failed")
 
     def serve_in_steps(self, connection: socket.socket) -> Iterator[None]:
         """Serve one connection until it closes, and yield after each response that another request may follow."""
@@ -207,9 +212,24 @@ def listen(database: Path) -> NoReturn:
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(address)
         listener.listen()
-        while True:
-            connection, _ = listener.accept()
-            threading.Thread(target=server.serve, args=[connection], daemon=True).start()
+        accept_forever(listener, server.serve)
+
+
+def accept_forever(listener: socket.socket, serve: Callable[[socket.socket], None]) -> NoReturn:
+    """Serve each connection in its own thread. Like ``impl.runtime.accept``, retry after errors and log the first."""
+    has_failed = False
+    while True:
+        try:
+            with ExitStack() as on_failure:
+                connection = on_failure.enter_context(listener.accept()[0])
+                threading.Thread(target=serve, args=[connection], daemon=True).start()
+                on_failure.pop_all()
+            has_failed = False
+        except (OSError, RuntimeError) as error:  # the latter: no thread can be started
+            if not has_failed:
+                log.warning("cannot accept a connection, retrying", port="state machine", reason=str(error))
+            has_failed = True
+            time.sleep(ACCEPT_RETRY_S)
 
 
 def main(data_dir: Path) -> int:

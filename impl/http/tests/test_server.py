@@ -143,6 +143,40 @@ async def test_an_error_of_the_server_ends_its_connection_only(autojump_clock):
         assert server.counters.statistics().failed_connections == 1
 
 
+@pytest.mark.parametrize("number", [errno.EINVAL, errno.ENOTCONN])
+async def test_an_error_of_accept_is_retried(number, autojump_clock):
+    errors = [OSError(number, "reset")] * 3
+
+    class Failing(MemoryListener):
+        async def accept(self):
+            if errors:
+                raise errors.pop()
+            return await super().accept()
+
+    with capture_logs() as logged:
+        async with serving(listener=Failing()) as server:
+            assert (await server.connect().ask(STATUS)).status == 200
+    assert [entry["event"] for entry in logged] == ["cannot accept a connection, retrying"]
+
+
+@pytest.mark.parametrize("sent", [b"", b"GARBAGE\r\n\r\n", SEND[:-3]], ids=["idle", "rejected", "incomplete"])
+async def test_an_error_of_close_does_not_end_the_server(sent, autojump_clock):
+    async with serving() as server:
+        client, side = server.listener.connect()
+        close = side.aclose
+
+        async def fail():
+            with trio.CancelScope(shield=True):
+                await close()
+            raise OSError(errno.ENOTCONN, "reset")
+
+        side.aclose = fail
+        await client.send_all(sent)
+        await trio.sleep(2 * LIMITS.keep_alive_timeout_s)
+        assert side.closed_at is not None
+        assert (await server.connect().ask(STATUS)).status == 200
+
+
 # --- what is not HTTP/1.1 ----------------------------------------------------------------------------------------
 
 

@@ -1,5 +1,7 @@
 """The checks of Raft's invariants, the nodes' logs and their final states, each with a bug that it must catch."""
 
+from itertools import count
+
 import pytest
 import structlog
 from msgspec.structs import replace
@@ -8,12 +10,14 @@ from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.run import run_plan
 from impl.api.fast_path import FastPath
 from impl.chat.state_machine import ChatStateMachine
+from impl.http.connection import Connection
 from impl.node.node import MEMBERSHIP_LOST_MESSAGES, Node
 from impl.raft import Core
 from impl.raft.log import RaftLog
 from impl.raft.messages import RequestVoteResponse
 from impl.storage.identity import FIRST_INCARNATION
 from impl.storage.wal import Wal
+from impl.transport.tcp import TcpNetwork
 from model_checks.mutants import Bug, injected, wrap
 
 pytestmark = pytest.mark.long
@@ -76,6 +80,13 @@ def test_states_that_differ():
 
 def test_an_exception_in_a_request():
     assert failure(bugs=[wrap(FastPath, "_send", lambda *_: 1 / 0)], voters=1) == "exception"
+
+
+@pytest.mark.parametrize(("owner", "name"), [(TcpNetwork, "_accept"), (Connection, "_encoded")])
+def test_an_exception_that_ends_only_its_connection(owner, name):
+    calls = count()
+    bug = wrap(owner, name, lambda original, *arguments: original(*arguments) if next(calls) else 1 / 0)
+    assert failure(bugs=[bug]) == "exception"
 
 
 @pytest.mark.parametrize("message", ["something broke", MEMBERSHIP_LOST_MESSAGES["removed"], "a peer is refused"])
