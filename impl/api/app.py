@@ -31,7 +31,7 @@ from impl.api.routing import Operation, operations_of
 from impl.chat.service import ChatService
 from impl.http import problems
 from impl.http.asgi import HAS_ENDED
-from impl.http.etags import IF_NONE_MATCH, etag_matches, etag_of
+from impl.http.etags import check_write_conditions, etag_of, is_not_modified
 from impl.http.header_formats import USER_HEADER
 from impl.http.limits import GENERATED_ID_BYTES
 from impl.http.problems import Problem
@@ -142,6 +142,12 @@ def _endpoint(
             await require_no_body(request)
         arguments = {name: parameter.read(request) for name, parameter in operation.arguments.items()}
         body = b"" if operation.request is None else await read_body(request, operation.body_max_bytes)
+        headers = {"Cache-Control": operation.cache_control}
+        if operation.method != "GET":
+            creates = (operation.method, operation.status) == ("PUT", 201)
+            check_write_conditions(request.scope["headers"], creates=creates)
+        elif not operation.has_etag and is_not_modified(request.scope["headers"], None):
+            return Response(status_code=304, headers=headers)
         client = client_of(request, caller)
         has_ended = request.scope.get("extensions", {}).get(HAS_ENDED, lambda: False)
         async with Turn(context.quotas, client, operation.cost, costs.body_cost(body), has_ended=has_ended) as turn:
@@ -156,11 +162,10 @@ def _endpoint(
                     turn.charge(costs.response_cost(encoded, operation.cost))
             finally:  # or requests that never wait would never be in flight together
                 await trio.lowlevel.cancel_shielded_checkpoint()
-        headers = {"Cache-Control": operation.cache_control}
         if operation.has_etag:
             etag = etag_of(encoded)
             headers["ETag"] = etag.decode("ascii")
-            if etag_matches(etag, b",".join(_values(request, IF_NONE_MATCH))):
+            if is_not_modified(request.scope["headers"], etag):
                 return Response(status_code=304, headers=headers)
         return Response(encoded, status_code=operation.status, headers=headers, media_type=operation.media_type)
 
@@ -177,7 +182,7 @@ def _values(request: Request, name: bytes) -> list[bytes]:
 
 async def _handle_problem(request: Request, error: Exception) -> Response:
     assert isinstance(error, error_mapping.ApiError)
-    is_cluster_change = request.url.path.startswith("/v1/cluster")
+    is_cluster_change = request.scope["path"].startswith("/v1/cluster")
     return error_mapping.problem_of(error, is_cluster_change=is_cluster_change).response()
 
 

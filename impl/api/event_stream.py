@@ -3,6 +3,9 @@
 After authentication, the application hands the connection to an ``EventStream`` (see ``impl.http.asgi``). An idle
 client costs one task and no timer. The first event carries the client's position, so that it can resume even before the
 first message. Idle streams get a keep-alive comment, which also detects disconnected clients.
+
+Each write is one chunk of whole events, because some clients deliver an unchunked body only when their buffer is full.
+HTTP/1.0 has no chunks, so there the body ends with the connection.
 """
 
 from __future__ import annotations
@@ -16,6 +19,7 @@ import trio
 from impl.api import schemas
 from impl.chat.commands import Message
 from impl.chat.subscriptions.subscriber import ChatPresence, Ended, Gap, SharedMessage, Subscriber
+from impl.http.responses import CHUNKED_LINE, LAST_CHUNK, chunk
 from impl.http.stream import ClientStream
 from impl.node.service import NotDone
 
@@ -41,24 +45,24 @@ class EventStream:
         ``trio.BrokenResourceError``."""
         subscriber = self._subscriber
         subscriber.wake = stream.wake
+        framed, ending = (chunk, LAST_CHUNK) if CHUNKED_LINE in head else (bytes, b"")
         try:
-            await stream.send(head + self._preamble)
+            await stream.send(head + framed(self._preamble))
             while subscriber.is_readable or subscriber.presence_updates or await stream.pause():
                 events = await subscriber.read()
                 presence, subscriber.presence_updates = subscriber.presence_updates, {}
                 if events or presence:
-                    await stream.send(_encoded(events) + b"".join([_presence_event(one) for one in presence.values()]))
+                    await stream.send(framed(_encoded(events) + b"".join(map(_presence_event, presence.values()))))
                 elif subscriber.needs_keep_alive:
-                    await stream.send(KEEP_ALIVE)
+                    await stream.send(framed(KEEP_ALIVE))
                 else:
                     continue
                 subscriber.last_write_at = trio.current_time()
-        except Ended as end:
-            await stream.send(_event("end", subscriber.position, {"reason": end.reason}))
-        except NotDone as error:
-            await stream.send(_event("end", subscriber.position, {"reason": error.reason}))
+        except (Ended, NotDone) as end:
+            ending = framed(_event("end", subscriber.position, {"reason": end.reason})) + ending
         finally:
             subscriber.close()
+        await stream.send(ending)
 
 
 def _encoded(events: Sequence[SharedMessage] | Gap) -> bytes:

@@ -5,7 +5,8 @@ commands for a message and a page itself, and calls the application's endpoint f
 responses of both paths.
 
 For anything unusual it returns ``None`` before any side effect, and the application responds: a percent-encoded path, a
-repeated header, an invalid field, or a browser request that writes or is cross-origin (``impl.api.cross_site``).
+repeated header, an invalid field, a condition that may fail, or a browser request that writes or is cross-origin
+(``impl.api.cross_site``).
 
 The application rejects duplicate JSON keys, but the parsers keep the last value. All values in these bodies are
 strings, so a body with exactly the expected number of strings has no duplicates. Strings are counted by their unescaped
@@ -39,7 +40,7 @@ from impl.chat import commands
 from impl.chat.commands import Messages, Posted
 from impl.chat.service import ChatService, overload, users_refused_by
 from impl.http import header_formats
-from impl.http.etags import IF_NONE_MATCH, etag_matches, etag_of
+from impl.http.etags import ANY, IF_MATCH, IF_NONE_MATCH, etag_matches, etag_of
 from impl.http.limits import (
     GENERATED_ID_BYTES,
     PAGE_DEFAULT_ITEMS,
@@ -108,7 +109,8 @@ class ParsedHeaders:
 
     def __init__(self, fields: Fields) -> None:
         headers = dict(fields.headers)
-        self.is_unusual = len(headers) < len(fields.headers) or b"origin" in headers
+        has_precondition = IF_MATCH in headers or headers.get(IF_NONE_MATCH) == ANY
+        self.is_unusual = len(headers) < len(fields.headers) or b"origin" in headers or has_precondition
         self.is_from_browser = b"sec-fetch-site" in headers
         self.is_forwarded = is_forwarded(headers)
         self.authorization = headers.get(_AUTHORIZATION)

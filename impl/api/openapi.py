@@ -138,8 +138,8 @@ def _responses(operation: Operation) -> dict[str, Any]:
             "links": _links(operation),
         }
     }
-    if operation.has_etag:
-        responses["304"] = {"description": "Not modified.", "headers": _headers("ETag")}
+    if operation.method == "GET":
+        responses["304"] = {"description": "Not modified.", "headers": _headers("ETag") if operation.has_etag else {}}
     by_status: dict[int, list[Kind]] = {}
     for kind in operation.problems:
         by_status.setdefault(kind.status, []).append(kind)

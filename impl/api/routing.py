@@ -31,6 +31,8 @@ Endpoint = TypeVar("Endpoint", bound=Callable[..., Any])
 ALWAYS = (
     kinds.MALFORMED_REQUEST,
     kinds.UNKNOWN_PARAMETER,
+    kinds.PRECONDITION_FAILED,
+    kinds.TARGET_TOO_LONG,
     kinds.HEADERS_TOO_LARGE,
     kinds.INTERNAL,
     kinds.NOT_DONE,  # the connection limit is reached

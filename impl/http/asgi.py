@@ -15,9 +15,9 @@ from urllib.parse import unquote
 import structlog
 import trio
 
-from impl.http.connection import Connection, RequestHandler
+from impl.http.connection import SWITCHING, Connection, RequestHandler
 from impl.http.parser import Body, Head, Malformed, is_text
-from impl.http.responses import WITHOUT_BODY, header_lines, internal_error, length_line
+from impl.http.responses import CHUNKED_LINE, LAST_CHUNK, WITHOUT_BODY, chunk, header_lines, internal_error, length_line
 from impl.http.stream import ClientStream
 
 if TYPE_CHECKING:
@@ -35,7 +35,8 @@ HAS_ENDED = "telegraft.has_ended"
 
 
 StreamHandler = Callable[[ClientStream, bytes], Awaitable[None]]
-"""A callback that takes the client stream and the response head, which it must send first."""
+"""A callback that takes the client stream and the response head, which it must send first. If the head has
+``CHUNKED_LINE``, the callback must send chunks."""
 
 
 class Handover:
@@ -90,10 +91,11 @@ class AsgiCall:
         except Exception:
             log.exception("request failed", method=self._head.method, target=self._head.target)
         if self._handover.run is not None and self._start is not None:
-            lines = header_lines(self._start["headers"])
-            await self._handover.run(
-                self._connection.stream, self._connection.begin_response(self._head, self._start["status"], lines)
-            )
+            status, lines = self._start["status"], header_lines(self._start["headers"])
+            if self._head.minor_version and status != SWITCHING:
+                lines += CHUNKED_LINE
+            head = self._connection.begin_response(self._head, status, lines)
+            await self._handover.run(self._connection.stream, head)
             return
         if self._is_done:
             return
@@ -173,17 +175,19 @@ class AsgiCall:
                 continue
             if known == b"content-length":
                 self._bytes_left = int(value)
+            elif known == b"upgrade":
+                lines.append((b"connection", b"upgrade"))  # RFC 9110, section 7.8
             lines.append((name, value))
         head = header_lines(lines)
         if not is_text(head, len(lines)):
             raise InvalidResponse(f"a header has a line break or a control character: {lines}")
         self._has_no_body = self._head.method == "HEAD" or status in WITHOUT_BODY
-        if self._bytes_left is None and status not in WITHOUT_BODY:
+        if self._bytes_left is None and not self._has_no_body:  # HEAD does not show how long a stream would be
             if not more:
                 head += length_line(status, len(piece))
             elif self._head.minor_version:
                 self._is_chunked = True
-                head += b"transfer-encoding: chunked\r\n"
+                head += CHUNKED_LINE
             else:
                 self._connection.is_last = True  # closing the connection delimits the response
         framed = self._framed(piece, more)
@@ -195,8 +199,7 @@ class AsgiCall:
         if self._has_no_body:
             return b""
         if self._is_chunked:
-            chunk = b"%x\r\n%b\r\n" % (len(piece), piece) if piece else b""
-            return chunk if more else chunk + b"0\r\n\r\n"
+            return chunk(piece) if more else chunk(piece) + LAST_CHUNK
         if self._bytes_left is not None:
             self._bytes_left -= len(piece)
             if self._bytes_left < 0 or (self._bytes_left and not more):

@@ -74,9 +74,9 @@ class Fields:
             raise Malformed("HTTP/1.0 does not support Transfer-Encoding")
         self.length = _length(named)
         """The body length in bytes, or ``None`` if it is chunked."""
-        options = named.get(b"connection", b"").lower()
-        self.keeps_alive = b"close" not in options if minor_version else b"keep-alive" in options
-        self.expects_continue = named.get(b"expect", b"").lower() == b"100-continue"
+        options = list_items(named.get(b"connection", b"").lower())
+        self.keeps_alive = b"close" not in options and (minor_version > 0 or b"keep-alive" in options)
+        self.expects_continue = minor_version > 0 and named.get(b"expect", b"").lower() == b"100-continue"
 
     def _combined(self) -> dict[bytes, bytes]:
         """Return the headers by name, joining repeated ones with commas. Drops a duplicate ``Content-Length``."""
@@ -103,6 +103,11 @@ def _header(line: bytes) -> tuple[bytes, bytes]:
     return found[1].lower(), found[2].strip(b" \t")
 
 
+def list_items(value: bytes) -> list[bytes]:
+    """Split a header's comma-separated list (RFC 9110, section 5.6.1)."""
+    return [item.strip(b" \t") for item in value.split(b",")]
+
+
 def _length(named: dict[bytes, bytes]) -> int | None:
     length = named.get(b"content-length")
     if b"transfer-encoding" in named:
@@ -112,7 +117,7 @@ def _length(named: dict[bytes, bytes]) -> int | None:
     if length is None:
         return 0
     if not _LENGTH.fullmatch(length):
-        raise Malformed("Content-Length is not a number")
+        raise Malformed("Content-Length must be a number of at most 20 digits")
     return int(length)
 
 
@@ -128,7 +133,7 @@ class Head:
         if found is None:
             raise Malformed("the request line must be METHOD /path HTTP/1.1")
         method, self.target, minor_version = found.groups()
-        self.method = method.decode("ascii").upper()
+        self.method = method.decode("ascii")
         self.minor_version = int(minor_version)
         self.fields = (_fields if len(lines) <= CACHED_HEAD_MAX_BYTES else Fields)(lines, self.minor_version)
 

@@ -16,6 +16,10 @@ from impl.http.problems import Problem
 WITHOUT_BODY = (204, 304)
 """Status codes whose responses never have a body."""
 
+CHUNKED_LINE = b"transfer-encoding: chunked\r\n"
+
+LAST_CHUNK = b"0\r\n\r\n"
+
 Headers = tuple[tuple[bytes, bytes], ...]
 """Names in lower case, and values."""
 
@@ -44,6 +48,11 @@ def encoded(named: Iterable[tuple[str, str]]) -> Headers:
 def header_lines(headers: Iterable[tuple[bytes, bytes]]) -> bytes:
     """Encode headers as HTTP/1.1 lines."""
     return b"".join(b"%b: %b\r\n" % header for header in headers)
+
+
+def chunk(data: bytes) -> bytes:
+    """Encode data as one chunk (RFC 9112, section 7.1). Empty data gives none, because that would end the body."""
+    return b"%x\r\n%b\r\n" % (len(data), data) if data else b""
 
 
 def internal_error() -> CompleteResponse:

@@ -7,6 +7,7 @@ positions and end reasons that the node sent, and when the client was waiting fo
 from __future__ import annotations
 
 import math
+import sys
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from random import Random
@@ -21,6 +22,7 @@ from impl.chat.subscriptions.subscriber import ChatPresence, Gap
 from impl.client.client import Client
 from impl.client.errors import RequestRejected
 from impl.client.requests import event_of, missed_of
+from impl.http.parser import Body, ChunkedBody
 
 CREDITS: Final = 8
 """The maximum credits granted at once: few, so that messages have to wait for more."""
@@ -154,13 +156,24 @@ class Subscription:
             await self._read_more()
         self._notify(_page_of(self._buffer))
 
+    async def _read_event(self, body: Body) -> bytes:
+        """Return the lines of the next server-sent event."""
+        while True:
+            self._buffer = body.add(self._buffer)
+            event, end, rest = body.buffer.partition(b"\n\n")
+            if end:
+                body.buffer = rest
+                return bytes(event)
+            await self._read_more()
+
     async def _read_events(self) -> None:
         if self.since is not None and self.rng.randrange(2):  # as a browser reconnects: the header takes precedence
-            await self._get(self._target(since=0), {"Last-Event-ID": str(self.since)})
+            headers = await self._get(self._target(since=0), {"Last-Event-ID": str(self.since)})
         else:
-            await self._get(self._target(), {})
+            headers = await self._get(self._target(), {})
+        body = ChunkedBody() if b"transfer-encoding" in headers else Body(sys.maxsize)  # older nodes send no chunks
         while True:
-            fields = _fields(await self._read_until(b"\n\n"))
+            fields = _fields(await self._read_event(body))
             name, position, data = fields.get(b"event"), int(fields.get(b"id", 0)), fields.get(b"data", b"")
             if name == b"people":
                 self._notify(msgspec.json.decode(data, type=ChatPresence, strict=False))

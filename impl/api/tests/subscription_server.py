@@ -7,9 +7,11 @@ from functools import partial
 import trio
 
 from impl.api.app import create_app
+from impl.api.fast_path import FastPath
 from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat import commands
 from impl.chat.subscriptions.dispatcher import Dispatcher
+from impl.http.parser import ChunkedBody
 from impl.http.server import serve_on
 from impl.http.tests.memory_net import MemoryListener, request_bytes
 from impl.runtime.limits import DEFAULT_LIMITS
@@ -54,13 +56,23 @@ class Events:
     def __init__(self, stream):
         self._stream = stream
         self._data = b""
+        self._body = ChunkedBody()
+        self._is_chunked = False
         self.comments = 0
 
     async def listen(self, path, user, **headers):
         """The status, once the head of the response is there."""
         await self._stream.send_all(request_bytes("GET", path, Telegraft_User=str(user), **headers))
         head = await self._until(b"\r\n\r\n")
+        self._is_chunked = b"transfer-encoding: chunked" in head
+        self._data = self._decoded(self._data)
         return int(head.split()[1])
+
+    def _decoded(self, data):
+        if not self._is_chunked:
+            return data
+        assert not self._body.add(data)
+        return self._body.take()
 
     async def next(self):
         """(name, id, data) of the next event; None at the end."""
@@ -79,7 +91,7 @@ class Events:
             more = await self._stream.receive_some(65_536)
             if not more:
                 return None
-            self._data += more
+            self._data += self._decoded(more)
         found, self._data = self._data.split(end, 1)
         return found
 
@@ -93,9 +105,8 @@ async def subscription_server(limits=DEFAULT_LIMITS, quotas=None):
         nursery.start_soon(service.subscriptions.run)
         nursery.start_soon(service.subscriptions.presence.run)
         nursery.start_soon(service.subscriptions.keep_alive, lambda: True)
-        await nursery.start(
-            partial(serve_on, create_app(service, quotas=quotas), [net], shutdown=shutdown, limits=limits)
-        )
+        options = {"shutdown": shutdown, "limits": limits, "fast_path": FastPath(service, quotas=quotas)}
+        await nursery.start(partial(serve_on, create_app(service, quotas=quotas), [net], **options))
         yield service, lambda *pair: net.connect(*pair)[0]
         nursery.cancel_scope.cancel()
 

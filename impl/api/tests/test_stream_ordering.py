@@ -18,6 +18,7 @@ from impl.api.tests.subscription_server import message, subscription_server
 from impl.client.requests import event_of, missed_of
 from impl.client.subscriptions import _Stream
 from impl.http.limits import CREDITS_MAX
+from impl.http.parser import ChunkedBody
 from impl.http.tests.memory_net import request_bytes
 
 TEXTS = st.lists(
@@ -172,7 +173,8 @@ async def stream_events(texts, cuts):
         log = await service.log()
         while data.count(b'\ndata: {"chat_id"') < len(log):
             data += await stream.receive_some()
-        body = data.partition(b"\r\n\r\n")[2]
+        (chunks := ChunkedBody()).add(data.partition(b"\r\n\r\n")[2])
+        body = chunks.take()
         return log, body, [found async for found in events_of(body, cuts)]
 
 

@@ -48,8 +48,7 @@ def read_by_h11(data):
                 return None
     except h11.RemoteProtocolError:
         return None
-    method = request.method.decode().upper()
-    return method, request.target, list(request.headers), body, connection.trailing_data[0]
+    return request.method.decode(), request.target, list(request.headers), body, connection.trailing_data[0]
 
 
 PARTS = [
@@ -178,6 +177,8 @@ def test_long_headers_are_not_remembered():
         ("1.1", b"", True),
         ("1.1", b"Connection: x\r\nConnection: Close", False),
         ("1.1", b"Connection: keep-alive", True),
+        ("1.1", b"Connection: x-closed", True),
+        ("1.0", b"Connection: keep-alive, close", False),
         ("1.0", b"", False),
         ("1.0", b"Connection: Keep-Alive", True),
     ],
