@@ -1,6 +1,8 @@
 """HTTPS for the server, with an explanatory error for clients that use plain HTTP.
 
-The handshake is part of a connection's first read, so connection limits and idle timeouts cover it.
+The handshake is part of a connection's first read, so connection limits and idle timeouts cover it. Every close sends
+``close_notify`` (RFC 9112, section 9.8) but does not wait for the client's. ``abort`` sends none, so that the client
+can tell that a response is incomplete.
 """
 
 from __future__ import annotations
@@ -42,14 +44,20 @@ class _HttpsStream(ClientStream):
     def __init__(self, inner: trio.abc.Stream, https: Https, send_timeout_s: float) -> None:
         super().__init__(inner, send_timeout_s=send_timeout_s)
         self._https = https
-        self._codec: Codec | None = Codec(https.certificates.current)  # None: the client uses plain HTTP
+        self._codec: Codec | None = None  # stays None if the client uses plain HTTP
         self._has_begun = False
 
     async def receive(self) -> bytes:
-        while (data := await super().receive()) and self._codec is not None:
-            if not self._has_begun and not data.startswith(HANDSHAKE_RECORD):
-                return await self._handle_plaintext(data)
-            self._has_begun = True
+        if self._codec is not None and self._codec.has_ended:  # close_notify came with the last data
+            return b""
+        while data := await super().receive():
+            if not self._has_begun:
+                self._has_begun = True
+                if not data.startswith(HANDSHAKE_RECORD):
+                    return await self._handle_plaintext(data)
+                self._codec = Codec(self._https.certificates.current)
+            if self._codec is None:
+                break
             plaintext = self._decrypt(self._codec, data)
             if not self._codec.is_ready:  # after the handshake, TLS output goes out with the next response
                 with suppress(trio.BrokenResourceError):
@@ -72,7 +80,6 @@ class _HttpsStream(ClientStream):
 
     async def _handle_plaintext(self, data: bytes) -> bytes:
         """Return a plaintext client's data if plain HTTP is allowed; otherwise reject the client."""
-        self._codec = None
         if self._https.allow_plain:
             return data
         detail = "This port requires HTTPS, but the request used plain HTTP: use https:// in the URL."
@@ -86,8 +93,16 @@ class _HttpsStream(ClientStream):
         if data and not self._has_begun:  # rejected before the handshake
             with trio.move_on_after(LINGER_TIMEOUT_S):
                 await self.receive()
-        with suppress(trio.BrokenResourceError):
-            await super().send_last(self._encrypted(data))
+        if self._has_begun:
+            with suppress(trio.BrokenResourceError):
+                await super().send_last(self._encrypted(data) + self._closure_alert())
+
+    async def aclose(self) -> None:
+        self._send_now(self._closure_alert())
+        await super().aclose()
+
+    def _closure_alert(self) -> bytes:
+        return b"" if self._codec is None else self._codec.close()
 
     def _encrypted(self, data: bytes) -> bytes:
         if self._codec is None or not data:

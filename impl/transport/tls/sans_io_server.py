@@ -6,6 +6,7 @@ It adds 0.07 ms of CPU time per request, compared with 0.2 ms for trio's TLS str
 from __future__ import annotations
 
 import ssl
+from contextlib import suppress
 
 READ_BYTES = 16 * 1024
 """The maximum payload of a TLS record."""
@@ -43,6 +44,12 @@ class Codec:
     def encrypt(self, data: bytes) -> bytes:
         """Return any pending TLS output followed by the encrypted data."""
         self._tls.write(data)
+        return self._outgoing.read()
+
+    def close(self) -> bytes:
+        """End the session, and return pending output and ``close_notify``, once. Raises nothing."""
+        with suppress(ssl.SSLError):  # the peer's alert has not arrived, or there is no session to end
+            self._tls.unwrap()
         return self._outgoing.read()
 
     def to_send(self) -> bytes:
