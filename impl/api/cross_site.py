@@ -21,9 +21,9 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Callable, Collection, Iterable
 from typing import TYPE_CHECKING
-from urllib.parse import SplitResult, urlsplit
 
 from impl.http import header_formats, problems
+from impl.http.origins import host_and_port, is_among, split_url
 from impl.http.problems import Problem
 
 if TYPE_CHECKING:
@@ -37,8 +37,6 @@ UNSAFE_GET_PATHS = frozenset({"/v1/cluster/snapshot", "/v1/socket"})
 
 TRUSTED_SITES = frozenset({"same-origin", "none"})
 """Accepted values of ``Sec-Fetch-Site``; ``none`` means that the user typed the address."""
-
-DEFAULT_PORTS = {"http": 80, "https": 443}
 
 PREFLIGHT = (
     ("Access-Control-Allow-Methods", "GET, PUT, POST, DELETE"),
@@ -72,10 +70,10 @@ def reject_cross_site(
     if any(site not in TRUSTED_SITES for site in sites):
         raise _forbidden(", ".join(origins))
     for origin in origins:
-        page = _split(origin)
-        host = _split(f"{page.scheme}://{headers.get('Host', '')}")
+        page = split_url(origin)
+        host = split_url(f"{page.scheme}://{headers.get('Host', '')}")
         is_safe = page.scheme == "https" or _is_rebinding_safe(page.hostname or "", urls())
-        if not sites and (not page.hostname or _address(page) != _address(host)):
+        if not sites and (not page.hostname or host_and_port(page) != host_and_port(host)):
             raise _forbidden(origin, ", or have the proxy forward the Host header with its port" if is_safe else "")
         if not is_safe:
             raise _forbidden(origin)
@@ -84,10 +82,7 @@ def reject_cross_site(
 def member_origin(headers: Headers, urls: Iterable[str]) -> str:
     """Return the request's ``Origin`` header if it matches one of the cluster nodes' ``urls``, otherwise ""."""
     origins = headers.getlist("Origin")
-    if len(origins) != 1:
-        return ""
-    page = _split(origins[0])
-    return origins[0] if page.hostname and _origin_key(page) in map(_origin_key, map(_split, urls)) else ""
+    return origins[0] if len(origins) == 1 and is_among(origins[0], urls) else ""
 
 
 def cors_headers(origin: str) -> tuple[tuple[str, str], ...]:
@@ -103,28 +98,9 @@ def _forbidden(origin: str, other_remedy: str = "") -> Problem:
     """Build the 403 error for a cross-site request. ``other_remedy`` is appended to the advice in the error message."""
     site = origin[:200] or "another site"
     detail = f"Rejected a cross-site request from {site!r}: other sites may not make changes."
-    if _split(origin).hostname:
+    if split_url(origin).hostname:
         detail += f" If the site is yours, add its origin to the node's option allowed_origins{other_remedy}."
     return Problem(problems.FOREIGN_PAGE, detail)
-
-
-def _split(url: str) -> SplitResult:
-    try:
-        split = urlsplit(url)
-        split.port  # noqa: B018 raises if the port is invalid
-    except ValueError:
-        return urlsplit("")
-    return split
-
-
-def _address(url: SplitResult) -> tuple[str | None, int | None]:
-    return url.hostname, url.port or DEFAULT_PORTS.get(url.scheme)
-
-
-def _origin_key(url: SplitResult) -> tuple[str, str | None, int | None]:
-    """Return a URL's scheme, host and port, treating ``localhost`` as 127.0.0.1."""
-    host, port = _address(url)
-    return url.scheme, "127.0.0.1" if host == "localhost" else host, port
 
 
 def _is_rebinding_safe(name: str, urls: Iterable[str]) -> bool:
@@ -132,5 +108,5 @@ def _is_rebinding_safe(name: str, urls: Iterable[str]) -> bool:
         ipaddress.ip_address(name)
     except ValueError:
         is_private = "." not in name or name.endswith((".localhost", ".local"))
-        return is_private or name in {_split(url).hostname for url in urls}
+        return is_private or name in {split_url(url).hostname for url in urls}
     return True

@@ -17,6 +17,7 @@ from impl.api.schemas import ID_PATTERN, TXN_PATTERN, parse_id
 from impl.chat import commands
 from impl.chat.search_index import MAX_WORDS, words_in
 from impl.http import header_formats, limits, problems
+from impl.http.client_address import client_address as address_of_client
 from impl.http.problems import INVALID_REQUEST, Problem, invalid, unauthenticated
 from impl.node.service import Consistency
 
@@ -25,6 +26,11 @@ if TYPE_CHECKING:
 
 CONSISTENCIES: tuple[Consistency, ...] = get_args(Consistency)
 
+SUBPROTOCOL = "telegraft"
+TOKEN_SUBPROTOCOL = "telegraft.bearer."
+"""The prefix of a WebSocket subprotocol that carries a token."""
+
+_PROTOCOL_HEADER = "Sec-WebSocket-Protocol"
 _INTEGER = re.compile(r"-?[0-9]{1,400}")
 _TXN_ID = re.compile(header_formats.TXN_ID_PATTERN)
 _SOCKET_KEY = re.compile(r"[A-Za-z0-9+/]{22}==")
@@ -91,12 +97,9 @@ AnyCaller = Annotated[int, Parameter(_identify_if_present, (_USER,), _CALLER_PRO
 
 
 def client_address(request: Request) -> str:
-    """Return the client's IP address, taken from ``X-Forwarded-For`` behind a trusted proxy."""
-    address: str = request.client.host if request.client else ""
-    forwarded = ",".join(request.headers.getlist("X-Forwarded-For")).split(",")
-    while address in request.app.state.proxies and forwarded:  # each proxy appends its client's address
-        address = forwarded.pop().strip()[: limits.ADDRESS_MAX_CHARACTERS] or address
-    return address
+    """Return the client's address for rate limits, taken from ``X-Forwarded-For`` behind a trusted proxy."""
+    peer = request.client.host if request.client else ""
+    return address_of_client(peer, request.scope["headers"], request.app.state.proxies)
 
 
 ClientAddress = Annotated[str, Parameter(client_address, (), ())]
@@ -276,6 +279,28 @@ def _socket_key(request: Request) -> str:
     return key
 
 
+def _subprotocols(request: Request) -> list[str]:
+    return [name.strip() for name in ",".join(request.headers.getlist(_PROTOCOL_HEADER)).split(",")]
+
+
+def socket_authorization(request: Request) -> list[bytes]:
+    """Return the tokens among a WebSocket handshake's subprotocols, as values of ``Authorization``.
+
+    A browser can set no other header of a handshake, and a token in the URL would end up in logs.
+    """
+    offered = _subprotocols(request) if request.scope["path"] == "/v1/socket" else []
+    tokens = [name.removeprefix(TOKEN_SUBPROTOCOL) for name in offered if name.startswith(TOKEN_SUBPROTOCOL)]
+    return [f"Bearer {token}".encode("latin-1") for token in tokens]
+
+
+def _selected_subprotocol(request: Request) -> dict[str, str]:
+    if SUBPROTOCOL in _subprotocols(request):
+        return {_PROTOCOL_HEADER: SUBPROTOCOL}
+    if socket_authorization(request):  # a browser fails unless one is selected, and the token must not be echoed
+        raise invalid([(_PROTOCOL_HEADER, f"offer the subprotocol {SUBPROTOCOL!r} together with the token")])
+    return {}
+
+
 def _checked_id(field: str, text: str, expected: str) -> int:
     parsed = parse_id(text)
     if parsed is None:
@@ -408,6 +433,14 @@ SocketKey = Annotated[
     ),
 ]
 """The key that a client sends to open a WebSocket."""
+
+_PROTOCOLS = {"type": "string", "description": f"`{SUBPROTOCOL}, {TOKEN_SUBPROTOCOL}<token>` authenticates a browser."}
+
+Subprotocol = Annotated[
+    dict[str, str],
+    Parameter(_selected_subprotocol, (_parameter("header", _PROTOCOL_HEADER, _PROTOCOLS),), (INVALID_REQUEST,)),
+]
+"""The response header that selects a WebSocket's subprotocol, if the client offered it."""
 
 ChatFilter = Annotated[int, _query(_only_chat, chat=_ID_SCHEMA)]
 """The chat to subscribe to, or 0 for all of the caller's chats."""

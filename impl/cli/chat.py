@@ -10,6 +10,7 @@ import trio
 from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.client.node_selection import NodeSelector
+from impl.http.origins import is_among
 from impl.runtime.output import ERROR, print_error, report_errors
 from impl.ui.terminal.login import ChatStartError
 from impl.ui.terminal.tty import chat
@@ -44,7 +45,10 @@ def main(urls: list[str], username: str, chat_id: int | None) -> int:
 
 
 async def all_nodes(urls: list[str], timeout_s: float) -> list[str]:
-    """Ask the cluster for its nodes' URLs and return them after ``urls``. Retry for ``timeout_s``, then raise."""
+    """Ask the cluster for its nodes' URLs and return them after ``urls``. Retry for ``timeout_s``, then raise.
+
+    If none of ``urls`` is a member's, they may be a proxy's, and the members' internal addresses are left out.
+    """
     give_up_s = trio.current_time() + timeout_s
     is_reported = False
     async with Client(urls, timeout_s=FIND_TIMEOUT_S) as client:
@@ -59,4 +63,5 @@ async def all_nodes(urls: list[str], timeout_s: float) -> list[str]:
                 is_reported = True
                 await trio.sleep(PAUSE_S)
             else:
-                return [*urls, *(url for url in others if url and url not in urls)]
+                is_direct = any(is_among(url, others) for url in urls)
+                return [*urls, *(url for url in others if is_direct and url and url not in urls)]

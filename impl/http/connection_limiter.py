@@ -5,6 +5,8 @@ longest-idle connection is closed, as RFC 9112, section 9.5, allows: one from th
 limit, otherwise any. A connection that just became idle may have a request in transit, so it is spared for
 ``IDLE_MIN_S``. A new connection waits up to ``SLOT_TIMEOUT_S`` and is then rejected.
 
+A trusted proxy's connection belongs to no address at first. Each request assigns it to the client that the proxy names.
+
 Streams (open-ended responses) are cheaper and have their own, larger pool, so neither kind can starve the other.
 
 A client may close its connection while its request is in progress. The request still runs to its end, because the
@@ -16,9 +18,12 @@ from __future__ import annotations
 
 import math
 from collections import Counter
+from collections.abc import Collection, Iterable
 
 import trio
 
+from impl.http.client_address import client_address, is_trusted
+from impl.http.problems import NOT_DONE, Problem
 from impl.http.stream import ClientStream
 
 IDLE_MIN_S = 0.5
@@ -34,14 +39,21 @@ POLL_S = 0.1
 class NoFreeSlot(Exception):
     """The server cannot accept another connection. The message names the connection limit that was reached."""
 
+    def problem(self) -> Problem:
+        """Return the 503 error for the client, whose request was not executed."""
+        detail = f"{self}, and all are in use: open fewer connections, or retry later."
+        return Problem(NOT_DONE, detail, members={"reason": "overloaded"})
+
 
 class Slot:
     """One open connection as the connection limiter tracks it: its client address and whether it is idle."""
 
-    def __init__(self, stream: ClientStream, address: str, limiter: ConnectionLimiter) -> None:
+    def __init__(self, stream: ClientStream, address: str | None, limiter: ConnectionLimiter, proxy: str) -> None:
         self.stream = stream
         self.limiter = limiter
         self.address = address
+        self.proxy = proxy
+        """The peer's address if it is a trusted proxy, and otherwise empty."""
         self.is_idle = True
         self.since = trio.current_time()
 
@@ -49,15 +61,23 @@ class Slot:
 class ConnectionLimiter:
     """Limits open connections to ``count`` (``for_address`` per client address); streams have separate limits."""
 
-    def __init__(self, count: int, for_address: int, streams: int = 0, streams_for_address: int = 0) -> None:
+    def __init__(
+        self,
+        count: int,
+        for_address: int,
+        streams: int = 0,
+        streams_for_address: int = 0,
+        proxies: Collection[str] = (),
+    ) -> None:
+        self._proxies = frozenset(proxies)
         self._count = count
         self._for_address = for_address
         self._streams_max = streams
         self._streams_for_address = streams_for_address
         self._streams: dict[Slot, None] = {}
-        self._stream_addresses: Counter[str] = Counter()
+        self._stream_addresses: Counter[str | None] = Counter()
         self._taken: dict[Slot, None] = {}
-        self._addresses: Counter[str] = Counter()
+        self._addresses: Counter[str | None] = Counter()
         self._swept_s = -math.inf
         self.evicted = 0
         """The number of idle connections closed to admit new ones."""
@@ -72,18 +92,19 @@ class ConnectionLimiter:
     @property
     def max_per_address(self) -> int:
         """The largest number of connections, not counting streams, that any one client address has open."""
-        return max(self._addresses.values(), default=0)
+        return max((count for address, count in self._addresses.items() if address is not None), default=0)
 
-    def refusal_reason(self, address: str) -> str:
-        """Return which limit forbids another connection from this address, or an empty string if none does."""
-        if self._is_at_limit(address):
-            return f"The address {address or 'of this client'} has {self._for_address:,} connections open"
+    def refusal_reason(self, peer: str) -> str:
+        """Return which limit forbids another connection from this peer, or an empty string if none does."""
+        if self._is_at_limit(address := self._address_of(peer)):
+            return self._address_refusal(address)
         return f"The node has {self._count:,} connections open" if len(self._taken) >= self._count else ""
 
-    async def take(self, stream: ClientStream, address: str) -> Slot:
+    async def take(self, stream: ClientStream, peer: str) -> Slot:
         """Admit a new connection and return the ``Slot`` that counts it against the limits. Raises ``NoFreeSlot``."""
+        address = self._address_of(peer)
         with trio.move_on_after(SLOT_TIMEOUT_S):
-            while self.refusal_reason(address):
+            while self.refusal_reason(peer):
                 if self._free_abandoned():
                     continue
                 idle = self._longest_idle(address if self._is_at_limit(address) else None)
@@ -91,12 +112,32 @@ class ConnectionLimiter:
                     await self._evict(idle)
                 else:
                     await trio.sleep(POLL_S)
-        if reason := self.refusal_reason(address):  # check again: the timeout may have expired during an eviction
+        if reason := self.refusal_reason(peer):  # check again: the timeout may have expired during an eviction
             raise NoFreeSlot(reason)
-        slot = Slot(stream, address, self)
+        slot = Slot(stream, address, self, proxy=peer if address is None else "")
         self._taken[slot] = None
         self._addresses[address] += 1
         return slot
+
+    def assign(self, slot: Slot, headers: Iterable[tuple[bytes, bytes]]) -> None:
+        """Count a proxy's connection against the client of the request with these headers. Raises ``NoFreeSlot``."""
+        address = client_address(slot.proxy, headers, self._proxies)
+        if address == slot.address:
+            return
+        if self._is_at_limit(address):
+            self._free_abandoned()
+            for idle in [one for one in self._taken if one.is_idle and one.proxy and one.address == address]:
+                self._move(idle, None)
+            if self._is_at_limit(address):
+                raise NoFreeSlot(self._address_refusal(address))
+        self._move(slot, address)
+
+    def _move(self, slot: Slot, address: str | None) -> None:
+        if slot in self._taken:  # unless it was evicted or abandoned
+            self.release(slot)
+            slot.address = address
+            self._taken[slot] = None
+            self._addresses[address] += 1
 
     def convert_to_stream(self, slot: Slot) -> str:
         """Count a connection against the stream limits instead. Return "", or else which of those limits is reached."""
@@ -146,8 +187,15 @@ class ConnectionLimiter:
                 self.convert_to_stream(slot)
         return len(self._taken) < taken
 
-    def _is_at_limit(self, address: str) -> bool:
-        return self._addresses[address] >= self._for_address
+    def _address_of(self, peer: str) -> str | None:
+        """Return the address that a new connection counts against; None for a trusted proxy."""
+        return None if is_trusted(peer, self._proxies) else client_address(peer, (), self._proxies)
+
+    def _is_at_limit(self, address: str | None) -> bool:
+        return address is not None and self._addresses[address] >= self._for_address
+
+    def _address_refusal(self, address: str | None) -> str:
+        return f"The address {address or 'of this client'} has {self._for_address:,} connections open"
 
     def _longest_idle(self, address: str | None) -> Slot | None:
         """Return the connection from ``address`` (or from anywhere, if None) that has been idle for longest."""

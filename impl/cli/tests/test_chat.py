@@ -24,7 +24,7 @@ class Client:
     attempts = 0
 
     def __init__(self, urls, timeout_s):
-        assert urls == ["http://a"]
+        assert len(urls) == 1
 
     async def __aenter__(self):
         return self
@@ -36,7 +36,14 @@ class Client:
         Client.attempts += 1
         if Client.attempts < 3:
             raise NotDone("unreachable", "no answer", attempts=1, node=0)
-        return SimpleNamespace(peers={2: "http://b", 3: ""})
+        return SimpleNamespace(peers={1: "http://a", 2: "http://b", 3: ""})
+
+
+@pytest.mark.parametrize(("url", "others"), [("https://proxy", []), ("http://A:80/", ["http://a", "http://b"])])
+async def test_it_does_not_leave_a_proxy_for_the_nodes(url, others, monkeypatch):
+    monkeypatch.setattr(chat, "Client", Client)
+    Client.attempts = 3
+    assert await chat.all_nodes([url], timeout_s=0) == [url, *others]
 
 
 async def test_it_waits_for_a_node_and_reports_it_once(monkeypatch, capfd, autojump_clock):

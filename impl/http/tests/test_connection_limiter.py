@@ -34,6 +34,32 @@ async def test_an_address_that_has_all_it_may_have_gives_up_its_own(autojump_clo
     assert (older.is_closed, limiter.evicted) == (True, 2)
 
 
+async def request_through_proxy(limiter, client):
+    slot = await limiter.take(Connection(), "10.0.0.5")
+    limiter.assign(slot, [(b"x-forwarded-for", client.encode())])
+    slot.is_idle = False
+    return slot
+
+
+async def test_the_connections_of_a_proxy_count_against_its_clients(autojump_clock):
+    limiter = ConnectionLimiter(10, for_address=2, proxies=["10.0.0.0/24"])
+    first, _ = [await request_through_proxy(limiter, "192.0.2.1") for _ in range(2)]
+    with pytest.raises(NoFreeSlot, match=r"192\.0\.2\.1 has 2 connections open"):
+        await request_through_proxy(limiter, "192.0.2.1")
+    await request_through_proxy(limiter, "192.0.2.2")
+    first.is_idle = True  # back in the proxy's pool
+    await request_through_proxy(limiter, "192.0.2.1")
+    assert (limiter.max_per_address, limiter.evicted) == (2, 0)
+
+
+async def test_the_streams_of_a_proxy_count_against_its_clients(autojump_clock):
+    limiter = ConnectionLimiter(10, 5, streams=10, streams_for_address=1, proxies=["10.0.0.5"])
+    slots = [await request_through_proxy(limiter, f"192.0.2.{host}") for host in (1, 1, 2)]
+    assert list(map(limiter.convert_to_stream, slots)) == ["", "The address 192.0.2.1 has 1 streams open", ""]
+    limiter.release(slots[0])
+    assert limiter.convert_to_stream(slots[1]) == ""
+
+
 async def test_a_slot_with_a_request_in_progress_is_never_taken_back(autojump_clock):
     limiter = ConnectionLimiter(1, for_address=1)
     connection = Connection()

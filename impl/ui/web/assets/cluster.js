@@ -1,4 +1,7 @@
 // The cluster client. Any node can serve any request, so it fails over to the next node.
+//
+// It does so only if the page was loaded from a member's URL. Any other origin may be a reverse proxy, and the members'
+// URLs then are internal addresses, which must not receive passwords or tokens.
 
 const REQUEST_TIMEOUT_MS = 6000; // longer than a node takes to report an unknown outcome
 const RETRY_DELAY_MS = [100, 300, 700, 1500, 3000];
@@ -28,9 +31,15 @@ export function newTransactionId() {
   return crypto.getRandomValues(new Uint32Array(4)).reduce((id, part) => id + part.toString(36), "w");
 }
 
+/** Normalize a node's URL for comparison, as nodes do when they check a request's origin. */
+function originOf(url) {
+  return url.toLowerCase().replace(/^(http:.*):80$|^(https:.*):443$/, "$1$2").replace(/\/\/localhost(?=:|$)/, "//127.0.0.1");
+}
+
 export class Cluster {
   constructor(url) {
-    this.origin = url; // of the node that served this page
+    this.origin = url; // of the node or proxy that served this page
+    this.isDirect = false; // whether the origin is known to be a member's URL
     this.urls = [url]; // of all nodes
     this.ids = new Map(); // of the nodes, by URL
     this.configuration = -1; // log index of the latest known configuration
@@ -47,6 +56,8 @@ export class Cluster {
   updateMembers(status, url = this.url) {
     this.ids.set(url, String(status.node_id));
     const { peers, configuration_index: configuration = 0 } = status;
+    this.isDirect ||= Object.values(peers).some((one) => originOf(one) === originOf(this.origin));
+    if (!this.isDirect) return;
     if (configuration < this.configuration) return; // this node's configuration is stale
     const urls = configuration > this.configuration ? this.urls.filter((one) => this.isMemberUrl(peers, one)) : [...this.urls];
     const known = new Set(urls.map((one) => this.ids.get(one)));

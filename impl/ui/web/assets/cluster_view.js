@@ -123,6 +123,7 @@ export class ClusterView {
     let state;
     try {
       const response = await fetch(`${url}/v1/status`, { credentials: "omit", signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) });
+      if (!response.ok) throw new Error(`status ${response.status}`); // such as a proxy's 502
       state = { ...(await response.json()), latency_ms: performance.now() - began };
       this.cluster.updateMembers(state, url);
     } catch {

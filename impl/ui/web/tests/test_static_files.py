@@ -33,6 +33,25 @@ async def test_the_content_security_policy_allows_only_the_cluster():
     assert policy["connect-src"].split() == ["'self'", *known]
 
 
+@pytest.mark.parametrize(
+    ("url", "sources"),
+    [
+        ("http://[fd00::3]:9000", ["http://*:9000"]),
+        ("http://[::ffff:10.0.0.3]:9000", ["http://*:9000"]),
+        ("https://chat_node_3", ["https://*"]),
+        ("https://a.node_3.Example.org:9000", ["https://*.example.org:9000"]),
+        ("https://example.org.:9000/chat;sandbox", ["https://example.org.:9000"]),
+        ("https://a;sandbox,b.example.org", ["https://*.example.org"]),
+        ("https://example.org:port", []),
+        ("data:", []),
+    ],
+)
+async def test_the_policy_stays_valid_for_hosts_that_it_cannot_name(url, sources):
+    policy = (await get("/", {3: url})).headers["content-security-policy"]
+    allowed = re.search("connect-src 'self' (.*?);", policy)[1].split()
+    assert [source for source in allowed if "127.0.0.1" not in source] == sources
+
+
 @pytest.mark.parametrize("name", assets())
 async def test_a_file_is_sent_once_as_long_as_it_stays_the_same(name):
     answer = await get(f"/page/{name}")

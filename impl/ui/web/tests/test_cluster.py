@@ -1,0 +1,39 @@
+"""The web UI fails over between nodes, but never leaves a reverse proxy for them."""
+
+import pytest
+
+from impl.ui.web.tests.engine import Engine
+
+PEERS = {1: "http://127.0.0.1:8101", 2: "https://Node_2:443", 3: "http://[::1]:8103"}
+LOG_IN = """(origin, peers) => {
+  const nodes = new cluster.Cluster(origin);
+  nodes.updateMembers({ node_id: 1, peers });
+  nodes.request("POST", "/v1/sessions", { body: { password: "secret" } }).then(({ token }) => (globalThis.token = token));
+}"""
+
+
+def requests_of_login(origin):
+    """Log in, with success at the fourth attempt, and return the requests."""
+    statuses, requests = [502, 503, 504, 201], []
+
+    def answer(request):
+        requests.append(request)
+        return {"status": statuses.pop(0), "content": {"token": "t"}}
+
+    page = Engine("cluster.js", answer=answer)
+    page.call(LOG_IN, origin, PEERS)
+    page.run(5000)
+    assert page.call("() => globalThis.token") == "t"
+    return requests
+
+
+@pytest.mark.parametrize("origin", ["https://chat.example.org", "http://127.0.0.1:8080", "https://127.0.0.1:8101"])
+def test_a_page_from_a_proxy_retries_only_there(origin):
+    requests = requests_of_login(origin)
+    assert {request["url"] for request in requests} == {f"{origin}/v1/sessions"}
+    assert len({request["headers"]["Idempotency-Key"] for request in requests}) == 1
+
+
+@pytest.mark.parametrize("origin", [PEERS[1], "http://localhost:8101", "https://node_2"])
+def test_a_page_from_a_node_fails_over(origin):
+    assert f"{PEERS[3]}/v1/sessions" in {request["url"] for request in requests_of_login(origin)}
