@@ -12,7 +12,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from impl.http.etags import etag_matches, etag_of
+from impl.http.etags import etag_of, is_not_modified
 from impl.http.origins import DEFAULT_PORTS, split_url
 
 MEDIA_TYPES = {
@@ -91,6 +91,6 @@ def _of(asset: Asset) -> Callable[[Request], Awaitable[Response]]:
 
 def _answer(request: Request, asset: Asset, others: dict[str, str]) -> Response:
     headers = {**HEADERS, **others, "ETag": asset.etag.decode("ascii")}
-    if etag_matches(asset.etag, request.headers.get("If-None-Match", "").encode("latin-1")):
+    if is_not_modified(request.scope["headers"], asset.etag):
         return Response(status_code=304, headers=headers)
     return Response(asset.content, media_type=asset.media_type, headers=headers)
