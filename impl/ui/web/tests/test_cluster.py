@@ -8,7 +8,8 @@ PEERS = {1: "http://127.0.0.1:8101", 2: "https://Node_2:443", 3: "http://[::1]:8
 LOG_IN = """(origin, peers) => {
   const nodes = new cluster.Cluster(origin);
   nodes.updateMembers({ node_id: 1, peers });
-  nodes.request("POST", "/v1/sessions", { body: { password: "secret" } }).then(({ token }) => (globalThis.token = token));
+  const login = nodes.request("POST", "/v1/sessions", { body: { password: "secret" } });
+  login.then(({ token }) => (globalThis.token = token));
 }"""
 
 
