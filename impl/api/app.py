@@ -23,7 +23,7 @@ from impl.api.auth import loopback_guard
 from impl.api.auth.sessions import Authenticator, Caller
 from impl.api.endpoints.base import Context, EndpointGroup
 from impl.api.middleware import ApiMiddleware, urls_of
-from impl.api.parameters import CALLER, check_query_names, client_address
+from impl.api.parameters import CALLER, check_query_names, client_address, socket_authorization
 from impl.api.quotas import Quotas, Turn
 from impl.api.rate_limiter import Key
 from impl.api.request_body import parse_body, read_body, require_no_body
@@ -61,7 +61,7 @@ def create_app(
     Without ``cluster`` or ``metrics`` (Prometheus text), their paths return 404. ``request_timeout_s`` is the timeout
     per command. ``make_id`` generates missing request and transaction ids; the default is random.
     ``allowed_origins`` lists additional browser origins that may write. The token cache ``authenticator`` and the
-    ``quotas`` (default: no rate limits) are shared with the fast path. ``proxies`` lists the addresses
+    ``quotas`` (default: no rate limits) are shared with the fast path. ``proxies`` lists the addresses and CIDR ranges
     whose ``X-Forwarded-For`` header is trusted. ``environment`` provides entropy and the thread for password hashes.
     """
     environment = environment or Environment()
@@ -131,7 +131,7 @@ def _endpoint(
         if not operation.is_public:
             names = [name for name, _ in request.scope["headers"]]
             await loopback_guard.check(service, names, context.request_timeout_s, is_operation=operation.admin_only)
-        authorization = _values(request, b"authorization")
+        authorization = socket_authorization(request) or _values(request, b"authorization")
         caller = await authenticator.authenticate(authorization) if authorization and not operation.is_public else None
         if caller is not None:
             request.scope[CALLER] = caller.user_id
