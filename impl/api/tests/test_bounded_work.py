@@ -222,6 +222,7 @@ def chat_cases(data, config):
         case("GET /v1/socket", f"chat={data.big}", use=use_socket(batch("socket"), "outcomes")),
         case("PUT /v1/chats/{chat}/typing", **big),
         case("GET /v1/cluster", caller="eve"),
+        case("GET /v1/cluster/health"),
         case("GET /v1/cluster/snapshot", "fresh=true", caller="eve"),
         case("POST /v1/cluster/transfer", "", {"target": 0}, caller="eve", status=409),
         case(

@@ -120,7 +120,7 @@ async def test_http_1_0_gets_no_interim_response(autojump_clock):
 # --- conditions ------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("path", ["/v1/chats/{chat}/messages", "/v1/chats/{chat}/members"])
+@pytest.mark.parametrize("path", ["/v1/chats/{chat}/messages", "/v1/chats/{chat}/members", "/"])
 async def test_conditions_of_a_read(path, autojump_clock):
     async with subscription_server() as (service, connect):
         client = PlainClient(connect())

@@ -19,7 +19,8 @@ def address_book(peers, dial):
 def test_an_answer_is_the_last_resort_and_yields_to_the_members_own_announcement():
     book, _ = address_book({2: "configured:2"}, {})
     book.resolve(MEMBERS)
-    for body in (b"\xc1", msgpack.encode({1: "no port"}), msgpack.encode({1: "told:1", 2: "told:2", 3: "told:3"})):
+    invalid = b"\xc1", b"\x81\x01\xa1\xff", msgpack.encode({1: "no port"})  # the second has text that is not UTF-8
+    for body in (*invalid, msgpack.encode({1: "told:1", 2: "told:2", 3: "told:3"})):
         book.receive_answer(2, body)
     assert book.resolve(MEMBERS) == {1: ("told", 1), 2: ("configured", 2), 3: ("logged", 3)}
     book.learn(1, "announced:1")
