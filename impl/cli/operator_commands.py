@@ -244,19 +244,20 @@ def backup(
     config: Annotated[
         Path | None, typer.Option("--config", help="Read the data directory of this stopped node instead.")
     ] = None,
+    offline: Annotated[
+        bool, typer.Option("--offline", help="Like --config, for a stopped node configured by TELEGRAFT_* variables.")
+    ] = False,
 ) -> None:
     """Save a snapshot of a node's state for `telegraft restore`."""
     from impl.cli import backup as command
 
-    raise typer.Exit(command.main(file, ",".join(node_urls(cluster)), config, fresh=fresh))
+    raise typer.Exit(command.main(file, ",".join(node_urls(cluster)), config, fresh=fresh, offline=offline))
 
 
 @app.command()
 def restore(
     backup: Annotated[Path, typer.Argument(help="A file written by `telegraft backup`.")],
-    config: Annotated[
-        Path, typer.Option("--config", help="The configuration of an initial member of the new cluster.")
-    ],
+    config: ConfigOption = None,
     same_name: Annotated[
         bool, typer.Option("--same-name", help="Allow reusing the name of the old cluster, if it is gone.")
     ] = False,

@@ -206,6 +206,7 @@ class NodeConfig(BaseModel):
                 f"peer is {self.peer}, a wildcard address: set advertise_peer to the address at which other nodes "
                 "reach this one"
             )
+        self._check_paths()
         self._check_certificates()
         if self.heartbeat_ticks >= self.election_ticks:
             raise ValueError(
@@ -218,6 +219,18 @@ class NodeConfig(BaseModel):
                 "another leader could be elected while this one still answers by its lease"
             )
         return self
+
+    def _check_paths(self) -> None:
+        """Raise ``ValueError`` if the operating system cannot be given a path."""
+        for name, path in self:
+            try:
+                if isinstance(path, Path) and b"\0" in os.fsencode(path):
+                    raise ValueError(f"{name} is {str(path)!a}: remove the null character")
+            except UnicodeEncodeError as error:
+                raise ValueError(
+                    f"{name} is {str(path)!a}, which the locale's encoding ({error.encoding}) cannot express: set "
+                    "LC_ALL=C.UTF-8"
+                ) from error
 
     def _check_certificates(self) -> None:
         """Raise ``ValueError`` if a TLS option is set without its certificate, or a peer certificate has no CA."""

@@ -59,16 +59,18 @@ def test_the_decision_of_node_1(tmp_path, answers, decision):
 
 
 async def test_new_nodes_agree_over_the_network(tmp_path):
-    reasons = []
+    reasons = {}
 
     async def ask(config):
-        reasons.append(await bootstrap.ask_peers(config))
+        while len(reasons) < 2:  # a real node also keeps answering after it has decided
+            reasons[config.node_id] = await bootstrap.ask_peers(config)
+        nursery.cancel_scope.cancel()
 
     with trio.fail_after(60):
         async with trio.open_nursery() as nursery:
             for config in configs(tmp_path, 2):
                 nursery.start_soon(ask, config)
-    assert reasons == ["", ""]
+    assert reasons == {1: "", 2: ""}
 
 
 async def test_formatting_is_finished_after_a_crash_and_never_repeated(tmp_path):

@@ -1,6 +1,8 @@
 """``telegraft validate``, and the commands that take a node's configuration from the environment alone."""
 
 import os
+import subprocess
+import sys
 
 import httpx2
 import pytest
@@ -64,6 +66,8 @@ def test_commands_need_no_file(telegraft, tmp_path):
     assert (code, str(files.certificate) in output) == (0, True)
     assert telegraft("doctor", data_dir="")[0] == 2
     assert telegraft(f"doctor --config {os.devnull}")[0] == 0
+    assert "holds no entries" in telegraft("backup chat.backup --offline")[1]
+    assert "absent.backup" in telegraft("restore absent.backup", data_dir="new")[1]
 
 
 def test_the_doctor_asks_the_default_cluster_only_without_a_data_directory(telegraft, monkeypatch):
@@ -81,3 +85,14 @@ def test_the_doctor_asks_the_default_cluster_only_without_a_data_directory(teleg
     telegraft("doctor", url="http://a", data_dir="")
     telegraft("doctor --cluster http://b", url="http://a")
     assert asked == ["a", "b"]
+
+
+@pytest.mark.parametrize(("folder", "words"), [("données", "set LC_ALL=C.UTF-8"), (r"a\u0000", "null character")])
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems always encode paths as UTF-8")
+def test_a_path_that_the_system_cannot_take_is_refused(tmp_path, folder, words):
+    options = f'cluster = "tea"\nnode_id = 1\nhttp = "127.0.0.1:1"\npeer = "127.0.0.1:2"\ndata_dir = "{folder}"'
+    (file := tmp_path / "node.toml").write_text(options, encoding="utf-8")
+    ascii_locale = os.environ | {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
+    command = [sys.executable, "-m", "impl", "validate", "--config", file]
+    done = subprocess.run(command, env=ascii_locale, capture_output=True, text=True, check=False)
+    assert (done.returncode, words in done.stderr) == (2, True), done.stderr
