@@ -14,7 +14,7 @@ import os
 import re
 import tomllib
 from collections.abc import Mapping
-from ipaddress import ip_address
+from ipaddress import ip_address, ip_network
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
@@ -86,11 +86,14 @@ def _origin(text: str) -> str:
     return origin
 
 
-def _ip_address(text: str) -> str:
+def _ip_range(text: str) -> str:
     try:
-        return str(ip_address(text))
+        return str(ip_network(text) if "/" in text else ip_address(text))
     except ValueError:
-        raise ValueError(f"{text!r} is not an IP address: write one like 10.0.0.5, without a port") from None
+        raise ValueError(
+            f"{text!r} is not an IP address or a CIDR range: write one like 10.0.0.5, without a port, or like "
+            "10.0.0.0/24, without host bits"
+        ) from None
 
 
 def _from_pod_name(value: object) -> object:
@@ -102,7 +105,7 @@ def _from_pod_name(value: object) -> object:
     return int(found[1]) + 1
 
 
-IpAddress = Annotated[str, AfterValidator(_ip_address)]
+IpRange = Annotated[str, AfterValidator(_ip_range)]
 Address = Annotated[str, AfterValidator(_address)]
 Origin = Annotated[str, AfterValidator(_origin)]
 NodeKey = Annotated[int, Field(gt=0, le=MAX_NODE_ID)]
@@ -149,9 +152,9 @@ class NodeConfig(BaseModel):
     http_key: Path | None = None
     http_allow_plain: bool = False
     """Serve clients over plain HTTP, too, on the same port."""
-    proxies: tuple[IpAddress, ...] = ()
-    """Addresses of trusted reverse proxies. Their ``X-Forwarded-For`` header identifies the client for login rate
-    limiting."""
+    proxies: tuple[IpRange, ...] = ()
+    """Addresses or CIDR ranges of trusted reverse proxies. Their ``X-Forwarded-For`` header identifies the client for
+    all per-address limits."""
     user_writes_per_s: Annotated[int, Field(ge=0)] = DEFAULT_WRITES_PER_S
     """The per-user rate limit on this node, counting each message of a batch; 0 disables it. A client that waits for
     each response rarely reaches it."""
