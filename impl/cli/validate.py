@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -27,6 +28,15 @@ def _check_urls(config: NodeConfig) -> None:
             raise ConfigError(f"peer_urls.{node_id}: {InvalidUrl(url)}")
 
 
+def _check_peers(config: NodeConfig) -> None:
+    owners: dict[str, int] = {}
+    for node_id, address in ({config.node_id: config.reply_to} | config.peers).items():
+        if "/" in address:
+            raise ConfigError(f"peers.{node_id}: {address!r} is a URL: write host:port, with the node's peer port")
+        if owners.setdefault(address, node_id) != node_id:
+            raise ConfigError(f"peers: nodes {owners[address]} and {node_id} are both at {address}: give each its own")
+
+
 def _check_state_machine(config: NodeConfig) -> None:
     if config.state_machine is not None and not config.state_machine.is_file():
         raise ConfigError(f"state_machine: {config.state_machine} is not a file: set it to the program's path")
@@ -34,6 +44,12 @@ def _check_state_machine(config: NodeConfig) -> None:
 
 def _check_data_directory(config: NodeConfig) -> None:
     """Accept a directory that belongs to this node, or that is yet to be formatted."""
+    existing = next(path for path in (config.data_dir, *config.data_dir.absolute().parents) if os.path.exists(path))
+    if not (existing.is_dir() and os.access(existing, os.W_OK | os.X_OK)):
+        raise ConfigError(
+            f"data_dir: {existing} is not a directory that this user can write to: choose another path, or run this "
+            "command as the node's user"
+        )
     try:
         check_owner(RealDisk(), config)
     except QuarantineInterrupted:
@@ -46,6 +62,7 @@ CHECKS: tuple[Callable[[NodeConfig], object], ...] = (
     peer_security,
     _check_https,
     _check_urls,
+    _check_peers,
     _check_state_machine,
     _check_data_directory,
 )

@@ -279,7 +279,7 @@ def _environment(variables: Mapping[str, str]) -> dict[str, Any]:
             except ValueError as error:
                 raise ConfigError(
                     f"environment variable {variable}: {name}: {error}: write a list or a table as JSON, as in "
-                    f"""{PREFIX}ALLOWED_ORIGINS='["http://chat.corp"]'"""
+                    f"""{PREFIX}ALLOWED_ORIGINS='["http://chat.corp"]' or {PREFIX}PEERS='{{"2": "node2:9101"}}'"""
                 ) from error
     return options
 

@@ -54,9 +54,20 @@ def test_validation_reports_every_problem(telegraft, tmp_path):
     assert all(words in line for words, line in zip(problems, output.splitlines(), strict=True)), output
 
 
-def test_validation_reports_an_invalid_option(telegraft):
-    code, output = telegraft("validate", http="8101")
-    assert (code, "TELEGRAFT_HTTP" in output) == (2, True)
+@pytest.mark.parametrize(
+    ("options", "words"),
+    [
+        ({"http": "8101"}, "TELEGRAFT_HTTP"),
+        ({"peers": "a:1,b:1"}, """TELEGRAFT_PEERS='{"2": """),
+        ({"peers": '{"2": "http://b:1"}'}, "is a URL"),
+        ({"peers": '{"2": "b:1", "3": "b:1"}'}, "nodes 2 and 3 are both at b:1"),
+        ({"peers": '{"2": "127.0.0.1:2"}'}, "nodes 1 and 2 are both at"),
+        ({"data_dir": f"{__file__}/data"}, f"{__file__} is not a directory"),
+    ],
+)
+def test_validation_names_the_mistake(telegraft, options, words):
+    code, output = telegraft("validate", **options)
+    assert (code, words in output) == (2, True), output
 
 
 def test_commands_need_no_file(telegraft, tmp_path):
