@@ -30,7 +30,9 @@ TEXTS = {path.relative_to(ROOT).as_posix(): path.read_text(encoding="utf-8") for
 
 OF_CLIENTS = {TOKEN_VARIABLE, URL_VARIABLE, CA_VARIABLE, CERTIFICATE_VARIABLE}
 
-OTHER_PROGRAMS = re.compile(r"\b(python|pytest|make|chrome|chromium|curl|java|elle-cli|dask)\b.*")
+OTHER_PROGRAMS = re.compile(
+    r"\b(python|pytest|make|chrome|chromium|curl|java|elle-cli|dask|docker|kubectl|systemctl|useradd)\b.*"
+)
 """What stands behind one of them in a line are flags of that program."""
 
 
@@ -121,13 +123,19 @@ def test_keys_of_the_configuration_exist_and_have_the_documented_defaults() -> N
             assert int(default) == value, key
 
 
+def test_the_configuration_of_the_deployment_guide_is_valid() -> None:
+    (example,) = re.findall(r"```toml\n(.*?)```", TEXTS["docs/deployment.md"], re.DOTALL)
+    assert NodeConfig(**tomllib.loads(example)).url == "https://10.0.0.1:8101"
+
+
 async def test_metrics_exist(tmp_path: Path, virtual_clock: trio.abc.Clock) -> None:
     async with ScriptedCluster(tmp_path, 1, seed=1).running() as cluster:
         node = await cluster.leader()
         network = NetworkStatistics({}, {}, 0)
         shown = metrics_of(node.statistics, lambda: network, node.status, HttpCounters().statistics)().decode()
     names = set(re.findall(r"^(?:# TYPE )?(telegraft_\w+)", shown, re.MULTILINE))
-    named = {metric for text in TEXTS.values() for metric in re.findall(r"\btelegraft_\w+", text)}
+    not_a_volume = r"\btelegraft_(?!node\d)\w+"  # Compose names its volumes after the project
+    named = {metric for text in TEXTS.values() for metric in re.findall(not_a_volume, text)}
     assert len(named) > 10
     assert named - names == set()
 
