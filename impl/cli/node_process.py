@@ -211,6 +211,7 @@ class NodeServer:
             limits=node.raft.limits,
             fast_path=self._fast_path,
             https=self.https,
+            proxies=node.config.proxies,
             open_files=self._environment.open_files,
             wall_clock_s=self._environment.wall_clock_s,
             shutdown=shutdown,
