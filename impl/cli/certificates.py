@@ -20,9 +20,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from impl.runtime.config import ConfigError
 from impl.runtime.node_ids import MAX_NODE_ID
 from impl.runtime.output import print_confirmation, print_error
-from impl.transport.peer_tls import node_name
+from impl.transport.peer_tls import check_cluster_name, node_name
 
 CA_DAYS = 3650
 
@@ -36,6 +37,9 @@ LOCAL_HOSTS = ("localhost", "127.0.0.1", "::1")
 """Hosts included in every certificate, for local access by the operator."""
 
 PRIVATE_MODE = 0o600
+
+MAX_COMMON_NAME_CHARACTERS = 64
+"""The limit of RFC 5280, appendix A.1."""
 
 
 class CannotCertify(Exception):
@@ -70,7 +74,8 @@ class Authority:
     def _create(self) -> None:
         self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         key = ec.generate_private_key(ec.SECP256R1())
-        name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"Telegraft {self._cluster}")])
+        common_name = f"Telegraft {self._cluster}"[:MAX_COMMON_NAME_CHARACTERS]
+        name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
         own = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
         draft = _draft(name, name, key.public_key(), is_ca=True)
         certificate = draft.add_extension(own, critical=False).sign(key, hashes.SHA256())
@@ -85,7 +90,8 @@ class Authority:
             self._issue(file, names, replace=False)
         except FileExistsError as error:
             raise CannotCertify(
-                f"{file} exists: use --renew to replace it with a new one for the same names"
+                f"{file} exists: use --renew to replace it with a new one for the same names. For another cluster, "
+                "choose another --dir"
             ) from error
         return file
 
@@ -99,6 +105,11 @@ class Authority:
             raise CannotCertify(f"{file} does not exist: omit --renew to create it") from error
         except (ValueError, x509.ExtensionNotFound) as error:
             raise CannotCertify(f"{file} is not a node certificate: {error}") from error
+        if node_name(self._cluster, node_id) not in names.get_values_for_type(x509.DNSName):
+            raise CannotCertify(
+                f"{file} is not for the cluster {self._cluster!r}, and renewal keeps a certificate's names: check the "
+                "cluster's name, or create new certificates in another --dir"
+            )
         self._issue(file, list(names), replace=True)
         return file
 
@@ -180,10 +191,11 @@ def _write(file: Path, content: bytes, *, replace: bool, mode: int = PRIVATE_MOD
 def main(folder: Path, cluster: str, nodes: list[str], *, renew: bool) -> int:
     """Run ``telegraft certs`` and return the exit status. Each node is given as ``1=10.0.0.1,chat.example.org``."""
     try:
+        check_cluster_name(cluster)
         wanted = [_parse(node, renew=renew) for node in nodes]
         authority = Authority(folder, cluster)
         made = [authority.renew(node_id) if renew else authority.certify(node_id, hosts) for node_id, hosts in wanted]
-    except (CannotCertify, OSError) as error:
+    except (CannotCertify, ConfigError, OSError) as error:
         return print_error(error)
     print_confirmation("\n".join([f"{file}: {'renewed' if renew else 'certificate and key'}" for file in made]))
     if not renew:

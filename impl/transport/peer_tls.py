@@ -11,6 +11,7 @@ it rejects the certificate, the stream breaks and the next one is plaintext.
 from __future__ import annotations
 
 import math
+import re
 import ssl
 from contextlib import suppress
 from functools import partial
@@ -19,7 +20,7 @@ from typing import TypeAlias
 import trio
 
 from impl.raft.messages import NodeId
-from impl.runtime.config import NodeConfig
+from impl.runtime.config import ConfigError, NodeConfig
 from impl.transport.framing import BadFrame
 from impl.transport.tls.certificates import CertificateFiles, Certificates, describe_ssl_error, for_peers
 from impl.transport.tls.error_log import ErrorLog
@@ -27,6 +28,11 @@ from impl.transport.tls.streams import SecureStream, ssl_error_of
 
 PLAINTEXT_FALLBACK_S = 60.0
 """How long a peer is dialed in plaintext after a TLS error, with ``allow_plain``."""
+
+MAX_LABEL_CHARACTERS = 63
+"""The longest part of a DNS name (RFC 1035, section 2.3.4)."""
+
+_LABEL = re.compile(rf"[A-Za-z0-9_-]{{1,{MAX_LABEL_CHARACTERS}}}")
 
 PeerStream: TypeAlias = trio.SocketStream | SecureStream
 
@@ -36,11 +42,25 @@ def node_name(cluster: str, node_id: NodeId) -> str:
     return f"node-{node_id}.{cluster}.telegraft".lower()
 
 
+def check_cluster_name(cluster: str) -> None:
+    """Raise ``ConfigError`` unless the name can be part of a certificate's DNS name.
+
+    Call this only for a new cluster or one with TLS: an existing plaintext cluster may have any name.
+    """
+    if not all(map(_LABEL.fullmatch, cluster.split("."))):
+        raise ConfigError(
+            f"the cluster name {cluster!r} cannot be part of a TLS certificate: each part between dots needs 1 to "
+            f"{MAX_LABEL_CHARACTERS} letters, digits, '_' or '-'. Choose another name; to rename an existing cluster, "
+            "restore its backup under the new name"
+        )
+
+
 class PeerSecurity:
     """TLS for all streams of one node to and from its peers."""
 
     def __init__(self, files: CertificateFiles, cluster: str, node_id: NodeId, *, allow_plain: bool) -> None:
-        """Load the certificate. Raises ``CertificateUnusable``."""
+        """Load the certificate. Raises ``CertificateUnusable``, or ``ConfigError`` for the cluster's name."""
+        check_cluster_name(cluster)
         self._cluster = cluster
         self._allow_plain = allow_plain
         self.certificates = Certificates(files, partial(for_peers, name=node_name(cluster, node_id)))
@@ -118,7 +138,7 @@ class PeerSecurity:
 
 
 def peer_security(config: NodeConfig) -> PeerSecurity | None:
-    """Return the configured TLS for peer connections, or None for plaintext. Raises ``CertificateUnusable``."""
+    """Return the configured TLS for peer connections, or None for plaintext. Raises as ``PeerSecurity`` does."""
     if config.peer_certificate is None:
         return None
     files = CertificateFiles(config.peer_certificate, config.peer_key, config.peer_ca)

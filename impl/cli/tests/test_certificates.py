@@ -88,3 +88,22 @@ def test_half_an_authority_is_not_completed_by_another(tmp_path, capsys, lost):
     assert certificates.main(tmp_path, "chat", ["1"], renew=False) == 2
     assert f"{lost} is missing from the CA directory" in capsys.readouterr().err
     assert not (tmp_path / lost).exists()
+
+
+@pytest.mark.parametrize("cluster", ["My_Chat", "a.b", "-x", "c" * 55, "c" * 63])
+def test_a_cluster_name_that_fits_into_a_dns_name_works(tmp_path, cluster):
+    assert certificates.main(tmp_path, cluster, ["1"], renew=False) == 0
+    assert shown_by(tmp_path, 1, cluster) == {"localhost"}
+
+
+@pytest.mark.parametrize("cluster", ["chat.", ".chat", "a..b", "c" * 64, "", "my chat", "caf\u00e9", "*", "chat\n"])
+def test_any_other_cluster_name_is_refused_before_a_file_is_written(tmp_path, capsys, cluster):
+    assert certificates.main(tmp_path / "certs", cluster, ["1"], renew=False) == 2
+    assert "cannot be part of a TLS certificate" in capsys.readouterr().err
+    assert not (tmp_path / "certs").exists()
+
+
+def test_renewal_does_not_pretend_to_rename_the_cluster(tmp_path, capsys):
+    certificates.main(tmp_path, "chat", ["1"], renew=False)
+    assert certificates.main(tmp_path, "other", ["1"], renew=True) == 2
+    assert "is not for the cluster 'other'" in capsys.readouterr().err
