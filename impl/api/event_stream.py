@@ -38,7 +38,8 @@ class EventStream:
         """Prepare a stream that resumes after the message id ``position`` and begins with the messages ``first``."""
         position = min(position, subscriber.position)
         self._subscriber = subscriber
-        self._preamble = b"retry: %d\n%b%b" % (RETRY_MS, _event("position", position, {}), _encoded(first))
+        epoch = {"epoch": str(subscriber.epoch)} if subscriber.epoch else {}
+        self._preamble = b"retry: %d\n%b%b" % (RETRY_MS, _event("position", position, epoch), _encoded(first))
 
     async def run(self, stream: ClientStream, head: bytes) -> None:
         """Send the HTTP response ``head``, then events until the client disconnects or the subscription ends. Raises

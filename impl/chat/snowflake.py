@@ -3,7 +3,7 @@
 The layout is Twitter's of 2010. The sign bit stays 0, so an id fits a signed 64-bit column::
 
     41 bits  milliseconds since 2025-01-01T00:00:00Z, enough until September 2094
-    10 bits  number of the Raft group, so that groups with separate logs never propose the same id
+    10 bits  group number, which tells the ids of separate logs apart: 0, or a random one after a restore
     12 bits  sequence number within the millisecond
 
 An id generated here is only a proposal. The leader stamps it on a command, and the state machine assigns ``max(last id

@@ -3,7 +3,8 @@
 Every initial member is restored from the same snapshot file, with its own configuration. Its log starts at the
 snapshot's index, with the new membership. Incarnations are derived from the backup and the new cluster name, so members
 agree on them without communicating and cannot be confused with surviving nodes of the old cluster. The ``has_accounts``
-flag is inherited (``impl.storage.identity``).
+flag is inherited (``impl.storage.identity``). The state begins a new epoch, by which clients recognize the restore
+(``impl.chat.store.epochs``).
 
 The backup is verified before anything is written. Files are staged inside the data directory, which may be a mount
 point, and ``identity`` is moved into place last, so an interrupted restore leaves nothing that can start.
@@ -14,14 +15,16 @@ from __future__ import annotations
 import hashlib
 import shutil
 import sqlite3
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 
 from msgspec.structs import replace
 
-from impl.chat.node.data_directory import DATABASE
-from impl.chat.store.database import Origin, StateUnusable, check_sqlite_version
+from impl.chat.node.data_directory import DATABASE, origin_of
+from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store.database import Origin, StateUnusable, check_sqlite_version, mark_format_2
+from impl.chat.store.epochs import Epoch, save_epoch
 from impl.chat.store.snapshots import SnapshotUnusable, place_database, prepare_state, rename_cluster
 from impl.raft.configuration import initial_configuration
 from impl.raft.messages import Base, Configuration, HardState, NodeId
@@ -29,11 +32,13 @@ from impl.runtime.config import ConfigError, NodeConfig, load_config
 from impl.runtime.output import print_confirmation, report_errors
 from impl.storage.disk import Disk, RealDisk
 from impl.storage.errors import DiskFull, SnapshotDamaged, StorageError, StorageFailed
-from impl.storage.identity import IDENTITY_FILE, LOCK_FILE, Identity
+from impl.storage.identity import IDENTITY_FILE, LOCK_FILE, Identity, new_incarnation
 from impl.storage.initialization import SNAPSHOTS_FOLDER, format_directory
 from impl.storage.snapshot_file import Header, payload, read_header, verify_snapshot
 from impl.storage.snapshots import SnapshotStore
 from impl.storage.wal import Wal
+from impl.transport.peer_tls import check_cluster_name, peer_security
+from impl.transport.tls.certificates import CertificateUnusable
 
 STAGING_FOLDER = "restoring"
 """The staging directory inside the data directory."""
@@ -49,8 +54,8 @@ class CannotRestore(Exception):
 
 
 def restore(config: NodeConfig, backup: Path, *, same_name: bool = False) -> Header:
-    """Create an initial member's data directory from a backup, and return the backup's header. Raises ``CannotRestore``
-    and ``StorageError``, leaving no files behind."""
+    """Create an initial member's data directory from a backup, and return the backup's header. Raises
+    ``CannotRestore``, ``ConfigError`` and ``StorageError``, leaving no files behind."""
     disk = RealDisk()
     if not backup.is_file():
         raise CannotRestore(f"{backup} does not exist: specify a file written by `telegraft backup`")
@@ -61,6 +66,9 @@ def restore(config: NodeConfig, backup: Path, *, same_name: bool = False) -> Hea
             "configuration, so that nodes and clients of the old one cannot confuse the two; or, if the old "
             "one is permanently gone, pass --same-name"
         )
+    if header.cluster != config.cluster:
+        check_cluster_name(config.cluster)
+    check_certificate(config, header.cluster)
     target = config.data_dir
     configuration = members_of(config, backup)
     member = configuration.member(config.node_id)
@@ -133,14 +141,31 @@ def check_backup(disk: Disk, backup: Path) -> Header:
     return header
 
 
+def check_certificate(config: NodeConfig, old_cluster: str) -> None:
+    """Raise ``CannotRestore`` if the node would not start with its peer certificate. It may also be installed later."""
+    files = [file for file in (config.peer_certificate, config.peer_key, config.peer_ca) if file is not None]
+    try:
+        if all(file.exists() for file in files):
+            peer_security(config)
+    except CertificateUnusable as error:
+        raise CannotRestore(
+            f"{error}. Nothing was created. A peer certificate contains the cluster's name, which was {old_cluster!r} "
+            f"in the backup: create new ones with `telegraft certs {config.cluster} {config.node_id}=HOST ... --dir "
+            "NEW-FOLDER`, name them in the configuration, and restore again"
+        ) from error
+
+
 def members_of(config: NodeConfig, backup: Path) -> Configuration:
     """Return the restored cluster's membership. Each member's incarnation (the number that distinguishes it from
-    earlier nodes with its id) is derived from the cluster name and a hash of the backup."""
+    earlier nodes with its id) is derived from the cluster name and a hash of the backup. A sole member agrees
+    with nobody and draws its own, which also fences the nodes of an earlier restore of the same backup."""
     with backup.open("rb") as file:
         digest = hashlib.file_digest(file, lambda: hashlib.blake2b(digest_size=32)).digest()
     group = initial_configuration(config.voters)
 
     def incarnation(node_id: NodeId) -> int:
+        if len(group.members) == 1:
+            return new_incarnation()
         named = hashlib.blake2b(f"{config.cluster} {node_id} ".encode() + digest, digest_size=8).digest()
         return (int.from_bytes(named, "big") >> 1) | 2  # below 2^63, and never a bootstrap incarnation
 
@@ -157,20 +182,20 @@ def write_term(disk: Disk, directory: Path, identity: Identity, term: int) -> No
 
 
 def import_state(disk: Disk, directory: Path, backup: Path, header: Header, identity: Identity, base: Base) -> None:
-    """Build the new cluster's database and its first snapshot, in one pass over the backup."""
-    origin = Origin(identity.cluster, identity.group, identity.incarnation)
-
-    def copied_blocks(write: Callable[[bytes], None]) -> Iterator[bytes]:
-        for block in rename_cluster(payload(disk, backup), Origin(header.cluster, header.group), origin.cluster):
-            write(block)
-            yield block
-
-    def build(write: Callable[[bytes], None]) -> None:
-        prepared = prepare_state(directory / DATABASE, copied_blocks(write), origin, disk)
-        assert prepared.path is not None
-        place_database(disk, prepared.path, directory / DATABASE)
-
-    SnapshotStore(disk, directory / SNAPSHOTS_FOLDER, identity, has_accounts=header.has_accounts).save(base, build)
+    """Build the new cluster's database, begin a new epoch in it, and save it as the first snapshot."""
+    origin, database = origin_of(identity), directory / DATABASE
+    blocks = rename_cluster(payload(disk, backup), Origin(header.cluster, header.group), origin.cluster)
+    prepared = prepare_state(database, blocks, origin, disk)
+    assert prepared.path is not None
+    place_database(disk, prepared.path, database)
+    store = SnapshotStore(disk, directory / SNAPSHOTS_FOLDER, identity, has_accounts=header.has_accounts)
+    with closing(ChatStateMachine.open(database, origin)) as machine:
+        if base.index:  # otherwise the backup is empty, and nodes would join without receiving the snapshot
+            machine.database.conn.execute("PRAGMA synchronous = FULL")  # no log entry could replay this write
+            with machine.database.conn as connection:
+                save_epoch(connection, Epoch(machine.last_id, 0))
+                mark_format_2(connection)
+        store.save(base, machine.export_snapshot)
 
 
 def main(config_path: Path | None, backup: Path, *, same_name: bool) -> int:
@@ -187,6 +212,8 @@ def main(config_path: Path | None, backup: Path, *, same_name: bool) -> int:
     also = f"; do the same for nodes {', '.join(map(str, others))} with the same backup" if others else ""
     print_confirmation(
         f"{config.data_dir} holds the state of cluster {header.cluster!r} up to entry {header.base.index}, as node "
-        f"{config.node_id} of cluster {config.cluster!r}{also}; then start the node{'s' if others else ''}"
+        f"{config.node_id} of cluster {config.cluster!r}{also}; then start the node{'s' if others else ''}\n"
+        f"Writes after entry {header.base.index} are lost, including logouts and deletions. Stop all nodes of the old "
+        "cluster for good. Clients are told to reload."
     )
     return 0

@@ -69,6 +69,7 @@ TOO_MANY_TOKENS = _kind("too-many-tokens", 409, "The account has too many tokens
 REFUSED_BY_STATE_MACHINE = _kind("refused-by-state-machine", 409, "Rejected by the custom state machine")
 LAST_ADMINISTRATOR = _kind("last-administrator", 409, "The last administrator cannot be removed")
 CHANGE_REFUSED = _kind("change-refused", 409, "Membership or leadership change rejected")
+CLUSTER_RESTORED = _kind("cluster-restored", 410, "The position was lost when the cluster was restored")
 BODY_TOO_LARGE = _kind("body-too-large", 413, "The body is too large")
 TARGET_TOO_LONG = _kind("target-too-long", 414, "The path and query are too long")
 PRECONDITION_FAILED = _kind("precondition-failed", 412, "The condition in the request's headers is not met")

@@ -74,6 +74,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
     write_ms: float | None = None  # latency of the last sampled write on this leader
     snapshot_progress_bytes: int = 0  # grows while a snapshot is written, received, verified or imported
     version: str = ""  # of Telegraft; empty if unknown
+    epoch: int = 0  # changes whenever the cluster is restored from a backup; 0 if it never was
 
 
 class Leadership(NamedTuple):

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
-from typing import Annotated
+from typing import Annotated, TypeVar
 
 import trio
 from starlette.responses import Response
@@ -31,36 +31,40 @@ from impl.api.websocket import WebSocket, accept_of
 from impl.chat import commands
 from impl.chat.commands import CatchUp, ListMembers, Missed, Rejected, Reply
 from impl.chat.subscriptions.dispatcher import Dispatcher
-from impl.chat.subscriptions.subscriber import Ended, Gap, SharedMessage, Subscriber
+from impl.chat.subscriptions.subscriber import Ended, Gap, Subscriber
 from impl.http import problems
 from impl.http.asgi import HANDOVER, StreamHandler
 from impl.http.header_formats import ID_MAX
 from impl.http.problems import Problem
 from impl.node.service import NotDone
 
+T = TypeVar("T")
+
+_PROBLEMS = (problems.NOT_A_MEMBER, problems.NOT_FOUND, problems.CLUSTER_RESTORED)
+
 
 class SubscriptionEndpoints(EndpointGroup):
-    @Operation("GET", "/v1/events", problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND), media_type=MEDIA_TYPE)
+    @Operation("GET", "/v1/events", problems=_PROBLEMS, media_type=MEDIA_TYPE)
     async def events(
         self, actor: Caller, position: EventPosition, only_chat: ChatFilter, wants_presence: WantsPresence
     ) -> Response:
         """Stream new messages from one or all of the caller's chats as server-sent events."""
         subscriber = self._subscribe(actor, position, only_chat, skips=True, wants_presence=wants_presence)
-        first = await self._read_or_close(subscriber)
+        first = await _or_close(subscriber, subscriber.read())
         # X-Accel-Buffering stops nginx from buffering the stream
         headers = {"Content-Type": MEDIA_TYPE, "X-Accel-Buffering": "no"}
         return _Stream(subscriber, EventStream(subscriber, first, position).run, 200, headers)
 
-    @Operation(
-        "GET", "/v1/socket", status=101, problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND, problems.FOREIGN_PAGE)
-    )
+    @Operation("GET", "/v1/socket", status=101, problems=(*_PROBLEMS, problems.FOREIGN_PAGE))
     async def socket(
         self, actor: Caller, position: Position, only_chat: ChatFilter, wants_presence: WantsPresence, key: SocketKey
     ) -> Response:
         """Open a WebSocket for sending and receiving messages."""
         subscriber = self._subscribe(actor, position, only_chat, skips=False, wants_presence=wants_presence)
         if position == ID_MAX:  # the stream begins now, not with the first frame
-            await self._read_or_close(subscriber)
+            await _or_close(subscriber, subscriber.read())
+        elif self._dispatcher().is_restored:  # reject a lost position before the client sends anything
+            await _or_close(subscriber, subscriber.check())
         socket = WebSocket(subscriber, partial(self._send_frame, actor))
         return _Stream(subscriber, socket.run, 101, {"Upgrade": "websocket", "Sec-WebSocket-Accept": accept_of(key)})
 
@@ -68,17 +72,17 @@ class SubscriptionEndpoints(EndpointGroup):
         async with self._step(costs.WRITE, len(frame.messages)) as turn:
             return await ChatEndpoints(self._service, self._context, turn).send_many(actor, frame)
 
-    @Operation("GET", "/v1/sync", problems=(problems.NOT_A_MEMBER, problems.NOT_FOUND))
+    @Operation("GET", "/v1/sync", problems=_PROBLEMS)
     async def sync(
         self, actor: Caller, position: Position, wait_s: Wait, only_chat: ChatFilter, disconnect: Disconnect
     ) -> Annotated[bytes, schemas.News]:
         """Long-poll for messages after a position, in one or all of the caller's chats."""
         subscriber = self._subscribe(actor, position, only_chat, skips=False)
         try:
-            events = await self._read(subscriber)
+            events = await _read(subscriber, subscriber.read())
             with trio.move_on_after(wait_s):
                 while not events and await _wait_for_news(subscriber, disconnect):
-                    events = await self._read(subscriber)
+                    events = await _read(subscriber, subscriber.read())
             assert not isinstance(events, Gap)
             items = [event.encoded(schemas.event) for event in events]
             return schemas.event_page(items, subscriber.position, subscriber.has_more)
@@ -128,21 +132,23 @@ class SubscriptionEndpoints(EndpointGroup):
         except Problem:  # a stream cannot respond with 429
             raise NotDone("overloaded", "the caller has exceeded the rate limit for reads") from None
 
-    async def _read_or_close(self, subscriber: Subscriber) -> Sequence[SharedMessage] | Gap:
-        """Make the first read for a stream. If it fails, no stream will close the subscriber, so close it here."""
-        try:
-            return await self._read(subscriber)
-        except BaseException:
-            subscriber.close()
-            raise
 
-    async def _read(self, subscriber: Subscriber) -> Sequence[SharedMessage] | Gap:
-        try:
-            return await subscriber.read()
-        except Ended as end:
-            if end.reason in error_mapping.REJECTIONS:
-                raise error_mapping.rejection(Rejected(end.reason, 0), subscriber.only_chat) from None
-            raise NotDone(end.reason, "this node is closing its streams: use another node") from None
+async def _or_close(subscriber: Subscriber, first_read: Awaitable[T]) -> T:
+    """Make the first read for a stream. If it fails, no stream will close the subscriber, so close it here."""
+    try:
+        return await _read(subscriber, first_read)
+    except BaseException:
+        subscriber.close()
+        raise
+
+
+async def _read(subscriber: Subscriber, read: Awaitable[T]) -> T:
+    try:
+        return await read
+    except Ended as end:
+        if end.reason in error_mapping.REJECTIONS:
+            raise error_mapping.rejection(Rejected(end.reason, 0), subscriber.only_chat) from None
+        raise NotDone(end.reason, "this node is closing its streams: use another node") from None
 
 
 async def _wait_for_news(subscriber: Subscriber, disconnect: Callable[[], Awaitable[object]]) -> bool:

@@ -141,7 +141,7 @@ def _second(unix_s: int) -> str:
 
 
 def status(node: NodeStatus) -> Status:
-    return Status(**msgspec.structs.asdict(node) | {"incarnation": str(node.incarnation)})
+    return Status(**msgspec.structs.asdict(node) | {"incarnation": str(node.incarnation), "epoch": str(node.epoch)})
 
 
 def cluster(view: ClusterView) -> Cluster:

@@ -253,6 +253,7 @@ class Status(Body):
         0, description="The bytes of snapshots written, received, verified and imported since the process started."
     )
     version: str = Field("", description="The node's version of Telegraft; empty if unknown.")
+    epoch: str = Field("0", description="Changes whenever the cluster is restored from a backup; 0 if it never was.")
 
 
 class MemberState(Body):

@@ -293,7 +293,7 @@ async def test_a_user_that_does_not_exist_is_404():
 
 
 def test_every_reason_has_its_problem():
-    assert set(error_mapping.REJECTIONS) == {*REASONS, *ACCOUNT_REASONS, *CUSTOM_REASONS}
+    assert set(error_mapping.REJECTIONS) == {*REASONS, *ACCOUNT_REASONS, *CUSTOM_REASONS, "cluster-restored"}
     assert set(REASONS) == {reason for reason, *_ in REJECTED}
 
 

@@ -161,7 +161,7 @@ async def test_status_reports_all_that_the_node_knows():
     answer = await call(create_app(FakeService()), "GET", "/v1/status", user=None)
     fields = {field: getattr(STATUS, field) for field in STATUS.__struct_fields__}
     as_text = {"peers": {str(node): url for node, url in STATUS.peers.items()}, "incarnation": str(STATUS.incarnation)}
-    assert answer.json == fields | as_text
+    assert answer.json == fields | as_text | {"epoch": "0"}
 
 
 async def test_health():

@@ -13,6 +13,7 @@ import trio
 from impl.chat.commands import UseSession
 from impl.chat.snowflake import EPOCH_MS, TIME_SHIFT
 from impl.chat.state_machine import writes_of
+from impl.chat.store.epochs import current_epoch
 from impl.chat.store.logical_state import LOG_TIME_STEP_MS, NEVER_AN_ID
 from impl.node.node import Node
 from impl.node.service import NotDone, OutcomeUnknown
@@ -30,6 +31,8 @@ MAX_IDLE_MS: Final = LOG_TIME_STEP_MS - 2 * int(LOG_TIME_CHECK_S * 1000)
 """Idle time after which the leader proposes an entry. Two more checks fit into the hour, in case one fails."""
 
 PROPOSAL_TIMEOUT_S: Final = 5.0
+
+EPOCH_RETRY_S: Final = 0.05
 
 FIRST_ERASURE_S: Final = 600.0
 """The latest time of the first check after a start, so that a node that restarts within every hour erases too."""
@@ -68,6 +71,29 @@ async def advance_log_time(node: Node[AnyMachine], clock_ms: Callable[[], int]) 
         if await node.applier.between_batches(lambda machine: machine.has_sessions()):
             with suppress(NotDone, OutcomeUnknown):  # the next check is early enough
                 await node.execute(UseSession(NEVER_AN_ID), trio.current_time() + PROPOSAL_TIMEOUT_S)
+
+
+def awaits_epoch(machine: AnyMachine) -> bool:
+    """Return whether the cluster was restored and has applied no command since. See ``impl.chat.store.epochs``."""
+    return bool(machine.progress.epochs) and not current_epoch(machine.progress.epochs)
+
+
+async def begin_epoch(node: Node[AnyMachine]) -> None:
+    """Have a restored cluster commit a no-op, which gives its epoch a number. Raises ``NotDone`` after a timeout."""
+    with trio.move_on_after(PROPOSAL_TIMEOUT_S):
+        while awaits_epoch(node.machine):
+            with suppress(NotDone, OutcomeUnknown):
+                await node.execute(UseSession(NEVER_AN_ID), trio.current_time() + PROPOSAL_TIMEOUT_S)
+            await trio.sleep(EPOCH_RETRY_S)  # a follower applies the entry after the leader has replied
+        return
+    raise NotDone("not-ready", "the restored cluster has not committed its first entry yet; retry shortly")
+
+
+async def announce_restore(node: Node[AnyMachine]) -> None:
+    """Background task: begin a restored cluster's epoch as soon as it has a leader, so that its status shows it."""
+    while awaits_epoch(node.machine):
+        with suppress(NotDone):
+            await begin_epoch(node)
 
 
 class LogEraser:

@@ -38,7 +38,14 @@ from impl.chat.commands.replies import hides_outcome, masks_stored_response
 from impl.chat.node.auth_bootstrap import AuthBootstrap
 from impl.chat.node.data_directory import DATABASE, is_disk_full, open_configured
 from impl.chat.node.large_queries import MAY_BE_LARGE, LargeQueries
-from impl.chat.node.maintenance import LogEraser, advance_log_time, run_checkpoints
+from impl.chat.node.maintenance import (
+    LogEraser,
+    advance_log_time,
+    announce_restore,
+    awaits_epoch,
+    begin_epoch,
+    run_checkpoints,
+)
 from impl.chat.node.search_worker import SearchWorker
 from impl.chat.node.stamps import Stamper
 from impl.chat.node.version_gate import VersionGate
@@ -116,7 +123,7 @@ class ChatNode:
         )
         self.raft = raft = Node(config, environment, opened, application)
         self._clock_ms = clock_ms
-        self._stamper = Stamper(raft, clock_ms)
+        self._stamper = Stamper(raft, clock_ms, environment.entropy)
         self._versions: VersionGate = VersionGate(raft.driver, config.node_id, has_program=has_program)
         self._auth: AuthBootstrap = AuthBootstrap(raft, environment, opened.snapshots)
         self._search = SearchWorker(raft.applier, environment)
@@ -145,7 +152,7 @@ class ChatNode:
     async def run(self, network: Network, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Run until cancelled or until an error stops the node, then close the data directory."""
         raft = self.raft
-        tasks = (
+        tasks: list[Callable[[], Awaitable[None]]] = [
             self.subscriptions.run,
             self.subscriptions.presence.run,
             partial(self.subscriptions.keep_alive, lambda: raft.driver.core.leader_id != NOBODY),
@@ -155,7 +162,9 @@ class ChatNode:
             partial(run_checkpoints, raft, self._search.notify),
             self._search.run,
             self._stop_process_on_exit,
-        )
+        ]
+        if awaits_epoch(raft.machine):
+            tasks.append(partial(announce_restore, raft))
         try:
             await raft.run(network, tasks, task_status=task_status)
         except* sqlite3.DatabaseError as errors:
@@ -226,6 +235,7 @@ class ChatNode:
             needs_sessions=self.raft.machine.needs_sessions,
             refuses_users="reachable" if self.refuses_users() else "",
             certificate_days=self.certificate_days(),
+            epoch=self.subscriptions.epoch,
         )
 
     def statistics(self) -> ChatStatistics:
@@ -265,11 +275,14 @@ class ChatNode:
     async def _query_for_subscriber(
         self, query: CatchUp | ListMembers, session_id: int, is_linearizable: bool
     ) -> Reply:
-        return await self.execute(
+        reply = await self.execute(
             QueryInSession(session_id, query) if session_id else query,
             timeout_s=self.raft.limits.request_timeout_s,
             consistency="linearizable" if is_linearizable else "stale",
         )
+        if awaits_epoch(self.raft.machine):  # a stream reports the epoch, which must not change later
+            await begin_epoch(self.raft)
+        return reply
 
 
 def _hides_outcome(write: Write, reply: Reply) -> bool:

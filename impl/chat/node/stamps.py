@@ -3,16 +3,19 @@
 The state machine assigns ``max(last id + 1, stamp)``, which would carry into the group bits after the last sequence
 number of a millisecond. So each stamp is above all ids of earlier entries, and is followed by enough unused sequence
 numbers for its own entry.
+
+The first leader after a restore draws new group bits, and later leaders keep them (see ``impl.chat.store.epochs``).
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from random import Random
 from typing import TYPE_CHECKING
 
 from impl.chat.commands import CloseAccount, Send, Write, in_session
 from impl.chat.commands.batch_entry import BatchEntry
-from impl.chat.snowflake import SEQUENCE_MAX, SnowflakeOutOfRange, Snowflakes
+from impl.chat.snowflake import GROUP_MAX, SEQUENCE_MAX, SnowflakeOutOfRange, Snowflakes, decode
 from impl.chat.state_machine import writes_of
 from impl.node.node import Node
 from impl.node.service import NotDone
@@ -25,22 +28,33 @@ if TYPE_CHECKING:
 class Stamper:
     """Generates the stamps of one node."""
 
-    def __init__(self, node: Node[AnyMachine], clock_ms: Callable[[], int]) -> None:
+    def __init__(self, node: Node[AnyMachine], clock_ms: Callable[[], int], entropy: Random) -> None:
         self._node = node
         self._core = node.driver.core
+        self._clock_ms, self._entropy = clock_ms, entropy
         self._snowflakes = Snowflakes(clock_ms, group=node.identity.group)
         self._term = 0  # of the last stamp
 
     def stamp(self, command: Write | BatchEntry) -> int:
         """Reserve the ids that an entry may assign, and return the first. Raises ``NotDone``."""
         term = self._core.term
-        after = 0 if term == self._term else self._greatest_id() | SEQUENCE_MAX
+        after = 0 if term == self._term else self._begin_term()
         try:
             stamp = self._snowflakes.next(after, 1 if type(command) is Send else _most_ids(command))
         except SnowflakeOutOfRange as error:
             raise NotDone("wrong-clock", f"the leader cannot generate an id: {error}") from error
         self._term = term
         return stamp
+
+    def _begin_term(self) -> int:
+        """Choose the group bits of this term's stamps, and return an id that the first stamp must exceed."""
+        greatest_id = self._greatest_id()
+        if epochs := self._node.machine.progress.epochs:
+            group = decode(greatest_id).group
+            if greatest_id <= epochs[-1].after_id:
+                group = self._entropy.choice([other for other in range(1, GROUP_MAX + 1) if other != group])
+            self._snowflakes = Snowflakes(self._clock_ms, group)
+        return greatest_id | SEQUENCE_MAX
 
     def _greatest_id(self) -> int:
         """Return an id from the last millisecond that earlier leaders have used."""

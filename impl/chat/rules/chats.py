@@ -18,6 +18,7 @@ from impl.chat.snowflake import ID_MAX
 from impl.chat.store.cache import IS_EMPTY
 from impl.chat.store.catch_up import read_missed
 from impl.chat.store.database import mark_format_2
+from impl.chat.store.epochs import is_in_history
 from impl.chat.store.logical_state import Progress, bounds_of, storable
 from impl.chat.store.migration import HAS_TEXT
 
@@ -358,6 +359,8 @@ def read_messages(state: State, query: commands.ReadMessages, membership: Member
 
 
 def catch_up(state: State, query: commands.CatchUp) -> Rejected | commands.Missed:
+    if query.position != ID_MAX and not is_in_history(query.position, state.progress.epochs, state.progress.last_id):
+        return Rejected("cluster-restored", 0)
     found = read_missed(state.database.conn, state.progress, query, state.cache.limits)
     if query.only_chat and found.is_all and not found.chats and not found.events:
         return Rejected("not-a-member", 0)

@@ -39,7 +39,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from sqlite_utils import Database
 
-from impl.chat.store import mentions
+from impl.chat.store import epochs, mentions
 from impl.chat.store.migration import FORMAT_3_SCHEMA, migrate
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.disk import FILE_MODE, AlreadyLocked, Disk, DiskLock
@@ -60,8 +60,11 @@ FORMAT_2_VERSION: Final = 4
 """The ``user_version`` of a file that holds passwords, private chats, roles, topics, read markers or plug-in rows.
 Releases without these features refuse it."""
 
-LATEST_VERSION: Final = 5
+FORMAT_3_VERSION: Final = 5
 """The ``user_version`` of a file that has rows in ``implicit_guests``, which releases of format 2 would ignore."""
+
+LATEST_VERSION: Final = 6
+"""The ``user_version`` of a restored cluster's file (format 4). Earlier releases would ignore its ``epochs``."""
 
 SQLITE_VERSION_MIN: Final = (3, 37, 0)
 """The first SQLite version with STRICT tables. ``RETURNING`` and ``ON CONFLICT`` without a target need 3.35."""
@@ -427,7 +430,7 @@ def open_read_only(path: Path, *, journal: bool = True) -> Iterator[sqlite3.Conn
 
 def create_tables(connection: sqlite3.Connection, origin: Origin) -> None:
     """Create an empty database's tables, version markers and ``origin`` row, in the caller's transaction."""
-    for statement in chain(TABLES, FORMAT_2_SCHEMA, mentions.TABLES, *FORMAT_3_SCHEMA.values()):
+    for statement in chain(TABLES, FORMAT_2_SCHEMA, mentions.TABLES, *FORMAT_3_SCHEMA.values(), [epochs.SCHEMA]):
         connection.execute(statement)
     connection.execute("INSERT INTO origin VALUES (1, ?, ?, ?, 0)", origin)
     connection.execute(f"PRAGMA application_id = {APPLICATION_ID}")
@@ -435,9 +438,10 @@ def create_tables(connection: sqlite3.Connection, origin: Origin) -> None:
 
 
 def mark_format_2(connection: sqlite3.Connection) -> None:
-    """Mark the file as format 2, or as format 3 if it has implicit guests, in the caller's transaction."""
+    """Mark the file as format 2, or as the later format that its rows need, in the caller's transaction."""
     is_format_3 = connection.execute("SELECT 1 FROM implicit_guests LIMIT 1").fetchone()
-    connection.execute(f"PRAGMA user_version = {LATEST_VERSION if is_format_3 else FORMAT_2_VERSION}")
+    version = FORMAT_3_VERSION if is_format_3 else FORMAT_2_VERSION
+    connection.execute(f"PRAGMA user_version = {LATEST_VERSION if epochs.read_epochs(connection) else version}")
 
 
 def size_bytes(connection: sqlite3.Connection) -> int:
@@ -485,7 +489,7 @@ def _validate_and_configure(database: Database, path: str | Path, origin: Origin
         if is_empty:
             create_tables(connection, origin)
         else:
-            for statement in (MOVES_INDEX, *FORMAT_2_SCHEMA, *mentions.TABLES):
+            for statement in (MOVES_INDEX, *FORMAT_2_SCHEMA, *mentions.TABLES, epochs.SCHEMA):
                 connection.execute(statement)
     migrate(connection, Path(path).parent)  # with SQLite's small default cache, which limits the memory for sorting
     connection.execute(f"PRAGMA cache_size = -{CACHE_KIB}")

@@ -19,6 +19,7 @@ import msgspec
 
 from impl.chat.commands import Page
 from impl.chat.snowflake import ID_MAX
+from impl.chat.store.epochs import Epoch
 
 RETENTION_MS: Final = 24 * 60 * 60 * 1000
 """The log time for which a transaction's response is stored: longer than any client retries."""
@@ -100,6 +101,7 @@ FORMAT_2_TABLES: Final = (
     _table("forgotten", log_index=int),
     _table("custom_rows", key=str, value=str),
     _table("implicit_guests", chat_id=int),
+    _table("epochs", after_id=int, first_id=int),
 )
 """Tables added by later releases; append new ones at the end. While they are empty, digests and snapshots equal those
 of earlier releases, whose nodes may be in the same cluster."""
@@ -176,6 +178,7 @@ class Progress(msgspec.Struct):
     time_ms: int  # log time, in ms: the sum of the times between stamps
     users: int  # the number of open accounts
     stamp_ms: int  # the greatest time in any stamp, in ms since the Snowflake epoch
+    epochs: tuple[Epoch, ...] = ()  # the table ``epochs``: one for each restore in the cluster's history
     batches: int = 0  # calls of ``apply`` with at least one entry
     entries: int = 0  # entries applied
     repeated_answers: int = 0  # retries that got a stored response

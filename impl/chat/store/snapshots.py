@@ -73,14 +73,14 @@ MAGIC: Final = "telegraft chat state"
 
 SNAPSHOT_FORMAT: Final = 2
 
-LATEST_FORMAT: Final = 4
-"""The format of a state that has rows in ``implicit_guests``. Format 3 has the other ``FORMAT_2_TABLES``.
+LATEST_FORMAT: Final = 5
+"""The format of a state with ``epochs``. Format 4 has ``implicit_guests``, and format 3 the other ``FORMAT_2_TABLES``.
 
 Raise it when a table or a column is added. Format 1, which no release wrote, is refused because it measures log time
 differently.
 """
 
-EARLIEST_FORMATS: Final = {"answers": SNAPSHOT_FORMAT, "implicit_guests": LATEST_FORMAT}
+EARLIEST_FORMATS: Final = {"answers": SNAPSHOT_FORMAT, "implicit_guests": 4, "epochs": LATEST_FORMAT}
 """The earliest format that fits a state, by the state's last table; 3 for any other."""
 
 BLOCK_BYTES: Final = 256 * 1024

@@ -31,6 +31,7 @@ import trio
 
 from impl.chat.commands import Event, Missed
 from impl.chat.store.change_log import Change
+from impl.chat.store.epochs import current_epoch
 from impl.chat.subscriptions.presence import Presence
 from impl.chat.subscriptions.subscriber import RunQuery, SharedMessage, Subscriber
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
@@ -85,6 +86,15 @@ class Dispatcher:
     def last_id(self) -> int:
         """The greatest message id assigned so far. A subscriber that has read everything is at this position."""
         return self._machine.last_id
+
+    @property
+    def epoch(self) -> int:
+        """The number that changes whenever the cluster is restored; 0 if it never was."""
+        return current_epoch(self._machine.progress.epochs)
+
+    @property
+    def is_restored(self) -> bool:
+        return bool(self._machine.progress.epochs)
 
     def has_subscribers(self) -> bool:
         return bool(self._subscribers)

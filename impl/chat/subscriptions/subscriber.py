@@ -75,6 +75,8 @@ class Subscriptions(Protocol):
 
     @property
     def last_id(self) -> int: ...
+    @property
+    def epoch(self) -> int: ...
     def follow(self, subscriber: Subscriber, missed: Missed) -> None: ...
     def fall_behind(self, subscriber: Subscriber) -> None: ...
     def remove(self, subscriber: Subscriber) -> None: ...
@@ -167,6 +169,11 @@ class Subscriber:
         assert isinstance(reply, Missed)
         self.authorized_at = trio.current_time()
         return reply
+
+    @property
+    def epoch(self) -> int:
+        """The cluster's epoch (``impl.chat.store.epochs``). It is current after the first read."""
+        return self._dispatcher.epoch
 
     @property
     def is_readable(self) -> bool:

@@ -12,19 +12,23 @@ from impl.chat.node.data_directory import DATABASE, open_chat_directory
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import Origin
 from impl.chat.tests.logs import exported
-from impl.cli.backup import save
+from impl.cli import certificates
+from impl.cli.backup import CannotSave, save
+from impl.cli.init import format_node
 from impl.cli.restore import CannotRestore, main, restore
 from impl.node.disk_io import ThreadPool
 from impl.node.peer_verification import PeerVerifier
 from impl.raft.configuration import initial_configuration
-from impl.raft.messages import Base, Entry
-from impl.runtime.config import NodeConfig
+from impl.raft.messages import Base, Entry, HardState
+from impl.runtime.config import ConfigError, NodeConfig
 from impl.storage.disk import RealDisk
-from impl.storage.errors import DiskFull, LogDamaged, StorageError
-from impl.storage.identity import Identity, note_accounts
+from impl.storage.errors import DiskFull, EntriesLost, LogDamaged, StorageError
+from impl.storage.identity import Identity, note_accounts, read_identity
+from impl.storage.initialization import format_directory
 from impl.storage.peer_pins import Pins
 from impl.storage.snapshots import SnapshotStore
 from impl.transport.framing import WIRE_VERSION, Hello
+from impl.transport.peer_tls import peer_security
 from impl.transport.tcp import NotAdmitted
 
 MEMBERS = (1, 2, 3)
@@ -245,3 +249,83 @@ def test_an_old_sqlite_is_refused_before_anything_is_written(tmp_path, backup, m
     assert main(file, backup, same_name=False) == 2
     assert "Telegraft needs 3.37.0" in capsys.readouterr().err
     assert not (tmp_path / "new").exists()
+
+
+def test_a_sole_member_that_is_restored_twice_gets_two_incarnations(tmp_path, backup):
+    for name in ("one", "two"):
+        restore(config(tmp_path / name, 1).model_copy(update={"peers": {}}), backup)
+    one, two = (read_identity(RealDisk(), tmp_path / name / "new-1") for name in ("one", "two"))
+    assert one.incarnation != two.incarnation
+
+
+def with_tls(at, folder):
+    return at.model_copy(update={"peer_certificate": folder / "node-1.pem", "peer_ca": folder / "ca.pem"})
+
+
+def test_a_certificate_of_the_old_cluster_is_refused(tmp_path, backup):
+    for cluster in ("before", "after"):
+        certificates.main(tmp_path / cluster, cluster, ["1"], renew=False)
+    with pytest.raises(CannotRestore, match=r"issued for node-1\.after\.telegraft.*'before'.*telegraft certs after 1="):
+        restore(with_tls(config(tmp_path, 1), tmp_path / "before"), backup)
+    assert not (tmp_path / "new-1").exists()
+    restore(with_tls(config(tmp_path, 1), tmp_path / "after"), backup)
+    restore(with_tls(config(tmp_path / "same", 1, "before"), tmp_path / "before"), backup, same_name=True)
+    restore(with_tls(config(tmp_path / "later", 1), tmp_path / "not-created-yet"), backup)
+
+
+def test_a_name_unfit_for_certificates_is_refused_unless_a_plaintext_cluster_has_it_already(tmp_path, backup):
+    with pytest.raises(ConfigError, match="cannot be part of a TLS certificate"):
+        restore(config(tmp_path, 1, "a..b"), backup)
+    format_node(config(tmp_path, 3, "a..b"), join=True)
+    old = stopped_follower(tmp_path, "a..b")
+    save(old, tmp_path / "saved")
+    restore(config(tmp_path, 2, "a..b"), tmp_path / "saved", same_name=True)
+    with pytest.raises(ConfigError, match="restore its backup under the new name"):
+        peer_security(with_tls(old, tmp_path))
+
+
+def stopped_follower(tmp_path, cluster="old", *, stored=5, applied=2):
+    at = config(tmp_path, 1, cluster)
+    format_directory(RealDisk(), at.data_dir, Identity(cluster, 1), Base(configuration=initial_configuration(MEMBERS)))
+    entries = [entry(index, f"user-{index}") for index in range(1, 6)]
+    with closing(open_chat_directory(RealDisk(), at, at.data_dir / DATABASE)) as opened:
+        opened.wal.append(HardState(3), entries[:stored])
+        opened.wal.sync()
+        opened.machine.apply(entries[:applied])
+    return at
+
+
+def users_in(tmp_path, backup):
+    at = config(tmp_path / "inspected", 1)
+    restore(at, backup)
+    with closing(open_chat_directory(RealDisk(), at, at.data_dir / DATABASE)) as opened:
+        return opened.machine.progress.users
+
+
+@pytest.mark.parametrize("database", ["intact", "damaged"])
+def test_an_offline_backup_holds_the_whole_log_and_changes_no_file(tmp_path, database):
+    at = stopped_follower(tmp_path)
+    if database == "damaged":
+        (at.data_dir / DATABASE).write_bytes(b"garbage" * 1000)
+
+    def files():
+        return {path: path.read_bytes() for path in at.data_dir.rglob("*") if path.is_file() and path.name != "lock"}
+
+    before = files()
+    assert save(at, tmp_path / "saved").base.index == 5
+    assert files() == before
+    assert users_in(tmp_path, tmp_path / "saved") == 5
+
+
+def test_an_offline_backup_uses_a_received_snapshot_that_is_ahead_of_the_log(tmp_path, backup):
+    at = stopped_follower(tmp_path, "before")
+    shutil.copytree(backup.parent, at.data_dir / "snapshots", dirs_exist_ok=True)
+    assert save(at, tmp_path / "saved").base.index == 10
+    assert users_in(tmp_path, tmp_path / "saved") == 10
+
+
+@pytest.mark.parametrize(("applied", "error"), [(0, CannotSave), (2, EntriesLost)])
+def test_a_node_without_its_entries_gives_no_backup(tmp_path, applied, error):
+    with pytest.raises(error):
+        save(stopped_follower(tmp_path, stored=0, applied=applied), tmp_path / "saved")
+    assert not [*tmp_path.glob("saved*")]

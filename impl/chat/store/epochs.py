@@ -1,0 +1,60 @@
+"""Records the restores in a cluster's history, and recognizes stream positions from a history that was abandoned.
+
+A restore forks the history: the source cluster may have gone on past the backup, and the restored one assigns the same
+sequence numbers to other messages. So each restore begins an *epoch*, a row of the replicated table ``epochs``. A
+cluster that was never restored has no rows.
+
+``telegraft restore`` adds the row with the backup's last id, on which all members agree. They cannot agree on anything
+that tells two restores of one backup apart, so the first leader completes the row: the stamp of its first entry becomes
+the epoch's first id, and names the epoch. That leader also draws new group bits, which all ids of the epoch share
+(``impl.chat.node.stamps``).
+
+An id from another branch of the history is thus outside every epoch, or has the wrong group bits if that branch was
+still running when the epoch began. Ids up to the first backup are common to all branches and stay valid positions.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from impl.chat.snowflake import decode
+
+SCHEMA: Final = "CREATE TABLE IF NOT EXISTS epochs (after_id INTEGER PRIMARY KEY, first_id INTEGER NOT NULL) STRICT"
+
+
+class Epoch(NamedTuple):
+    """The part of a cluster's history that began with one restore."""
+
+    after_id: int  # the last id in the backup
+    first_id: int  # 0 until the first entry after the restore is applied
+
+
+def read_epochs(connection: sqlite3.Connection) -> tuple[Epoch, ...]:
+    return tuple(Epoch(*row) for row in connection.execute("SELECT after_id, first_id FROM epochs ORDER BY after_id"))
+
+
+def save_epoch(connection: sqlite3.Connection, epoch: Epoch) -> None:
+    """Add an epoch or complete it, in the caller's transaction."""
+    connection.execute("INSERT OR REPLACE INTO epochs (after_id, first_id) VALUES (?, ?)", epoch)
+
+
+def current_epoch(epochs: Sequence[Epoch]) -> int:
+    """Return the number that clients know the epoch by: its first id, or 0 in a cluster that was never restored."""
+    return epochs[-1].first_id if epochs else 0
+
+
+def is_in_history(position: int, epochs: Sequence[Epoch], last_id: int) -> bool:
+    """Return whether this cluster, or one that it was restored from before its backup, can have assigned the id.
+
+    The number just below such an id counts too: it is the position from which that message is delivered.
+    """
+    for after_id, first_id in reversed(epochs):
+        if position > after_id:
+            group = decode(first_id).group
+            return any(
+                0 < first_id <= one <= last_id and decode(one).group == group for one in (position, position + 1)
+            )
+        last_id = after_id
+    return True
