@@ -4,6 +4,9 @@ A subscriber tracks the *position* of the last message that it returned. Positio
 If a stream ends or times out, the subscriber resumes from that position on another node and drops anything at or before
 it, so no message is lost, duplicated or reordered. If it is far behind, the node reports a gap, and the subscriber
 fetches the missing messages page by page.
+
+A restore from a backup ends the subscription. Nodes reject a position that was lost with it. A position that survived
+is no proof that everything the program has read did, so a change of the cluster's *epoch* is treated alike.
 """
 
 from __future__ import annotations
@@ -32,6 +35,9 @@ STREAM_READ_TIMEOUT_S: Final = 15.0
 
 CLOSE_TIMEOUT_S: Final = 1.0
 """The time allowed for closing a stream during cancellation."""
+
+CLUSTER_RESTORED: Final = "cluster-restored"
+"""The reason with which a subscription is rejected after a restore."""
 
 
 class StreamSource(NamedTuple):
@@ -67,7 +73,8 @@ class Events(trio.abc.AsyncResource):
 
     To resume later, pass ``position`` as ``since`` to ``Client.events``; it is None until the stream has begun. Raises
     ``NotDone`` if no node is reachable within the call timeout, and ``RequestRejected`` or ``RequestInvalid`` if the
-    user is not, or no longer, authorized.
+    user is not, or no longer, authorized. After the cluster was restored from a backup, it raises ``RequestRejected``
+    with the reason ``cluster-restored``: discard cached messages, and open a new subscription.
     """
 
     def __init__(
@@ -79,6 +86,8 @@ class Events(trio.abc.AsyncResource):
         link: Callable[[Link], object] | None = None,
     ) -> None:
         self.position = position
+        self.epoch: int | None = None
+        """A number that changes whenever the cluster is restored (0 if it never was); None until connected."""
         self.link = _link_to("")
         """The connection state when the last event was awaited. ``Client.events`` accepts a callback for changes."""
         self._people = people
@@ -86,6 +95,7 @@ class Events(trio.abc.AsyncResource):
         self._source = source
         self._request = request
         self._urls = cycle(source.urls)
+        self._url = ""  # of the stream
         self._stream: _Stream | None = None
         self._pending: deque[Event] = deque()
 
@@ -109,8 +119,7 @@ class Events(trio.abc.AsyncResource):
     async def _read(self) -> None:
         """Read and process one server-sent event, first opening a stream if none is open."""
         if self._stream is None:
-            url, self._stream = await self._open()
-            self._set_link(url)
+            self._url, self._stream = await self._open()
         try:
             found = await self._stream.next()
         except httpx2.RequestError:  # the node is gone, or the stream timed out
@@ -118,8 +127,19 @@ class Events(trio.abc.AsyncResource):
         if found is None:
             self._set_link("")
             await self._close_stream()
-        else:
-            await self._handle(*found)
+            return
+        name, message_id, data = found
+        if name == "position":
+            await self._check_epoch(int(msgspec.json.decode(data).get("epoch", 0)))
+        self._set_link(self._url)  # only now, so that a link is never one to a restored cluster
+        await self._handle(name, message_id, data)
+
+    async def _check_epoch(self, epoch: int) -> None:
+        if self.epoch not in (None, epoch):
+            await self._close_stream()
+            detail = "The cluster was restored from a backup. Discard cached messages, and subscribe again."
+            raise RequestRejected(Rejected(CLUSTER_RESTORED, 0), attempts=1, node=0, detail=detail)
+        self.epoch = epoch
 
     async def _handle(self, name: str, message_id: int, data: bytes) -> None:
         position = self.position or 0

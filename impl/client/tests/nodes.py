@@ -7,6 +7,8 @@ import trio
 
 from impl.api.app import create_app
 from impl.api.tests.subscription_server import SubscribableService
+from impl.chat.commands import CreateUser
+from impl.chat.store.epochs import Epoch
 from impl.http.server import serve
 
 
@@ -18,6 +20,19 @@ class Nodes:
         self.urls = []
         self._nursery = nursery
         self._ends = {}
+
+    async def begin(self):
+        await self.service.begin()
+        self._nursery.start_soon(self.service.subscriptions.run)
+        self._nursery.start_soon(self.service.subscriptions.presence.run)
+
+    async def restore(self):
+        """Replace the service of the stopped nodes with one that is restored to the state after ``begin``."""
+        self.service = service = SubscribableService()
+        await self.begin()
+        service.machine.progress.epochs = (Epoch(service.machine.last_id, 0),)
+        service.now_ms += 1000
+        await service.do(CreateUser("t", "first"))
 
     async def start(self, address="127.0.0.1:0"):
         end, address = await self._nursery.start(self._serve, address)
@@ -42,9 +57,7 @@ async def serving(count=1):
     """Some nodes, with a chat of ann and bob."""
     async with trio.open_nursery() as nursery:
         nodes = Nodes(nursery)
-        await nodes.service.begin()
-        nursery.start_soon(nodes.service.subscriptions.run)
-        nursery.start_soon(nodes.service.subscriptions.presence.run)
+        await nodes.begin()
         for _ in range(count):
             await nodes.start()
         yield nodes

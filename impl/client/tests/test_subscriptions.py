@@ -167,3 +167,21 @@ async def test_the_blocking_client_can_subscribe():
 
         assert await trio.to_thread.run_sync(listen) == ["", "one", "two"]
         assert [link.url for link in links] == nodes.urls
+
+
+@pytest.mark.parametrize("lost", [[], ["lost"]], ids=["position kept", "position lost"])
+async def test_a_restore_ends_a_subscription(lost):
+    async with serving() as nodes, Client(nodes.urls, user_id=nodes.service.bob) as client:
+        async with client.events() as events:
+            await events.begin()
+            await nodes.service.say(*lost)
+            assert await texts(events, len(lost)) == lost
+            nodes.stop(0)
+            await nodes.restore()
+            await nodes.service.say("new")
+            await nodes.restart(0)
+            with pytest.raises(RequestRejected, match="cluster-restored"):
+                await anext(events)
+        async with client.events(since=0) as events:
+            assert await texts(events, 2) == ["", "new"]
+            assert events.epoch == nodes.service.subscriptions.epoch != 0

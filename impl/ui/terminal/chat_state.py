@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator
+from functools import partial
 from typing import ParamSpec, TypeVar
 
 import trio
@@ -12,7 +13,7 @@ from impl.chat.subscriptions.subscriber import ChatPresence
 from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestRejected
 from impl.client.message_view import TEXTS, ChatLog, DisplayedMessage
-from impl.client.subscriptions import Link
+from impl.client.subscriptions import CLUSTER_RESTORED, Link
 from impl.runtime.event_loop import Wakeup
 from impl.ui.terminal.screen import ScrollPosition
 
@@ -33,6 +34,8 @@ MAX_SEQ = 2**62
 
 RETRY_DELAY_S = 0.5
 """The delay before retrying a call; short, because most failed calls have already waited."""
+
+RESTORED = "The cluster was restored from a backup. Recent messages may be lost."
 
 CLOSED_ACCOUNT = "(closed account)"
 """Shown in place of the name of a user who no longer exists."""
@@ -74,6 +77,9 @@ class ChatList:
         self.loaded = trio.Event()
         self.link: Link | None = None  # the subscription's state; None until first connected
         self.presence: dict[int, ChatPresence] = {}  # present and typing users, by chat
+        self.restores = 0  # how often the cluster was restored while this client ran
+        self._connected = trio.Event()  # set while the subscription has a node
+        self._while_connected: set[trio.CancelScope] = set()
         self._client = client
         self._changed = changed
         self._notify = notify
@@ -135,24 +141,64 @@ class ChatList:
         """Join ``chat_id`` if given, and keep all chats up to date until canceled."""
         if chat_id is not None:
             await self.retry(self._client.join, chat_id)
+        while True:
+            await self._follow(chat_id)
+            chat_id = None if self.open is None else self.open.id
+            self.restores += 1
+            self.open, self._all, self.presence, self.names = None, {}, {}, {self.me: self.names[self.me]}
+            self.loaded = trio.Event()
+            self._notify(RESTORED)
+
+    async def _follow(self, chat_id: int | None) -> None:
+        """Load the chats, open one, and apply new messages. Return if the cluster was restored from a backup."""
         async with (
             self._client.events(people=self._on_presence, link=self._set_link) as events,
             trio.open_nursery() as nursery,
         ):
-            await self.retry(events.begin)
-            await self.update()
-            self.loaded.set()
-            if chat_id is not None:
-                self.show(chat_id)
-            nursery.start_soon(self._follow_open)
-            while True:
-                event = await self.retry(events.__anext__)
-                await self._receive(event.chat_id, event.message)
-                self._changed()
+            try:
+                await self.retry(events.begin)
+                await self.update()
+                self.loaded.set()
+                if chat_id is not None:
+                    self.show(chat_id)
+                nursery.start_soon(self._follow_open)
+                while True:
+                    event = await self.retry(events.__anext__)
+                    await self._receive(event.chat_id, event.message)
+                    self._changed()
+            except RequestRejected as error:
+                if error.reply.reason != CLUSTER_RESTORED:
+                    raise
+                nursery.cancel_scope.cancel()
 
     def _set_link(self, link: Link) -> None:
         self.link = link
+        if link.url:
+            self._connected.set()
+        elif self._connected.is_set():
+            self._connected = trio.Event()
+            for scope in self._while_connected:
+                scope.cancel()
         self._changed()
+
+    async def retry_unless_restored(self, restores: int, call: Callable[[], Awaitable[object]]) -> bool:
+        """Retry a write that names a message by its sequence number, which a restore gives to another message.
+
+        It is sent only while the subscription, which detects a restore, is connected. Return False, and give up, once
+        ``self.restores`` differs from ``restores``.
+        """
+        while True:
+            await self._connected.wait()
+            if self.restores != restores:
+                return False
+            with trio.CancelScope() as scope:
+                self._while_connected.add(scope)
+                try:
+                    if self._connected.is_set():
+                        await self.retry(call)
+                        return True
+                finally:
+                    self._while_connected.remove(scope)
 
     async def retry(self, call: Callable[P, Awaitable[T]], *args: P.args, **named: P.kwargs) -> T:
         """Retry a call until a node responds, and return the result. The call may execute more than once."""
@@ -235,7 +281,7 @@ class ChatList:
                 if chat.id in self.presence:
                     await self._load_usernames({*self.presence[chat.id].here})
                 self._changed()
-                await self.retry(self._client.mark_read, chat.id, chat.log.last)
+                await self.retry_unless_restored(self.restores, partial(self._client.mark_read, chat.id, chat.log.last))
             except RequestRejected:  # the user is no longer a member
                 await self.update()
 

@@ -81,6 +81,8 @@ class PendingMessage(NamedTuple):
     text: str
     send: Callable[..., Awaitable[object]]
     """Sends the message, given its transaction id as the keyword argument ``txn_id``. Safe to retry."""
+    restores: int | None = None
+    """If it refers to another message: ``ChatList.restores`` when it was entered."""
 
 
 class Controller:
@@ -181,10 +183,10 @@ class Controller:
             self.notify(NO_CHAT)
         else:
             chat_id, text = self.chats.open.id, text.removeprefix("/")
-            self._enqueue(chat_id, text, partial(self._client.send, chat_id, text))
+            self._enqueue(chat_id, text, partial(self._client.send, chat_id, text), refers=False)
 
-    def _enqueue(self, chat_id: int, text: str, send: Callable[..., Awaitable[object]]) -> None:
-        self._pending.append(PendingMessage(chat_id, text, send))
+    def _enqueue(self, chat_id: int, text: str, send: Callable[..., Awaitable[object]], *, refers: bool = True) -> None:
+        self._pending.append(PendingMessage(chat_id, text, send, self.chats.restores if refers else None))
         self._has_pending.notify()
 
     async def _send_pending(self) -> None:
@@ -193,7 +195,10 @@ class Controller:
             while self._pending:
                 one, txn_id = self._pending[0], secrets.token_hex(16)
                 try:
-                    await self.chats.retry(one.send, txn_id=txn_id)
+                    if one.restores is None:
+                        await self.chats.retry(one.send, txn_id=txn_id)
+                    elif not await self.chats.retry_unless_restored(one.restores, partial(one.send, txn_id=txn_id)):
+                        self.notify(f"{one.text[:60]!r} was dropped: the message that it refers to may be lost.")
                 except (RequestRejected, RequestInvalid) as error:
                     self.notify(f"{one.text[:60]!r} was rejected: {error}")
                     await self.chats.update()  # the chat may be deleted, or the user removed

@@ -262,3 +262,24 @@ async def test_search_results_are_shown_with_context():
             await ann.changed.wait()
             ann.changed = trio.Event()
         handle_key(ann.controller, "ctrl-d")
+
+
+async def test_after_a_restore_the_chat_is_reloaded_and_nothing_refers_to_a_lost_message():
+    async with serving(1) as nodes, Client(nodes.urls) as client, trio.open_nursery() as people:
+        await nodes.service.say("lost")
+        ann = Person(client.as_user(nodes.service.ann), "ann")
+        people.start_soon(ann.controller.run, None)
+        await ann.sees("lost")
+        nodes.stop(0)
+        while ann.controller.chats.link.url:
+            ann.changed = trio.Event()
+            await ann.changed.wait()
+        ann.types("/delete")
+        ann.types("typed meanwhile")
+        await nodes.restore()
+        await nodes.service.say("new")  # with the sequence number of "lost"
+        await nodes.restart(0)
+        await ann.sees("new")
+        handle_key(ann.controller, "ctrl-d")
+    assert [message.text for message in await nodes.service.log()][2:] == ["new", "typed meanwhile"]
+    assert [one.message.text for one in ann.controller.chats.open.log.shown()][2] == "new"

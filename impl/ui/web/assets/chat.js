@@ -13,7 +13,7 @@ const TYPING_MS = 3000; // interval between typing notifications
 const ROLES = new Set(["owner", "moderator", "member"]); // kinds of messages that change a role
 
 export class Chat {
-  constructor(chats, item) {
+  constructor(chats, item, draft = "") {
     this.chats = chats;
     this.id = item.chat_id;
     this.log = new MessageLog(); // the end of the chat
@@ -26,6 +26,7 @@ export class Chat {
     this.newestId = BigInt(this.id);
     this.update(item);
     this.build();
+    this.text.value = draft;
   }
 
   update(item) {
@@ -221,7 +222,8 @@ export class Chat {
     if (this.read >= this.length) return;
     this.read = this.length;
     clearTimeout(this.marking);
-    const mark = () => this.request("PUT", "/marker", { body: { read: this.read } });
+    const { stream } = this.chats;
+    const mark = () => stream.requestInEpoch(stream.epoch, "PUT", `/v1/chats/${this.id}/marker`, { body: { read: this.read } });
     this.marking = setTimeout(() => mark().catch(() => {}), 500);
   }
 

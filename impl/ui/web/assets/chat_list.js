@@ -8,7 +8,8 @@ import { isChatLost, newTransactionId, NoResponse } from "./cluster.js";
 import { showAccount } from "./account_dialog.js";
 
 export class ChatList {
-  constructor(cluster, session, { logOut }) {
+  constructor(cluster, session, { logOut, restored, drafts }) {
+    this.drafts = drafts; // input that was typed before a restore, by chat id
     this.cluster = cluster;
     this.me = session;
     this.chats = new Map(); // by id
@@ -50,10 +51,6 @@ export class ChatList {
       ),
       this.pane,
     );
-    this.outbox = new Outbox(cluster, session.user_id, (chatId, refusal) => {
-      this.chats.get(chatId)?.drawPending();
-      if (isChatLost(refusal)) this.stream.refresh();
-    });
     this.stream = new EventStream(cluster, {
       chats: (items) => this.updateList(items),
       message: (item) => this.onMessage(item),
@@ -63,7 +60,13 @@ export class ChatList {
         if (!presence.here.length) this.stream.refresh(); // not even this user: the chat may be deleted
       },
       connected: (isConnected) => (this.state.textContent = isConnected ? "" : "Connecting …"),
+      restored,
     });
+    const changed = (chatId, refusal) => {
+      this.chats.get(chatId)?.drawPending();
+      if (isChatLost(refusal)) this.stream.refresh();
+    };
+    this.outbox = new Outbox(cluster, session.user_id, changed, this.stream);
     this.onKey = (event) => this.key(event);
     this.onVisibilityChange = () => this.open?.isShown && this.open.markRead();
     addEventListener("keydown", this.onKey);
@@ -88,7 +91,7 @@ export class ChatList {
     for (const item of items) {
       const chat = this.chats.get(item.chat_id);
       if (chat) chat.update(item);
-      else this.chats.set(item.chat_id, new Chat(this, item));
+      else this.chats.set(item.chat_id, new Chat(this, item, this.drafts?.get(item.chat_id)));
     }
     for (const chat of this.chats.values()) if (!ids.has(chat.id)) this.removeIfLost(chat);
     this.draw();

@@ -2,19 +2,25 @@
 //
 // The position is the id of the last message seen. It is valid on every node, so failover neither loses nor duplicates
 // messages. EventSource is not used, because it cannot send a token.
+//
+// A restore from a backup gives the sequence numbers of lost messages to new ones. The stream then calls ``restored`` and
+// ends: a node has rejected its position, or reports another epoch.
 
 import { RequestRejected, sleep } from "./cluster.js";
 
 const IDLE_TIMEOUT_MS = 15_000; // longer than a node's keep-alive interval
 const RETRY_DELAY_MS = 300;
 const PAGE = 250;
+const LOST_SUBJECT = "Not sent: the cluster was restored from a backup, and the message that this refers to may be lost.";
 
 export class EventStream {
-  constructor(cluster, { chats, message, people, connected }) {
+  constructor(cluster, { chats, message, people, connected, restored }) {
     this.cluster = cluster;
-    this.callbacks = { chats, message, people, connected };
+    this.callbacks = { chats, message, people, connected, restored };
     this.position = null;
+    this.epoch = null; // changes whenever the cluster is restored
     this.ended = new AbortController();
+    this.disconnect();
   }
 
   async start() {
@@ -24,6 +30,7 @@ export class EventStream {
       } catch (error) {
         if (error instanceof RequestRejected) throw error;
       }
+      this.disconnect();
       this.callbacks.connected(false);
       this.cluster.next();
       await sleep(RETRY_DELAY_MS);
@@ -34,6 +41,33 @@ export class EventStream {
     this.ended.abort();
   }
 
+  /** Abort the requests of ``requestInEpoch``, and make them wait for the next connection. */
+  disconnect() {
+    if (this.link && !this.link.isUp) return;
+    this.link?.lost.abort();
+    const link = (this.link = { isUp: false, lost: new AbortController() });
+    link.up = new Promise((resolve) => (link.connect = () => ((link.isUp = true), resolve())));
+  }
+
+  /** Make a request that names a message of ``epoch`` by its sequence number: only while connected in that epoch. */
+  async requestInEpoch(epoch, method, path, options) {
+    for (;;) {
+      const { up, lost } = this.link;
+      await up;
+      if (epoch !== this.epoch) throw new RequestRejected(410, { detail: LOST_SUBJECT });
+      try {
+        return await this.cluster.request(method, path, { ...options, signal: AbortSignal.any([this.ended.signal, lost.signal]) });
+      } catch (error) {
+        if (error instanceof RequestRejected || this.ended.signal.aborted || !lost.signal.aborted) throw error;
+      }
+    }
+  }
+
+  onRestored() {
+    this.stop();
+    this.callbacks.restored();
+  }
+
   async listen() {
     const silence = new AbortController();
     const headers = this.cluster.headers(this.position && { "Last-Event-ID": this.position });
@@ -42,6 +76,7 @@ export class EventStream {
       const signal = AbortSignal.any([this.ended.signal, silence.signal]);
       const response = await fetch(`${this.cluster.url}/v1/events?people=true`, { headers, credentials: "omit", signal });
       if (response.status === 401) throw new RequestRejected(401, await response.json());
+      if (response.status === 410) return this.onRestored();
       if (!response.ok) return;
       let buffer = "";
       for (const reader = response.body.pipeThrough(new TextDecoderStream()).getReader(); ; ) {
@@ -59,12 +94,15 @@ export class EventStream {
   }
 
   async handle({ event = "message", id, data }) {
-    if (data === undefined) return;
+    if (data === undefined || this.ended.signal.aborted) return;
     const isFirst = this.position === null;
     if (id) this.position = id;
     if (event === "message") this.callbacks.message(JSON.parse(data));
     else if (event === "people") this.callbacks.people(JSON.parse(data));
     else if (event === "position") {
+      const { epoch = "0" } = JSON.parse(data);
+      if (epoch !== (this.epoch ??= epoch)) return this.onRestored();
+      this.link.connect();
       this.callbacks.connected(true);
       if (isFirst) await this.refresh();
     } else if (event === "gap") await this.refresh();

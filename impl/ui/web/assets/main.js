@@ -25,7 +25,7 @@ function setSession(stored) {
   route();
 }
 
-function route() {
+function route({ drafts } = {}) {
   if (!session && location.hash !== "#nodes") {
     view?.stop();
     view = null;
@@ -34,8 +34,19 @@ function route() {
   const wanted = location.hash === "#nodes" ? ClusterView : ChatList;
   if (view instanceof wanted) return view.route?.();
   view?.stop();
-  view = new wanted(cluster, session, { logOut });
+  view = new wanted(cluster, session, { logOut, restored, drafts });
   show(view.element);
+}
+
+/** Discard everything that was read before the cluster was restored. No page reload: the origin node may be gone. */
+function restored() {
+  const drafts = new Map([...view.chats.values()].map((chat) => [chat.id, chat.text.value]));
+  view.stop();
+  view = null;
+  cluster.configuration = -1; // log indexes have started over
+  document.querySelectorAll("dialog[open]").forEach((dialog) => dialog.close());
+  route({ drafts });
+  showToast("The cluster was restored from a backup. Recent messages may be lost.");
 }
 
 function show(element) {

@@ -7,8 +7,9 @@
 import { RequestRejected, newTransactionId } from "./cluster.js";
 
 export class Outbox {
-  constructor(cluster, userId, changed) {
+  constructor(cluster, userId, changed, stream) {
     this.cluster = cluster;
+    this.stream = stream;
     this.key = `telegraft.outbox.${userId}`;
     this.changed = changed; // called with the chat id, and the rejection if any
     this.waiting = this.stored();
@@ -39,7 +40,7 @@ export class Outbox {
   /** Queue a message: {text} or {text, kind, about}. */
   add(chatId, message) {
     const at = Math.max(Date.now(), (this.waiting.at(-1)?.at ?? 0) + 1); // monotonic even if the clock goes back
-    const one = { chatId, transaction: newTransactionId(), message, refusal: null, at };
+    const one = { chatId, transaction: newTransactionId(), message, refusal: null, at, epoch: this.stream.epoch };
     this.waiting.push(one);
     this.store(one);
     this.changed(chatId, null);
@@ -69,11 +70,12 @@ export class Outbox {
   }
 
   async deliver(one) {
-    const { chatId, transaction, message } = one;
+    const { chatId, transaction, message, epoch = "0" } = one;
     const isDeletion = message.kind === "delete";
     const place = isDeletion ? message.about : transaction;
+    const request = (...all) => (message.about ? this.stream.requestInEpoch(epoch, ...all) : this.cluster.request(...all));
     try {
-      await this.cluster.request(isDeletion ? "DELETE" : "PUT", `/v1/chats/${chatId}/messages/${place}`, {
+      await request(isDeletion ? "DELETE" : "PUT", `/v1/chats/${chatId}/messages/${place}`, {
         body: isDeletion ? undefined : message,
         transaction,
         timeout_ms: Infinity,

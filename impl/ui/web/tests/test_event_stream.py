@@ -1,5 +1,6 @@
 """The event stream delivers each message once and in order, wherever the connection breaks."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -15,6 +16,7 @@ OPEN = """() => {
     message: ({ seq }) => received.push(seq),
     people: ({ here }) => received.push(here),
     connected: () => {},
+    restored: () => received.push("restored"),
   });
   stream.start();
 }"""
@@ -78,3 +80,31 @@ def test_after_a_gap_the_chats_are_read_again():
     page.call(OPEN)
     page.run(5000)
     assert page.call("() => received") == [0, 1, 2, 0, *range(4, MESSAGES + 1)]
+
+
+def stream_in(epoch, *, ends):
+    return {"status": 200, "pieces": [f'event: position\nid: 5\ndata: {{"epoch": "{epoch}"}}\n\n'], "ends": ends}
+
+
+@pytest.mark.parametrize(
+    ("second", "is_restored"),
+    [(stream_in(7, ends=False), False), (stream_in(8, ends=False), True), ({"status": 410, "content": {}}, True)],
+    ids=["same epoch", "other epoch", "position lost"],
+)
+def test_a_restore_ends_the_stream_and_holds_back_requests_about_its_messages(second, is_restored):
+    streams, marked = [stream_in(7, ends=True), second], []
+
+    def answer(request):
+        if "/v1/events" in request["url"]:
+            return streams.pop(0)
+        if "/marker" in request["url"]:
+            marked.append(request)
+        return {"status": 200, "content": {"items": [], "next": None}}
+
+    page = Engine("event_stream.js", answer=answer)
+    page.call(OPEN)
+    page.run(100)
+    page.call("() => { stream.requestInEpoch('7', 'PUT', '/v1/chats/5/marker', {}); }")
+    page.run(5000)
+    assert page.call("() => received") == [0, *["restored"] * is_restored]
+    assert len(marked) == (not is_restored)

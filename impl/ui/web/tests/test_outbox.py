@@ -10,7 +10,7 @@ from impl.ui.web.tests.engine import Engine
 OPEN = """() => {
   const nodes = new cluster.Cluster("http://a");
   nodes.updateMembers({ node_id: 1, peers: { 1: "http://a", 2: "http://b" } });
-  globalThis.sent = new outbox.Outbox(nodes, "7", () => {});
+  globalThis.sent = new outbox.Outbox(nodes, "7", () => {}, { epoch: "0" });
 }"""
 WRITE = "(text) => sent.add('5', { text })"
 OUTCOMES = ["lost before", "lost after", "silence before", "silence after", "503", "504", "504 after"]
