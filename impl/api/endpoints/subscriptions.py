@@ -23,6 +23,7 @@ from impl.api.parameters import (
     EventPosition,
     Position,
     SocketKey,
+    Subprotocol,
     Wait,
     WantsPresence,
 )
@@ -57,7 +58,13 @@ class SubscriptionEndpoints(EndpointGroup):
 
     @Operation("GET", "/v1/socket", status=101, problems=(*_PROBLEMS, problems.FOREIGN_PAGE))
     async def socket(
-        self, actor: Caller, position: Position, only_chat: ChatFilter, wants_presence: WantsPresence, key: SocketKey
+        self,
+        actor: Caller,
+        position: Position,
+        only_chat: ChatFilter,
+        wants_presence: WantsPresence,
+        key: SocketKey,
+        subprotocol: Subprotocol,
     ) -> Response:
         """Open a WebSocket for sending and receiving messages."""
         subscriber = self._subscribe(actor, position, only_chat, skips=False, wants_presence=wants_presence)
@@ -66,7 +73,8 @@ class SubscriptionEndpoints(EndpointGroup):
         elif self._dispatcher().is_restored:  # reject a lost position before the client sends anything
             await _or_close(subscriber, subscriber.check())
         socket = WebSocket(subscriber, partial(self._send_frame, actor))
-        return _Stream(subscriber, socket.run, 101, {"Upgrade": "websocket", "Sec-WebSocket-Accept": accept_of(key)})
+        headers = {"Upgrade": "websocket", "Sec-WebSocket-Accept": accept_of(key), **subprotocol}
+        return _Stream(subscriber, socket.run, 101, headers)
 
     async def _send_frame(self, actor: int, frame: schemas.NewMessages) -> bytes:
         async with self._step(costs.WRITE, len(frame.messages)) as turn:
