@@ -23,6 +23,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from impl.runtime.config import ConfigError
 from impl.runtime.node_ids import MAX_NODE_ID
 from impl.runtime.output import print_confirmation, print_error
+from impl.storage.disk import RealDisk, full_sync
 from impl.transport.peer_tls import check_cluster_name, node_name
 
 CA_DAYS = 3650
@@ -183,9 +184,11 @@ def _write(file: Path, content: bytes, *, replace: bool, mode: int = PRIVATE_MOD
     with open(os.open(at, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as out:
         out.write(content)
         out.flush()
-        os.fsync(out.fileno())
+        full_sync(out.fileno())
     if replace:
         at.replace(file)
+    with suppress(OSError):  # some network file systems cannot sync a directory
+        RealDisk().sync_directory(file.parent)
 
 
 def main(folder: Path, cluster: str, nodes: list[str], *, renew: bool) -> int:

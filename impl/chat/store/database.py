@@ -4,6 +4,7 @@ The file holds only applied state, all of which can be derived from the Raft log
 
 - ``journal_mode=WAL`` and ``synchronous=NORMAL``: SQLite syncs at checkpoints, not at commits. A power loss can undo
   the last transactions, together with the applied index, but never corrupts the file, as it could with ``OFF``.
+- ``fullfsync=ON``, on every connection that can checkpoint: on macOS, a plain fsync stops at the drive's cache.
 - ``locking_mode=NORMAL``: one connection writes, a second runs checkpoints, and a third reads a snapshot, during which
   nothing is checkpointed. A separate lock file keeps a second node out. The state machine stops if it detects another
   writer.
@@ -397,6 +398,7 @@ def open_reader(path: Path, mode: str = "rw") -> sqlite3.Connection:
         check_same_thread=False,
     )
     try:
+        connection.execute("PRAGMA fullfsync = ON")
         connection.execute("PRAGMA wal_autocheckpoint = 0")
         connection.execute("PRAGMA query_only = ON")
         connection.execute("BEGIN")
@@ -459,6 +461,7 @@ def check_structure(connection: sqlite3.Connection) -> None:
 def _validate_and_configure(database: Database, path: str | Path, origin: Origin) -> None:
     """Validate the file's program, version and origin, apply the settings, and create any missing tables."""
     connection = database.conn
+    connection.execute("PRAGMA fullfsync = ON")
     application_id = read_pragma(connection, "application_id")
     version = read_pragma(connection, "user_version")
     is_empty = read_pragma(connection, "schema_version") == 0
