@@ -8,6 +8,7 @@ from __future__ import annotations
 import difflib
 import os
 import random
+import shlex
 import sys
 import time
 from collections.abc import Mapping
@@ -374,7 +375,7 @@ def new_system_command(
         raise typer.BadParameter(f"{path} already exists; choose another path", param_hint="PATH") from None
     except OSError as error:
         raise typer.BadParameter(f"{path} cannot be written: {error.strerror}", param_hint="PATH") from None
-    run = f"telegraft harness run --system {path}"
+    run = f"telegraft harness run --system {shlex.quote(str(path))}"
     typer.echo(
         f"Implement the five methods in {path}, then test the adapter: {run} --duration 5 --faults none\n"
         f"Then run with all faults: {run}"

@@ -18,6 +18,7 @@ scrape_configs:
     scheme: https  # without TLS, remove this line and tls_config
     tls_config:
       ca_file: ca.pem  # from `telegraft certs`
+    # /metrics needs no token, even where users must log in.
     static_configs:
       # The HTTP address of every node, not the proxy's. Each host must be in that node's certificate.
       - targets: ["10.0.0.1:8101", "10.0.0.2:8101", "10.0.0.3:8101"]

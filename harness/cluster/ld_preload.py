@@ -7,15 +7,21 @@ programs; ``bypassed_by`` detects those, so that a run never claims a fault that
 from __future__ import annotations
 
 import mmap
+import os
+import re
 import shutil
 import struct
 import subprocess
+import tempfile
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from importlib.resources import as_file, files
 from pathlib import Path
 
 PRELOAD = "LD_PRELOAD"
+
+NOT_IN_PRELOAD = re.compile(r"[ :$]")
+"""The dynamic loader splits ``LD_PRELOAD`` at spaces and colons and expands ``$LIB``, with no way to quote them."""
 
 GO_MARK = b"\xff Go buildinf:"
 """Begins the build information in every Go program since 1.13."""
@@ -30,6 +36,7 @@ class FaultUnsupported(RuntimeError):
 
 def compile_shared_library(source: str, folder: Path, purpose: str) -> Path:
     """Compile the C file ``source`` of this package into a shared library in ``folder``, and return its path.
+    If ``LD_PRELOAD`` cannot name that folder, the library is a temporary file instead.
 
     On failure, raise ``FaultUnsupported`` with a message that says what the library is needed for (``purpose``).
     """
@@ -42,7 +49,17 @@ def compile_shared_library(source: str, folder: Path, purpose: str) -> Path:
         done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode != 0:
         raise FaultUnsupported(f"{compiler} cannot compile the library to {purpose}: {done.stderr.strip()}")
-    return library
+    return _move_to_plain_path(library) if NOT_IN_PRELOAD.search(str(library.resolve())) else library
+
+
+def _move_to_plain_path(library: Path) -> Path:
+    folder = os.path.realpath(tempfile.gettempdir())
+    descriptor, name = tempfile.mkstemp(".so", "telegraft-", "/tmp" if NOT_IN_PRELOAD.search(folder) else folder)
+    with open(descriptor, "wb") as file:
+        file.write(library.read_bytes())
+        os.fchmod(descriptor, 0o755)  # the node may run as another user
+    library.unlink()
+    return Path(name)
 
 
 def merge_environments(environment: Mapping[str, str], more: Mapping[str, str]) -> dict[str, str]:
@@ -62,8 +79,8 @@ def bypassed_by(process: int, mapped: Path) -> str:
         with (folder / "exe").open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
             if content.find(GO_MARK) >= 0:
                 return f"{name} is written in Go"
-        maps = (folder / "maps").read_text()
-        if maps and str(mapped) not in maps:  # empty while it exits
+        maps = (folder / "maps").read_bytes().replace(b"\\012", b"\n")
+        if maps and os.fsencode(mapped) not in maps:  # empty while it exits
             return f"{name} did not load the preloaded library (it is statically linked, or unsets LD_PRELOAD)"
     return ""
 

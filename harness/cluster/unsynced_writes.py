@@ -46,7 +46,7 @@ STATX_BIRTH = struct.Struct("=80xqI")
 def compile_library(folder: Path) -> Path:
     """Compile the preload library ``unsynced.c`` into ``folder`` and return its path. Raises ``FaultUnsupported``."""
     library = ld_preload.compile_shared_library("unsynced.c", folder, "lose unsynced writes")
-    if not file_id(library)[1]:
+    if not file_id(folder.resolve())[1]:
         library.unlink()
         raise FaultUnsupported(f"cannot track unsynced writes in {folder}: its file system has no birth times")
     return library

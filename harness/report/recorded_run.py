@@ -7,6 +7,7 @@ built from half a history.
 from __future__ import annotations
 
 import json
+import shlex
 from bisect import bisect_right
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
@@ -275,7 +276,7 @@ def read_run(run_dir: Path) -> RecordedRun:
         raise ReportError(
             f"{run_dir / 'verdict.json'}: the contradiction names record {min(missing)}, but history.jsonl has no "
             f"invocation with that index. The files belong to different runs; check the history again with "
-            f"`telegraft check {run_dir / 'history.jsonl'} --model chat`."
+            f"`telegraft check {shlex.quote(str(run_dir / 'history.jsonl'))} --model chat`."
         )
     return run
 

@@ -81,7 +81,7 @@ def create(out: Path, params: RunParams, schedule: Schedule, now: datetime | Non
     (path / "replay.txt").write_text(
         f"{replay}\n\n"
         f"This command repeats the run with the same fault schedule and client choices; process\n"
-        f"timing differs. To check the recorded history again: telegraft check {folder.history} "
+        f"timing differs. To check the recorded history again: telegraft check {shlex.quote(str(folder.history))} "
         f"--model {params.model_name}{f' --partition {params.partition_by}' if params.partition_by else ''}\n"
     )
     environment = {

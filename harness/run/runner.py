@@ -21,6 +21,7 @@ may bring its own (``Capabilities.runs``).
 from __future__ import annotations
 
 import os
+import shlex
 import signal
 import traceback
 from abc import ABC, abstractmethod
@@ -407,6 +408,6 @@ def write_report(folder: RunFolder, record: dict[str, Any], enter: Callable[[str
     except (reports.ReportError, OSError) as error:
         record["report_error"] = str(error)
     except KeyboardInterrupt:
-        record["report_error"] = f"interrupted; to write it: telegraft harness report {folder.path}"
+        record["report_error"] = f"interrupted; to write it: telegraft harness report {shlex.quote(str(folder.path))}"
         return False
     return True

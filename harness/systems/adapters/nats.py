@@ -51,7 +51,7 @@ class Nats(System):
 server_name: n{site.node}
 listen: "{HOST}:{site.bind["client"]}"
 client_advertise: "{HOST}:{site.advertise["client"]}"
-jetstream {{ store_dir: "{site.directory}/data", max_file_store: 1GB }}
+jetstream {{ store_dir: "data", max_file_store: 1GB }}
 cluster {{
     name: tested
     listen: "{HOST}:{site.bind["route"]}"

@@ -22,6 +22,9 @@ PRIMARY = 1
 USER = "postgres"
 """The user that runs the server when the harness runs as root, which PostgreSQL refuses."""
 
+DATA = "data"
+"""The data directory, relative to the node's working directory."""
+
 TIMEOUT_S = 1
 STATEMENT_TIMEOUT_MS = 2000
 
@@ -55,7 +58,6 @@ class PostgreSQL(System):
     has_leader = False
 
     def commands(self, site: Site) -> Sequence[Sequence[str]]:
-        data = site.directory / "data"
         settings = {
             **SETTINGS,
             "port": site.bind["sql"],
@@ -66,15 +68,15 @@ class PostgreSQL(System):
         if site.node == PRIMARY:
             standbys = ", ".join(f"n{node}" for node in site.sites if node != PRIMARY)
             settings["synchronous_standby_names"] = f"ANY 1 ({standbys})" if standbys else ""
-        server = [find_program("postgres"), "-D", str(data)]
+        server = [find_program("postgres"), "-D", DATA]
         for name, value in settings.items():
             server += ["-c", f"{name}={value}"]
         if site.node == PRIMARY:
-            make = [find_program("initdb"), "--username=tested", "--auth=trust", "-D", str(data)]
-            script = f"[ -e {data}/PG_VERSION ] || {shlex.join(make)} || exit\nexec {shlex.join(server)}"
+            make = [find_program("initdb"), "--username=tested", "--auth=trust", "-D", DATA]
+            script = f"[ -e {DATA}/PG_VERSION ] || {shlex.join(make)} || exit\nexec {shlex.join(server)}"
         else:
             script = STANDBY.format(
-                data=shlex.quote(str(data)),
+                data=DATA,
                 tool=shlex.quote(find_program("pg_basebackup")),
                 host=HOST,
                 port=site.sites[PRIMARY].advertise["sql"],

@@ -136,7 +136,7 @@ class RabbitMQ(System):
             (folder / "rabbitmq.conf").write_text(configuration)
             (folder / "advanced.config").write_text(ADVANCED)
         port = site.bind["distribution"]
-        arguments = f"-noinput -name {name_of(site.node)} -pa {folder} -kernel inet_dist_use_interface {{127,0,0,1}}"
+        arguments = f"-noinput -name {name_of(site.node)} -pa . -kernel inet_dist_use_interface {{127,0,0,1}}"
         arguments += f" -kernel net_ticktime {TICK_TIME_S}"
         arguments += f" -start_epmd false -epmd_module {MODULE} -erl_epmd_port {port}"
         settings = {

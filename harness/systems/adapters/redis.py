@@ -50,7 +50,7 @@ class Redis(System):
             lines = [
                 f"bind {HOST}",
                 f"port {site.bind['redis']}",
-                f"dir {site.directory}",
+                "dir .",
                 f"replica-announce-ip {HOST}",
                 f"replica-announce-port {site.advertise['redis']}",
                 "appendonly yes",
@@ -66,7 +66,7 @@ class Redis(System):
             lines = [
                 f"bind {HOST}",
                 f"port {site.bind['sentinel']}",
-                f"dir {site.directory}",
+                "dir .",
                 f"sentinel announce-ip {HOST}",
                 f"sentinel announce-port {site.advertise['sentinel']}",
                 f"sentinel monitor {GROUP} {HOST} {first.advertise['redis']} {len(site.sites) // 2 + 1}",
@@ -75,7 +75,9 @@ class Redis(System):
             ]
             sentinel.write_text("\n".join(lines) + "\n")
         path = executables.find(self.program)
-        return [[path, str(server)], [path, str(sentinel), "--sentinel"]]
+        # Redis expands the absolute path of its configuration as a pattern, and uses its defaults if nothing matches.
+        folder = "/proc/self/cwd" if set("*?[") & set(str(site.directory)) else site.directory
+        return [[path, f"{folder}/{server.name}"], [path, f"{folder}/{sentinel.name}", "--sentinel"]]
 
     def is_healthy(self, sites: Mapping[int, Site]) -> bool:
         for site in sites.values():

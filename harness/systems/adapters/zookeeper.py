@@ -39,12 +39,13 @@ class ZooKeeper(System):
     uncut = ("election",)  # nodes advertise their real election port; it carries only votes
 
     def commands(self, site: Site) -> Sequence[Sequence[str]]:
-        (site.directory / "myid").write_text(str(site.node))
+        (site.directory / "data").mkdir(exist_ok=True)
+        (site.directory / "data" / "myid").write_text(str(site.node))
         lines = [
             f"tickTime={TICK_MS}",
             "initLimit=10",
             "syncLimit=8",
-            f"dataDir={site.directory}",
+            "dataDir=./data",
             f"clientPort={site.bind['client']}",
             f"clientPortAddress={HOST}",
             "admin.enableServer=false",
@@ -56,7 +57,7 @@ class ZooKeeper(System):
         configuration.write_text("\n".join(lines) + "\n")
         jars = ":".join(str(JARS / f"{name}.jar") for name in ("zookeeper", "slf4j-simple"))
         server = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
-        return [[executables.find("java"), "-Xmx256m", "-cp", jars, server, str(configuration)]]
+        return [[executables.find("java"), "-Xmx256m", "-cp", jars, server, f"./{configuration.name}"]]
 
     def is_healthy(self, sites: Mapping[int, Site]) -> bool:
         modes = sorted(_status(site).get("Mode", "") for site in sites.values())

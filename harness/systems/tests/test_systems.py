@@ -57,11 +57,11 @@ def test_a_run_is_described_by_its_adapter_and_can_be_repeated(tmp_path):
     params = params_for(RunParams(seed=1), str(SMALL), "", ["bug=cache"], chose_faults=False)
     assert (params.model, params.fault_s, params.options) == ("register", (1.0, 2.0), {"bug": "cache"})
     assert set(params.faults) == {"kill", "pause", "partition", "client-link"}
-    folder = create(tmp_path, params, draw_schedule(params))
+    folder = create(tmp_path / "my runs", params, draw_schedule(params))
     assert load_params(folder.path) == params
     replay = (folder.path / "replay.txt").read_text()
     assert f"--system {SMALL} --model register --option bug=cache" in replay
-    assert "--model register --partition key" in replay
+    assert f"telegraft check '{folder.history}' --model register --partition key" in replay
 
 
 @pytest.mark.parametrize(
