@@ -13,18 +13,21 @@ from impl.storage.disk import RealDisk
 from impl.storage.errors import DiskFull, StorageError, StorageFailed
 from impl.storage.identity import Identity, new_incarnation
 from impl.storage.initialization import format_directory
+from impl.transport.peer_tls import check_cluster_name
 
 
 def format_node(config: NodeConfig, *, join: bool, segment_bytes: int = DEFAULT_LIMITS.segment_bytes) -> str:
     """Format a data directory for an initial member or, with ``join``, for a node to be added later.
 
-    ``segment_bytes`` is the size of the first log segment. Returns a message for the operator. Raises ``StorageError``.
+    ``segment_bytes`` is the size of the first log segment. Returns a message for the operator. Raises ``StorageError``,
+    and ``ConfigError`` for the name of a new cluster.
     """
     if join:
         owner = Identity(config.cluster, config.node_id, incarnation=new_incarnation())
         base = Base()
         advice = "start it, then add it: telegraft member add --cluster URL-OF-ANY-MEMBER URL-OF-THIS-NODE"
     else:
+        check_cluster_name(config.cluster)
         owner = Identity(config.cluster, config.node_id)
         base = Base(configuration=initial_configuration(config.voters))
         others = ", ".join(str(voter) for voter in config.voters if voter != config.node_id)

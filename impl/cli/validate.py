@@ -14,7 +14,7 @@ from impl.runtime.config import ConfigError, NodeConfig, load_config
 from impl.runtime.output import print_error, print_result
 from impl.storage.disk import RealDisk
 from impl.storage.errors import NotFormatted, QuarantineInterrupted
-from impl.transport.peer_tls import peer_security
+from impl.transport.peer_tls import check_cluster_name, peer_security
 
 
 def _check_https(config: NodeConfig) -> None:
@@ -55,7 +55,7 @@ def _check_data_directory(config: NodeConfig) -> None:
     except QuarantineInterrupted:
         raise
     except NotFormatted:
-        pass
+        check_cluster_name(config.cluster)
 
 
 CHECKS: tuple[Callable[[NodeConfig], object], ...] = (

@@ -70,6 +70,12 @@ def test_validation_names_the_mistake(telegraft, options, words):
     assert (code, words in output) == (2, True), output
 
 
+@pytest.mark.parametrize("command", ["validate", "init"])
+def test_a_new_cluster_needs_a_name_that_fits_a_certificate(telegraft, tmp_path, command):
+    code, output = telegraft(command, cluster="tea.")
+    assert (code, "certificate" in output, (tmp_path / "data").exists()) == (2, True, False), output
+
+
 def test_commands_need_no_file(telegraft, tmp_path):
     assert telegraft("init")[0] == 0
     files = files_of_node(tmp_path, 1)
