@@ -63,17 +63,48 @@ async def test_only_programs_and_pages_of_the_cluster_open_a_web_socket(headers,
         assert (await stream.receive_some()).startswith(b"HTTP/1.1 %d " % status)
 
 
-async def test_a_web_socket_needs_a_session_and_ends_with_it(autojump_clock):
+async def log_in_administrator(service):
+    """Make the service require login, and return a user's id, session id and token."""
     secret = "s" * 43
+    await service.do(commands.Register("t", "cid", "hash"))
+    cid = (await service.do(commands.FindAccount("cid"))).user_id
+    session = (await service.do(commands.LogIn(cid, "hash", digest_of(secret), ""))).session_id
+    await service.do(commands.SetAdministrator(cid, cid, True))
+    return cid, session, token_of(session, secret)
+
+
+@pytest.mark.parametrize(
+    ("path", "offered", "status"),
+    [
+        ("/v1/socket", "telegraft, telegraft.bearer.TOKEN", 101),
+        ("/v1/socket", "telegraft.bearer.TOKEN,other,telegraft", 101),
+        ("/v1/socket", "telegraft.bearer.TOKEN", 422),
+        ("/v1/socket", "telegraft, telegraft.bearer.TOKENx", 401),
+        ("/v1/socket", "telegraft, telegraft.bearer.TOKEN, telegraft.bearer.TOKEN", 401),
+        ("/v1/socket", "telegraft", 401),
+        ("/v1/socket?token=TOKEN", "telegraft", 400),
+        ("/v1/events", "telegraft, telegraft.bearer.TOKEN", 401),
+    ],
+)
+async def test_a_browser_sends_its_token_as_a_subprotocol(path, offered, status, autojump_clock):
     async with subscription_server() as (service, connect):
-        await service.do(commands.Register("t", "cid", "hash"))
-        cid = (await service.do(commands.FindAccount("cid"))).user_id
-        session = (await service.do(commands.LogIn(cid, "hash", digest_of(secret), ""))).session_id
-        await service.do(commands.SetAdministrator(cid, cid, True))
+        _, _, token = await log_in_administrator(service)
+        stream = connect()
+        asked = request_bytes("GET", path, Sec_WebSocket_Protocol=offered, **HANDSHAKE)
+        await stream.send_all(asked.replace(b"TOKEN", token.encode()))
+        response = (await stream.receive_some()).decode()
+        assert response.startswith(f"HTTP/1.1 {status} ")
+        assert ("\r\nsec-websocket-protocol: telegraft\r\n" in response) == (status == 101)
+        assert token not in response
+
+
+async def test_a_web_socket_needs_a_session_and_ends_with_it(autojump_clock):
+    async with subscription_server() as (service, connect):
+        cid, session, token = await log_in_administrator(service)
         with pytest.raises(SocketClosed, match="401"):
             await Socket(connect()).open(cid)
         socket = Socket(connect())
-        await socket.open(cid, token=token_of(session, secret))
+        await socket.open(cid, token=token)
         await service.do(commands.WriteInSession(session, commands.EndSession(cid, session)))
         with pytest.raises(SocketClosed, match="session-ended"), trio.fail_after(60):
             await socket.receive_text()
