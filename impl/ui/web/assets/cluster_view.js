@@ -23,6 +23,7 @@ export class ClusterView {
     this.rates = []; // entries per second
     this.rows = h("tbody");
     this.isHarnessRun = true; // assume a harness run until a node reports otherwise
+    this.leaderTerms = new Map(); // the latest logged term of each leader, by node id
     this.knownFaults = new Map(); // faults by id
     this.activeFaults = h("ul", { className: "faults" });
     this.lines = new Map(); // elements by fault id
@@ -130,13 +131,17 @@ export class ClusterView {
       await sleep(REPORT_MS);
       const role = this.cluster.blocked.has(url) ? "reload to see it" : "unreachable";
       state = { ...before, role, latency_ms: null };
+      if (!this.cluster.isDirect) this.cluster.ids.delete(url); // a proxy does not say which node failed
     }
     if (!this.cluster.urls.includes(url)) return; // it was removed meanwhile
     this.states.set(url, state);
-    const name = `Node ${this.nameOf(url)}`;
-    if (before.role !== state.role || before.term !== state.term) {
-      if (state.role === "leader" && state.term !== before.term) this.logEvent(`${name} is the leader in term ${state.term}.`);
-      else if (state.role === "unreachable") this.logEvent(`${name} is unreachable.`);
+    const name = this.cluster.isDirect ? `Node ${this.nameOf(url)}` : url;
+    const leader = state.role === "leader" ? state.node_id : !this.cluster.isDirect && state.leader_id; // a proxy may never pick the leader
+    if (leader && state.term !== this.leaderTerms.get(leader)) {
+      this.leaderTerms.set(leader, state.term);
+      this.logEvent(`Node ${leader} is the leader in term ${state.term}.`);
+    } else if (before.role !== state.role) {
+      if (state.role === "unreachable") this.logEvent(`${name} is unreachable.`);
       else if (before.role === "unreachable") this.logEvent(`${name} is reachable again.`);
     }
   }

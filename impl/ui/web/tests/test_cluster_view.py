@@ -184,6 +184,20 @@ def test_behind_one_address_all_members_are_shown(cluster):
     ]
 
 
+def test_behind_a_proxy_elections_are_logged_and_no_node_is_blamed_for_a_502(cluster):
+    follower = cluster.status(2, members=(2, 3)) | {"leader_id": 3, "term": 2}
+    responses = [{"status": 200, "content": follower}] * 2 + [{"status": 502, "content": {}}]
+
+    def answer(request):
+        return responses.pop(0) if request["url"].endswith("/v1/status") and responses else {"isCut": True}
+
+    page = Engine("cluster.js", "cluster_view.js", answer=answer)
+    page.call(OPEN)
+    page.run(5000)
+    assert page.call(NOTES) == ["http://n1 is unreachable.", "Node 3 is the leader in term 2."]
+    assert page.call(ROWS) == [["http://n1", "unreachable"]]
+
+
 def test_without_a_run_no_faults_are_shown_and_none_are_asked_for_again(cluster, page):
     page.run(5000)
     assert page.call("() => shown.faults.hidden")
