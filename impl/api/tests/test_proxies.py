@@ -11,6 +11,7 @@ from impl.api.app import create_app
 from impl.api.tests.subscription_server import SubscribableService
 from impl.http.server import parse_bind, serve
 from impl.http.tests.memory_net import request_bytes
+from impl.runtime.config import ConfigError, load_config
 from impl.runtime.limits import DEFAULT_LIMITS
 
 
@@ -48,3 +49,15 @@ async def test_open_requests_are_limited_per_client_of_a_trusted_proxy():
     limits = replace(DEFAULT_LIMITS, address_connections_max=1)
     headers = {"Expect": "100-continue", "Content_Length": "2"}
     assert await statuses_of([1, 1, 2], ["127.0.0.1"], limits, "POST", "/v1/users", **headers) == [100, 503, 100]
+
+
+def test_the_option_takes_addresses_and_ranges(tmp_path):
+    def load(proxies):
+        path = tmp_path / "node.toml"
+        path.write_text(f'cluster = "c"\nnode_id = 1\ndata_dir = "d"\nhttp = "a:1"\npeer = "a:2"\nproxies = {proxies}')
+        return load_config(path).proxies
+
+    assert load(["10.0.0.5", "10.1.0.0/16", "FD00::/8"]) == ("10.0.0.5", "10.1.0.0/16", "fd00::/8")
+    for invalid in ("10.0.0.5/24", "10.0.0.0/33", "10.0.0.5:80", "nginx"):
+        with pytest.raises(ConfigError, match="not an IP address or a CIDR range"):
+            load([invalid])
