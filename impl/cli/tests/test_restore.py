@@ -276,6 +276,8 @@ def test_a_certificate_of_the_old_cluster_is_refused(tmp_path, backup):
 def test_a_name_unfit_for_certificates_is_refused_unless_a_plaintext_cluster_has_it_already(tmp_path, backup):
     with pytest.raises(ConfigError, match="cannot be part of a TLS certificate"):
         restore(config(tmp_path, 1, "a..b"), backup)
+    with pytest.raises(ConfigError, match="cannot be part of a TLS certificate"):
+        format_node(config(tmp_path, 1, "a..b"), join=False)
     format_node(config(tmp_path, 3, "a..b"), join=True)
     old = stopped_follower(tmp_path, "a..b")
     save(old, tmp_path / "saved")
