@@ -34,6 +34,9 @@ from harness.systems.system import HOST, NotDone, Site, System
 PROGRAM = "/usr/lib/rabbitmq/bin/rabbitmq-server"
 """The one on the PATH is a wrapper that switches to the user and the settings of the system service."""
 
+NODE_FOLDER = Path("/proc/self/cwd")
+"""A plain name for the node's directory. RabbitMQ needs absolute paths, and hangs on some characters in them."""
+
 USER = "guest"
 """RabbitMQ's default user, with the same password. It can connect only from localhost."""
 
@@ -140,18 +143,18 @@ class RabbitMQ(System):
         arguments += f" -kernel net_ticktime {TICK_TIME_S}"
         arguments += f" -start_epmd false -epmd_module {MODULE} -erl_epmd_port {port}"
         settings = {
-            "HOME": folder,
+            "HOME": NODE_FOLDER,
             "ERL_FLAGS": "-start_epmd false",  # for the programs that a node starts to get the daemon back
             "ERL_EPMD_ADDRESS": HOST,
             "RABBITMQ_ALLOW_INPUT": "1",  # makes the script exec the server
             "RABBITMQ_NODENAME": name_of(site.node),
             "RABBITMQ_USE_LONGNAME": "true",
-            "RABBITMQ_CONF_ENV_FILE": folder / "none.conf",
-            "RABBITMQ_CONFIG_FILE": folder / "rabbitmq.conf",
-            "RABBITMQ_ADVANCED_CONFIG_FILE": folder / "advanced.config",
-            "RABBITMQ_ENABLED_PLUGINS_FILE": folder / "enabled_plugins",
-            "RABBITMQ_MNESIA_BASE": folder / "data",
-            "RABBITMQ_LOG_BASE": folder / "log",
+            "RABBITMQ_CONF_ENV_FILE": NODE_FOLDER / "none.conf",
+            "RABBITMQ_CONFIG_FILE": NODE_FOLDER / "rabbitmq.conf",
+            "RABBITMQ_ADVANCED_CONFIG_FILE": NODE_FOLDER / "advanced.config",
+            "RABBITMQ_ENABLED_PLUGINS_FILE": NODE_FOLDER / "enabled_plugins",
+            "RABBITMQ_MNESIA_BASE": NODE_FOLDER / "data",
+            "RABBITMQ_LOG_BASE": NODE_FOLDER / "log",
             "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": arguments,
         }
         compile_ = f"[ -e {MODULE}.beam ] || erlc {MODULE}.erl || exit"

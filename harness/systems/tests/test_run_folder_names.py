@@ -22,7 +22,7 @@ def first_site(system, folder):
     return sites[1]
 
 
-@pytest.mark.parametrize("name", ["nats", "postgresql", "redis", "zookeeper"])
+@pytest.mark.parametrize("name", ["nats", "postgresql", "rabbitmq", "redis", "zookeeper"])
 def test_scripts_and_configuration_files_do_not_contain_the_folder(name, tmp_path, monkeypatch):
     monkeypatch.setattr(postgresql, "switch_user_command", lambda folder: [])
     system = load(name)()
