@@ -13,6 +13,21 @@ permissions:
   contents: read
 
 jobs:
+  deploy:
+    runs-on: ubuntu-latest
+    timeout-minutes: 25
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the rolling upgrade starts from an earlier release
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+      - run: sudo apt-get update && sudo apt-get install --yes nginx prometheus
+      - run: make setup
+      - name: Test the deployment files, as root for the network namespaces
+        run: sudo --preserve-env=PATH make test-deploy
+
   nightly:
     runs-on: ubuntu-latest
     timeout-minutes: 330
