@@ -121,6 +121,8 @@ test-browser: $(READY)
 	$(BIN)/python -m harness.tools.browser_check
 
 test-deploy: $(READY)
+	$(BIN)/python -m pip install --disable-pip-version-check --quiet --constraint constraints.txt \
+		--editable '.[browser,deploy,systems]'
 	$(BIN)/python -m pytest -m deploy -rs -o faulthandler_timeout=$(TEST_LIMIT_S)
 
 mutation: $(READY)
