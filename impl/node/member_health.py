@@ -2,8 +2,8 @@
 
 Reachability comes from Raft's heartbeats, so it is known for members of every release, also in an idle cluster. A
 member is *reachable* if it has answered this leader within the quorum check's timeout, and no message to it has been
-lost since. Once per timeout, the leader also asks the members for a ``Report``. Earlier releases reject the question
-harmlessly, so their applied index and version stay unknown.
+lost since. Once per timeout, the leader also asks for a ``Report`` from each member whose last one may be outdated.
+Earlier releases reject the question harmlessly, so their applied index and version stay unknown.
 
 A reachable member is *lagging* if it is catching up, or has not stored and applied the log that the leader had one
 check earlier. Unlike a limit on the number of entries, this holds for any write rate.
@@ -11,7 +11,8 @@ check earlier. Unlike a limit on the number of entries, this holds for any write
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import math
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -69,7 +70,11 @@ class HealthMonitor:
         self._config, self._driver, self._own_report, self._notify = config, driver, own_report, notify
         self._timeout_s = answer_timeout_s(config)
         self._reports: dict[NodeId, _Received] = {}
-        self._due_index = 0  # the end of the log at the check before the latest one
+        self._leader: Leader | None = None  # the leadership that the checks belong to
+        self._next_check_s = -math.inf
+        self._checked_index = 0  # the end of the log at the latest check
+        self._due_index = 0  # and at the one before
+        self._suspects: set[NodeId] = set()  # unreachable at the latest check; one lost message is not worth a log line
         self._logged_down: set[NodeId] = set()  # outlasts a term, so that a re-elected leader does not log them again
 
     def members(self) -> dict[NodeId, MemberHealth]:
@@ -123,29 +128,40 @@ class HealthMonitor:
                 return peer not in self._logged_down and trio.current_time() < now + self._timeout_s
             return progress.round_acked <= last_round and self._is_reachable(progress, self._timeout_s)
 
-        self._request_reports(leader)  # a member's report precedes its answer to the next heartbeat
+        self._request_reports(leader.progress)  # a member's report precedes its answer to the next heartbeat
         while trio.current_time() < until and any(is_awaited(*item) for item in leader.progress.items()):
             await trio.sleep(POLL_S)
             if core.leader is not leader:
                 raise NotDone("not-leader", "the leader stepped down while it checked the members")
 
-    async def watch(self, leader: Leader) -> None:
-        """Background task for one term as leader: check the members once per timeout."""
+    def check(self) -> None:
+        """On the leader, check the members once per timeout. Call it when time has passed or leadership has changed."""
         core = self._driver.core
-        self._reports.clear()
-        self._due_index = last_index = 0
-        suspects: set[NodeId] = set()  # unreachable at the previous check; one lost message is not worth a log line
-        while core.leader is leader:
-            self._due_index, last_index = last_index, core.log.last_index
-            self._reports = {peer: one for peer, one in self._reports.items() if peer in leader.progress}
-            down = self._unreachable(leader, self._timeout_s)
-            self._log_changes(leader, down & (suspects | self._logged_down))
-            suspects = down
-            self._request_reports(leader)
-            await trio.sleep(self._timeout_s)
-        if core.term == leader.term:  # it stepped down unprovoked, as after an election timeout without a quorum
-            down = self._unreachable(leader, self._config.election_ticks * self._config.tick_ms / 1000)
-            self._log_changes(leader, down)
+        if core.leader is not self._leader:
+            self._change_leader()
+        if (leader := core.leader) is None or (now := trio.current_time()) < self._next_check_s:
+            return
+        self._next_check_s = now + self._timeout_s
+        self._due_index, self._checked_index = self._checked_index, core.log.last_index
+        self._reports = {peer: one for peer, one in self._reports.items() if peer in leader.progress}
+        down = self._unreachable(leader, self._timeout_s)
+        self._log_changes(leader, down & (self._suspects | self._logged_down))
+        self._suspects = down
+        self._request_reports(filter(self._may_have_news, leader.progress))
+
+    def _change_leader(self) -> None:
+        former, core = self._leader, self._driver.core
+        if former is not None and core.term == former.term:  # it stepped down unprovoked, as when it has no quorum
+            down = self._unreachable(former, self._config.election_ticks * self._config.tick_ms / 1000)
+            self._log_changes(former, down)
+        self._leader = core.leader
+        self._reports, self._suspects = {}, set()
+        self._due_index = self._checked_index = 0
+        self._next_check_s = -math.inf
+
+    def _may_have_news(self, peer: NodeId) -> bool:
+        report, _ = self._reports.get(peer, (None, 0))
+        return report is None or report.disk_full or report.applied_index < self._checked_index
 
     def _unreachable(self, leader: Leader, timeout_s: float) -> set[NodeId]:
         return {
@@ -160,8 +176,8 @@ class HealthMonitor:
                 log.info("peer is reachable again", peer=peer)
         self._logged_down = down
 
-    def _request_reports(self, leader: Leader) -> None:
-        for peer in leader.progress:
+    def _request_reports(self, peers: Iterable[NodeId]) -> None:
+        for peer in peers:
             self._notify(peer, REPORT_REQUEST_KIND, b"")
 
     def receive_request(self, source: NodeId, _body: bytes) -> None:

@@ -80,6 +80,7 @@ async def test_nothing_but_heartbeats_and_their_answers_wakes_an_idle_cluster(tm
         trio.lowlevel.remove_instrument(counted)
     rounds = counted.of.pop("impl.node.driver.Driver.tick")
     assert rounds == pytest.approx(IDLE_S / 0.06, abs=1)
+    assert counted.of.pop("impl.transport.tcp.TcpNetwork._serve") == 4 * rounds, "two heartbeats and their answers"
     assert counted.of.pop("impl.http.server.Connections._close_idle") <= 6, "each server sweeps twice a minute"
     nodes = {name: turns for name, turns in counted.of.items() if name.startswith("impl.")}
     assert sum(nodes.values()) <= 1, nodes
