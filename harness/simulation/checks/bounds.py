@@ -136,6 +136,8 @@ class Bounds:
                 self._check(process, "entries in one append", len(message.entries), raft.limits.max_entries_per_append)
                 self._check(process, "bytes in one append", _batch_bytes(message.entries), raft.limits.max_append_bytes)
                 self._count_send(message)
+        if process.server is not None and process.server.quotas.writes._waiting:
+            self._journal.coverage["request waited for its turn"] = 1
         if not next(self._steps) % STEPS_PER_SAMPLE:
             self._sample(process)
 
@@ -159,8 +161,6 @@ class Bounds:
         coverage["database checkpoint"] |= process.state_machine._checkpoints._begun_before > 0
 
     def _sample(self, process: NodeProcess) -> None:
-        assert process.server is not None
-        self._journal.coverage["request waited for its turn"] |= bool(process.server.quotas.writes._waiting)
         for name, size, bound in sizes_and_bounds(process):
             if size and size >= bound:
                 self._check(process, name, size, bound)
