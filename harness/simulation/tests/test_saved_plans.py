@@ -80,7 +80,7 @@ BUGS = {
     ),
     "small_catch_up_steps_starved_subscriber": (costs.catch_up_cost, " * size", "", "liveness"),
     "subscriber_of_refused_websocket_leaked": (
-        subscriptions.SubscriptionEndpoints._read_or_close,
+        subscriptions._or_close,
         "subscriber.close()",
         "pass",
         "leaked-subscriber",

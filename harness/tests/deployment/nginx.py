@@ -14,7 +14,7 @@ import tomli_w
 from harness.cluster.ports import free_ports
 from harness.tests.deployment.programs import DEPLOY, program
 
-TELEGRAFT = [sys.executable, "-m", "impl"]
+TELEGRAFT = [sys.executable, "-P", "-m", "impl"]
 PUBLIC_NAME = "chat.example.org"
 START_TIMEOUT_S = 60
 

@@ -20,13 +20,13 @@ START_TIMEOUT_S = 60
 
 
 def telegraft(*arguments):
-    done = subprocess.run([sys.executable, "-m", "impl", *map(str, arguments)], capture_output=True, text=True)
+    done = subprocess.run([sys.executable, "-P", "-m", "impl", *map(str, arguments)], capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
 
 
 def start(stack, config):
-    process = stack.enter_context(subprocess.Popen([sys.executable, "-m", "impl", "node", "--config", config]))
+    process = stack.enter_context(subprocess.Popen([sys.executable, "-P", "-m", "impl", "node", "--config", config]))
     stack.callback(process.kill)
     return process
 

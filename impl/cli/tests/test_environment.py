@@ -110,6 +110,6 @@ def test_a_path_that_the_system_cannot_take_is_refused(tmp_path, folder, words):
     options = f'cluster = "tea"\nnode_id = 1\nhttp = "127.0.0.1:1"\npeer = "127.0.0.1:2"\ndata_dir = "{folder}"'
     (file := tmp_path / "node.toml").write_text(options, encoding="utf-8")
     ascii_locale = os.environ | {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
-    command = [sys.executable, "-m", "impl", "validate", "--config", file]
+    command = [sys.executable, "-P", "-m", "impl", "validate", "--config", file]
     done = subprocess.run(command, env=ascii_locale, capture_output=True, text=True, check=False)
     assert (done.returncode, words in done.stderr) == (2, True), done.stderr
