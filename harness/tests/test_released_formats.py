@@ -12,7 +12,10 @@ in the log after it. ``requests`` in ``expected.json`` are recorded HTTP respons
 messages. ``run.tar.xz`` is a ``--sessions --trace`` run of real processes. Left out: lock files, ``log.reserve-*``, the
 option ``state_machine`` (``PROGRAM``), and the data directories of the run.
 
-Each release gets a folder of its own, and every test here runs on each.
+``format_3`` was written by commit e270315c, in the same way. It adds deletions that took several steps, and two chats
+that were made private with more members than one step handles, which gives them rows in ``implicit_guests``.
+
+Each release gets a folder of its own, and every test here runs on each, except that format 3 needs no migration.
 """
 
 import json
@@ -41,7 +44,7 @@ from impl.chat.commands import (
 )
 from impl.chat.node.node import ChatNode
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.database import Origin, open_read_only
+from impl.chat.store.database import FORMAT_3_VERSION, Origin, open_read_only
 from impl.chat.store.migration import FORMAT_3_SCHEMA
 from impl.chat.store.tests.test_database import copy_of
 from impl.cli.app import build
@@ -52,6 +55,7 @@ from impl.storage.disk import RealDisk
 
 RELEASED = sorted((Path(__file__).parent / "released").iterdir())
 PROGRAM = Path(__file__).parents[2] / "docs" / "examples" / "kv.py"
+MIGRATED = [folder for folder in RELEASED if folder.name < "format_3"]
 RUNS = [run for folder in RELEASED for run in folder.glob("run*")]
 
 
@@ -156,7 +160,21 @@ async def test_the_log_replays_to_the_stored_state(released: Path, tmp_path: Pat
         assert len(set(group.digests().values())) == 1
 
 
+def test_format_3_opens_with_all_rows_and_stays_in_its_format(tmp_path: Path):
+    unpack(Path(__file__).parent / "released" / "format_3" / "group.tar.xz", tmp_path)
+    path = tmp_path / "group" / "node-1" / "data" / "chat.db"
+    with open_read_only(path) as connection:
+        origin = Origin(*connection.execute("SELECT cluster, group_number, incarnation FROM origin").fetchone())
+        assert connection.execute("SELECT count(*) FROM implicit_guests").fetchone() == (2,)
+        stored = set(connection.iterdump())
+    with capture_logs() as events, closing(ChatStateMachine.open(path, origin)) as machine:
+        assert set(machine.database.conn.iterdump()) >= stored
+        assert machine.database.conn.execute("PRAGMA user_version").fetchone() == (FORMAT_3_VERSION,)
+    assert events == []
+
+
 @pytest.mark.long
+@pytest.mark.parametrize("released", MIGRATED, ids=lambda folder: folder.name)
 def test_the_migration_can_be_interrupted_at_any_statement(released: Path, tmp_path: Path):
     """The files are copied before each statement, as a crash would leave them. Every copy opens with the same state,
     and with the schema of a new database."""
