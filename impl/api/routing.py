@@ -35,6 +35,7 @@ ALWAYS = (
     kinds.TARGET_TOO_LONG,
     kinds.HEADERS_TOO_LARGE,
     kinds.INTERNAL,
+    kinds.UNKNOWN_CODING,
     kinds.NOT_DONE,  # the connection limit is reached
 )
 BODY_PROBLEMS = (kinds.MALFORMED_JSON, kinds.BODY_TIMEOUT, kinds.BODY_TOO_LARGE, kinds.INVALID_REQUEST)

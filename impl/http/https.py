@@ -16,7 +16,7 @@ import trio
 from impl.http import problems
 from impl.http.problems import Problem
 from impl.http.responses import final_response
-from impl.http.stream import LINGER_TIMEOUT_S, ClientStream
+from impl.http.stream import ClientStream
 from impl.transport.tls.certificates import CertificateFiles, Certificates, describe_ssl_error, for_clients
 from impl.transport.tls.error_log import ErrorLog
 from impl.transport.tls.sans_io_server import Codec
@@ -83,16 +83,13 @@ class _HttpsStream(ClientStream):
         if self._https.allow_plain:
             return data
         detail = "This port requires HTTPS, but the request used plain HTTP: use https:// in the URL."
-        await super().send_last(final_response(Problem(problems.MALFORMED_REQUEST, detail)))
+        await super().send_last(final_response(Problem(problems.MALFORMED_REQUEST, detail), data))
         return b""
 
     async def send(self, data: bytes) -> None:
         await super().send(self._encrypted(data))
 
     async def send_last(self, data: bytes = b"") -> None:
-        if data and not self._has_begun:  # rejected before the handshake
-            with trio.move_on_after(LINGER_TIMEOUT_S):
-                await self.receive()
         if self._has_begun:
             with suppress(trio.BrokenResourceError):
                 await super().send_last(self._encrypted(data) + self._closure_alert())

@@ -13,6 +13,7 @@ from __future__ import annotations
 import re
 from functools import lru_cache
 
+from impl.http import problems
 from impl.http.limits import BATCH_MAX_BYTES
 
 LINE_MAX_BYTES = 1024
@@ -48,8 +49,9 @@ TLS_HANDSHAKE = b"\x16"
 class Malformed(Exception):
     """The bytes are not a valid HTTP/1.1 request. The message is sent to the client."""
 
-    def __init__(self, why: str = "the request is malformed") -> None:
+    def __init__(self, why: str = "the request is malformed", kind: problems.Kind = problems.MALFORMED_REQUEST) -> None:
         super().__init__(f"Invalid HTTP/1.1 request (RFC 9112): {why}.")
+        self.problem = problems.Problem(kind, str(self))
 
 
 class Fields:
@@ -111,8 +113,11 @@ def list_items(value: bytes) -> list[bytes]:
 def _length(named: dict[bytes, bytes]) -> int | None:
     length = named.get(b"content-length")
     if b"transfer-encoding" in named:
-        if length is not None or named[b"transfer-encoding"].lower() != b"chunked":
+        codings = list_items(named[b"transfer-encoding"].lower())
+        if length is not None or b"" in codings or b"chunked" in codings[:-1]:
             raise Malformed("send either Content-Length or Transfer-Encoding: chunked")
+        if codings != [b"chunked"]:
+            raise Malformed("this server supports no transfer coding but chunked", problems.UNKNOWN_CODING)
         return None
     if length is None:
         return 0

@@ -80,6 +80,7 @@ TOO_MANY_REQUESTS = _kind("too-many-requests", 429, "Read rate limit exceeded")
 UPGRADE_REQUIRED = _kind("upgrade-required", 426, "Protocol upgrade required")
 HEADERS_TOO_LARGE = _kind("headers-too-large", 431, "The headers are too large")
 INTERNAL = _kind("internal-error", 500, "Internal server error")
+UNKNOWN_CODING = _kind("unknown-transfer-coding", 501, "The transfer coding is not supported")
 NOT_DONE = _kind("not-done", 503, "The request was not executed; it is safe to retry")
 NOT_READY = _kind("not-ready", 503, "The node is not ready")
 OUTCOME_UNKNOWN = _kind(

@@ -61,12 +61,13 @@ def internal_error() -> CompleteResponse:
     return CompleteResponse(problem.kind.status, _PROBLEM_LINES, problem.body())
 
 
-def final_response(problem: Problem, wall_clock_s: Callable[[], float] = time.time) -> bytes:
-    """Encode a complete error response with ``Connection: close``."""
+def final_response(problem: Problem, request: bytes, wall_clock_s: Callable[[], float] = time.time) -> bytes:
+    """Encode a complete error response with ``Connection: close``. ``request`` is as much of the request as has
+    arrived, which may be invalid. If it begins as a HEAD request, the body is omitted (RFC 9110, section 9.3.2)."""
     status, body = problem.kind.status, problem.body()
     own = header_lines(encoded([*problem.headers.items(), ("Connection", "close")]))
     head = status_line(status) + _PROBLEM_LINES + own + length_line(status, len(body)) + date_line(int(wall_clock_s()))
-    return b"%b\r\n%b" % (head, body)
+    return b"%b\r\n%b" % (head, b"" if request.lstrip().startswith(b"HEAD ") else body)
 
 
 def length_line(status: int, size_bytes: int) -> bytes:

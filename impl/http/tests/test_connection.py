@@ -1,5 +1,6 @@
 """One in-memory connection: the fast path, request bodies, streaming and invalid responses."""
 
+import json
 from contextlib import asynccontextmanager
 from itertools import pairwise
 from random import Random
@@ -330,3 +331,59 @@ async def test_an_application_learns_that_its_client_has_left(listens, autojump_
             with trio.fail_after(2):
                 await ended.wait()
     assert logged == []
+
+
+# --- rejections before there is a request ------------------------------------------------------------------------
+
+REJECTED = {
+    "no host": (b" / HTTP/1.1\r\n\r\n", 400),
+    "bare line feeds": (b" / HTTP/1.1\nHost: a\n\n", 400),
+    "bad chunk": (b" / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\nx\r\n", 400),
+    "long target": (b" /" + b"x" * 20_000, 414),
+    "long header": (b" / HTTP/1.1\r\nX: " + b"x" * 20_000, 431),
+    "unknown coding": (b" / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: gzip, chunked\r\n\r\n", 501),
+}
+
+
+async def assert_only_get_has_a_body(connect, rest, status, *, split=0):
+    """Send the same request with GET and with HEAD, pausing after ``split`` bytes, and read until the end."""
+    responses = []
+    for method in (b"GET", b"HEAD"):
+        stream = connect()
+        await stream.send_all(method[:split])
+        await trio.sleep(0.01)
+        await stream.send_all(method[split:] + rest)
+        head, _, body = b"".join([bytes(piece) async for piece in stream]).partition(b"\r\n\r\n")
+        responses.append(([line for line in head.split(b"\r\n") if not line.startswith(b"date:")], body))
+    (lines, body), to_head = responses
+    assert (int(lines[0].split()[1]), json.loads(body)["status"]) == (status, status)
+    assert to_head == (lines, b"")
+
+
+@pytest.mark.parametrize("split", [0, 2])
+@pytest.mark.parametrize("case", REJECTED)
+async def test_a_rejection_of_head_has_no_body(case, split, autojump_clock):
+    async with serving(echo) as connect:
+        await assert_only_get_has_a_body(lambda: connect().stream, *REJECTED[case], split=split)
+
+
+async def test_a_refusal_of_head_at_the_connection_limit_has_no_body(autojump_clock):
+    async def hang(scope, receive, send):
+        await trio.sleep_forever()
+
+    async with serving(hang, limits=Limits(connections_max=1)) as connect:
+        await connect().stream.send_all(request_bytes("GET", "/"))
+        await trio.sleep(0.01)
+        await assert_only_get_has_a_body(lambda: connect().stream, request_bytes("", "/"), 503)
+        assert (await connect().answer()).status == 503, "a client that sends nothing is told too"
+
+
+@pytest.mark.parametrize(
+    ("coding", "status"),
+    [("foo", 501), ("GZIP, Chunked", 501), ("chunked, gzip", 400), ("chunked, chunked", 400), ("", 400)],
+)
+async def test_an_unknown_transfer_coding_is_not_implemented_unless_the_framing_is_invalid(coding, status):
+    async with serving(echo) as connect:
+        assert (await connect().ask(request_bytes("PUT", "/", Transfer_Encoding=coding))).status == status
+        both = request_bytes("PUT", "/", Transfer_Encoding=coding, Content_Length="0")
+        assert (await connect().ask(both)).status == 400

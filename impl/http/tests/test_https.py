@@ -16,6 +16,7 @@ from impl.http.https import Https
 from impl.http.responses import CompleteResponse
 from impl.http.server import parse_bind, serve, serve_on
 from impl.http.tests.memory_net import MemoryListener, PlainClient, request_bytes
+from impl.http.tests.test_connection import assert_only_get_has_a_body
 from impl.runtime.limits import Limits
 from impl.transport.tls.streams import SecureStream
 from impl.transport.tls.tests.authority import authority, files
@@ -207,3 +208,8 @@ async def test_the_log_says_that_clients_refuse_the_certificate(tmp_path, autoju
                     await stranger.handshake()
                 await stranger.aclose()
     assert [(line["who"], line["reason"]) for line in said] == [("clients", "bad certificate")]
+
+
+async def test_the_rejection_of_a_plain_head_request_has_no_body(tmp_path, autojump_clock):
+    async with serving(tmp_path) as server:
+        await assert_only_get_has_a_body(server.connect, request_bytes("", "/"), 400)

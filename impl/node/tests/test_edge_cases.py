@@ -11,7 +11,7 @@ import trio
 import trio.testing
 from msgspec import structs
 
-from impl.chat.commands import CreateUser, ReadMessages, UserCreated
+from impl.chat.commands import CreateUser, ReadMessages, Rejected, UserCreated
 from impl.chat.snowflake import TIME_MAX_MS
 from impl.http.limits import PAGE_MAX_ITEMS, TEXT_MAX_CHARACTERS
 from impl.node.request_routing import RequestKind
@@ -55,7 +55,15 @@ async def test_a_reply_that_fits_no_frame_leaves_the_outcome_unknown(tmp_path, v
             await chat.send(chat.cluster.nodes[chat.followers[0]], "x")
 
 
-async def test_a_reply_of_another_release_leaves_the_outcome_unknown(tmp_path, virtual_clock):
+@pytest.mark.parametrize(
+    "odd",
+    [
+        msgspec.msgpack.encode([99, "a reply that this release does not know"]),
+        msgspec.msgpack.encode(Rejected("??", 0)).replace(b"??", b"\xff\xfe"),
+    ],
+    ids=["unknown tag", "invalid UTF-8"],
+)
+async def test_a_reply_of_another_release_leaves_the_outcome_unknown(tmp_path, virtual_clock, odd):
     async with chatting(tmp_path) as chat:
         cluster, follower = chat.cluster, chat.cluster.nodes[chat.followers[0]]
         ids = chat.leader_id, follower.config.node_id
@@ -70,7 +78,6 @@ async def test_a_reply_of_another_release_leaves_the_outcome_unknown(tmp_path, v
         async with trio.open_nursery() as nursery:
             nursery.start_soon(create)
             await trio.testing.wait_all_tasks_blocked()
-            odd = msgspec.msgpack.encode([99, "a reply that this release does not know"])
             await follower.raft.deliver(ForwardReply(0, *ids, follower.raft.run_id, forwards[0].request, "ok", odd))
 
 
