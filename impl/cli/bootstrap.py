@@ -9,6 +9,9 @@ exchanges handshakes with them, without an incarnation. Running nodes refuse it 
 - If *all* other initial members answer and none does, it is formatted as an initial member. A majority would not be
   enough: two nodes that lost their directories would form an empty cluster while the survivor is down.
 - Otherwise the node waits. Nothing is stored until it decides, and formatting is atomic, so it may crash at any time.
+
+``peers`` need not list the members that were added later, and a node that was added may have no ``peers`` at all. So a
+node listens for a while before it becomes an initial member, and without ``peers`` only node 1 becomes one.
 """
 
 from __future__ import annotations
@@ -32,7 +35,10 @@ from impl.storage.identity import FIRST_INCARNATION
 from impl.storage.initialization import check_formatted
 from impl.transport.framing import Hello, WireMessage
 from impl.transport.peer_tls import peer_security
-from impl.transport.tcp import Identity, NotAdmitted, TcpNetwork
+from impl.transport.tcp import RECONNECT_MAX_S, Identity, NotAdmitted, TcpNetwork
+
+LISTEN_S = 3 * RECONNECT_MAX_S
+"""The shortest wait before formatting as an initial member. Every running member dials at least twice in this time."""
 
 POLL_S = 0.05
 FIRST_REPORT_S = 3.0
@@ -52,6 +58,8 @@ def reason_to_join(config: NodeConfig, hello: Hello) -> str:
         return ""
     if any(pin.node_id == config.node_id for pin in hello.pins):
         return f"node {hello.source} knows an earlier data directory of this node, which is lost or not mounted"
+    if hello.source not in config.voters and not hello.configuration_index:
+        return ""  # it is waiting to be added, perhaps to the cluster that is just being formed
     if hello.incarnation != FIRST_INCARNATION or hello.configuration_index:
         return f"node {hello.source} shows that the cluster exists already"
     if hello.expects != FIRST_INCARNATION:
@@ -75,6 +83,8 @@ def awaited_members(config: NodeConfig, answers: Mapping[NodeId, Hello]) -> list
 
 async def ask_peers(config: NodeConfig) -> str:
     """Wait until the peers' answers allow a decision. Return the reason to join, or "" to be an initial member."""
+    if not config.peers and config.node_id != 1:
+        return "the option peers is empty; to start a new cluster instead, list this node there and empty data_dir"
     identity = Identity(config.cluster, config.node_id, "", config.reply_to)
     answers: dict[NodeId, Hello] = {}  # the latest of each node
     reason = ""
@@ -107,8 +117,9 @@ async def ask_peers(config: NodeConfig) -> str:
     report_at = trio.current_time() + FIRST_REPORT_S
     async with trio.open_nursery() as nursery:
         await nursery.start(network.run)
-        while not reason and (awaited := awaited_members(config, answers)):
-            if trio.current_time() >= report_at:
+        listen_until = trio.current_time() + LISTEN_S
+        while not reason and ((awaited := awaited_members(config, answers)) or trio.current_time() < listen_until):
+            if awaited and trio.current_time() >= report_at:
                 report_at += REPORT_INTERVAL_S
                 log.warning(
                     "the data directory is empty; waiting for initial members", peers=awaited, do=WAITING_ADVICE

@@ -1,5 +1,7 @@
 """``telegraft node --bootstrap`` formats an initial member only if no earlier directory of the node can have voted."""
 
+from random import Random
+
 import msgspec
 import pytest
 import trio
@@ -8,12 +10,18 @@ from harness.cluster.ports import free_ports
 from impl.cli import bootstrap
 from impl.cli.bootstrap import awaited_members, format_if_empty, reason_to_join
 from impl.cli.init import format_node
-from impl.runtime.config import NodeConfig
+from impl.runtime.config import NodeConfig, parse_address
 from impl.storage.disk import RealDisk
 from impl.storage.errors import LogDamaged, OrphanedNodeFiles, QuarantineInterrupted
 from impl.storage.identity import IDENTITY_DRAFT, IDENTITY_FILE, read_identity_file
 from impl.storage.peer_pins import Pin
 from impl.transport.framing import WIRE_VERSION, Hello
+from impl.transport.tcp import Identity, TcpNetwork
+
+
+@pytest.fixture(autouse=True)
+def no_listening(monkeypatch):
+    monkeypatch.setattr(bootstrap, "LISTEN_S", 0.0)
 
 
 def configs(folder, count=3):
@@ -44,7 +52,9 @@ def running(source, knows=(), **fields):
         pytest.param([running(2)], [3], id="the only witness may be down"),
         pytest.param([empty(2), running(3, [2])], [2], id="the only witness may be lost"),
         pytest.param([empty(2, expects=0), empty(3, expects=0)], [2, 3], id="an extra replica at the first start"),
+        pytest.param([running(2), running(4, incarnation=77, expects=0)], [3], id="an extra replica was faster"),
         pytest.param([running(2, [1])], "join", id="lost"),
+        pytest.param([running(4, configuration_index=9)], "join", id="a later member has never met it"),
         pytest.param([running(4, [1])], "join", id="known to a later member"),
         pytest.param([running(2, expects=0)], "join", id="an extra replica"),
         pytest.param([running(2, incarnation=77), running(3)], "join", id="a peer was replaced or restored"),
@@ -71,6 +81,32 @@ async def test_new_nodes_agree_over_the_network(tmp_path):
             for config in configs(tmp_path, 2):
                 nursery.start_soon(ask, config)
     assert reasons == {1: "", 2: ""}
+
+
+async def test_an_added_node_without_peers_forms_no_cluster_of_its_own(tmp_path):
+    config = configs(tmp_path, 4)[3].model_copy(update={"peers": {}})
+    await format_if_empty(config)
+    assert read_identity_file(RealDisk(), config.data_dir).identity.incarnation != 1
+
+
+async def test_a_sole_initial_member_hears_from_the_nodes_that_were_added_later(tmp_path, monkeypatch):
+    monkeypatch.setattr(bootstrap, "LISTEN_S", 60.0)
+    first, added = configs(tmp_path, 2)
+    member = TcpNetwork(
+        Identity("tea", 2, ""),
+        parse_address(added.peer),
+        {1: parse_address(first.peer)},
+        deliver=None,
+        on_loss=lambda _: None,
+        random=Random(1),
+        introduce=lambda _: running(2, [1], incarnation=77),
+    )
+    async with trio.open_nursery() as nursery:
+        await nursery.start(member.run)
+        await trio.sleep(0.2)  # its attempts to connect become less frequent
+        reason = await bootstrap.ask_peers(first.model_copy(update={"peers": {}}))
+        nursery.cancel_scope.cancel()
+    assert "node 2 knows an earlier data directory" in reason
 
 
 async def test_formatting_is_finished_after_a_crash_and_never_repeated(tmp_path):
