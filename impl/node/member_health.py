@@ -156,7 +156,7 @@ class HealthMonitor:
             self._log_changes(former, down)
         self._leader = core.leader
         self._reports, self._suspects = {}, set()
-        self._due_index = self._checked_index = 0
+        self._due_index = self._checked_index = core.commit_index  # or every member would be up to date at first
         self._next_check_s = -math.inf
 
     def _may_have_news(self, peer: NodeId) -> bool:

@@ -122,6 +122,25 @@ async def test_a_member_with_a_stalled_disk_is_lagging(tmp_path, virtual_clock):
         chat.cluster.machines[slow].disk_delay_s = 0.0
 
 
+async def test_a_lagging_member_does_not_look_healthy_to_a_new_leader(tmp_path, virtual_clock):
+    async with chatting(tmp_path) as chat:
+        slow, successor = chat.followers
+        chat.cluster.machines[slow].disk_delay_s = 0.3
+        chat.cluster.drop_messages_of(slow)
+        await chat.send(chat.leader, "missed")
+        await trio.sleep(3)
+        missed = chat.leader.status().commit_index
+        await chat.leader.transfer(successor, timeout_s=3)
+        leader = await chat.cluster.leader(among={successor})
+        chat.cluster.heal()
+        seen = set()
+        for _ in range(300):
+            await trio.sleep(0.01)
+            member = (await leader.cluster(timeout_s=1.0)).members[slow - 1]
+            seen.add((member.match_index < missed, member.health.state))
+        assert seen == {(True, "unreachable"), (True, "lagging"), (False, "healthy")}
+
+
 async def test_a_full_disk_is_reported(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         full = chat.followers[0]
