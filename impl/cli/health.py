@@ -79,25 +79,31 @@ async def _complete(
 ) -> Json:
     """Fill in what the leader's view lacks, or replace a missing one, from the nodes' statuses. Add the verdict."""
     statuses: Statuses = {}
+    silent: list[str] = []  # URLs that may belong to members that the view lacks
     if isinstance(view, OperatorError):
         await _survey(api, api.urls, statuses, step_s)
         await _survey(api, [url for one in _responding(statuses) for url in one.peers.values()], statuses, step_s)
         view = _view_from(statuses)
+        listed = {member["url"].rstrip("/") for member in view["members"]}
+        silent = [url for url in api.urls if url not in listed and isinstance(statuses[url], OperatorError)]
         for url, status in statuses.items():  # the node that was asked may be cut off from a working leader
             if isinstance(status, NodeStatus) and status.node_id == view["leader_id"]:
-                view = found if isinstance(found := await _view(api.at(url), ask, step_s), dict) else view
+                if isinstance(found := await _view(api.at(url), ask, step_s), dict):
+                    view, silent = found, []
                 break
     view["members"] = [UNKNOWN_HEALTH | member for member in view["members"]]
     unknown = [member for member in view["members"] if member["state"] == "unknown"]
-    if not statuses:
-        await _survey(api, [member["url"] for member in unknown], statuses, step_s)
+    if unknown and not statuses:
+        urls = [member["url"] for member in unknown]
+        await _survey(api, urls if all(urls) else [*urls, *api.urls], statuses, step_s)
     for member in unknown:
         member |= _health_from(statuses, member, view)
         if member["behind"] == 0 and member["state"] in ("unreachable", "no-leader"):
             member["behind"] = 1  # as a leader of this release reports it
     states = [(member["role"], member["state"]) for member in view["members"]]
     verdict = cluster_status(states, changing=view["changing"]) if view["leader_id"] else "unavailable"
-    return view | {"status": verdict, "detail": _detail(view, statuses)}
+    verdict = "degraded" if silent and verdict == "healthy" else verdict
+    return view | {"status": verdict, "detail": _detail(view, statuses, silent)}
 
 
 async def _survey(api: NodeApi, urls: Iterable[str], statuses: Statuses, timeout_s: float) -> None:
@@ -119,6 +125,7 @@ def _view_from(statuses: Statuses) -> Json:
     """Build a view from the node that claims to lead, or else from the one with the newest configuration."""
     found = {one.node_id: one for one in _responding(statuses) if one.membership in ("voter", "learner")}
     best = max(found.values(), key=lambda one: (one.role == "leader", one.configuration_index, one.term), default=None)
+    urls = {node_id: one.url for node_id, one in found.items()} | (best.peers if best else {})
     members = [
         {
             "node_id": node_id,
@@ -127,7 +134,7 @@ def _view_from(statuses: Statuses) -> Json:
             "role": found[node_id].membership if node_id in found else "unknown",
             **dict.fromkeys(("peer", "match_index", "behind")),
         }
-        for node_id, url in sorted(best.peers.items() if best else ())
+        for node_id, url in sorted(urls.items())
     ]
     shared = {name: getattr(best, name, None) for name in ("cluster", "configuration_index", "term", "commit_index")}
     leader_id = best.node_id if best and best.role == "leader" else 0
@@ -151,9 +158,10 @@ def _health_from(statuses: Statuses, member: Json, view: Json) -> Json:
     return {"state": state, "reachable": True, "applied_index": status.applied_index, "version": status.version or None}
 
 
-def _detail(view: Json, statuses: Statuses) -> str:
+def _detail(view: Json, statuses: Statuses, silent: list[str]) -> str:
     """Say what is wrong, with one line for each node that this machine cannot reach."""
     problems = [f"node {one['node_id']}: {one['state']}" for one in view["members"] if one["state"] != "healthy"]
+    problems += [f"{url}: unreachable" for url in silent]
     problems += ["a membership change is in progress"] * view["changing"]
     summary = ", ".join(problems) or f"node {view['leader_id']} leads, and every member is up to date"
     if not view["leader_id"]:

@@ -25,6 +25,7 @@ class Nodes:
         self.faults = {}  # node id -> "down", "hangs" or "cut off"
         self.heal_at_s = float("inf")
         self.is_old = self.needs_login = False
+        self.urls = URLS  # those that the nodes know of each other
         self.on_change = lambda node_id: httpx2.Response(200, json={})
         self.changes = []  # the nodes that received one
         self.now_s = 0.0
@@ -42,7 +43,8 @@ class Nodes:
         leader = min(URLS.keys() - self.faults.keys()) if len(self.faults) < 2 and node_id not in self.faults else 0
         if path == "/v1/status":
             own = {"node_id": node_id, "incarnation": "1", "role": "leader" if leader == node_id else "follower"}
-            shared = {"leader_id": leader, "peers": URLS, "membership": "voter", "applied_index": 9, "commit_index": 9}
+            own |= {"url": URLS[node_id], "peers": self.urls | {node_id: URLS[node_id]}}
+            shared = {"leader_id": leader, "membership": "voter", "applied_index": 9, "commit_index": 9}
             return httpx2.Response(200, json=msgspec.to_builtins(STATUS) | own | shared)
         if path == "/v1/cluster/health" and self.is_old:
             return httpx2.Response(404, json={"detail": "no such path"})
@@ -58,7 +60,8 @@ class Nodes:
         return httpx2.Response(200, json=shared | {"configuration_term": 0, "leader_id": leader, "members": members})
 
     def member(self, node_id):
-        member = {"node_id": node_id, "incarnation": "1", "peer": "", "url": URLS[node_id], "role": "voter"}
+        url = self.urls.get(node_id, "")
+        member = {"node_id": node_id, "incarnation": "1", "peer": "", "url": url, "role": "voter"}
         down = {"state": "unreachable", "reachable": False, "last_contact_ms": 30_000, "behind": 1}
         health = HEALTH | (down if node_id in self.faults else {})
         return member | {"match_index": 9, "behind": 0} | ({} if self.is_old else health)
@@ -103,6 +106,15 @@ def test_the_exit_code_tells_the_health(nodes, release, needs_login, faults, cod
     result = run("cluster health")
     assert result.exit_code == code
     assert {0: "healthy: ", 1: "degraded: node 3: unreachable", 3: "unavailable: no "}[code] in result.stdout
+
+
+@pytest.mark.parametrize("needs_login", [False, True])
+@pytest.mark.parametrize(("faults", "code"), [({}, 0), ({3: "down"}, 1), ({3: "cut off"}, 1)])
+def test_the_given_urls_stand_in_for_those_that_an_earlier_release_does_not_know(nodes, needs_login, faults, code):
+    nodes.urls, nodes.is_old, nodes.needs_login, nodes.faults = {}, True, needs_login, faults
+    result = run(f"cluster health --cluster {','.join(URLS.values())}")
+    assert result.exit_code == code
+    assert ("every member is up to date" in result.stdout) == (not faults)
 
 
 def test_asking_a_partitioned_node_still_finds_the_leader(nodes):
