@@ -10,6 +10,7 @@ Proxy settings in the environment are ignored.
 from __future__ import annotations
 
 import os
+import re
 import socket
 import ssl
 from typing import TypeVar
@@ -33,6 +34,14 @@ decode_status = msgspec.json.Decoder(NodeStatus, strict=False).decode  # 64-bit 
 
 CA_VARIABLE = "TELEGRAFT_CA"
 CERTIFICATE_VARIABLE = "TELEGRAFT_CLIENT_CERTIFICATE"
+
+USE_HTTPS = "This port requires HTTPS, but the request used plain HTTP: use https:// in the URL."
+
+_PLAIN_HTTP_REJECTION = re.compile(
+    rb'"detail": "This port requires HTTPS'  # a node
+    rb"|<title>400 The plain HTTP request was sent to HTTPS port"  # nginx
+    rb"|^Client sent an HTTP request to an HTTPS server"  # proxies written in Go
+)
 
 CERTIFICATE_ADVICE = {
     9: "check the clocks of this machine and of the CA",  # not yet valid
@@ -94,6 +103,12 @@ def describe_tls_failure(error: BaseException) -> str:
         advice = CERTIFICATE_ADVICE.get(cause.verify_code, f"set {CA_VARIABLE} to the file of its CA")
         return f"its certificate was rejected ({describe_ssl_error(cause)}): {advice}"
     return f"the TLS handshake failed ({describe_ssl_error(cause)}): use http:// for a node without a certificate"
+
+
+def needs_https(status: int, body: bytes) -> bool:
+    """Return whether this response rejects plain HTTP at an HTTPS port. No status code says so, so it is recognized
+    by the message."""
+    return status == 400 and _PLAIN_HTTP_REJECTION.search(body) is not None
 
 
 class Transport(httpx2.AsyncBaseTransport):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from impl.client.outcomes import Attempt
 
 VAGUE_REASONS = ("failed", "connection-lost", "unreachable", "timeout")
@@ -19,6 +21,10 @@ class Failures:
         If it then timed out, that says nothing about the node, and an earlier cause is kept."""
         if not (is_cut_short and attempt.timed_out and url in self._by_url):
             self._by_url[url] = attempt
+
+    def need_https(self, urls: Iterable[str]) -> bool:
+        """Return whether all these URLs use plain HTTP at an HTTPS port, so that no retry can succeed."""
+        return all(url in self._by_url and self._by_url[url].needs_https for url in urls)
 
     @property
     def reason(self) -> str:

@@ -10,7 +10,8 @@ with one of:
 * ``NotDone``: the deadline passed and no attempt had an effect. A failed query always ends this way;
 * ``OutcomeUnknown``: the deadline passed and an attempt of a write may have had an effect, or may still have one. Also
   if a retry is rejected in a way that does not show whether such an attempt had one (see ``hides_outcome``);
-* ``RequestInvalid``: the server refused the request as invalid, for example because a text is too long.
+* ``RequestInvalid``: the server refused the request as invalid, for example because a text is too long, or
+  every URL uses plain HTTP at an HTTPS port.
 
 *Rate limits.* After a 429 the client waits for ``Retry-After`` and retries the same node, or fails at once if that
 would exceed the deadline. It ignores the header on a 503, because the header counts whole seconds and an election takes
@@ -270,7 +271,10 @@ class RetryingClient:
                 return (attempt._replace(follows_unknown=True) if maybe_applied else attempt), attempts, node
             failures = failures or Failures()
             failures.add(target, attempt, is_cut_short=left_s < self._attempt_timeout_s)
-            if is_hidden or attempt.outcome is AttemptOutcome.INVALID:
+            is_invalid = attempt.outcome is AttemptOutcome.INVALID or failures.need_https(
+                [only] if only else nodes.urls
+            )
+            if is_hidden or is_invalid:
                 break
             maybe_applied = maybe_applied or attempt.outcome is AttemptOutcome.UNKNOWN
             if attempt.wait_s:
@@ -290,7 +294,7 @@ class RetryingClient:
         summary = f"{attempts} attempt{'s' if attempts > 1 else ''} in {taken_s:g} s; last error: {failures}"
         if maybe_applied:
             raise OutcomeUnknown(summary, attempts=attempts, node=node)
-        if attempt.outcome is AttemptOutcome.INVALID:
+        if is_invalid:
             raise RequestInvalid(attempt.status, attempt.problem or {}, attempts=attempts, node=node)
         reason = attempt.reason if attempt.wait_s else failures.reason
         raise NotDone(reason, summary, attempts=attempts, node=node, wait_s=attempt.wait_s)

@@ -178,9 +178,9 @@ class Events(trio.abc.AsyncResource):
             self._set_link("")
             if isinstance(attempt.value, Rejected):
                 raise RequestRejected(attempt.value, attempts=attempts, node=0, detail=attempt.detail)
-            if attempt.outcome is AttemptOutcome.INVALID:
-                raise RequestInvalid(attempt.status, attempt.problem or {}, attempts=attempts, node=0)
             failures.add(url, attempt)
+            if attempt.outcome is AttemptOutcome.INVALID or failures.need_https(source.urls):
+                raise RequestInvalid(attempt.status, attempt.problem or {}, attempts=attempts, node=0)
             if not await source.pause(attempts, deadline):
                 detail = f"no node opened a stream within {source.timeout_s:g} s; last error: {failures}"
                 raise NotDone(failures.reason, detail, attempts=attempts, node=0)

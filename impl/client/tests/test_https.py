@@ -13,6 +13,7 @@ from impl.api.tests.fake_service import STATUS, FakeService
 from impl.client import outcomes
 from impl.client.client import Client
 from impl.client.connections import CA_VARIABLE, CERTIFICATE_VARIABLE, open_http
+from impl.client.errors import NotDone, RequestInvalid
 from impl.client.operator import NodeApi, OperatorError
 from impl.client.tests.addresses import refusing_address
 from impl.http.https import Https
@@ -80,3 +81,58 @@ async def test_a_file_that_cannot_be_used_is_named(tmp_path, monkeypatch):
         async with open_http(10.0) as http:
             with pytest.raises(CertificateUnusable, match=r"absent\.pem cannot be used for HTTPS: No such file"):
                 await NodeApi(f"https://{address}", http).status()
+
+
+@pytest.fixture
+async def urls(made, monkeypatch):
+    """The plain and the correct URL of one HTTPS server."""
+    monkeypatch.setenv(CA_VARIABLE, str(made.ca))
+    async with serving(Https(made, allow_plain=False)) as address:
+        yield f"http://{address}", f"https://{address}"
+
+
+async def test_a_plain_url_at_an_https_port_is_passed_over(urls):
+    async with Client(urls) as client:
+        assert await client.status() == STATUS
+        assert client.statistics().attempts == 2
+    async with open_http(10.0) as http:
+        assert await NodeApi(urls, http).status() == STATUS
+
+
+NGINX_PAGE = b"<html><head><title>400 The plain HTTP request was sent to HTTPS port</title></head></html>"
+
+
+def behind_nginx(request):
+    if request.url.host == "down":
+        raise httpx2.ConnectError("refused")
+    return httpx2.Response(400, content=NGINX_PAGE)
+
+
+async def subscribe(client):
+    async with client.events() as events:
+        await events.begin()
+
+
+CALLS = pytest.mark.parametrize(
+    "call", [Client.status, lambda client: client.send(1, "x"), subscribe], ids=["read", "write", "stream"]
+)
+
+
+@CALLS
+async def test_a_call_fails_at_once_if_every_url_needs_https(urls, call):
+    async with Client(urls[:1], user_id=7) as client:
+        with pytest.raises(RequestInvalid, match="use https://") as caught:
+            await call(client)
+    assert (caught.value.status, caught.value.attempts) == (400, 1)
+
+
+@CALLS
+async def test_a_plain_url_is_named_among_other_causes(call, autojump_clock):
+    transport = httpx2.MockTransport(behind_nginx)
+    async with Client(["http://a", "http://down"], user_id=7, transport=transport) as client:
+        with pytest.raises(NotDone, match=r"use https:// in the URL \(at http://a\); .* \(at http://down\)"):
+            await call(client)
+    async with Client(["http://a", "http://b"], user_id=7, transport=transport) as client:
+        with pytest.raises(RequestInvalid, match="use https://") as caught:
+            await call(client)
+    assert caught.value.attempts == 2
