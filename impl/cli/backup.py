@@ -27,6 +27,7 @@ from impl.chat.store.database import StateUnusable, check_sqlite_version
 from impl.chat.store.logical_state import UnusableEntry
 from impl.chat.store.snapshots import SnapshotUnusable
 from impl.cli.options import operate
+from impl.cli.path_limits import check_path_length
 from impl.cli.stored_log import StoredLog, running_plugin
 from impl.client.operator import NodeApi, OperatorError, error_from_response
 from impl.http import header_formats
@@ -170,10 +171,11 @@ def save(config: NodeConfig, file: Path, report: Report = lambda _: None) -> Sna
     """Write the state at the end of a stopped node's log to a new snapshot file, leaving no file on error.
 
     Unlike an online backup, which needs a quorum to verify the operator's token, this works without one. It only reads
-    the data directory. Raises ``CannotSave``, ``StorageError``, ``StateUnusable`` and ``OSError``.
+    the data directory. Raises ``CannotSave``, ``ConfigError``, ``StorageError``, ``StateUnusable`` and ``OSError``.
     """
     check_sqlite_version()
     disk, directory = RealDisk(), config.data_dir
+    check_path_length(directory)
     identity = check_owner(disk, config)
     with ExitStack() as stack:
         stack.callback(lock_directory(disk, directory).release)

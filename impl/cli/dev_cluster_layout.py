@@ -8,6 +8,7 @@ authoritative and conflicting options are rejected.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -16,6 +17,7 @@ from typing import Any
 import tomli_w
 
 from impl.cli.init import format_node
+from impl.cli.path_limits import check_path_length
 from impl.runtime.config import NodeConfig, load_config, parse_address
 from impl.runtime.port_conflicts import TIME_WAIT_MESSAGE, ephemeral_ports, port_conflict
 from impl.storage.identity import IDENTITY_FILE
@@ -72,12 +74,13 @@ def bootstrap(
     state_machine: Path | None = None,
 ) -> None:
     """Bootstrap a new cluster: check the ports, then create certificates (with ``tls``), configurations and data
-    directories. Raises ``ClusterError`` and ``StorageError``."""
+    directories. Raises ``ClusterError``, ``ConfigError`` and ``StorageError``."""
     configs = {
         node_id: node_config(node_id, nodes, http_port, peer_port, tls=tls, state_machine=state_machine)
         for node_id in range(1, nodes + 1)
     }
     check_ports(configs, http_port, peer_port)
+    check_path_length(node_folder(data_dir, nodes) / configs[nodes]["data_dir"])
     if tls:
         _certify(data_dir / CERTIFICATES, nodes)
     for node_id, config in configs.items():
@@ -202,8 +205,8 @@ def lost_data_advice(node_id: int, configs: Mapping[int, NodeConfig]) -> str:
         f"its data in {config.data_dir} is gone, and {file} shows that it has run before. It is not formatted again: a "
         "node that has lost its log could make the cluster lose acknowledged messages. If the data is elsewhere (an "
         "unmounted disk?), restore it. If it is lost, replace the node while the others run:\n"
-        f"  telegraft member remove {node_id} --cluster {other}\n"
-        f"  telegraft init --join --config {file}\n"
-        f"  telegraft node --config {file}\n"
-        f"  telegraft member add {config.url} --cluster {other}"
+        f"  telegraft member remove {node_id} --cluster {shlex.quote(other)}\n"
+        f"  telegraft init --join --config {shlex.quote(str(file))}\n"
+        f"  telegraft node --config {shlex.quote(str(file))}\n"
+        f"  telegraft member add {shlex.quote(config.url)} --cluster {shlex.quote(other)}"
     )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from impl.cli.path_limits import check_path_length
 from impl.raft.configuration import initial_configuration
 from impl.raft.messages import Base
 from impl.runtime.config import ConfigError, NodeConfig, load_config
@@ -16,18 +17,28 @@ from impl.storage.initialization import format_directory
 from impl.transport.peer_tls import check_cluster_name
 
 
+def check_name(config: NodeConfig, *, join: bool) -> None:
+    """Raise ``ConfigError`` unless a new data directory may have this cluster name.
+
+    A node that joins without TLS may have any name, because an existing cluster may be older than the rule.
+    """
+    if not join or config.peer_certificate is not None:
+        check_cluster_name(config.cluster)
+
+
 def format_node(config: NodeConfig, *, join: bool, segment_bytes: int = DEFAULT_LIMITS.segment_bytes) -> str:
     """Format a data directory for an initial member or, with ``join``, for a node to be added later.
 
     ``segment_bytes`` is the size of the first log segment. Returns a message for the operator. Raises ``StorageError``,
-    and ``ConfigError`` for the name of a new cluster.
+    and ``ConfigError`` for the cluster's name or the directory's path.
     """
+    check_name(config, join=join)
+    check_path_length(config.data_dir)
     if join:
         owner = Identity(config.cluster, config.node_id, incarnation=new_incarnation())
         base = Base()
         advice = "start it, then add it: telegraft member add --cluster URL-OF-ANY-MEMBER URL-OF-THIS-NODE"
     else:
-        check_cluster_name(config.cluster)
         owner = Identity(config.cluster, config.node_id)
         base = Base(configuration=initial_configuration(config.voters))
         others = ", ".join(str(voter) for voter in config.voters if voter != config.node_id)

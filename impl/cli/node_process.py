@@ -11,6 +11,7 @@ from __future__ import annotations
 import gc
 import json
 import os
+import shlex
 import signal
 import sqlite3
 from functools import partial
@@ -28,6 +29,7 @@ from impl.chat.store.database import StateUnusable
 from impl.chat.store.logical_state import UnusableEntry
 from impl.chat.store.snapshots import SnapshotUnusable
 from impl.cli.bootstrap import format_if_empty
+from impl.cli.path_limits import check_paths, long_path_problem
 from impl.http.asgi import LazyApplication
 from impl.http.counters import HttpCounters
 from impl.http.https import Https
@@ -150,7 +152,8 @@ def warn_if_waiting(node: ChatNode) -> None:
         log.warning(
             "this node is not a member yet",
             do=f"if it lost its data, run `telegraft member remove {node.config.node_id}` first; then run `telegraft "
-            f"member add {node.config.url}`. Send both to a member. If a majority lost its data, see docs/recovery.md",
+            f"member add {shlex.quote(node.config.url)}`. Send both to a member. If a majority lost its data, see "
+            "docs/recovery.md",
         )
 
 
@@ -272,7 +275,10 @@ def main(
     configure_logging()
     try:
         config = load_config(config_path)
+        check_paths(config)
         structlog.contextvars.bind_contextvars(node=config.node_id)
+        if problem := long_path_problem(config.data_dir):
+            log.warning("search and the installation of snapshots may fail", why=problem)
         raise_open_file_limit()
         warn_about_slow_checksums()
         warn_about_plaintext(config)

@@ -26,6 +26,7 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import Origin, StateUnusable, check_sqlite_version, mark_format_2
 from impl.chat.store.epochs import Epoch, save_epoch
 from impl.chat.store.snapshots import SnapshotUnusable, place_database, prepare_state, rename_cluster
+from impl.cli.path_limits import check_path_length
 from impl.raft.configuration import initial_configuration
 from impl.raft.messages import Base, Configuration, HardState, NodeId
 from impl.runtime.config import ConfigError, NodeConfig, load_config
@@ -70,6 +71,7 @@ def restore(config: NodeConfig, backup: Path, *, same_name: bool = False) -> Hea
         check_cluster_name(config.cluster)
     check_certificate(config, header.cluster)
     target = config.data_dir
+    check_path_length(target)
     configuration = members_of(config, backup)
     member = configuration.member(config.node_id)
     assert member is not None

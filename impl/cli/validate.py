@@ -5,16 +5,19 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
+from impl.cli.init import check_name
 from impl.cli.node_process import OPERATOR_ERRORS, https
+from impl.cli.path_limits import check_paths
 from impl.client.operator import InvalidUrl, is_url_of_a_node
 from impl.node.data_directory import check_owner
 from impl.runtime.config import ConfigError, NodeConfig, load_config
 from impl.runtime.output import print_error, print_result
 from impl.storage.disk import RealDisk
 from impl.storage.errors import NotFormatted, QuarantineInterrupted
-from impl.transport.peer_tls import check_cluster_name, peer_security
+from impl.transport.peer_tls import peer_security
 
 
 def _check_https(config: NodeConfig) -> None:
@@ -42,8 +45,8 @@ def _check_state_machine(config: NodeConfig) -> None:
         raise ConfigError(f"state_machine: {config.state_machine} is not a file: set it to the program's path")
 
 
-def _check_data_directory(config: NodeConfig) -> None:
-    """Accept a directory that belongs to this node, or that is yet to be formatted."""
+def _check_data_directory(config: NodeConfig, *, join: bool) -> None:
+    """Accept a directory that belongs to this node, or that ``telegraft init`` would format."""
     existing = next(path for path in (config.data_dir, *config.data_dir.absolute().parents) if os.path.exists(path))
     if not (existing.is_dir() and os.access(existing, os.W_OK | os.X_OK)):
         raise ConfigError(
@@ -55,7 +58,8 @@ def _check_data_directory(config: NodeConfig) -> None:
     except QuarantineInterrupted:
         raise
     except NotFormatted:
-        check_cluster_name(config.cluster)
+        if config.peer_certificate is None:  # otherwise ``peer_security`` has checked the name
+            check_name(config, join=join)
 
 
 CHECKS: tuple[Callable[[NodeConfig], object], ...] = (
@@ -64,18 +68,19 @@ CHECKS: tuple[Callable[[NodeConfig], object], ...] = (
     _check_urls,
     _check_peers,
     _check_state_machine,
-    _check_data_directory,
+    check_paths,
 )
 
 
-def main(config_path: Path | None) -> int:
+def main(config_path: Path | None, *, join: bool = False) -> int:
     """Run ``telegraft validate`` and return the exit status."""
     try:
         config = load_config(config_path)
     except ConfigError as error:
         return print_error(error)
     status = 0
-    for check in CHECKS:
+    checks: list[Callable[[NodeConfig], object]] = [*CHECKS, partial(_check_data_directory, join=join)]
+    for check in checks:
         try:
             check(config)
         except OPERATOR_ERRORS as error:

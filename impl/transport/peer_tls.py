@@ -51,7 +51,8 @@ def check_cluster_name(cluster: str) -> None:
         raise ConfigError(
             f"the cluster name {cluster!r} cannot be part of a TLS certificate: each part between dots needs 1 to "
             f"{MAX_LABEL_CHARACTERS} letters, digits, '_' or '-'. Choose another name; to rename an existing cluster, "
-            "restore its backup under the new name"
+            "restore its backup under the new name. Only a node that joins an existing cluster without TLS (--join) "
+            "may keep this name"
         )
 
 

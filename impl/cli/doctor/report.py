@@ -9,6 +9,7 @@ import msgspec
 
 from impl.chat.store.database import StateUnusable, check_sqlite_version
 from impl.cli.doctor.inspection import CertificateReport, Report, Verdict, examine
+from impl.cli.path_limits import check_path_length
 from impl.raft.messages import Configuration
 from impl.runtime.checksum import SLOW_CHECKSUM_ADVICE, slow_checksum_warning
 from impl.runtime.config import ConfigError, is_configured_by_environment, is_reachable, load_config
@@ -146,6 +147,7 @@ def main(
         if problem := slow_checksum_warning():
             print_error(f"{problem}, and so is this inspection: {SLOW_CHECKSUM_ADVICE}.")
         directory = directory or load_config(config).data_dir
+        check_path_length(directory)
         if aside:
             return _set_aside(directory)
         loaded = load_config(config) if config is not None or is_configured_by_environment() else None

@@ -1,16 +1,23 @@
 """``telegraft validate``, and the commands that take a node's configuration from the environment alone."""
 
 import os
+import shutil
 import subprocess
 import sys
+from pathlib import Path
 
 import httpx2
 import pytest
 from typer.testing import CliRunner
 
 from impl.cli.app import app
+from impl.cli.dev_cluster_layout import bootstrap
 from impl.client.connections import Transport
+from impl.runtime.config import ConfigError
 from impl.transport.tls.tests.authority import YESTERDAY, files_of_node
+
+BACKUP = Path(__file__).parents[3] / "harness" / "tests" / "released" / "format_1" / "chat.backup"
+DATA_DIR_MAX_BYTES = 480
 
 
 @pytest.fixture
@@ -62,6 +69,7 @@ def test_validation_reports_every_problem(telegraft, tmp_path):
         ({"peers": '{"2": "http://b:1"}'}, "is a URL"),
         ({"peers": '{"2": "b:1", "3": "b:1"}'}, "nodes 2 and 3 are both at b:1"),
         ({"peers": '{"2": "127.0.0.1:2"}'}, "nodes 1 and 2 are both at"),
+        ({"data_dir": "x" * 100, "chat_process": "separate"}, "a socket's path may have only"),
         ({"data_dir": f"{__file__}/data"}, f"{__file__} is not a directory"),
     ],
 )
@@ -113,3 +121,41 @@ def test_a_path_that_the_system_cannot_take_is_refused(tmp_path, folder, words):
     command = [sys.executable, "-P", "-m", "impl", "validate", "--config", file]
     done = subprocess.run(command, env=ascii_locale, capture_output=True, text=True, check=False)
     assert (done.returncode, words in done.stderr) == (2, True), done.stderr
+
+
+def path_of_length(folder, size_bytes):
+    """Return a path under ``folder`` with this length in bytes, and fewer characters."""
+    path = folder.resolve()
+    while (left := size_bytes - len(os.fsencode(path)) - 1) > 200:
+        path /= "é" * 50
+    return path / ("x" * left)
+
+
+@pytest.mark.parametrize("command", ["validate", "init", "init --join", f"restore {BACKUP.name}"])
+def test_a_new_data_directory_must_have_a_path_that_sqlite_can_open(telegraft, tmp_path, command):
+    shutil.copy(BACKUP, tmp_path)
+    for size_bytes in (DATA_DIR_MAX_BYTES + 1, 650):
+        code, output = telegraft(command, data_dir=path_of_length(tmp_path, size_bytes))
+        assert (code, f"{size_bytes} bytes" in output, "SQLite" in output) == (2, True, True), output
+    assert os.listdir(tmp_path) == [BACKUP.name]
+    assert telegraft(command, data_dir=path_of_length(tmp_path, DATA_DIR_MAX_BYTES))[0] == 0
+
+
+def test_a_data_directory_that_was_moved_to_a_long_path_is_not_called_damaged(telegraft, tmp_path, monkeypatch):
+    monkeypatch.setattr("impl.cli.node_process.configure_logging", lambda: None)
+    assert telegraft(f"restore {shutil.copy(BACKUP, '.')}")[0] == 0
+    os.renames("data", moved := path_of_length(tmp_path, 650))
+    os.symlink(moved, "data")  # SQLite resolves it
+    for command in ("validate", "node", "doctor", "backup new.backup --offline"):
+        code, output = telegraft(command)
+        assert (code != 0, "SQLite" in output, "shorter path" in output) == (True, True, True), (command, output)
+        assert "rebuilds" not in output
+    os.renames(moved, barely := path_of_length(tmp_path / "other", DATA_DIR_MAX_BYTES + 5))
+    assert telegraft("validate", data_dir=barely)[0] == telegraft("doctor", data_dir=barely)[0] == 0
+
+
+def test_a_local_cluster_creates_nothing_at_a_path_that_is_too_long(tmp_path, monkeypatch):
+    monkeypatch.setattr("impl.cli.dev_cluster_layout.check_ports", lambda *_: None)
+    with pytest.raises(ConfigError, match="SQLite"):
+        bootstrap(path_of_length(tmp_path, DATA_DIR_MAX_BYTES - 5), 3, 1, 11)
+    assert os.listdir(tmp_path) == []
