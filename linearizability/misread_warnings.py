@@ -6,6 +6,7 @@ cannot be trusted, the history is rejected; otherwise the result gets a warning.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
@@ -85,7 +86,7 @@ def missing_partition(model: Model[Any], operations: Sequence[Operation]) -> His
         return None
     return HistoryError(
         f"{_request(evidence)}: every request seems to have a key, but the model {model.name} is a single object",
-        advice=f"Use --partition {fields.pop()} to check each key separately",
+        advice=f"Use --partition {shlex.quote(fields.pop())} to check each key separately",
     )
 
 

@@ -7,6 +7,7 @@ usage errors. The benchmarks are imported on demand, so that ``--help`` is fast.
 from __future__ import annotations
 
 import enum
+import shlex
 import sqlite3
 import sys
 import tempfile
@@ -186,7 +187,8 @@ def check_short_load(urls: Sequence[str]) -> HistoryCheck:
     if judgement.verdict == "valid":
         history.unlink()
     else:
-        log(f"{judgement.verdict}: inspect the history with `telegraft check {history} --model chat`")
+        command = f"telegraft check {shlex.quote(str(history))} --model chat"
+        log(f"{judgement.verdict}: inspect the history with `{command}`")
     return judgement
 
 

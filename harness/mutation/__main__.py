@@ -10,6 +10,7 @@ import difflib
 import math
 import os
 import random
+import shlex
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -53,7 +54,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         drawn = [(path, mutant) for path in paths for mutant in all_mutants(root, path) if mutant.id in options.only]
     else:
         seed = random.SystemRandom().randrange(1_000_000) if options.seed is None else options.seed
-        print(f"--seed {seed} --changes {options.changes} {' '.join(paths)}", flush=True)
+        print(f"--seed {seed} --changes {options.changes} {shlex.join(paths)}", flush=True)
         drawn = draw(root, paths, seed, options.changes)
     if not drawn:
         parser.error("no mutants match the given paths and ids")
@@ -97,7 +98,7 @@ def survivor(trial: Trial) -> str:
     mutant = trial.mutant
     return (
         f"\n{mutant.path}:{mutant.line} in {mutant.where or 'the module'}: {trial.note}\n{diff(mutant)}"
-        f"to retest: python -m harness.mutation --only {mutant.id} {mutant.path}"
+        f"to retest: python -m harness.mutation --only {mutant.id} {shlex.quote(str(mutant.path))}"
     )
 
 

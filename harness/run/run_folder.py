@@ -78,11 +78,12 @@ def create(out: Path, params: RunParams, schedule: Schedule, now: datetime | Non
     path = folder.path
     (path / "nodes").mkdir()
     replay = replay_command(folder, params, schedule)
+    partition = f" --partition {shlex.quote(params.partition_by)}" if params.partition_by else ""
     (path / "replay.txt").write_text(
         f"{replay}\n\n"
         f"This command repeats the run with the same fault schedule and client choices; process\n"
         f"timing differs. To check the recorded history again: telegraft check {shlex.quote(str(folder.history))} "
-        f"--model {params.model_name}{f' --partition {params.partition_by}' if params.partition_by else ''}\n"
+        f"--model {shlex.quote(params.model_name)}{partition}\n"
     )
     environment = {
         "telegraft": metadata.version("telegraft"),

@@ -14,13 +14,16 @@ from impl.runtime.output import OUT
 
 DEFAULT_USERNAME = "ann"
 
+_PLAIN_LINK = re.compile(r"[\w:/.#-]+")
+"""A link that needs no quotes: ``#`` begins a comment only at the start of a word."""
+
 
 def connection_instructions(link: str) -> str:
     """Return instructions for opening a chat link or node URL, with each item to copy on its own line."""
     option = "--join" if "#" in link else "--cluster"
     return (
         f"Open this link in a browser\n{link}\nor run this in another terminal\n"
-        f"{program()} chat {username()} {option} {link}"
+        f"{program()} chat {username()} {option} {link if _PLAIN_LINK.fullmatch(link) else shlex.quote(link)}"
     )
 
 

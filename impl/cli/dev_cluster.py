@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 import signal
 import sys
 from collections.abc import Mapping
@@ -75,7 +76,7 @@ async def _keep_running(
     worked = False
     reported = ""  # the last reported exit reason; cleared when the node becomes ready
     config_file, log = folder / "node.toml", folder / "node.log"
-    start_command = f"telegraft node --config {config_file}"
+    start_command = f"telegraft node --config {shlex.quote(str(config_file))}"
     environment = {**os.environ, "TELEGRAFT_TRACE_FILE": str((folder / TRACE).resolve())} if trace else None
     while True:
         await _until_ports_are_free(configs[node_id], hints)
@@ -177,7 +178,8 @@ async def run(
     OUT.write_line(f"{nodes} nodes, data in {data_dir}; Ctrl-C stops them")
     if tls:
         url, authority = next(iter(configs.values())).url, (data_dir / CERTIFICATES / "ca.pem").resolve()
-        OUT.write_line(f"for commands and clients: export {URL_VARIABLE}={url} TELEGRAFT_CA={authority}")
+        export = f"export {URL_VARIABLE}={shlex.quote(url)} TELEGRAFT_CA={shlex.quote(str(authority))}"
+        OUT.write_line(f"for commands and clients: {export}")
         OUT.write_line("browsers warn about the nodes' certificates until they trust that CA")
     if warning := ephemeral_port_warning(configs):
         OUT.write_line(warning)

@@ -11,6 +11,7 @@ two in one change. Adding an existing member only updates its address.
 from __future__ import annotations
 
 import math
+import shlex
 from collections import defaultdict
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -269,7 +270,7 @@ class ClusterAdmin:
             raise OperatorError(
                 f"the process that runs as node {node_id} has another data directory (incarnation {running}) than the "
                 f"member (incarnation {member['incarnation']}), and does not count for it: telegraft member remove "
-                f"{node_id}, then telegraft member add {member['url']}"
+                f"{node_id}, then telegraft member add {shlex.quote(member['url'])}"
             )
 
 

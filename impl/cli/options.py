@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import sys
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
@@ -92,7 +93,7 @@ def operate(
     except OperatorError as error:
         words = str(error)
         if error.reason in NO_SESSION:
-            named = "" if urls == [DEFAULT_CLUSTER] else f" --cluster {','.join(urls)}"
+            named = "" if urls == [DEFAULT_CLUSTER] else f" --cluster {shlex.quote(','.join(urls))}"
             words = f"{NO_SESSION[error.reason]}: export {TOKEN_VARIABLE}=$(telegraft auth log-in USERNAME{named})"
         elif urls == [DEFAULT_CLUSTER]:
             words += f". The default node is {DEFAULT_CLUSTER}; use `--cluster URL` to choose another"

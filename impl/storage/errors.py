@@ -7,6 +7,7 @@
 from __future__ import annotations
 
 import errno
+import shlex
 from pathlib import Path
 
 NO_SPACE_ERRNOS = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
@@ -154,8 +155,8 @@ class QuarantineInterrupted(NotFormatted):
         StorageError.__init__(
             self,
             f"the files of {directory} were set aside in {folder}, but it was not formatted again. To finish, run "
-            f"`telegraft doctor {directory} --set-aside`. Do not format it as an initial member: this node has run "
-            "before, and the cluster could lose acknowledged entries.",
+            f"`telegraft doctor {shlex.quote(str(directory))} --set-aside`. Do not format it as an initial member: "
+            "this node has run before, and the cluster could lose acknowledged entries.",
         )
         self.folder = folder
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 import sys
 from pathlib import Path as File
 from typing import Annotated, Any, Literal
@@ -124,7 +125,7 @@ def report_counterexample(
     elif problem := write_file(save, contents):
         problems.append(problem)
     else:
-        lines.append(f"The path is in {save}: telegraft model replay {save}")
+        lines.append(f"The path is in {save}: telegraft model replay {shlex.quote(str(save))}")
     return lines, problems
 
 

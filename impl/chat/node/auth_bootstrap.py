@@ -18,6 +18,7 @@ unknown entries. A new cluster with such members remains a development cluster u
 from __future__ import annotations
 
 import math
+import shlex
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
@@ -163,7 +164,7 @@ class AuthBootstrap:
             log.warning(
                 "login is required; create the first administrator",
                 do=f"telegraft auth register NAME; export TELEGRAFT_TOKEN=$(telegraft auth log-in NAME); "
-                f"telegraft auth claim {self._file}",
+                f"telegraft auth claim {shlex.quote(str(self._file))}",
             )
         if self.refuses_users():
             log.error(EXPOSED_PROBLEM, do=EXPOSED_REMEDY)

@@ -11,6 +11,7 @@ startup, or replace it with a received snapshot.
 from __future__ import annotations
 
 import os
+import shlex
 import socket
 import sqlite3
 import subprocess
@@ -84,7 +85,7 @@ class Process:
                 self._start()
             elif not self._has_warned:
                 self._has_warned = True
-                do = f"telegraft statemachine --data-dir {self._database.parent}"
+                do = f"telegraft statemachine --data-dir {shlex.quote(str(self._database.parent))}"
                 log.warning("waiting for the state machine process", do=do)
             raise
         self._has_warned = False
