@@ -16,6 +16,7 @@ import msgspec
 import trio
 
 from impl.client.connections import decode_status, describe_failure, describe_tls_failure
+from impl.http.header_formats import NOT_DONE
 from impl.node.service import NodeStatus
 
 REQUEST_TIMEOUT_S = 15.0
@@ -30,6 +31,8 @@ STAGGER_S = 0.1
 POLL_S = 0.25
 LEADER_TIMEOUT_S = 15.0
 """How long a request waits for a leader to be elected."""
+
+MAY_BE_APPLIED = "; the request may have been applied, or may still be: see `telegraft member list`"
 
 NO_MAJORITY = (
     f". No leader was elected for {LEADER_TIMEOUT_S:g} s: a majority of the voters may be down or cut off. Start them "
@@ -163,8 +166,9 @@ class NodeApi:
                 return response
             if response.status_code >= 500:
                 self._is_chosen = False  # this node may be cut off from the others
-            if response.status_code != 503 or trio.current_time() >= deadline:
-                raise error_from_response(response, has_waited=self.leader_timeout_s > 0)
+            failure = error_from_response(response, has_waited=self.leader_timeout_s > 0)
+            if response.status_code != 503 or failure.outcome_unknown or trio.current_time() >= deadline:
+                raise failure
             await trio.sleep(POLL_S)
 
     def _error_from_transport(self, method: str, error: httpx2.RequestError) -> OperatorError:
@@ -172,10 +176,9 @@ class NodeApi:
             hint = "use the client port, not the peer port"
             return OperatorError(f"{self.url} responded, but not with HTTP ({error}): {hint}")
         outcome_unknown = method != "GET" and not isinstance(error, httpx2.ConnectError | httpx2.ConnectTimeout)
-        more = "; the request may have been applied, or may still be: see `telegraft member list`"
         what = self.url if describe_tls_failure(error) else f"{self.url} does not respond"
         return OperatorError(
-            f"{what}: {describe_failure(error)}{more if outcome_unknown else ''}", outcome_unknown=outcome_unknown
+            f"{what}: {describe_failure(error)}{MAY_BE_APPLIED * outcome_unknown}", outcome_unknown=outcome_unknown
         )
 
 
@@ -187,9 +190,9 @@ def error_from_response(response: httpx2.Response, *, has_waited: bool = True) -
         members = {}
     reason = members.get("reason") or ""
     message = members.get("detail") or f"{response.request.url} returned {response.status_code}"
-    return OperatorError(
-        message.removesuffix(".") + (NO_MAJORITY if reason == "no-leader" and has_waited else ""),
-        reason=reason,
-        outcome_unknown=response.status_code == 504,
-        status=response.status_code,
-    )
+    message = message.removesuffix(".") + (NO_MAJORITY if reason == "no-leader" and has_waited else "")
+    # A proxy's own 502 or 503 promises nothing.
+    outcome_unknown = response.request.method != "GET" and response.is_server_error and members.get("type") != NOT_DONE
+    if outcome_unknown and "detail" not in members:
+        message += MAY_BE_APPLIED
+    return OperatorError(message, reason=reason, outcome_unknown=outcome_unknown, status=response.status_code)

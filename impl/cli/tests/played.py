@@ -9,6 +9,7 @@ from impl.api.tests.fake_service import STATUS
 from impl.cli.members import Group
 from impl.client.connections import open_http
 from impl.client.operator import NodeApi
+from impl.http.header_formats import NOT_DONE
 
 
 class PlayedGroup:
@@ -43,7 +44,7 @@ class PlayedGroup:
     def answer(self, request):
         if self.unavailable:
             self.unavailable -= 1
-            return httpx2.Response(503, json={"detail": "no leader", "reason": "no-leader"})
+            return httpx2.Response(503, json={"type": NOT_DONE, "detail": "no leader", "reason": "no-leader"})
         match (request.url.host, request.url.path):
             case ("new", "/v1/status"):
                 return httpx2.Response(200, json=self.new_member)

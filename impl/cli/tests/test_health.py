@@ -13,6 +13,7 @@ from impl.api.tests.fake_service import STATUS
 from impl.cli.app import app
 from impl.cli.options import URL_VARIABLE
 from impl.client.connections import Transport
+from impl.http.header_formats import NOT_DONE
 
 URLS = {n: f"http://node-{n}" for n in (1, 2, 3)}
 HEALTH = {"state": "healthy", "reachable": True, "last_contact_ms": 40, "applied_index": 9, "version": "0.2.0"}
@@ -49,7 +50,7 @@ class Nodes:
         if path == "/v1/cluster/health" and self.is_old:
             return httpx2.Response(404, json={"detail": "no such path"})
         if not leader:
-            return httpx2.Response(503, json={"detail": "no leader", "reason": "no-leader"})
+            return httpx2.Response(503, json={"type": NOT_DONE, "detail": "no leader", "reason": "no-leader"})
         if path != "/v1/cluster/health" and self.needs_login:
             return httpx2.Response(401, json={"detail": "log in", "reason": "session-needed"})
         if request.method != "GET":

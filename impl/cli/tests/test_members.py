@@ -102,6 +102,8 @@ async def test_a_voter_replaces_nobody(played, autojump_clock):
 
 ENDS = {
     "unknown": httpx2.Response(504, json={"detail": "an earlier attempt may have succeeded"}),
+    "a proxy's 502": httpx2.Response(502, text="<h1>Bad Gateway</h1>"),
+    "a proxy's 503": httpx2.Response(503, text="upstream reset"),
     "overtaken": httpx2.Response(409, json={"detail": "the group has changed", "reason": "configuration-changed"}),
     "hung up": httpx2.RemoteProtocolError("the server has hung up"),
 }
@@ -116,6 +118,7 @@ async def test_after_an_unclear_end_the_cluster_is_looked_at(played, end, then, 
         raise httpx2.ConnectError("refused")
 
     def change(body):
+        played.change = lambda _: pytest.fail("the change was sent again")
         if then == "done":
             carry_out(body)
         if then == "away":
