@@ -67,11 +67,16 @@ def node(
 
 
 @app.command()
-def validate(config: ConfigOption = None) -> None:
+def validate(
+    config: ConfigOption = None,
+    join: Annotated[
+        bool, typer.Option("--join", help="The node will join an existing cluster, as with `telegraft init --join`.")
+    ] = False,
+) -> None:
     """Check a node's configuration and certificates, without changing anything. Exit code: 0 valid, 2 invalid."""
     from impl.cli import validate as command
 
-    raise typer.Exit(command.main(config))
+    raise typer.Exit(command.main(config, join=join))
 
 
 @app.command()

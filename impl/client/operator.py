@@ -15,7 +15,7 @@ import httpx2
 import msgspec
 import trio
 
-from impl.client.connections import decode_status, describe_failure, describe_tls_failure
+from impl.client.connections import USE_HTTPS, decode_status, describe_failure, describe_tls_failure, needs_https
 from impl.http.header_formats import NOT_DONE
 from impl.node.service import NodeStatus
 
@@ -195,4 +195,6 @@ def error_from_response(response: httpx2.Response, *, has_waited: bool = True) -
     outcome_unknown = response.request.method != "GET" and response.is_server_error and members.get("type") != NOT_DONE
     if outcome_unknown and "detail" not in members:
         message += MAY_BE_APPLIED
+    if needs_https(response.status_code, response.content):
+        message = USE_HTTPS
     return OperatorError(message, reason=reason, outcome_unknown=outcome_unknown, status=response.status_code)

@@ -123,6 +123,23 @@ def test_a_path_that_the_system_cannot_take_is_refused(tmp_path, folder, words):
     assert (done.returncode, words in done.stderr) == (2, True), done.stderr
 
 
+@pytest.mark.parametrize("name", ["tea", "tea.", "a..b", "x" * 64])
+@pytest.mark.parametrize("flag", ["", "--join"])
+def test_validate_and_init_accept_the_same_names(telegraft, name, flag):
+    """A joining node must be able to take the name of an existing cluster, which may predate the rule."""
+    wanted = 0 if name == "tea" or flag else 2
+    for command in ("validate", "init"):
+        code, output = telegraft(f"{command} {flag}", cluster=name)
+        assert (code, "--join" in output or code == 0) == (wanted, True), output
+    assert telegraft("validate", cluster=name)[0] == wanted
+
+
+@pytest.mark.parametrize("command", ["validate --join", "init --join"])
+def test_a_joining_node_with_tls_needs_a_name_that_fits_a_certificate(telegraft, tmp_path, command):
+    code, output = telegraft(command, cluster="tea.", **tls(files_of_node(tmp_path, 1)))
+    assert (code, output.count("cannot be part of"), (tmp_path / "data").exists()) == (2, 1, False), output
+
+
 def path_of_length(folder, size_bytes):
     """Return a path under ``folder`` with this length in bytes, and fewer characters."""
     path = folder.resolve()

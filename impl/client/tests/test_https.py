@@ -136,3 +136,9 @@ async def test_a_plain_url_is_named_among_other_causes(call, autojump_clock):
         with pytest.raises(RequestInvalid, match="use https://") as caught:
             await call(client)
     assert caught.value.attempts == 2
+
+
+async def test_an_operator_is_told_that_a_proxy_needs_https(autojump_clock):
+    async with httpx2.AsyncClient(transport=httpx2.MockTransport(behind_nginx)) as http:
+        with pytest.raises(OperatorError, match=r"http://a: .* use https://"):
+            await NodeApi(["http://a", "http://down"], http).status()
