@@ -85,7 +85,10 @@ groups:
           description: The cluster ignores this process. Stop it.
 
       - alert: TelegraftPeerRefused
-        expr: max by (job, peer) (increase(telegraft_network_refused_streams_total[5m])) > 0
+        # A refused process has no leader, and may itself refuse the members: its counters are ignored.
+        expr: >-
+          max by (job, peer) (increase(telegraft_network_refused_streams_total[2m])
+          and on (job, instance) telegraft_server_has_leader == 1) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} refuses a process that claims to be node {{ $labels.peer }}"

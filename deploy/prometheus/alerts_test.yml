@@ -197,9 +197,15 @@ tests:
     input_series:
       - series: telegraft_network_refused_streams_total{job="telegraft", instance="a", peer="2"}
         values: 0x5 1x60
+      - series: telegraft_server_has_leader{job="telegraft", instance="a"}
+        values: 1x65
+      - series: telegraft_network_refused_streams_total{job="telegraft", instance="b", peer="1"}
+        values: 0x5 1x60
+      - series: telegraft_server_has_leader{job="telegraft", instance="b"}
+        values: 0x65
     alert_rule_test:
       - {alertname: TelegraftPeerRefused, eval_time: 50s, exp_alerts: []}
-      - {alertname: TelegraftPeerRefused, eval_time: 8m, exp_alerts: []}
+      - {alertname: TelegraftPeerRefused, eval_time: 3m10s, exp_alerts: []}
       - alertname: TelegraftPeerRefused
         eval_time: 1m
         exp_alerts:

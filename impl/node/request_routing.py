@@ -96,6 +96,7 @@ class RequestRouter:
     kinds: InitVar[Iterable[RequestKind[Any, Any]]]
     _group: int = 0
     _limits: Limits = DEFAULT_LIMITS
+    _is_member: Callable[[], bool] = lambda: True
 
     def __post_init__(self, tokens: Tokens, kinds: Iterable[RequestKind[Any, Any]]) -> None:
         self._kinds = {kind.number: kind for kind in kinds}
@@ -168,7 +169,8 @@ class RequestRouter:
                             "an earlier attempt may have succeeded; the retry's response does not show whether it did"
                         )
                     return answer
-                if problem.reason not in RETRIED or current_time() + self._limits.retry_pause_s >= deadline:
+                is_final = problem.reason not in RETRIED or self._is_outside()
+                if is_final or current_time() + self._limits.retry_pause_s >= deadline:
                     if maybe_done:
                         raise OutcomeUnknown(f"an earlier attempt may have succeeded; the last: {problem.detail}")
                     raise problem
@@ -192,8 +194,14 @@ class RequestRouter:
         self._counters.failed += count
         return self._overloaded()
 
+    def _is_outside(self) -> bool:
+        """Return whether this node has no leader and is not a member, so that no election will give it one."""
+        return self._driver.core.leader_id == NOBODY and not self._is_member()
+
     async def leader(self, deadline: float) -> NodeId:
         """Return the leader's id, waiting up to ``LEADER_WAIT_S`` for one. Raises ``NotDone``."""
+        if self._is_outside():
+            raise NotDone("no-leader", f"node {self._node_id} is not a member of the cluster: use another node")
         if not self._driver.leader_known.is_set():
             with trio.move_on_at(min(deadline, current_time() + LEADER_WAIT_S)):
                 await self._driver.leader_known.wait()

@@ -43,21 +43,29 @@ for method in ("GET", "PUT", "POST", "DELETE"):
 
 
 @contextmanager
+def fake_node(port, requests, tls=None):
+    with ThreadingHTTPServer(("127.0.0.1", port), FakeNode) as server:
+        server.requests = requests
+        if tls:
+            server.socket = tls.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever, args=[0.01]).start()
+        try:
+            yield
+        finally:
+            server.shutdown()
+
+
+@contextmanager
 def fake_cluster(folder, *, https, dead=0, name=PUBLIC_NAME):
     """Yield nginx and the requests that reach the fake nodes behind it. The first ``dead`` refuse connections."""
-    requests, ports = [], free_ports(3)
+    requests, ports, tls = [], free_ports(3), None
     if https:
         certify(folder / "certs", f"1={name}")
         tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
         tls.load_cert_chain(folder / "certs" / "node-1.pem")
     with ExitStack() as stack:
         for port in ports[dead:]:
-            server = stack.enter_context(ThreadingHTTPServer(("127.0.0.1", port), FakeNode))
-            server.requests = requests
-            if https:
-                server.socket = tls.wrap_socket(server.socket, server_side=True)
-            threading.Thread(target=server.serve_forever, args=[0.01]).start()
-            stack.callback(server.shutdown)
+            stack.enter_context(fake_node(port, requests, tls))
         addresses = [f"127.0.0.1:{port}" for port in ports]
         yield stack.enter_context(nginx(folder, addresses, folder / "certs" / "ca.pem" if https else None)), requests
 
@@ -157,3 +165,15 @@ def test_a_node_does_not_limit_the_connections_of_the_proxy_itself(tmp_path):
         metrics = httpx2.get(f"{nodes.urls[0]}/metrics", trust_env=False, timeout=30).text.splitlines()
     [line] = [line for line in metrics if line.startswith("telegraft_http_address_open_connections")]
     assert float(line.split()[1]) == 0
+
+
+@pytest.mark.parametrize("last", range(3))
+def test_a_rolling_restart_may_be_faster_than_nginx_forgets_failures(last, tmp_path):
+    """All three nodes have failed within ``fail_timeout``, but only the last one is still down."""
+    ports, requests = free_ports(3), []
+    with nginx(tmp_path, [f"127.0.0.1:{port}" for port in ports]) as proxy, proxy.client() as client:
+        assert client.get("/").status_code == 502
+        del ports[last]
+        with fake_node(ports[0], requests), fake_node(ports[1], requests):
+            assert [client.put("/").status_code for _ in range(6)] == [200] * 6
+        assert len(requests) == 6

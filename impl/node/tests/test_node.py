@@ -402,3 +402,14 @@ async def test_a_node_votes_once_in_a_term_unless_it_forgets_its_vote_at_a_resta
                 await cluster.crash(voter)
                 await cluster.start(voter)
     assert votes == [(voter, chat.leader_id), (voter, other)][:times]
+
+
+async def test_a_node_that_waits_to_be_added_refuses_requests_at_once(tmp_path, virtual_clock):
+    """A proxy may send it a share of all requests, and no election will give it a leader."""
+    async with chatting(tmp_path) as chat:
+        chat.cluster.format(4)
+        outsider = await chat.cluster.start(4)
+        started = trio.current_time()
+        with pytest.raises(NotDone, match="node 4 is not a member") as caught:
+            await chat.send(outsider, "x")
+        assert (caught.value.reason, trio.current_time() - started) == ("no-leader", 0)
