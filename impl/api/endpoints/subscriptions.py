@@ -53,7 +53,7 @@ class SubscriptionEndpoints(EndpointGroup):
         subscriber = self._subscribe(actor, position, only_chat, skips=True, wants_presence=wants_presence)
         first = await _or_close(subscriber, subscriber.read())
         # X-Accel-Buffering stops nginx from buffering the stream
-        headers = {"Content-Type": MEDIA_TYPE, "X-Accel-Buffering": "no"}
+        headers = {"Content-Type": f"{MEDIA_TYPE}; charset=utf-8", "X-Accel-Buffering": "no"}
         return _Stream(subscriber, EventStream(subscriber, first, position).run, 200, headers)
 
     @Operation("GET", "/v1/socket", status=101, problems=(*_PROBLEMS, problems.FOREIGN_PAGE))

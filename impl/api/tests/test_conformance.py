@@ -51,6 +51,13 @@ async def test_an_event_stream_is_a_complete_response(version, coding, autojump_
         assert await client.is_closed()
 
 
+async def test_an_event_stream_names_its_encoding(autojump_clock):
+    """Without it, ``requests`` decodes text as Latin-1."""
+    async with subscription_server() as (service, connect):
+        head = await head_of_response(connect(), request(service, "GET", "/v1/events"))
+        assert "content-type: text/event-stream; charset=utf-8" in head.split("\r\n")
+
+
 async def test_an_event_takes_one_write(autojump_clock):
     async with subscription_server() as (service, connect):
         events = Events(stream := connect(trio.testing.lockstep_stream_pair))
