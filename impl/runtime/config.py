@@ -41,8 +41,11 @@ COMMON_NAMES = frozenset({"allowed_origins"})
 """Options exempt from the spelling check because other programs have similar ones: ``TELEGRAFT_CORS_ALLOWED_ORIGINS``
 may belong to a proxy."""
 
-CLIENT_VARIABLES = frozenset({"ca", "client_certificate", "token", "url"})
-"""Environment variables with the same prefix that configure clients, not nodes."""
+MIN_ABBREVIATION = 3
+"""The fewest letters that count as the start of a word in an option's name."""
+
+CLIENT_VARIABLES = frozenset({"ca", "client_certificate", "token", "url", "user", "chat"})
+"""Environment variables with the same prefix that configure clients, not nodes. A user's bot may read the last two."""
 
 SERVICE_LINK = re.compile(r"tcp://|udp://|sctp://")
 """Starts the value of ``NAME_PORT``, which Kubernetes sets for each service ``name`` in a pod's namespace."""
@@ -350,18 +353,35 @@ def _offending_line(text: str, error: tomllib.TOMLDecodeError) -> str:
 def _misspelled_variables() -> list[str]:
     """Return an error message for each environment variable that looks like a misspelled option. Other variables with
     the prefix are accepted."""
-    options = NodeConfig.model_fields.keys()
+    known = NodeConfig.model_fields.keys() | CLIENT_VARIABLES
     messages = []
-    for variable in sorted(os.environ):
+    for variable, text in sorted(os.environ.items()):
         name = variable.lower().removeprefix(PREFIX.lower())
-        if name == variable.lower() or name in options | CLIENT_VARIABLES or SERVICE_LINK.match(os.environ[variable]):
+        if name == variable.lower() or name in known or not text.strip() or SERVICE_LINK.match(text):
             continue
-        if near := difflib.get_close_matches(name, options - COMMON_NAMES, n=1, cutoff=TYPO_SIMILARITY):
+        if near := " or ".join(PREFIX + option.upper() for option in _similar_options(name)):
             messages.append(
-                f"environment variable {variable}: unknown option: did you mean "
-                f"{PREFIX}{near[0].upper()}? Correct it, or unset it"
+                f"environment variable {variable}: unknown option: did you mean {near}? Correct it, or unset it"
             )
     return messages
+
+
+def _similar_options(name: str) -> list[str]:
+    """Return the options that contain every word of the name, or else the one that is spelled almost like it."""
+    options = sorted(NodeConfig.model_fields.keys() - COMMON_NAMES)
+    words = _stems(re.sub(r"_(file|path)$", "", name).replace("directory", "dir"))
+    containing = [option for option in options if all(_is_word_of(word, option) for word in words)]
+    return containing or difflib.get_close_matches(name, options, n=1, cutoff=TYPO_SIMILARITY)
+
+
+def _is_word_of(word: str, option: str) -> bool:
+    """Return whether the option has this word, or one that it abbreviates."""
+    return any(word == own or (len(word) >= MIN_ABBREVIATION and own.startswith(word)) for own in _stems(option))
+
+
+def _stems(name: str) -> list[str]:
+    """Split a name into words, without the endings in which a singular and its plural differ."""
+    return [re.sub(r"(?<=..)(ies|y|s)$", "", word) for word in name.split("_")]
 
 
 def _format_error(path: Path | None, error: Any) -> str:

@@ -213,9 +213,40 @@ def test_a_pod_without_an_ordinal_is_refused(variables, pod):
         load_config()
 
 
-@pytest.mark.parametrize("service", ["", "PEERS_", "HTTP_", "STATE_MACHINE_"])
+@pytest.mark.parametrize(
+    ("name", "options"),
+    [
+        ("HTTP_CERT", "HTTP_CERTIFICATE"),
+        ("HTTPS_CERT_FILE", "HTTP_CERTIFICATE"),
+        ("PEER_CERT", "PEER_CERTIFICATE"),
+        ("PEER_CA_PATH", "PEER_CA"),
+        ("CERT", "HTTP_CERTIFICATE or TELEGRAFT_PEER_CERTIFICATE"),
+        ("PROXY", "PROXIES"),
+        ("DATA", "DATA_DIR"),
+        ("DATA_DIRECTORY", "DATA_DIR"),
+        ("ID", "NODE_ID"),
+        ("URL_ADVERTISE", "ADVERTISE_URL"),
+        ("ALLOW_PLAIN", "HTTP_ALLOW_PLAIN or TELEGRAFT_PEER_ALLOW_PLAIN"),
+    ],
+)
+def test_a_fragment_of_an_option_is_refused_unless_it_is_empty(variables, name, options):
+    variables(**{name: "x"})
+    with pytest.raises(ConfigError, match=rf"TELEGRAFT_{name}: unknown option: did you mean TELEGRAFT_{options}\?"):
+        load_config()
+    variables(**{name: ""})
+    assert load_config().http == REQUIRED["HTTP"]
+
+
+def test_variables_of_clients_and_bots_are_ignored(variables):
+    names = ("URL", "CA", "TOKEN", "CLIENT_CERTIFICATE", "USER", "PASSWORD", "CHAT", "CHAT_ID", "VERSION", "S3", "")
+    variables(**dict.fromkeys(names, "x"), DATABASE="x", PERF="x", TICKET="x")
+    assert load_config().http == REQUIRED["HTTP"]
+
+
+@pytest.mark.parametrize("service", ["", "PEERS_", "HTTP_", "STATE_MACHINE_", "PROXY_", "NODE_1_"])
 def test_service_links_of_kubernetes_are_ignored(variables, service):
     links = {"PORT": "tcp://10.96.0.7:8101", "PORT_8101_TCP_PORT": "8101", "SERVICE_HOST": "10.96.0.7"}
+    links |= {"SERVICE_PORT": "8101", "SERVICE_PORT_HTTP": "8101", "PORT_8101_TCP_ADDR": "10.96.0.7"}
     variables(**{service + name: value for name, value in links.items()})
     assert load_config().http == REQUIRED["HTTP"]
 
