@@ -344,7 +344,7 @@ class Applier(Generic[M]):
             del self._queries[:], self._long_queries[:]
             while queries and queries[-1].index > self.machine.applied_index:
                 queries.pop().future.put(
-                    NotDone("disk-full", "this node's disk is full, so it cannot catch up for the read; try another")
+                    NotDone("disk-full", "this node's disk is full, so it cannot catch up; try another node")
                 )
             for waiting in queries:
                 self._deliver_results([waiting], (await self._run_blocking(self._apply_and_query, (), [waiting]))[1])

@@ -23,11 +23,21 @@ from impl.node.applier import Applier
 from impl.node.driver import Driver
 from impl.node.futures import DeadlineExceeded, Futures, Tokens
 from impl.node.service import Consistency, NotDone
-from impl.raft.events import ReadReady, Refused
+from impl.raft.events import ReadReady, Reason, Refused
 from impl.runtime.event_loop import Wakeup
 
 POLL_PAUSES_S: Final = (0.001, 0.004, 0.016)
 """Delays before each commit poll. The first may come before the commit; after the last, a heartbeat is due."""
+
+NO_MAJORITY: Final = "a majority of the voters may be down, or cut off from this node"
+
+REFUSAL_DETAILS: Final[dict[Reason, str]] = {
+    "not-leader": f"this node has no leader: an election may be in progress, or {NO_MAJORITY}",
+    "lost-leadership": f"the leader was lost: an election may be in progress, or {NO_MAJORITY}",
+    "read-timeout": f"no leader was confirmed in time: {NO_MAJORITY}",
+    "overloaded": "too many requests are waiting for the leader; retry shortly",
+}
+"""Why there is no read index. The messages do not mention a read, because a write reads first to check its token."""
 
 ANY_INDEX = 0
 """The read index of a query that may be answered from any state."""
@@ -67,7 +77,7 @@ class Reads:
         try:
             return await self._applier.query(query, index, deadline)
         except DeadlineExceeded:
-            problem = "this node is behind and did not reach the read index in time"
+            problem = "this node is behind and did not catch up in time; try another node"
             raise NotDone("read-timeout", problem) from None
 
     async def read_index(self, deadline: float = math.inf, *, lease: bool = False) -> int:
@@ -78,8 +88,7 @@ class Reads:
             try:
                 return await future.wait()
             except DeadlineExceeded:
-                problem = "the read could not be confirmed in time: this node may be partitioned"
-                raise NotDone("read-timeout", problem) from None
+                raise NotDone("read-timeout", REFUSAL_DETAILS["read-timeout"]) from None
 
     def poll_soon(self) -> None:
         """Start polling the leader for the commit index, because subscribers wait for newly stored entries."""
@@ -105,7 +114,8 @@ class Reads:
 
     def refused(self, refused: Refused) -> bool:
         """Raise ``NotDone`` in the pending read that Raft refused. Return False for any other kind of request."""
-        is_ours = self._futures.put(refused.token, NotDone(refused.reason, f"the read was refused: {refused.reason}"))
+        error = NotDone(refused.reason, REFUSAL_DETAILS.get(refused.reason, refused.reason))
+        is_ours = self._futures.put(refused.token, error)
         self._counters.refused += is_ours
         return is_ours
 

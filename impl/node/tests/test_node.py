@@ -277,6 +277,20 @@ async def test_without_a_majority_requests_are_refused_in_time(tmp_path, virtual
         assert trio.current_time() - started <= 3.0 + 1e-6
 
 
+@pytest.mark.parametrize("asked", [0, 1], ids=["leader", "follower"])
+async def test_a_failed_read_names_the_cause_in_words_that_also_suit_a_write(asked, tmp_path, virtual_clock):
+    """A write fails with the error of the read that looks up its token."""
+    async with chatting(tmp_path) as chat:
+        node = chat.cluster.nodes[[chat.leader_id, *chat.followers][asked]]
+        chat.cluster.isolate(node.config.node_id)
+        for timeout_s in (0.01, 3.0, 3.0):
+            with pytest.raises(NotDone) as caught:
+                await chat.texts(node, timeout_s, "linearizable")
+            assert "read" not in caught.value.detail
+            assert "majority" in caught.value.detail
+            await trio.sleep(3 if timeout_s > 1 else 0)
+
+
 async def test_a_follower_that_is_cut_off_answers_only_reads_that_may_be_stale(tmp_path, virtual_clock):
     async with chatting(tmp_path) as chat:
         follower = chat.cluster.nodes[chat.followers[0]]
