@@ -37,6 +37,8 @@ CERTIFICATE_VARIABLE = "TELEGRAFT_CLIENT_CERTIFICATE"
 
 USE_HTTPS = "This port requires HTTPS, but the request used plain HTTP: use https:// in the URL."
 
+USE_CLIENT_PORT = "use the client port, not the peer port"
+
 _PLAIN_HTTP_REJECTION = re.compile(
     rb'"detail": "This port requires HTTPS'  # a node
     rb"|<title>400 The plain HTTP request was sent to HTTPS port"  # nginx
@@ -102,7 +104,12 @@ def describe_tls_failure(error: BaseException) -> str:
     if isinstance(cause, ssl.SSLCertVerificationError):
         advice = CERTIFICATE_ADVICE.get(cause.verify_code, f"set {CA_VARIABLE} to the file of its CA")
         return f"its certificate was rejected ({describe_ssl_error(cause)}): {advice}"
-    return f"the TLS handshake failed ({describe_ssl_error(cause)}): use http:// for a node without a certificate"
+    advice = "use http:// for a node without a certificate"
+    if "ALERT" in (cause.reason or ""):  # the other side speaks TLS
+        advice = f"{USE_CLIENT_PORT}; if a proxy requires a client certificate, set {CERTIFICATE_VARIABLE}"
+    elif cause.reason != "WRONG_VERSION_NUMBER":  # which a plain HTTP response would cause
+        advice = f"{USE_CLIENT_PORT}, and {advice}"
+    return f"the TLS handshake failed ({describe_ssl_error(cause)}): {advice}"
 
 
 def needs_https(status: int, body: bytes) -> bool:

@@ -15,7 +15,14 @@ import httpx2
 import msgspec
 import trio
 
-from impl.client.connections import USE_HTTPS, decode_status, describe_failure, describe_tls_failure, needs_https
+from impl.client.connections import (
+    USE_CLIENT_PORT,
+    USE_HTTPS,
+    decode_status,
+    describe_failure,
+    describe_tls_failure,
+    needs_https,
+)
 from impl.http.header_formats import NOT_DONE
 from impl.node.service import NodeStatus
 
@@ -173,8 +180,9 @@ class NodeApi:
 
     def _error_from_transport(self, method: str, error: httpx2.RequestError) -> OperatorError:
         if method == "GET" and isinstance(error, httpx2.RemoteProtocolError):  # a change may have been made
-            hint = "use the client port, not the peer port"
-            return OperatorError(f"{self.url} responded, but not with HTTP ({error}): {hint}")
+            return OperatorError(f"{self.url} responded, but not with HTTP ({error}): {USE_CLIENT_PORT}")
+        if method == "GET" and isinstance(error, httpx2.ReadError) and not describe_tls_failure(error):
+            return OperatorError(f"{self.url} reset the connection: check that the node is up, and {USE_CLIENT_PORT}")
         outcome_unknown = method != "GET" and not isinstance(error, httpx2.ConnectError | httpx2.ConnectTimeout)
         what = self.url if describe_tls_failure(error) else f"{self.url} does not respond"
         return OperatorError(

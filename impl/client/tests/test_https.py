@@ -1,7 +1,7 @@
 """Clients over HTTPS: trusted CAs and TLS error messages."""
 
 import ssl
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 
 import httpx2
@@ -73,6 +73,37 @@ async def test_a_node_without_a_certificate_is_distinguished_from_one_that_is_do
     async with serving(None) as address, open_http(10.0) as http:
         with pytest.raises(OperatorError, match=r"the TLS handshake failed .* use http://"):
             await NodeApi(f"https://{address}", http).status()
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+@pytest.mark.parametrize("has_tls", [False, True])
+async def test_a_peer_port_is_suggested_as_the_cause(scheme, has_tls, made, monkeypatch):
+    context = Https(made, allow_plain=False).certificates.current
+    context.load_verify_locations(made.ca)
+    context.verify_mode = ssl.CERT_REQUIRED
+    monkeypatch.setenv(CA_VARIABLE, str(made.ca))
+
+    async def refuse(stream):
+        with suppress(trio.BrokenResourceError):
+            if has_tls and scheme == "https":
+                await accept_without_certificate(stream)
+            await stream.receive_some(1 if has_tls else None)  # unread bytes turn the close into a reset
+
+    async def accept_without_certificate(stream):
+        received, to_send = ssl.MemoryBIO(), ssl.MemoryBIO()
+        tls = context.wrap_bio(received, to_send, server_side=True)
+        async for data in stream:
+            received.write(data)
+            with suppress(ssl.SSLError):
+                tls.do_handshake()
+            await stream.send_all(to_send.read())  # at last, the alert "certificate required"
+
+    async with trio.open_nursery() as nursery, open_http(10.0) as http:
+        (listener,) = await nursery.start(partial(trio.serve_tcp, refuse, 0, host="127.0.0.1"))
+        error = await NodeApi("http://unused", http).probe(f"{scheme}://127.0.0.1:{listener.socket.getsockname()[1]}")
+        nursery.cancel_scope.cancel()
+    assert "client port, not the peer port" in str(error)
+    assert (CERTIFICATE_VARIABLE in str(error)) == (has_tls and scheme == "https")
 
 
 async def test_a_file_that_cannot_be_used_is_named(tmp_path, monkeypatch):
