@@ -33,6 +33,7 @@ def register(
     """Create a user. The password is prompted for, or read from standard input."""
     body = {"username": username, "password": _password("Password: ", again=True)}
     operate(cluster, lambda api: api.post("/v1/users", body), in_session=other)
+    _confirm(f"registered {username}")
 
 
 @app.command("close-registration")
@@ -40,6 +41,7 @@ def close_registration(cluster: ClusterOption = None) -> None:
     """Allow only administrators to register users, with `telegraft auth register USERNAME --other`."""
     _require_token()
     operate(cluster, lambda api: api.request("PUT", "/v1/registration/closed", None))
+    _confirm("registration is closed")
 
 
 @app.command("open-registration")
@@ -47,6 +49,7 @@ def open_registration(cluster: ClusterOption = None) -> None:
     """Allow anyone to register again."""
     _require_token()
     operate(cluster, lambda api: api.request("DELETE", "/v1/registration/closed", None))
+    _confirm("registration is open")
 
 
 @app.command("log-in")
@@ -84,6 +87,7 @@ def set_password(
             await api.request("PUT", "/v1/users/me/password", {"old": old, "new": new}, caller)
 
     operate(cluster, work, in_session=reset)
+    _confirm(f"set the password of {username}")
 
 
 @app.command("close")
@@ -107,6 +111,7 @@ def close_account(
         await api.request("PUT", f"/v1/users/{user}/closed", body, caller)
 
     operate(cluster, work, in_session=other)
+    _confirm(f"closed the account of {username}")
 
 
 @app.command("log-out")
@@ -117,8 +122,10 @@ def log_out(cluster: ClusterOption = None) -> None:
     try:
         session_id = session_of(token())
     except ValueError as error:
-        raise typer.BadParameter(f"{TOKEN_VARIABLE} does not hold a session token") from error
+        problem = "does not hold a session token" if token() else "is not set"
+        raise typer.BadParameter(f"{TOKEN_VARIABLE} {problem}") from error
     operate(cluster, lambda api: api.request("DELETE", f"/v1/sessions/{session_id}", None))
+    _confirm("logged out")
 
 
 @app.command("token")
@@ -157,7 +164,9 @@ def end_session(
         listed = (await api.request("GET", "/v1/sessions", None))["items"]
         await api.request("DELETE", f"/v1/sessions/{session_id}", None)
         if str(session_id) not in [item["session_id"] for item in listed]:  # not an error: it may have ended
-            print(f"you have no open session {session_id}: `telegraft auth sessions` lists yours", file=sys.stderr)
+            _confirm(f"you have no open session {session_id}: `telegraft auth sessions` lists yours")
+        else:
+            _confirm(f"ended session {session_id}")
 
     operate(cluster, work)
 
@@ -171,6 +180,7 @@ def require(username: Username, cluster: ClusterOption = None) -> None:
         await api.request("PUT", f"/v1/administrators/{user_id}", None, {USER_HEADER: user_id})
 
     operate(cluster, work)
+    _confirm(f"{username} is an administrator, and login is required")
 
 
 @app.command()
@@ -181,6 +191,7 @@ def demote(username: Username, cluster: ClusterOption = None) -> None:
         await api.request("DELETE", f"/v1/administrators/{await _id_of(api, username)}", None)
 
     operate(cluster, work)
+    _confirm(f"{username} is not an administrator")
 
 
 @app.command()
@@ -196,6 +207,12 @@ def claim(
     except (OSError, UnicodeDecodeError) as error:
         raise typer.BadParameter(f"{file} cannot be read: {error}") from error
     operate(cluster, lambda api: api.request("POST", "/v1/administrators", {"claim": secret}))
+    _confirm("you are the cluster's first administrator")
+
+
+def _confirm(outcome: str) -> None:
+    """Report an outcome on standard error, because scripts read tokens from standard output."""
+    print(outcome, file=sys.stderr)
 
 
 def _require_token() -> None:

@@ -47,6 +47,7 @@ TOKEN_VARIABLE = "TELEGRAFT_TOKEN"
 NO_SESSION = {
     "session-needed": "this cluster requires login",
     "session-ended": f"{TOKEN_VARIABLE} is not the token of an open session of this cluster",
+    "no-token": f"this command requires login, but {TOKEN_VARIABLE} is not set",
 }
 """Rejection reasons that logging in would resolve, with their messages."""
 
@@ -69,6 +70,8 @@ def operate(
 ) -> T:
     """Call ``work`` with an API client for the nodes of ``--cluster`` and return its result. On error, print it and
     exit."""
+    from urllib.parse import quote
+
     import trio
 
     from impl.client.connections import open_http
@@ -76,9 +79,10 @@ def operate(
     from impl.transport.tls.certificates import CertificateUnusable
 
     urls = node_urls(cluster)
+    bearer = quote(os.fsencode(token())) if in_session else ""  # a valid token is unchanged; any other fits in a header
 
     async def run() -> T:
-        async with open_http(REQUEST_TIMEOUT_S, token=token() if in_session else "") as http:
+        async with open_http(REQUEST_TIMEOUT_S, token=bearer) as http:
             return await work(NodeApi(urls, http))
 
     try:
@@ -91,10 +95,12 @@ def operate(
     except (InvalidUrl, CertificateUnusable) as error:
         raise typer.Exit(print_error(error)) from error
     except OperatorError as error:
-        words = str(error)
-        if error.reason in NO_SESSION:
+        words, reason = str(error), error.reason
+        if error.status == 401 and in_session and not reason:
+            reason = "session-ended" if bearer else "no-token"
+        if reason in NO_SESSION:
             named = "" if urls == [DEFAULT_CLUSTER] else f" --cluster {shlex.quote(','.join(urls))}"
-            words = f"{NO_SESSION[error.reason]}: export {TOKEN_VARIABLE}=$(telegraft auth log-in USERNAME{named})"
+            words = f"{NO_SESSION[reason]}: export {TOKEN_VARIABLE}=$(telegraft auth log-in USERNAME{named})"
         elif urls == [DEFAULT_CLUSTER]:
             words += f". The default node is {DEFAULT_CLUSTER}; use `--cluster URL` to choose another"
         raise typer.Exit(print_error(words, EXIT_FAILED)) from error

@@ -25,7 +25,7 @@ def service():
 
 @pytest.fixture
 def auth(service, monkeypatch):
-    """Runs a command with these lines typed: what it prints, or what it says when it fails."""
+    """Runs a command with these lines typed: its standard output, or its error. Sets ``stderr``."""
     monkeypatch.setattr(passwords, "MEMORY_KIB", 8)
     monkeypatch.setattr(passwords, "TIME_COST", 1)
     passwords._hasher.cache_clear()
@@ -34,7 +34,8 @@ def auth(service, monkeypatch):
 
     def run(*arguments, typed=""):
         result = CliRunner().invoke(app, ["auth", *arguments], input=typed)
-        return result.output.strip() if result.exit_code == 0 else f"failed: {result.stderr.strip()}"
+        run.stderr = result.stderr
+        return result.stdout.strip() if result.exit_code == 0 else f"failed: {result.stderr.strip()}"
 
     yield run
     passwords._hasher.cache_clear()
@@ -93,7 +94,10 @@ def test_a_program_gets_a_token_of_its_own(auth, monkeypatch):
     assert "This API token's scope does not allow the request" in auth("token", "another")
     monkeypatch.setenv("TELEGRAFT_TOKEN", own)
     assert auth("end", session.split()[0]) == ""
-    assert "you have no open session" in auth("end", session.split()[0])
+    assert auth.stderr == f"ended session {session.split()[0]}\n"
+    assert auth("end", session.split()[0]) == ""
+    assert auth.stderr.startswith("you have no open session")
+    assert "ended" not in auth.stderr
     assert auth("sessions") == mine
 
 
@@ -115,3 +119,40 @@ def test_who_has_no_password_yet_sets_the_first(auth, service):
     assert "The user has no password" in auth("require", "ann")
     assert auth("password", "ann", typed="\n" + OLD) == ""
     assert auth("log-in", "ann", typed=OLD).startswith("tgs_")
+
+
+def test_changes_are_confirmed_on_standard_error(auth, monkeypatch):
+    def confirmation(command, typed=""):
+        assert auth(*command.split(), typed=typed) == ""
+        return auth.stderr.strip()
+
+    assert confirmation("register ann", OLD) == "registered ann"
+    assert confirmation("register bob", OLD) == "registered bob"
+    assert confirmation("require ann") == "ann is an administrator, and login is required"
+    monkeypatch.setenv("TELEGRAFT_TOKEN", auth("log-in", "ann", typed=OLD))
+    assert confirmation("close-registration") == "registration is closed"
+    assert confirmation("open-registration") == "registration is open"
+    assert confirmation("password bob --reset", NEW) == "set the password of bob"
+    auth("require", "bob")
+    assert confirmation("demote bob") == "bob is not an administrator"
+    assert confirmation("close bob --other") == "closed the account of bob"
+    assert confirmation("log-out") == "logged out"
+    assert auth("register", "ann", typed=OLD).startswith("failed")
+    assert "registered" not in auth.stderr
+
+
+def test_a_claim_is_confirmed_on_standard_error(auth, monkeypatch, tmp_path):
+    monkeypatch.setattr(
+        connections, "Transport", lambda tls: httpx2.MockTransport(lambda _: httpx2.Response(200, json={}))
+    )
+    (tmp_path / "claim").write_text("secret")
+    assert auth("claim", str(tmp_path / "claim")) == ""
+    assert auth.stderr == "you are the cluster's first administrator\n"
+
+
+@pytest.mark.parametrize("command", ["sessions", "log-out", "token bot"])
+def test_an_invalid_token_is_distinguished_from_a_missing_one(auth, monkeypatch, command):
+    assert "TELEGRAFT_TOKEN is not set" in auth(*command.split())
+    for token in ("junk", "two words", "two\nlines", "\ufefftgs_1_é", "x" * 300):
+        monkeypatch.setenv("TELEGRAFT_TOKEN", token)
+        assert re.search("TELEGRAFT_TOKEN (is not the|does not hold a session) token", auth(*command.split()))
