@@ -80,3 +80,16 @@ def test_the_page_fails_over_between_nodes_with_unusual_hosts(host, name, page, 
         nodes.kill(0)
         send(page, "after a crash")
     assert page.violations == []
+
+
+@pytest.mark.parametrize("width", [390, 1400])
+def test_an_unreachable_node_is_shown_in_the_color_of_problems(width, page, tmp_path):
+    page.set_viewport_size({"width": width, "height": 700})
+    with Nodes(tmp_path, https=False).run() as nodes, nginx(tmp_path, nodes.addresses, nodes.ca) as proxy:
+        nodes.kill(0)
+        page.goto(f"{proxy.url}/#nodes")
+        page.wait_for_selector("tr.gone td[data-head=Health] >> text=unreachable")
+        name, health = page.evaluate("""() => ["th", "td[data-head=Health]"].map(
+          (cell) => getComputedStyle(document.querySelector(`tr.gone ${cell}`)).color
+        )""")
+    assert health == name

@@ -20,6 +20,7 @@ export class ClusterView {
     this.states = new Map(); // by URL
     this.health = null; // the leader's view; null without a leader, or if the node runs an earlier release
     this.isPollingHealth = false;
+    this.lastLeader = null; // the latest status that came from a leader
     this.rates = []; // entries per second
     this.rows = h("tbody");
     this.isHarnessRun = true; // assume a harness run until a node reports otherwise
@@ -135,6 +136,7 @@ export class ClusterView {
     }
     if (!this.cluster.urls.includes(url)) return; // it was removed meanwhile
     this.states.set(url, state);
+    if (state.role === "leader") this.lastLeader = state;
     const name = this.cluster.isDirect ? `Node ${this.nameOf(url)}` : url;
     const leader = state.role === "leader" ? state.node_id : !this.cluster.isDirect && state.leader_id; // a proxy may never pick the leader
     if (leader && state.term !== this.leaderTerms.get(leader)) {
@@ -169,7 +171,7 @@ export class ClusterView {
     const contact_ms = member?.last_contact_ms ?? null;
     const values = [
       health,
-      state?.term,
+      state?.term ?? (health === "healthy" && this.health.term),
       state?.applied_index ?? member?.applied_index ?? "unknown",
       contact_ms === null ? "unknown" : `${(contact_ms / 1000).toFixed(1)} s ago`,
       state?.version || member?.version || "unknown",
@@ -186,17 +188,21 @@ export class ClusterView {
   }
 
   draw() {
-    const nodes = new Map([...this.states].map(([url, state]) => [this.nameOf(url), { url, state }]));
+    // Behind a proxy, each poll may reach another node, so the rows show only the leader's view.
+    const isProxied = this.cluster.urls.length === 1 && this.health?.members.length > 1;
+    const nodes = new Map(isProxied ? [] : [...this.states].map(([url, state]) => [this.nameOf(url), { url, state }]));
     for (const member of this.health?.members ?? []) {
       const name = String(member.node_id);
-      nodes.set(name, { url: member.url, ...nodes.get(name), member }); // behind a proxy, most have no state
+      nodes.set(name, { url: member.url, ...nodes.get(name), member });
     }
     const names = [...nodes.keys()].sort((a, b) => a.localeCompare(b, undefined, { numeric: true }));
     this.rows.replaceChildren(...names.map((name) => this.row(name, nodes.get(name))));
     const most = Math.max(10, ...this.rates);
     const points = this.rates.map((rate, at) => `${(at / (CHART_SECONDS - 1)) * WIDTH},${HEIGHT - 2 - (rate / most) * (HEIGHT - 4)}`);
     this.line.setAttribute("points", points.join(" "));
-    const leaders = [...this.states.values()].filter(({ role }) => role === "leader");
+    const leaders = isProxied
+      ? [this.lastLeader].filter((state) => state?.node_id === this.health.leader_id)
+      : [...this.states.values()].filter(({ role }) => role === "leader");
     const { write_ms } = leaders.sort((one, other) => other.term - one.term)[0] ?? {};
     this.writes.hidden = !write_ms;
     this.writeTime.textContent = `${write_ms < 10 ? write_ms : Math.round(write_ms)} ms`;

@@ -184,6 +184,28 @@ def test_behind_one_address_all_members_are_shown(cluster):
     ]
 
 
+@pytest.mark.parametrize("peer_url", ["http://n1", "http://internal"], ids=["advertised", "not advertised"])
+def test_behind_a_proxy_the_view_does_not_depend_on_which_node_responds(cluster, peer_url):
+    cluster.health = leaders_view(state="unreachable") | {"term": 1}
+    common = {"peers": dict.fromkeys("123", peer_url), "leader_id": 1}
+    leader, follower = cluster.statuses[1] | common | {"write_ms": 4.2}, cluster.statuses[2] | common
+    cluster.statuses[1] = leader
+    page = Engine("cluster.js", "cluster_view.js", answer=cluster.answer)
+    page.call(OPEN)
+    page.run(2500)
+    for cluster.statuses[1] in (follower, leader, follower):
+        page.run(1000)
+        assert [[*row[1:5], row[-1]] for row in page.call(CELLS)] == [
+            ["1", "leader", "healthy", "1", ""],
+            ["2", "voter", "healthy", "1", ""],
+            ["3", "voter", "unreachable", "", ""],
+        ]
+        assert page.call("() => !shown.writes.hidden && shown.writes.textContent") == "Write latency: 4.2 ms"
+    cluster.health["leader_id"] = 2
+    page.run(2000)
+    assert page.call("() => shown.writes.hidden")
+
+
 def test_behind_a_proxy_elections_are_logged_and_no_node_is_blamed_for_a_502(cluster):
     follower = cluster.status(2, members=(2, 3)) | {"leader_id": 3, "term": 2}
     responses = [{"status": 200, "content": follower}] * 2 + [{"status": 502, "content": {}}]
