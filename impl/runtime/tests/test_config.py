@@ -239,7 +239,7 @@ def test_a_fragment_of_an_option_is_refused_unless_it_is_empty(variables, name, 
 
 def test_variables_of_clients_and_bots_are_ignored(variables):
     names = ("URL", "CA", "TOKEN", "CLIENT_CERTIFICATE", "USER", "PASSWORD", "CHAT", "CHAT_ID", "VERSION", "S3", "")
-    variables(**dict.fromkeys(names, "x"), DATABASE="x", PERF="x", TICKET="x")
+    variables(**dict.fromkeys(names, "x"), DATABASE="x", PERMISSIONS="x", TICKET="x")
     assert load_config().http == REQUIRED["HTTP"]
 
 
