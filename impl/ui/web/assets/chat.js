@@ -1,11 +1,12 @@
-// One chat: its list entry, its messages and its input field.
+// One chat: its messages and its input field.
 
 import { isChatLost } from "./cluster.js";
 import { MessageLog, isText } from "./message_log.js";
 import { namesIn } from "./mentions.js";
 import { HistoryWindow } from "./history_window.js";
-import { showMembers } from "./members_dialog.js";
+import { ChatHeader, entryOf } from "./chat_header.js";
 import { rowOf } from "./message_row.js";
+import { limitLength } from "./text_limit.js";
 import { h, reuseIfEqual, setChildren } from "./dom.js";
 
 const PAGE = 60; // messages per request
@@ -30,6 +31,7 @@ export class Chat {
   }
 
   update(item) {
+    this.item = item;
     this.storedName = item.name;
     this.other = item.user_id; // the other user of a direct chat, which has no name
     this.topic = item.topic;
@@ -40,16 +42,12 @@ export class Chat {
       this.unread = item.unread;
       this.mentions = item.mentions;
     }
-    if (this.title) this.title.replaceChildren(...this.heading());
+    this.header?.draw();
     if (this.log.entries.size && this.length > this.log.last) this.loadNewer();
   }
 
   get name() {
     return this.other ? this.chats.nameOf(this.other) : this.storedName;
-  }
-
-  heading() {
-    return [this.name, this.topic && h("small", null, this.topic)].filter(Boolean);
   }
 
   /** Whether the user sees new messages. */
@@ -67,13 +65,7 @@ export class Chat {
 
   /** Return the chat's entry in the list. */
   entry() {
-    return h(
-      "a",
-      { href: `#${this.id}`, id: `chat-${this.id}`, "aria-current": this.chats.open === this ? "page" : null },
-      h("span", { className: "name" }, this.name, this.other && this.othersWho("here").length > 0 && h("span", { className: "online", role: "img", "aria-label": "online" })),
-      this.mentions > 0 && h("span", { className: "unread", role: "img", "aria-label": "mentions you" }, "@"),
-      this.unread > 0 && h("span", { className: "unread", role: "img", "aria-label": `${this.unread} new` }, this.unread > 99 ? "99+" : this.unread),
-    );
+    return entryOf(this);
   }
 
   build() {
@@ -86,26 +78,21 @@ export class Chat {
     this.about = h("div", { className: "about", hidden: true });
     this.text = h("textarea", {
       rows: 1,
-      maxLength: 4000,
       placeholder: "Write a message",
       "aria-label": "Message",
       oninput: () => (this.resizeInput(), this.reportTyping()),
       onkeydown: (event) => this.key(event),
     });
+    this.counter = limitLength(this.text, 4000);
+    this.header = new ChatHeader(this);
+    this.header.draw();
     this.element = h(
       "section",
       { className: "pane", "aria-label": this.name },
-      h(
-        "header",
-        null,
-        h("a", { href: "#", className: "back", "aria-label": "All chats" }, "‹"),
-        (this.title = h("h2", null, this.heading())),
-        (this.present = h("small", { className: "present" })),
-        this.other ? null : h("button", { className: "plain", onclick: () => showMembers(this) }, "Members"),
-      ),
+      this.header.element,
       this.messages,
       (this.writing = h("p", { className: "writing", role: "status" })),
-      h("form", { onsubmit: (event) => (event.preventDefault(), this.send()) }, this.about, this.text, h("button", null, "Send")),
+      h("form", { onsubmit: (event) => (event.preventDefault(), this.send()) }, this.about, this.text, h("button", null, "Send"), this.counter),
     );
   }
 
@@ -185,10 +172,8 @@ export class Chat {
   }
 
   drawPresence() {
-    const [here, typing] = ["here", "typing"].map((what) => this.othersWho(what).map((id) => this.chats.nameOf(id)));
-    const others = here.length > 1 ? `with ${here.length} others` : `with ${here[0]}`;
-    this.present.textContent = !here.length ? "" : this.other ? "online" : others;
-    this.present.title = here.join(", ");
+    this.header.draw();
+    const typing = this.othersWho("typing").map((id) => this.chats.nameOf(id));
     const who = typing.length > 2 ? typing.length : typing.join(" and ");
     const status = typing.length ? `${who} ${typing.length > 1 ? "are" : "is"} typing …` : "";
     if (this.writing.textContent !== status) this.writing.textContent = status; // screen readers announce every assignment
@@ -276,7 +261,6 @@ export class Chat {
 
   /** Redraw the messages whose sequence numbers are in ``changed`` (default: all). */
   redraw(changed = null) {
-    this.title.replaceChildren(...this.heading());
     this.drawPresence();
     const rows = [];
     let before = null;
@@ -345,7 +329,7 @@ export class Chat {
 
   send() {
     const text = this.text.value.trim();
-    if (!text) return;
+    if (!text || !this.text.reportValidity()) return;
     const subject = this.subject;
     this.text.value = "";
     this.typedAt = 0;
@@ -366,6 +350,7 @@ export class Chat {
   }
 
   resizeInput() {
+    this.counter.update();
     this.text.style.height = "auto";
     const borders = this.text.offsetHeight - this.text.clientHeight; // height includes borders, scrollHeight does not
     this.text.style.height = `${this.text.scrollHeight + borders}px`; // the style sheet sets the maximum

@@ -130,6 +130,14 @@ class Element extends Piece {
     return isSame && looksOf(this) === looksOf(other) && this.childNodes.every((child, at) => child.isEqualNode(other.childNodes[at]));
   }
 
+  setCustomValidity(message) {
+    this.validationMessage = message;
+  }
+
+  reportValidity() {
+    return !this.validationMessage;
+  }
+
   focus() {
     if (this.isConnected) document.activeElement = this;
   }
