@@ -3,8 +3,9 @@
 import { Chat } from "./chat.js";
 import { EventStream } from "./event_stream.js";
 import { Outbox } from "./outbox.js";
-import { formatDay, h, promptText, reuseIfEqual, setChildren, showToast } from "./dom.js";
-import { isChatLost, newTransactionId, NoResponse } from "./cluster.js";
+import { formatDay, h, isolate, reuseIfEqual, setChildren, showToast } from "./dom.js";
+import { field, formDialog } from "./forms.js";
+import { isChatLost, NoResponse } from "./cluster.js";
 import { showAccount } from "./account_dialog.js";
 
 export class ChatList {
@@ -185,12 +186,13 @@ export class ChatList {
     }
   }
 
-  async create() {
-    const name = await promptText("New chat", { label: "Name", action: "Create", note: "Anyone with the link can join. You can make it private." });
-    if (!name) return;
-    const chat = await this.cluster.request("POST", "/v1/chats", { body: { name }, transaction: newTransactionId() });
-    location.hash = chat.chat_id;
-    await this.stream.refresh();
+  create() {
+    const name = h("input", { required: true, autocomplete: "off", dir: "auto" });
+    const submit = async () => {
+      location.hash = (await this.cluster.request("POST", "/v1/chats", { body: { name: name.value.trim() } })).chat_id;
+      await this.stream.refresh();
+    };
+    return formDialog("New chat", { action: "Create", submit }, field("Name", name, 200));
   }
 
   /** Return a user's name. Chats are redrawn when missing names arrive. */
@@ -206,7 +208,7 @@ export class ChatList {
     const ids = [...this.pendingIds].slice(0, 250);
     const { items } = await this.cluster.request("GET", `/v1/users?ids=${ids.join(",")}`);
     for (const id of ids) this.names.set(id, "a closed account");
-    for (const user of items) this.names.set(user.user_id, user.name ? `${user.name} (${user.username})` : user.username);
+    for (const user of items) this.names.set(user.user_id, user.name ? `${isolate(user.name)} (${user.username})` : user.username);
     for (const id of ids) this.pendingIds.delete(id);
     if (this.pendingIds.size) setTimeout(() => this.lookUp(), 20);
     this.open?.redraw();

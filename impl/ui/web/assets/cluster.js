@@ -3,15 +3,17 @@
 // It does so only if the page was loaded from a member's URL. Any other origin may be a reverse proxy, and the members'
 // URLs then are internal addresses, which must not receive passwords or tokens.
 
+import { describeProblem, kindOf } from "./problems.js";
+
 const REQUEST_TIMEOUT_MS = 6000; // longer than a node takes to report an unknown outcome
 const RETRY_DELAY_MS = [100, 300, 700, 1500, 3000];
 
-/** The service rejected a request; retrying will not help. */
+/** The service rejected a request; retrying will not help. The message is meant for the user. */
 export class RequestRejected extends Error {
   constructor(status, problem) {
-    super(problem.detail ?? problem.title ?? `status ${status}`);
+    super(describeProblem(problem));
     this.status = status;
-    this.kind = (problem.type ?? "").split(":").at(-1);
+    this.kind = kindOf(problem);
   }
 }
 

@@ -46,6 +46,18 @@ export function reuseIfEqual(elements, shown, fresh) {
   return fresh;
 }
 
+const DIRECTION_CONTROLS = /[\u202a-\u202e\u2066-\u2069]/g;
+const RIGHT_TO_LEFT = /[\u0590-\u08ff\u200f\ufb1d-\ufdff\ufe70-\ufefc\u{10800}-\u{10fff}\u{1e800}-\u{1efff}]/u;
+
+/**
+ * Make a name safe inside a sentence: it can reorder neither its own letters nor the text around it. This is ``<bdi>``
+ * for strings, so it also works in labels and notifications. Left-to-right names need no isolation.
+ */
+export function isolate(name) {
+  const plain = name.replace(DIRECTION_CONTROLS, "");
+  return RIGHT_TO_LEFT.test(plain) ? `\u2068${plain}\u2069` : plain;
+}
+
 const LINK = /\bhttps?:\/\/[^\s<>"']+[^\s<>"'.,;:!?)\]]/g;
 
 /** Split a text into text and link nodes. */
@@ -82,30 +94,6 @@ export function showModal(properties, ...children) {
   document.body.append(dialog);
   dialog.showModal();
   return dialog;
-}
-
-/** Prompt for one line in a dialog; null if canceled. */
-export function promptText(title, { label, value = "", action = "OK", maxLength = 200, note = "" }) {
-  return new Promise((resolve) => {
-    const input = h("input", { value, maxLength, required: true, autocomplete: "off", "aria-label": label });
-    const dialog = showModal(
-      { "aria-label": title, onclose: () => resolve(dialog.returnValue === "yes" ? input.value.trim() : null) },
-      h(
-        "form",
-        { method: "dialog" },
-        h("h2", null, title),
-        h("label", null, label, input),
-        note && h("p", { className: "note" }, note),
-        h(
-          "div",
-          { className: "actions" },
-          h("button", { type: "button", className: "plain", onclick: () => dialog.close() }, "Cancel"),
-          h("button", { value: "yes" }, action),
-        ),
-      ),
-    );
-    input.select();
-  });
 }
 
 /** Show a notice for some seconds. */

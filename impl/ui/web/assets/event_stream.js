@@ -11,7 +11,6 @@ import { RequestRejected, sleep } from "./cluster.js";
 const IDLE_TIMEOUT_MS = 15_000; // longer than a node's keep-alive interval
 const RETRY_DELAY_MS = 300;
 const PAGE = 250;
-const LOST_SUBJECT = "Not sent: the cluster was restored from a backup, and the message that this refers to may be lost.";
 
 export class EventStream {
   constructor(cluster, { chats, message, people, connected, restored }) {
@@ -54,7 +53,7 @@ export class EventStream {
     for (;;) {
       const { up, lost } = this.link;
       await up;
-      if (epoch !== this.epoch) throw new RequestRejected(410, { detail: LOST_SUBJECT });
+      if (epoch !== this.epoch) throw new RequestRejected(410, { type: "cluster-restored" });
       try {
         return await this.cluster.request(method, path, { ...options, signal: AbortSignal.any([this.ended.signal, lost.signal]) });
       } catch (error) {

@@ -1,6 +1,7 @@
 // The dialog that lists and manages a chat's members. The server enforces permissions.
 
-import { h, promptText, showModal, showToast } from "./dom.js";
+import { h, showModal, showToast } from "./dom.js";
+import { field, formDialog } from "./forms.js";
 
 const PAGE = 250;
 const RANKS = { member: 0, moderator: 1, owner: 2 };
@@ -90,19 +91,19 @@ async function copyLink(chat) {
   await copied.then(() => showToast("Link copied. Others can use it to join."), () => showToast(linkOf(chat)));
 }
 
-async function invite(chat) {
+function invite(chat) {
   const { cluster } = chat.chats;
-  const link = linkOf(chat);
-  const note = `Then send them this link: ${link}`;
-  const name = await promptText(`Invite to ${chat.name}`, { label: "Username", action: "Invite", maxLength: 64, note });
-  if (!name) return;
-  const { items } = await cluster.request("GET", `/v1/users?username=${encodeURIComponent(name.toLowerCase())}`);
-  if (!items.length) return showToast(`No user is named ${name}.`);
-  await cluster.request("PUT", `/v1/chats/${chat.id}/invitations/${items[0].user_id}`);
-  showToast(`${name} can now join.`);
+  const name = h("input", { required: true, autocomplete: "off" });
+  const submit = async () => {
+    const { items } = await cluster.request("GET", `/v1/users?username=${encodeURIComponent(name.value.trim().toLowerCase())}`);
+    if (!items.length) throw new Error(`No user is named ${name.value}.`);
+    await chat.request("PUT", `/invitations/${items[0].user_id}`);
+  };
+  return formDialog(`Invite to ${chat.name}`, { action: "Invite", submit }, field("Username", name));
 }
 
-async function describe(chat, what, label, value) {
-  const text = await promptText(chat.name, { label, value, action: "Save" });
-  if (text) await chat.chats.cluster.request("PUT", `/v1/chats/${chat.id}/${what}`, { body: { [what]: text } });
+function describe(chat, what, label, value = "") {
+  const input = h("input", { value, required: what === "name", autocomplete: "off", dir: "auto" });
+  const submit = () => chat.request("PUT", `/${what}`, { body: { [what]: input.value.trim() } });
+  return formDialog(chat.name, { submit }, field(label, input));
 }

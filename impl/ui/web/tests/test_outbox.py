@@ -31,7 +31,7 @@ class Service:
         self.urls.append(request["url"])
         text = json.loads(request["body"])["text"]
         if text in self.refused:
-            return {"status": 403, "content": {"detail": "you may not"}}
+            return {"status": 403, "content": {"type": "not-a-member"}}
         if outcome == "done" or outcome.endswith("after"):
             self.texts.setdefault(request["headers"]["Idempotency-Key"], text)
         if outcome.startswith("lost"):
@@ -81,7 +81,8 @@ def test_a_rejected_message_blocks_nothing_and_stays_until_discarded():
     page.run(1000)
     assert list(service.texts.values()) == ["kind"]
     page = opened(service, page.storage)
-    assert page.call("() => sent.of('5').map((one) => [one.message.text, one.refusal])") == [["rude", "you may not"]]
+    refused = page.call("() => sent.of('5').map((one) => [one.message.text, one.refusal])")
+    assert refused == [["rude", "You are not a member of this chat."]]
     page.call("() => sent.drop(sent.of('5')[0])")
     assert page.storage == {}
 
