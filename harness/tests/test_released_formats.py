@@ -15,7 +15,7 @@ option ``state_machine`` (``PROGRAM``), and the data directories of the run.
 ``format_3`` was written by commit e270315c, in the same way. It adds deletions that took several steps, and two chats
 that were made private with more members than one step handles, which gives them rows in ``implicit_guests``.
 
-Each release gets a folder of its own, and every test here runs on each, except that format 3 needs no migration.
+Each release gets a folder of its own, and every test here runs on each.
 """
 
 import json
@@ -45,7 +45,7 @@ from impl.chat.commands import (
 from impl.chat.node.node import ChatNode
 from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.database import FORMAT_3_VERSION, Origin, open_read_only
-from impl.chat.store.migration import FORMAT_3_SCHEMA
+from impl.chat.store.migration import FORMAT_3_SCHEMA, FORMAT_5_SCHEMA
 from impl.chat.store.tests.test_database import copy_of
 from impl.cli.app import build
 from impl.cli.restore import restore
@@ -55,7 +55,6 @@ from impl.storage.disk import RealDisk
 
 RELEASED = sorted((Path(__file__).parent / "released").iterdir())
 PROGRAM = Path(__file__).parents[2] / "docs" / "examples" / "kv.py"
-MIGRATED = [folder for folder in RELEASED if folder.name < "format_3"]
 RUNS = [run for folder in RELEASED for run in folder.glob("run*")]
 
 
@@ -170,11 +169,10 @@ def test_format_3_opens_with_all_rows_and_stays_in_its_format(tmp_path: Path):
     with capture_logs() as events, closing(ChatStateMachine.open(path, origin)) as machine:
         assert set(machine.database.conn.iterdump()) >= stored
         assert machine.database.conn.execute("PRAGMA user_version").fetchone() == (FORMAT_3_VERSION,)
-    assert events == []
+    assert [event.get("creating") for event in events] == [*FORMAT_5_SCHEMA, None]
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("released", MIGRATED, ids=lambda folder: folder.name)
 def test_the_migration_can_be_interrupted_at_any_statement(released: Path, tmp_path: Path):
     """The files are copied before each statement, as a crash would leave them. Every copy opens with the same state,
     and with the schema of a new database."""
@@ -196,9 +194,10 @@ def test_the_migration_can_be_interrupted_at_any_statement(released: Path, tmp_p
     def contents(machine: ChatStateMachine):
         with closing(machine):
             names = {name for (name,) in machine.database.conn.execute("SELECT name FROM sqlite_schema")}
-            assert names >= FORMAT_3_SCHEMA.keys()
+            assert names >= FORMAT_3_SCHEMA.keys() | FORMAT_5_SCHEMA.keys()
             tables = (
-                machine.database.conn.execute(f"SELECT * FROM {one}").fetchall() for one in ("members", "mentions")
+                machine.database.conn.execute(f"SELECT * FROM {one}").fetchall()
+                for one in ("members", "mentions", "open_chats")
             )
             return machine.digest(), *tables
 
@@ -207,8 +206,9 @@ def test_the_migration_can_be_interrupted_at_any_statement(released: Path, tmp_p
         assert migrated.database.conn.execute("PRAGMA temp_store_directory").fetchall() == [(str(path.parent),)]
         wanted = contents(migrated)
         assert contents(ChatStateMachine.open(path, origin)) == wanted
-    assert [event.get("creating") for event in events] == [*FORMAT_3_SCHEMA, None]
-    assert len(copies) > 2 * len(FORMAT_3_SCHEMA)
+    steps = [*([*FORMAT_3_SCHEMA, None] if released.name < "format_3" else ()), *FORMAT_5_SCHEMA, None]
+    assert [event.get("creating") for event in events] == steps
+    assert len(copies) > 2 * sum(map(bool, steps))
     for copy in copies:
         assert contents(ChatStateMachine.open(copy, origin)) == wanted
 

@@ -25,9 +25,10 @@ import msgspec
 
 from impl.chat.commands import replies
 
-SCHEMA_VERSION: Final = 5
+SCHEMA_VERSION: Final = 6
 """The newest version that this release knows. Version 2 added accounts, sessions, private chats and messages about
-other messages, version 3 batch entries, version 4 closed registration, and version 5 step limits."""
+other messages, version 3 batch entries, version 4 closed registration, version 5 step limits, and version 6 bans,
+pending invitations, muting and password reset codes."""
 
 UNKNOWN: Final = SCHEMA_VERSION + 1
 """The version of anything that no release knows."""

@@ -41,7 +41,7 @@ from typing import Final, NamedTuple, TypeAlias
 from sqlite_utils import Database
 
 from impl.chat.store import epochs, mentions
-from impl.chat.store.migration import FORMAT_3_SCHEMA, migrate
+from impl.chat.store.migration import ADDITIONS, migrate
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 from impl.storage.disk import FILE_MODE, AlreadyLocked, Disk, DiskLock
 
@@ -64,8 +64,22 @@ Releases without these features refuse it."""
 FORMAT_3_VERSION: Final = 5
 """The ``user_version`` of a file that has rows in ``implicit_guests``, which releases of format 2 would ignore."""
 
-LATEST_VERSION: Final = 6
-"""The ``user_version`` of a restored cluster's file (format 4). Earlier releases would ignore its ``epochs``."""
+FORMAT_4_VERSION: Final = 6
+"""The ``user_version`` of a restored cluster's file. Earlier releases would ignore its ``epochs``."""
+
+LATEST_VERSION: Final = 7
+"""The ``user_version`` of a file with bans, pending invitations, muted chats or reset codes (format 5)."""
+
+VERSION_BY_TABLE: Final = {
+    "implicit_guests": FORMAT_3_VERSION,
+    "epochs": FORMAT_4_VERSION,
+    **dict.fromkeys(("bans", "invitations", "mutes", "reset_codes"), LATEST_VERSION),
+}
+"""The ``user_version`` that a row in each of these tables requires."""
+
+_SELECT_VERSION: Final = f"SELECT max({FORMAT_2_VERSION}, {{}})".format(
+    ", ".join(f"{version} * EXISTS (SELECT 1 FROM {table})" for table, version in VERSION_BY_TABLE.items())
+)
 
 SQLITE_VERSION_MIN: Final = (3, 37, 0)
 """The first SQLite version with STRICT tables. ``RETURNING`` and ``ON CONFLICT`` without a target need 3.35."""
@@ -432,7 +446,8 @@ def open_read_only(path: Path, *, journal: bool = True) -> Iterator[sqlite3.Conn
 
 def create_tables(connection: sqlite3.Connection, origin: Origin) -> None:
     """Create an empty database's tables, version markers and ``origin`` row, in the caller's transaction."""
-    for statement in chain(TABLES, FORMAT_2_SCHEMA, mentions.TABLES, *FORMAT_3_SCHEMA.values(), [epochs.SCHEMA]):
+    additions = (statements for schema in ADDITIONS.values() for statements in schema.values())
+    for statement in chain(TABLES, FORMAT_2_SCHEMA, mentions.TABLES, *additions, [epochs.SCHEMA]):
         connection.execute(statement)
     connection.execute("INSERT INTO origin VALUES (1, ?, ?, ?, 0)", origin)
     connection.execute(f"PRAGMA application_id = {APPLICATION_ID}")
@@ -441,9 +456,8 @@ def create_tables(connection: sqlite3.Connection, origin: Origin) -> None:
 
 def mark_format_2(connection: sqlite3.Connection) -> None:
     """Mark the file as format 2, or as the later format that its rows need, in the caller's transaction."""
-    is_format_3 = connection.execute("SELECT 1 FROM implicit_guests LIMIT 1").fetchone()
-    version = FORMAT_3_VERSION if is_format_3 else FORMAT_2_VERSION
-    connection.execute(f"PRAGMA user_version = {LATEST_VERSION if epochs.read_epochs(connection) else version}")
+    (version,) = connection.execute(_SELECT_VERSION).fetchone()
+    connection.execute(f"PRAGMA user_version = {version}")
 
 
 def size_bytes(connection: sqlite3.Connection) -> int:

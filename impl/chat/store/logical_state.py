@@ -102,6 +102,10 @@ FORMAT_2_TABLES: Final = (
     _table("custom_rows", key=str, value=str),
     _table("implicit_guests", chat_id=int),
     _table("epochs", after_id=int, first_id=int),
+    _table("bans", 2, chat_id=int, user_id=int),
+    _table("invitations", 2, chat_id=int, user_id=int, invited_by=int),
+    _table("mutes", 2, user_id=int, chat_id=int),
+    _table("reset_codes", user_id=int, secret=str, ends_ms=int),
 )
 """Tables added by later releases; append new ones at the end. While they are empty, digests and snapshots equal those
 of earlier releases, whose nodes may be in the same cluster."""

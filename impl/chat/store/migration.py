@@ -1,4 +1,4 @@
-"""Adds the schema of format 3 to a database: the indexes with which no command has to scan a table.
+"""Adds the schemas of formats 3 and 5 to a database: their tables, and the indexes that spare commands a table scan.
 
 Each addition has its own transaction, so an interrupted migration continues at the next start. SQLite maintains the
 additions under a release that does not know them, so they do not prevent a downgrade.
@@ -57,20 +57,86 @@ FORMAT_3_SCHEMA: Final = {
 }
 """The statements of each addition, by the name of the index or table that they create."""
 
+FORMAT_5_SCHEMA: Final = {
+    "bans": (
+        """
+        CREATE TABLE bans (
+            chat_id INTEGER NOT NULL,
+            user_id INTEGER NOT NULL,
+            PRIMARY KEY (chat_id, user_id)
+        ) STRICT, WITHOUT ROWID
+        """,
+    ),
+    # The invitations that are neither accepted, declined nor revoked.
+    "invitations": (
+        """
+        CREATE TABLE invitations (
+            chat_id    INTEGER NOT NULL,
+            user_id    INTEGER NOT NULL,
+            invited_by INTEGER NOT NULL,
+            PRIMARY KEY (chat_id, user_id)
+        ) STRICT, WITHOUT ROWID
+        """,
+        "CREATE INDEX invitations_by_user ON invitations (user_id, chat_id)",
+    ),
+    # The chats that members have muted. A row ends with the membership.
+    "mutes": (
+        """
+        CREATE TABLE mutes (
+            user_id INTEGER NOT NULL,
+            chat_id INTEGER NOT NULL,
+            PRIMARY KEY (user_id, chat_id)
+        ) STRICT, WITHOUT ROWID
+        """,
+        """
+        CREATE TRIGGER membership_ended AFTER DELETE ON members
+        BEGIN DELETE FROM mutes WHERE user_id = old.user_id AND chat_id = old.chat_id; END
+        """,
+    ),
+    # The last password reset code of each user.
+    "reset_codes": (
+        """
+        CREATE TABLE reset_codes (
+            user_id INTEGER PRIMARY KEY,
+            secret  TEXT NOT NULL,    -- a digest of the code
+            ends_ms INTEGER NOT NULL  -- log time; 0 once the password has changed
+        ) STRICT
+        """,
+        """
+        CREATE TRIGGER user_deleted AFTER DELETE ON users
+        BEGIN DELETE FROM reset_codes WHERE user_id = old.user_id; END
+        """,
+    ),
+    # The chats that are not in ``private_chats``, so that listing them skips no rows. Derived, not replicated.
+    "open_chats": (
+        "CREATE TABLE open_chats (chat_id INTEGER PRIMARY KEY) STRICT",
+        "INSERT INTO open_chats SELECT chat_id FROM chats WHERE chat_id NOT IN (SELECT chat_id FROM private_chats)",
+        "CREATE TRIGGER chat_created AFTER INSERT ON chats BEGIN INSERT INTO open_chats VALUES (new.chat_id); END",
+        """
+        CREATE TRIGGER chat_made_private AFTER INSERT ON private_chats
+        BEGIN DELETE FROM open_chats WHERE chat_id = new.chat_id; END
+        """,
+    ),
+}
+
+ADDITIONS: Final = {3: FORMAT_3_SCHEMA, 5: FORMAT_5_SCHEMA}
+"""The additions of each format."""
+
 log = structlog.get_logger()
 
 
 def migrate(connection: sqlite3.Connection, folder: Path) -> None:
-    """Add what the format 2 database in ``folder`` lacks. No transaction may be open. Raises ``sqlite3.Error``."""
+    """Add what the database in ``folder`` lacks. No transaction may be open. Raises ``sqlite3.Error``."""
     present = {name for (name,) in connection.execute("SELECT name FROM sqlite_schema")}
-    missing = [name for name in FORMAT_3_SCHEMA if name not in present]
-    if missing:
+    for version, schema in ADDITIONS.items():
+        missing = [name for name in schema if name not in present]
+        if not missing:
+            continue
         sort_in(connection, folder)
-    for number, name in enumerate(missing, 1):
-        log.info("upgrading the database to format 3", creating=name, step=number, steps=len(missing))
-        with connection:
-            for statement in ("BEGIN", *FORMAT_3_SCHEMA[name]):
-                connection.execute(statement)
-        connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()
-    if missing:
-        log.info("upgraded the database to format 3")
+        for number, name in enumerate(missing, 1):
+            log.info(f"upgrading the database to format {version}", creating=name, step=number, steps=len(missing))
+            with connection:
+                for statement in ("BEGIN", *schema[name]):
+                    connection.execute(statement)
+            connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()
+        log.info(f"upgraded the database to format {version}")

@@ -73,14 +73,19 @@ MAGIC: Final = "telegraft chat state"
 
 SNAPSHOT_FORMAT: Final = 2
 
-LATEST_FORMAT: Final = 5
-"""The format of a state with ``epochs``. Format 4 has ``implicit_guests``, and format 3 the other ``FORMAT_2_TABLES``.
+LATEST_FORMAT: Final = 6
+"""The newest snapshot format. A state is written in the earliest one that has all of its non-empty tables.
 
 Raise it when a table or a column is added. Format 1, which no release wrote, is refused because it measures log time
 differently.
 """
 
-EARLIEST_FORMATS: Final = {"answers": SNAPSHOT_FORMAT, "implicit_guests": 4, "epochs": LATEST_FORMAT}
+EARLIEST_FORMATS: Final = {
+    "answers": SNAPSHOT_FORMAT,
+    "implicit_guests": 4,
+    "epochs": 5,
+    **dict.fromkeys(("bans", "invitations", "mutes", "reset_codes"), LATEST_FORMAT),
+}
 """The earliest format that fits a state, by the state's last table; 3 for any other."""
 
 BLOCK_BYTES: Final = 256 * 1024
