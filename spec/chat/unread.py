@@ -1,0 +1,26 @@
+"""Specification of unread messages.
+
+A message is *unread* for a member if it follows the member's read marker, is a text or reply by another user, and is
+not deleted. No number of edits, reactions, other events or deleted messages hides it.
+
+To bound the work of a query, a chat's log is divided into *segments*, and only the newest ``MAX_SEGMENTS`` that hold a
+text or reply are searched. This lowers a count only if the member has since written in hundreds of segments without
+moving the marker, which spans tens of thousands of messages.
+"""
+
+from __future__ import annotations
+
+from spec import chat
+
+SEGMENT_LENGTH = 128
+"""Number of sequence numbers in a segment."""
+
+MAX_SEGMENTS = 512
+"""Maximum number of segments that are searched in one chat."""
+
+
+def unread_messages(subject: chat.Chat, user_id: int, read: int) -> list[chat.Message]:
+    """Return the unread messages of a member whose read marker is at message number ``read``."""
+    texts = [m for m in subject.messages[read:] if m.kind in ("text", "reply") and not chat.is_deleted(m)]
+    segments = sorted({m.seq // SEGMENT_LENGTH for m in texts})[-MAX_SEGMENTS:]
+    return [m for m in texts if m.author != user_id and m.seq // SEGMENT_LENGTH >= segments[0]]
