@@ -73,19 +73,27 @@ def _content(part: dict[str, Any], description: dict[str, Any]) -> str:
     return " or ".join(f"`{shape}`" for shape in shapes) if shapes else f"`{media_type}`"
 
 
-def _shapes(schema: dict[str, Any], description: dict[str, Any]) -> Iterator[str]:
-    """Yield an outline such as ``{"a", "b"?}`` for each alternative of a JSON schema; nothing for scalar values."""
+def _shapes(schema: dict[str, Any], description: dict[str, Any], *outer: str) -> Iterator[str]:
+    """Yield an outline such as ``{"a", "b"?}`` for each alternative of a JSON schema; nothing for scalar values.
+
+    ``outer`` lists the enclosing schemas, which are not outlined again.
+    """
     if "$ref" in schema:
+        if schema["$ref"] in outer:
+            yield "{...}"
+            return
+        outer = (*outer, schema["$ref"])
         schema = description["components"]["schemas"][schema["$ref"].rpartition("/")[2]]
     for one in schema.get("anyOf", ()):
-        yield from _shapes(one, description)
+        yield from _shapes(one, description, *outer)
     if "items" in schema:
-        shapes = " or ".join(_shapes(schema["items"], description))
+        shapes = " or ".join(_shapes(schema["items"], description, *outer))
         yield from [f"[{shapes}, ...]"] if shapes else []
     if "properties" in schema:
         needed = schema.get("required", ())
         fields = (
-            f'"{name}"{"" if name in needed else "?"}' + "".join(f": {shape}" for shape in _shapes(value, description))
+            f'"{name}"{"" if name in needed else "?"}'
+            + "".join(f": {shape}" for shape in _shapes(value, description, *outer))
             for name, value in schema["properties"].items()
         )
         yield f"{{{', '.join(fields)}}}"

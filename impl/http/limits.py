@@ -80,6 +80,9 @@ SYNC_WAIT_MAX_S = 30
 SEARCH_MAX_CHARACTERS = 200
 """The length of a search query."""
 
+MARKDOWN_MAX_TEXTS = 100
+"""Texts per request to parse Markdown: the default page of messages."""
+
 REQUEST_ID_MAX_CHARACTERS = 128
 """The length of a client's ``X-Request-Id``, which every log line of the request has. A longer one is replaced."""
 

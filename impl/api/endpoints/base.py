@@ -20,6 +20,7 @@ from impl.chat.service import ChatService
 from impl.chat.subscriptions.dispatcher import Dispatcher
 from impl.http.limits import LOGIN_LIMIT_PER_ACCOUNT, LOGIN_LIMIT_PER_ADDRESS
 from impl.http.problems import Problem
+from impl.node.disk_io import RunBlocking
 from impl.node.environment import Environment
 from impl.node.service import ClusterService, Consistency, NotDone, OutcomeUnknown
 from impl.runtime.steps import in_steps
@@ -44,6 +45,10 @@ class Context:
     @cached_property
     def passwords(self) -> Passwords:
         return Passwords(self.environment)
+
+    @cached_property
+    def markdown_thread(self) -> RunBlocking:
+        return self.environment.thread_pool(1)
 
 
 class EndpointGroup:

@@ -1,0 +1,61 @@
+"""The endpoint that parses Markdown for clients without a parser, such as the web UI."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+import msgspec
+import trio
+from pydantic import Field
+
+from impl.api import costs
+from impl.api.endpoints.base import EndpointGroup
+from impl.api.parameters import Caller
+from impl.api.routing import Operation
+from impl.api.schemas import Body
+from impl.chat import commands, markdown
+from impl.http import limits
+from impl.node.service import NotDone
+
+STEPS_PER_UNIT: Final = 2
+"""The parser's steps that cost one unit. At the default rate limit, a client gets about a tenth of a core."""
+
+
+class MarkdownTexts(Body):
+    texts: tuple[Annotated[str, Field(max_length=limits.TEXT_MAX_CHARACTERS)], ...] = Field(
+        min_length=1, max_length=limits.MARKDOWN_MAX_TEXTS
+    )
+
+
+class MarkdownNode(Body):
+    """An element, named as in HTML. Strings are text, never markup, and keep their line breaks."""
+
+    tag: markdown.Tag
+    children: tuple[MarkdownNode | str, ...]
+    href: str | None = Field(None, description="Of `a`: an `http`, `https` or `mailto` URL.")
+    start: int | None = Field(None, description="Of `ol`: the first number, unless it is 1.")
+    language: str | None = Field(None, description="Of `pre`: the text after the opening fence.")
+
+
+class MarkdownTrees(Body):
+    items: tuple[tuple[MarkdownNode, ...], ...] = Field(description="The blocks of each text, in the request's order.")
+
+
+class MarkdownEndpoints(EndpointGroup):
+    @Operation("POST", "/v1/markdown", cost=costs.Cost(False, 20, 64))
+    async def parse_markdown(self, actor: Caller, body: MarkdownTexts) -> Annotated[bytes, MarkdownTrees]:
+        """Parse message texts as Markdown. Nothing is stored."""
+        with trio.move_on_after(self._request_timeout_s):
+            await self._run(commands.MaySearch(actor))  # rejects unknown users and ended sessions
+            trees = []
+            for text in body.texts:  # one at a time, so that requests take turns on the thread
+                tree, steps = await self._context.markdown_thread(_encoded_tree, text)
+                self._turn.charge(1 + steps // STEPS_PER_UNIT)
+                trees.append(tree)
+            return b'{"items":[%b]}' % b",".join(trees)
+        raise NotDone("overloaded", "parsing took too long; send fewer texts at once")
+
+
+def _encoded_tree(text: str) -> tuple[bytes, int]:
+    blocks, steps = markdown.parse(text)
+    return msgspec.json.encode(blocks), steps

@@ -1,0 +1,37 @@
+"""Builds the requests that parse Markdown."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator
+
+import msgspec
+
+from impl.chat.markdown import MarkdownNode
+from impl.client.requests import Request
+from impl.http.limits import BODY_MAX_BYTES, MARKDOWN_MAX_TEXTS
+
+_BODY = b'{"texts":[%b]}'
+
+
+class Trees(msgspec.Struct):
+    items: list[list[MarkdownNode]]
+
+
+def markdown_requests(actor: int, texts: Iterable[str]) -> Iterator[Request]:
+    """Split texts, in order, into requests within the API's limits. Each response decodes to ``Trees``."""
+    batch, size_bytes = list[bytes](), len(_BODY)
+    for text in texts:
+        encoded = json.dumps(text).encode("ascii")
+        if batch and (len(batch) == MARKDOWN_MAX_TEXTS or size_bytes + len(encoded) > BODY_MAX_BYTES):
+            yield _request(actor, batch)
+            batch, size_bytes = [], len(_BODY)
+        batch.append(encoded)
+        size_bytes += len(encoded) + 1
+    if batch:
+        yield _request(actor, batch)
+
+
+def _request(actor: int, batch: list[bytes]) -> Request:
+    body, headers = _BODY % b",".join(batch), {"Content-Type": "application/json"}
+    return Request("POST", "/v1/markdown", body, headers, actor, False, msgspec.json.Decoder(Trees).decode)
