@@ -50,6 +50,7 @@ REJECTIONS: Mapping[str, str] = {
     "no-such-member": "Only a member can have a role: GET /v1/chats/{chat}/members lists them.",
     "not-invited": "The chat is private: ask one of its members for PUT /v1/chats/{chat}/invitations/<your user id>. "
     "Direct chats cannot be joined.",
+    "banned": "The user is banned from this chat. Its owner or a moderator can lift the ban.",
     "cluster-restored": "The cluster was restored from a backup that does not include this position. Discard cached "
     "messages, and subscribe again without a position, or from position 0.",
     "no-state-machine": "Set the option state_machine on all nodes.",

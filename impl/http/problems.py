@@ -46,6 +46,7 @@ NOT_A_MEMBER = _kind("not-a-member", 403, "The caller is not a member of the cha
 NOT_AN_ADMINISTRATOR = _kind("not-an-administrator", 403, "Only an administrator may do this")
 OUT_OF_SCOPE = _kind("out-of-scope", 403, "The token's scope does not allow this request")
 NOT_INVITED = _kind("not-invited", 403, "The chat is private")
+BANNED = _kind("banned", 403, "The user is banned from the chat")
 NOT_THE_AUTHOR = _kind("not-the-author", 403, "Only its author may change a message")
 NOT_ALLOWED = _kind("not-allowed", 403, "The caller's role in the chat does not allow this")
 WRONG_CLAIM = _kind("wrong-claim", 403, "Wrong claim for the first administrator")

@@ -104,7 +104,9 @@ def initial() -> State:
     return State()
 
 
-def apply(state: State, command: Command, step_limit: int = 0) -> tuple[State, Reply]:
+def apply(
+    state: State, command: Command, step_limit: int = 0, rules_version: int = chat.RULES_V6
+) -> tuple[State, Reply]:
     """Return the new state and the response for any command, without side effects. Queries leave the state as is."""
     request = command.command if isinstance(command, InSession) else command
     if isinstance(request, chat.Write | AccountWrite | PersonalWrite):
@@ -132,18 +134,20 @@ def apply(state: State, command: Command, step_limit: int = 0) -> tuple[State, R
     if isinstance(request, AccountQuery):
         return state, query(state, request)
     if isinstance(request, AccountWrite):
-        return write(state, request, session_id, step_limit)
+        return write(state, request, session_id, step_limit, rules_version)
     if isinstance(request, PersonalQuery):
         return state, personal.query(state.personal, state.chat, request)
     if isinstance(request, PersonalWrite):
         own, answer = personal.write(state.personal, state.chat, request)
         return state._replace(personal=own), answer
-    changed, reply = chat.apply(state.chat, request)
+    changed, reply = chat.apply(state.chat, request, rules_version)
     if isinstance(reply, chat.Users):
         return state, personal.with_profiles(state.personal, reply)
     if isinstance(request, chat.SendAbout) and request.kind == "delete" and changed.last_id > state.chat.last_id:
         edits = excess_edits(state, request, step_limit)
         if edits:
+            if rules_version >= chat.RULES_V6:
+                state = state._replace(chat=chat.with_succession(state.chat, request.chat_id))
             return without_texts(state, edits), DoneInPart(0)
     return state._replace(chat=changed), reply
 
@@ -158,7 +162,9 @@ def visible_reply(state: State, command: Command, reply: Reply) -> Reply:
     return chat.visible_reply(state.chat, request, reply)
 
 
-def write(state: State, command: AccountWrite, session_id: int, step_limit: int = 0) -> tuple[State, Reply]:
+def write(
+    state: State, command: AccountWrite, session_id: int, step_limit: int = 0, rules_version: int = chat.RULES_V6
+) -> tuple[State, Reply]:
     """Apply a write that passed the session checks. ``session_id`` is 0 outside a session."""
     if isinstance(command, Register):
         create = chat.CreateUser(command.txn_id, command.username, command.proposed_id)
@@ -206,7 +212,7 @@ def write(state: State, command: AccountWrite, session_id: int, step_limit: int 
     if isinstance(command, CloseAccount):
         return close_account(state, command, step_limit)
     if isinstance(command, DeleteChat):
-        return delete_chat(state, command, step_limit)
+        return delete_chat(state, command, step_limit, rules_version)
     if isinstance(command, ForgetTexts):
         return forget_texts(state, command, step_limit)
     if isinstance(command, EndSession):

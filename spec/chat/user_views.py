@@ -91,6 +91,21 @@ class ListRoles(NamedTuple):
     page: Page | None = None  # of the moderators; None: all of them
 
 
+class ListBans(NamedTuple):
+    """Query for the users who are banned from a chat of which the actor is a member."""
+
+    actor: int
+    chat_id: int
+    page: Page
+
+
+class ListInvitations(NamedTuple):
+    """Query for the actor's pending invitations."""
+
+    actor: int
+    page: Page
+
+
 class ReadAround(NamedTuple):
     """Query for at most ``limit`` messages around message number ``seq``, with their latest edits applied.
 
@@ -121,7 +136,7 @@ class MaySearch(NamedTuple):
     actor: int
 
 
-PersonalQuery: TypeAlias = MaySearch | ListOwnChats | ListMentions | ListRoles | ReadAround
+PersonalQuery: TypeAlias = MaySearch | ListOwnChats | ListMentions | ListRoles | ListBans | ListInvitations | ReadAround
 
 
 # --- replies ---------------------------------------------------------------------------------------------------
@@ -154,6 +169,18 @@ class Roles(NamedTuple):
     owner: int  # 0: nobody
     moderators: tuple[int, ...]  # ascending
     as_of: int  # of the chat
+
+
+class Invitation(NamedTuple):
+    chat_id: int
+    name: str
+    private: bool
+    invited_by: int
+
+
+class Invitations(NamedTuple):
+    items: tuple[Invitation, ...]  # ascending by chat id
+    as_of: int  # of the directory
 
 
 class Found(NamedTuple):
@@ -191,7 +218,7 @@ class Users(NamedTuple):
     as_of: int
 
 
-PersonalReply: TypeAlias = MarkerMoved | OwnChats | Roles | FoundMessages | Granted | Users
+PersonalReply: TypeAlias = MarkerMoved | OwnChats | Roles | Invitations | FoundMessages | Granted | Users
 
 
 # --- the specification -----------------------------------------------------------------------------------------
@@ -227,25 +254,43 @@ def reject_non_member(service: chat.State, actor: int, subject: chat.Chat, chat_
     return rejection and rejection._replace(as_of=chat.known_length(subject, actor, rejection.as_of))
 
 
-def query(state: State, service: chat.State, command: PersonalQuery) -> PersonalReply | chat.Messages | Rejected:
+def query(
+    state: State, service: chat.State, command: PersonalQuery
+) -> PersonalReply | chat.Messages | chat.Members | Rejected:
     """Answer a query that passed the session checks."""
     if isinstance(command, ReadAround):
         subject = chat.chat_of(service, command.chat_id)
         return reject_non_member(service, command.actor, subject, command.chat_id) or messages_around(subject, command)
     if isinstance(command, ListRoles):
-        subject = chat.chat_of(service, command.chat_id)
+        subject = chat.chat_of(chat.with_succession(service, command.chat_id), command.chat_id)
         roles = Roles(subject.owner, chat.page_of(subject.moderators, command.page), subject.as_of)
         return reject_non_member(service, command.actor, subject, command.chat_id) or roles
+    if isinstance(command, ListBans):
+        subject = chat.chat_of(service, command.chat_id)
+        banned = chat.Members(chat.page_of(subject.banned, command.page), subject.as_of)
+        return reject_non_member(service, command.actor, subject, command.chat_id) or banned
     if not chat.user_exists(service, command.actor):
         return Rejected("unknown-user", len(service.users))
     if isinstance(command, MaySearch):
         return Granted(len(service.users))
+    if isinstance(command, ListInvitations):
+        return invitations_of(service, command)
     if isinstance(command, ListMentions):
         return mentions_of(service, command)
     mine = {c.chat_id: c for c in service.chats if command.actor in c.members}
     name = username_of(service, command.actor)
     items = tuple(own_chat(state, mine[chat_id], command.actor, name) for chat_id in chat.page_of(mine, command.page))
     return OwnChats(items, len(service.users))
+
+
+def invitations_of(service: chat.State, command: ListInvitations) -> Invitations:
+    pending = {
+        c.chat_id: Invitation(c.chat_id, c.name, c.guests is not None, invited_by)
+        for c in service.chats
+        for user_id, invited_by in c.invitations
+        if user_id == command.actor
+    }
+    return Invitations(tuple(pending[chat_id] for chat_id in chat.page_of(pending, command.page)), len(service.users))
 
 
 def with_profiles(state: State, found: chat.Users) -> Users:

@@ -79,6 +79,7 @@ CALLS: Final[dict[str, Call]] = {
     "mentions": Call("GET /v1/users/me/mentions", lambda c, a: c.mentions(limit=a.limit, consistency=a.consistency)),
     "search": Call("GET /v1/search", lambda c, a: c.search(a.word, limit=a.limit)),
     "create_chat": Call("POST /v1/chats", lambda c, a: c.create_chat(a.word, **a.txn), "chats"),
+    "create_private": Call("POST /v1/chats", lambda c, a: c.create_chat(a.word, is_private=True, **a.txn), "chats"),
     "open_direct": Call("PUT /v1/users/{user}/chat", lambda c, a: c.open_direct(a.user, **a.txn), "own_chats"),
     "chat": Call(f"GET {CHAT}", lambda c, a: c.chat(a.chat, consistency=a.consistency)),
     "delete_chat": Call(f"DELETE {CHAT}", lambda c, a: c.delete_chat(a.chat), "read"),
@@ -87,6 +88,11 @@ CALLS: Final[dict[str, Call]] = {
     "make_private": Call(f"PUT {CHAT}/private", lambda c, a: c.make_private(a.chat, **a.txn), "chat"),
     "invite": Call(f"PUT {CHAT}/invitations/{{user}}", lambda c, a: c.invite(a.chat, a.user, **a.txn)),
     "uninvite": Call(f"DELETE {CHAT}/invitations/{{user}}", lambda c, a: c.uninvite(a.chat, a.user, **a.txn)),
+    "invitations": Call("GET /v1/users/me/invitations", lambda c, a: c.invitations(limit=a.limit)),
+    "decline": Call("DELETE /v1/users/me/invitations/{chat}", lambda c, a: c.decline(a.chat, **a.txn), "invitations"),
+    "ban": Call(f"PUT {CHAT}/bans/{{user}}", lambda c, a: c.ban(a.chat, a.user, **a.txn), "bans"),
+    "unban": Call(f"DELETE {CHAT}/bans/{{user}}", lambda c, a: c.unban(a.chat, a.user, **a.txn), "bans"),
+    "bans": Call(f"GET {CHAT}/bans", lambda c, a: c.bans(a.chat, limit=a.limit, consistency=a.consistency)),
     "members": Call(f"GET {CHAT}/members", lambda c, a: c.members(a.chat, **a.page)),
     "join": Call(f"PUT {CHAT}/members/me", lambda c, a: c.join(a.chat, **a.txn), "members"),
     "leave": Call(f"DELETE {CHAT}/members/me", lambda c, a: c.leave(a.chat, **a.txn), "read"),
@@ -128,6 +134,7 @@ THEMES: Final = (
     ("send", "reply", "edit", "search", "edit", "search", "forget_own", "search", "delete", "search", "mentions"),
     ("send", "send_many", "reply", "edit", "react", "delete", "mark_read", "own_chats", "poll", "read_around"),
     ("join", "join", "leave", "invite", "uninvite", "remove", "give_role", "make_private", "delete", "rename", "roles"),
+    ("leave", "invite", "invite", "invitations", "decline", "ban", "bans", "join", "invite", "unban", "unban", "join"),
     ("close_registration", "register", "register", "register", "open_registration", "register", "promote", "demote"),
 )
 """Groups of calls whose outcomes depend on each other, each in an order in which they do."""

@@ -124,6 +124,10 @@ def _send(q: Question) -> object:
     return chat.Send(*fields, text) if kind == "text" else chat.SendAbout(*fields, kind, q.body["about"], text)
 
 
+def _is_private(q: Question) -> bool:
+    return bool(q.body.get("private") or q.body.get("is_private"))
+
+
 def _make_token(q: Question) -> object:
     only_chat, lasts_s = int(q.body.get("chat_id") or 0), q.body.get("lasts_s") or 0
     return account.MakeToken(q.actor, ANY, q.body["label"], q.body.get("scope") == "write", only_chat, lasts_s * 1000)
@@ -147,7 +151,7 @@ WRITES: dict[str, Callable[[Question], Any]] = {
     "close_registration": lambda q: account.SetRegistration(q.actor, False),
     "open_registration": lambda q: account.SetRegistration(q.actor, True),
     "claim_administration": lambda q: account.ClaimAdministration(q.actor, digest_of(q.body["claim"])),
-    "create_chat": lambda q: chat.CreateChat(q.actor, q.txn, q.body["name"]),
+    "create_chat": lambda q: chat.CreateChat(q.actor, q.txn, q.body["name"], private=_is_private(q)),
     "open_direct": lambda q: chat.OpenDirect(q.actor, q.txn, q.user),
     "rename": lambda q: chat.Describe(*q.on_chat, "name", q.body["name"]),
     "set_topic": lambda q: chat.Describe(*q.on_chat, "topic", q.body["topic"]),
@@ -155,6 +159,9 @@ WRITES: dict[str, Callable[[Question], Any]] = {
     "invite": lambda q: chat.Invite(*q.on_chat, q.user),
     "uninvite": lambda q: chat.Manage(*q.on_chat, "uninvite", q.user),
     "remove": lambda q: chat.Manage(*q.on_chat, "remove", q.user),
+    "ban": lambda q: chat.Manage(*q.on_chat, "ban", q.user),
+    "unban": lambda q: chat.Manage(*q.on_chat, "unban", q.user),
+    "decline": lambda q: chat.Decline(*q.on_chat),
     "give_role": lambda q: chat.Manage(*q.on_chat, q.body["role"], q.user),
     "join": lambda q: chat.Join(*q.on_chat),
     "leave": lambda q: chat.Leave(*q.on_chat),
@@ -174,8 +181,8 @@ NEW_PASSWORDS = {"create_user": "password", "set_password": "new", "reset_passwo
 def commands_of(q: Question) -> list[tuple[Any, ...]]:
     """Return the commands that a write asks for, with one tuple for each outcome in its response."""
     asked = WRITES[q.operation.endpoint](q)
-    if isinstance(asked, chat.CreateChat) and q.body.get("is_private"):
-        return [(asked, chat.MakePrivate(q.actor, ANY, q.txn))]
+    if isinstance(asked, chat.CreateChat) and asked.private:  # it takes two commands if the chat was created open
+        return [(asked, asked._replace(private=False), chat.MakePrivate(q.actor, ANY, q.txn))]
     return [(command,) for command in asked] if isinstance(asked, list) else [(asked,)]
 
 
@@ -193,7 +200,7 @@ def response_to_write(q: Question, write: CommittedWrite) -> Json:
         case "create_chat" if isinstance(command, chat.MakePrivate):
             wanted = {"chat_id": str(command.chat_id), "name": q.body["name"], "as_of": reply.as_of}
         case "create_chat":
-            wanted |= {"name": command.name} | ({"as_of": 2} if q.body.get("is_private") else {})
+            wanted |= {"name": command.name} | ({"as_of": 2} if _is_private(q) else {})
         case "open_direct":
             wanted["created"] = isinstance(reply, chat.ChatCreated)
         case _ if len(q.operation.responses) > 1:
@@ -204,7 +211,7 @@ def response_to_write(q: Question, write: CommittedWrite) -> Json:
 
 # --- queries ---------------------------------------------------------------------------------------------------------
 
-_ID_FIELDS = frozenset({"user_id", "chat_id", "message_id", "session_id", "author", "owner", "next"})
+_ID_FIELDS = frozenset({"user_id", "chat_id", "message_id", "session_id", "author", "owner", "invited_by", "next"})
 
 
 def problem(name: str) -> Json:
@@ -246,8 +253,8 @@ def ask(q: Question, state: State, query: Any) -> Json:
     return answer
 
 
-def _paged(q: Question, answer: Json, key: str = "items", id_key: str = "") -> Json:
-    if q.page is None or key not in answer:
+def _paged(q: Question, answer: Json, key: str = "items", id_key: str = "", *, always: bool = False) -> Json:
+    if (q.page is None and not always) or key not in answer:
         return answer
     items, last = answer[key][: q.limit], answer[key][q.limit - 1] if len(answer[key]) > q.limit else None
     return answer | {key: items, "next": last and (last[id_key] if id_key else last)}
@@ -274,6 +281,15 @@ def _user(q: Question, state: State) -> Json:
 def _chats(q: Question, state: State) -> Json:
     query = chat.ListChats(q.actor) if q.page is None else views.ListOwnChats(q.actor, q.page)
     return _paged(q, ask(q, state, query), id_key="chat_id")
+
+
+def _bans(q: Question, state: State) -> Json:
+    return _paged(q, ask(q, state, views.ListBans(q.actor, q.chat, Page(q.after, q.limit + 1))), always=True)
+
+
+def _invitations(q: Question, state: State) -> Json:
+    query = views.ListInvitations(q.actor, Page(q.after, q.limit + 1))
+    return _paged(q, ask(q, state, query), id_key="chat_id", always=True)
 
 
 def _sessions(q: Question, state: State) -> Json:
@@ -339,6 +355,8 @@ QUERIES: dict[str, Callable[[Question, State], Json]] = {
     "user": _user,
     "chats": _chats,
     "sessions": _sessions,
+    "bans": _bans,
+    "invitations": _invitations,
     "members": lambda q, state: _paged(q, ask(q, state, chat.ListMembers(q.actor, q.chat, q.page))),
     "roles": lambda q, state: _paged(q, ask(q, state, views.ListRoles(q.actor, q.chat, q.page)), "moderators"),
     "type": lambda q, state: _permission(q, state, chat.ListMembers(q.actor, q.chat)),

@@ -411,7 +411,8 @@ class AttemptChecker:
         q, command = part.attempt.question, write.command
         if part.attempt.begin_s > write.proposed_s or q.session_id != write.session_id:
             return False
-        if not any(type(asked) is type(command) and asked[:-1] == command[:-1] for asked in part.commands):
+        unstamped = command._replace(proposed_id=0)
+        if not any(type(asked) is type(command) and asked == unstamped for asked in part.commands):
             return False
         if isinstance(command, account.LogIn) and self._usernames.get(command.user_id) != q.body.get("username"):
             return False

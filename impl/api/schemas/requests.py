@@ -62,7 +62,8 @@ class Claim(Body):
 
 class NewChat(Body):
     name: str = Field(min_length=1, max_length=limits.CHAT_NAME_MAX_CHARACTERS)
-    is_private: bool = Field(False, description="Only invited users may join.")
+    private: bool = Field(False, description="Only invited users may join.")
+    is_private: bool = Field(False, description="The same as `private`; earlier releases know only this name.")
 
 
 class NewName(Body):

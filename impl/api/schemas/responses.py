@@ -123,6 +123,19 @@ class RolePage(Roles):
     next: NextId
 
 
+class Invitation(Body):
+    chat_id: Id
+    name: str
+    private: bool
+    invited_by: Id
+
+
+class InvitationPage(Body):
+    items: tuple[Invitation, ...]
+    as_of: AsOf
+    next: NextId
+
+
 class MembershipChanged(Body):
     """The request changed the chat, and the message `seq` in that chat records the change."""
 
@@ -156,7 +169,7 @@ class MessageItem(Body):
     kind: MessageKind
     author: Id
     txn_id: str
-    text: str = Field(description="For `direct`, and the kinds from `invite` to `owner`: the affected user's id.")
+    text: str = Field(description="For `direct`, and the kinds from `invite` to `unban`: the affected user's id.")
     about: Seq | None = Field(None, description="The message that this one refers to (last four kinds only).")
     sent_at: str = Field(description="RFC 3339, UTC, in milliseconds.")
 

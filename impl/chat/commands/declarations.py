@@ -35,7 +35,7 @@ UNKNOWN: Final = SCHEMA_VERSION + 1
 
 MessageKind: TypeAlias = (
     Literal["create", "direct", "join", "leave", "private", "text", "name", "topic"]
-    | Literal["invite", "remove", "uninvite", "moderator", "member", "owner"]
+    | Literal["invite", "remove", "uninvite", "moderator", "member", "owner", "ban", "unban", "decline"]
     | Literal["reply", "edit", "delete", "react"]
 )
 """The kinds of messages that commands append: about the chat, about a user, or about another message."""
@@ -103,12 +103,19 @@ class CreateUser(msgspec.Struct, frozen=True, array_like=True, tag=1):
     proposed_id: int = 0
 
 
-@_declare(1, replies.ChatCreated, Route("POST /v1/chats", {"name": "name"}))
-class CreateChat(msgspec.Struct, frozen=True, array_like=True, tag=2):
+@_declare(
+    1,
+    replies.ChatCreated,
+    Route("POST /v1/chats", {"name": "name", "is_private": "private"}, when=("private", True)),
+    Route("POST /v1/chats", {"name": "name"}),
+    private=Values({False: 1}, others=6),
+)
+class CreateChat(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True, tag=2):
     actor: int
     txn_id: str
     name: str
     proposed_id: int = 0
+    private: bool = False
 
 
 @_declare(2, replies.ChatCreated | replies.ChatFound, Route("PUT /v1/users/{user_id}/chat"))
@@ -187,11 +194,21 @@ class Invite(msgspec.Struct, frozen=True, array_like=True, tag=28):
     proposed_id: int = 0
 
 
+@_declare(6, replies.Posted | replies.Unchanged, Route("DELETE /v1/users/me/invitations/{chat_id}"))
+class Decline(msgspec.Struct, frozen=True, array_like=True, tag=63):
+    """Decline the calling user's pending invitation to a chat."""
+
+    actor: int
+    chat_id: int
+    txn_id: str
+    proposed_id: int = 0
+
+
 ROLES = ("moderator", "member", "owner")
 """The kinds of ``Manage`` that assign a role. Only the owner may use them, and "owner" transfers the chat."""
 
-MANAGE = ("remove", "uninvite", *ROLES)
-"""The kinds of ``Manage``: a removal, a revoked invitation, or a new role."""
+MANAGE = ("remove", "uninvite", *ROLES, "ban", "unban")
+"""The kinds of ``Manage``: a removal, a revoked invitation, a new role, a ban or its end."""
 
 
 @_declare(
@@ -199,12 +216,14 @@ MANAGE = ("remove", "uninvite", *ROLES)
     replies.Posted | replies.Unchanged,
     Route("DELETE /v1/chats/{chat_id}/invitations/{user_id}", when=("kind", "uninvite")),
     Route("PUT /v1/chats/{chat_id}/members/{user_id}/role", {"role": "kind"}, when=("kind", *ROLES)),
+    Route("PUT /v1/chats/{chat_id}/bans/{user_id}", when=("kind", "ban")),
+    Route("DELETE /v1/chats/{chat_id}/bans/{user_id}", when=("kind", "unban")),
     Route("DELETE /v1/chats/{chat_id}/members/{user_id}"),
-    kind=Values({"remove": 2, "uninvite": 2, "moderator": 2, "member": 2, "owner": 2}),
+    kind=Values({"remove": 2, "uninvite": 2, "moderator": 2, "member": 2, "owner": 2, "ban": 6, "unban": 6}),
 )
 class Manage(msgspec.Struct, frozen=True, array_like=True, tag=60):
-    """Remove a member, revoke an unused invitation, or assign a role. A member removed from a private chat needs a new
-    invitation."""
+    """Remove a member, revoke an unused invitation, assign a role, or ban or unban a user. A member removed from a
+    private chat needs a new invitation."""
 
     actor: int
     chat_id: int
@@ -296,7 +315,7 @@ class CatchUp(msgspec.Struct, frozen=True, array_like=True, tag=40):
     listed: int = 0  # the reply lists the actor's chats with greater ids; not for clients
 
 
-WriteOnChat: TypeAlias = Join | Leave | MakePrivate | Invite | Manage | Describe | Send | SendAbout
+WriteOnChat: TypeAlias = Join | Leave | MakePrivate | Invite | Decline | Manage | Describe | Send | SendAbout
 ChatWrite: TypeAlias = CreateUser | CreateChat | OpenDirect | WriteOnChat
 ChatQuery: TypeAlias = ReadMessages | ListMembers | ListChats | LookUpUsers | FindUser | CatchUp
 ChatCommand: TypeAlias = ChatWrite | ChatQuery
@@ -552,6 +571,23 @@ class ListRoles(msgspec.Struct, frozen=True, array_like=True, tag=57):
     page: Page | None = None  # of the moderators; None: all of them
 
 
+@_declare(6, replies.Members, Route("GET /v1/chats/{chat_id}/bans{page}{options}"))
+class ListBans(msgspec.Struct, frozen=True, array_like=True, tag=64):
+    """List the users who are banned from one of the calling user's chats."""
+
+    actor: int
+    chat_id: int
+    page: Page
+
+
+@_declare(6, replies.Invitations, Route("GET /v1/users/me/invitations{page}{options}"))
+class ListInvitations(msgspec.Struct, frozen=True, array_like=True, tag=65):
+    """List the calling user's pending invitations."""
+
+    actor: int
+    page: Page
+
+
 @_declare(
     2, replies.Messages, Route("GET /v1/chats/{chat_id}/messages?around={seq}&limit={limit}&consistency={consistency}")
 )
@@ -582,7 +618,7 @@ class MaySearch(msgspec.Struct, frozen=True, array_like=True, tag=56):
 
 
 PersonalWrite: TypeAlias = MoveMarker | SetProfile
-PersonalQuery: TypeAlias = MaySearch | ListOwnChats | ListMentions | ListRoles | ReadAround
+PersonalQuery: TypeAlias = MaySearch | ListOwnChats | ListMentions | ListRoles | ListBans | ListInvitations | ReadAround
 
 # --- plug-in state machine --------------------------------------------------------------------------------------
 

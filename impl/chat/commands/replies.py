@@ -190,6 +190,20 @@ class Roles(msgspec.Struct, frozen=True, array_like=True, tag=57):
     as_of: int  # of the chat
 
 
+class Invitation(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A pending invitation to a chat."""
+
+    chat_id: int
+    name: str
+    private: bool
+    invited_by: int
+
+
+class Invitations(msgspec.Struct, frozen=True, array_like=True, tag=63):
+    items: tuple[Invitation, ...]  # ascending by chat id
+    as_of: int  # of the directory
+
+
 class Found(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """One result of a search or of a list of mentions: a message and the id of its chat."""
 
@@ -277,6 +291,7 @@ REASONS = (
     "not-allowed",
     "no-such-member",
     "no-such-user",
+    "banned",
 )
 
 ACCOUNT_REASONS = (
@@ -313,6 +328,7 @@ Reply: TypeAlias = (
     | MarkerMoved
     | OwnChats
     | Roles
+    | Invitations
     | Missed
     | FoundMessages
     | Granted

@@ -23,6 +23,7 @@ class Change(msgspec.Struct, gc=False):
     joined: list[tuple[int, int]] = []  # (chat, user)
     left: list[tuple[int, int]] = []
     logged_out: list[int] = []  # users who have lost a session
+    invited: list[int] = []  # users whose pending invitations have changed
 
 
 class ChangeLog:
@@ -41,7 +42,7 @@ class ChangeLog:
 
     def end_entry(self, index: int) -> None:
         current = self.current
-        if current.events or current.joined or current.left or current.logged_out:
+        if current.events or current.joined or current.left or current.logged_out or current.invited:
             current.index = index
             self._changes.append(current)
             self.current = Change()
