@@ -2,8 +2,8 @@
 
 A *read marker* is the sequence number of the last message that a user has read in a chat. It is replicated, so all of
 the user's devices share it. Only members can move their marker, and it never moves back, so duplicate or late commands
-are harmless and need no transaction id. ``spec.chat.accounts`` defines who may send them. Unread counts cover at most
-the newest ``UNREAD_WINDOW`` messages after the marker, so their cost is independent of the chat's length.
+are harmless and need no transaction id. ``spec.chat.accounts`` defines who may send them. ``spec.chat.unread`` defines
+which messages after the marker count as unread.
 
 A text or reply *mentions* a user with ``@`` and the username. Users are never mentioned by their own messages, or by
 messages older than their account, which meant another user of that name.
@@ -23,9 +23,10 @@ from typing import NamedTuple, TypeAlias
 
 from spec import chat
 from spec.chat import Message, Page, Rejected
+from spec.chat.unread import unread_messages
 
 UNREAD_WINDOW = 100
-"""Only this many of a chat's newest messages can count as unread. Also the cap on the count of unread mentions."""
+"""The cap on a chat's counts of unread messages and of unread mentions."""
 
 MENTION_SCAN_LIMIT = 1000
 """Maximum mentions scanned for one page, including those in chats that the user has left."""
@@ -303,8 +304,7 @@ def with_profiles(state: State, found: chat.Users) -> Users:
 def own_chat(state: State, subject: chat.Chat, user_id: int, username: str) -> OwnChat:
     """Return a chat's summary for one member, with the read marker and the unread and mention counts."""
     read = marker_of(state, user_id, subject.chat_id)
-    new = subject.messages[max(read, subject.as_of - UNREAD_WINDOW) :]
-    unread = sum(m.author != user_id and m.kind in ("text", "reply") and not chat.is_deleted(m) for m in new)
+    unread = min(len(unread_messages(subject, user_id, read)), UNREAD_WINDOW)
     mentions = sum(is_mentioned(user_id, username, m) for m in subject.messages[read:])
     other = chat.other_in(subject, user_id)
     summary = (subject.chat_id, subject.name, subject.as_of, read, unread, min(mentions, UNREAD_WINDOW))

@@ -101,7 +101,7 @@ class OwnChat(ListedChat):
     unread: int = Field(
         ge=0,
         le=UNREAD_WINDOW,
-        description=f"Unread texts and replies by others, among the chat's last {UNREAD_WINDOW} messages.",
+        description=f"Unread texts and replies by others, except deleted ones; capped at {UNREAD_WINDOW}.",
     )
     mentions: int = Field(
         ge=0, le=UNREAD_WINDOW, description=f"Unread mentions of the caller, of any age; capped at {UNREAD_WINDOW}."

@@ -178,7 +178,7 @@ class OwnChat(msgspec.Struct, frozen=True, array_like=True, gc=False):
     name: str
     as_of: int  # of that chat
     read: int  # the marker; 0: the user has read nothing
-    unread: int  # texts and replies of others after the marker, among the newest messages of the chat
+    unread: int  # texts and replies of others after the marker, except deleted ones; at most 100
     mentions: int = 0  # messages after the marker that mention the user
     topic: str = ""
     user_id: int = 0  # of a direct chat: the other user

@@ -15,12 +15,12 @@ from impl.chat import commands
 from impl.chat.commands import Message, Rejected, Reply
 from impl.chat.rules.context import Handlers, Membership, State, user_exists
 from impl.chat.snowflake import ID_MAX
-from impl.chat.store.cache import IS_EMPTY
 from impl.chat.store.database import mark_format_2
 from impl.chat.store.logical_state import Progress, bounds_of
+from impl.chat.store.unread import SELECT_UNREAD
 
 UNREAD_WINDOW: Final = 100
-"""The number of a chat's newest messages among which unread ones are counted."""
+"""The most unread messages, and unread mentions, that are counted in one chat."""
 
 MENTION_SCAN_LIMIT: Final = 1000
 """The number of mentions scanned for one page, including those in chats that the user has left."""
@@ -103,9 +103,7 @@ def list_own_chats(state: State, query: commands.ListOwnChats) -> commands.OwnCh
             WHERE user_id = :user AND chat_id > :after ORDER BY chat_id LIMIT :limit
         )
         SELECT chat_id, name, as_of, read, (
-            SELECT count(*) FROM messages
-            WHERE messages.chat_id = mine.chat_id AND seq > max(read, as_of - {UNREAD_WINDOW})
-              AND author != :user AND kind IN ('text', 'reply') AND NOT {IS_EMPTY}
+            SELECT count(*) FROM ({SELECT_UNREAD} LIMIT {UNREAD_WINDOW})
         ), (
             SELECT count(*) FROM (
                 SELECT 1 {FROM_MENTIONS} AND mentions.chat_id = mine.chat_id AND mentions.seq > read

@@ -13,6 +13,7 @@ from typing import Final
 import structlog
 
 from impl.chat.store.sorting import sort_in
+from impl.chat.store.unread import TEXTS_BY_SEGMENT
 
 HAS_TEXT: Final = """
     CASE WHEN kind = 'text' THEN text != ''
@@ -58,6 +59,7 @@ FORMAT_3_SCHEMA: Final = {
 """The statements of each addition, by the name of the index or table that they create."""
 
 FORMAT_5_SCHEMA: Final = {
+    "texts_by_segment": (TEXTS_BY_SEGMENT,),
     "bans": (
         """
         CREATE TABLE bans (
