@@ -90,6 +90,7 @@ def _assert_same_declarations() -> None:
     assert (erasure.LEAVE_UNITS, erasure.BYTES_PER_UNIT) == (impl_steps.LEAVE_UNITS, impl_steps.BYTES_PER_UNIT)
     for limit in ("UNREAD_WINDOW", "MENTION_SCAN_LIMIT"):
         assert getattr(user_views, limit) == getattr(impl_user_views, limit)
+    assert spec.RULES_V6 == impl.RULES_V6
     assert spec.RETENTION_MS == RETENTION_MS
     assert spec.LOG_TIME_STEP_MS == LOG_TIME_STEP_MS
 
@@ -209,8 +210,12 @@ def implemented_state(machine: ChatStateMachine) -> LogicalState:
         members = _users_in(connection, "members", chat_id)
         if connection.execute("SELECT 1 FROM implicit_guests WHERE chat_id = ?", (chat_id,)).fetchone():
             guests = members.union(guests or ())
-        topics = connection.execute("SELECT topic FROM topics WHERE chat_id = ?", (chat_id,)).fetchone() or ("",)
-        chats.append(spec.Chat(chat_id, name, log, members, guests, owner, moderators, *topics))
+        (topic,) = connection.execute("SELECT topic FROM topics WHERE chat_id = ?", (chat_id,)).fetchone() or ("",)
+        banned = _users_in(connection, "bans", chat_id)
+        invited = frozenset(
+            connection.execute("SELECT user_id, invited_by FROM invitations WHERE chat_id = ?", (chat_id,))
+        )
+        chats.append(spec.Chat(chat_id, name, log, members, guests, owner, moderators, topic, banned, invited))
     ((last_id, time_ms, stamp_ms),) = connection.execute("SELECT last_id, time_ms, stamp_ms FROM progress").fetchall()
     responses = []
     for scope, body, encoded, stored_ms in connection.execute(
@@ -265,6 +270,8 @@ class Lockstep:
         self.term = 1
         self.step_limit = 0
         """The step limit that the leader gives to the next entries; 0 as in earlier releases."""
+        self.rules_version = spec.RULES_V6
+        """The version of the rules that the leader selects for the next entries; 0 as in earlier releases."""
         self.agrees = True
         """Whether the last comparison succeeded; after a divergence neither side can be used any more."""
         assert self.last_index == 0, "lockstep begins with an empty database"
@@ -281,7 +288,8 @@ class Lockstep:
             assert not isinstance(reply, tuple)  # each step has an entry of its own
             wanted: account_types.Reply | None = None
             if step is not None:
-                self.state, decided = accounts.apply(self.state, step, self.step_limit)
+                rules_version = impl.rules_version_of(self._wrapped(step))
+                self.state, decided = accounts.apply(self.state, step, self.step_limit, rules_version)
                 wanted = accounts.visible_reply(self.state, step, decided)
             self._compare(f"entry {entry.index}, {step}", wanted, None if reply is None else to_spec(reply))
             expected.append(wanted)
@@ -310,8 +318,10 @@ class Lockstep:
         if step is None:
             self.term += 1
             return Entry(self.last_index, self.term, b"")
-        command = impl.with_step_limit(cast("impl.Write", to_impl(step)), self.step_limit)
-        return Entry(self.last_index, self.term, impl.encode_command(command))
+        return Entry(self.last_index, self.term, impl.encode_command(self._wrapped(step)))
+
+    def _wrapped(self, step: account_types.Command) -> impl.Write:
+        return impl.with_step_limit(cast("impl.Write", to_impl(step)), self.step_limit, self.rules_version)
 
     def _compare(self, what: str, wanted: object, found: object) -> None:
         if not same(wanted, found):

@@ -14,7 +14,17 @@ and frozensets, so they are hashable, comparable and suitable for symbolic execu
 *Roles.* A chat has one owner, initially its creator, and any number of moderators. They may remove members, revoke
 invitations, delete others' messages, change the name or topic, and make the chat private. ``Manage`` applies only to
 users with a lower role than the actor's, and only the owner assigns roles. A moderator who leaves loses the role. The
-owner keeps the role and may always rejoin.
+owner keeps the role and may always rejoin. If the owner's account is closed, the chat passes to a ``successor``.
+
+*Admission.* Anyone may join an open chat. A private chat admits its *guests*, who are its current and former members
+and the users invited to it. An invitation is *pending* until it is accepted, declined or revoked, and stays valid if
+the chat becomes private. Removing a user ends the membership, the invitation and the right to rejoin, whichever the
+user has. A *ban* does the same, and keeps the user from joining or being invited, even to an open chat.
+``spec.chat.properties`` states what users may rely on.
+
+*Rules versions.* Each log entry names the version of the rules that apply to it, so that old entries replay as they
+did. Before ``RULES_V6``, invitations were not kept pending, a removal affected only members, and a closed account could
+remain an owner.
 
 *Deletion* erases the text of a message and its edits from the state, and so from everything derived from it afterward.
 A deleted message cannot be edited.
@@ -60,6 +70,9 @@ RETENTION_MS = 24 * 60 * 60 * 1000
 LOG_TIME_STEP_MS = 60 * 60 * 1000
 """Maximum advance of log time per command; far below the retention, and above a busy service's idle periods."""
 
+RULES_V6 = 6
+"""The current version of the rules. Entries of earlier releases have the version 0."""
+
 NEW_CHATS = "chats"
 """Scope of transactions that create a chat. It cannot collide with any chat id that a client sends."""
 
@@ -72,7 +85,7 @@ def initial() -> State:
     return State()
 
 
-def apply(state: State, command: Command) -> tuple[State, Reply]:
+def apply(state: State, command: Command, rules_version: int = RULES_V6) -> tuple[State, Reply]:
     """Return the new state and the response for any command, without side effects. Queries leave the state as is."""
     if isinstance(command, Query):
         return state, query(state, command)
@@ -86,12 +99,12 @@ def apply(state: State, command: Command) -> tuple[State, Reply]:
             return state, Rejected("transaction-reused", as_of_subject(state, command))
         return state, stored.reply
 
-    state, reply = write(state, command, max(state.last_id + 1, command.proposed_id))
+    state, reply = write(state, command, max(state.last_id + 1, command.proposed_id), rules_version)
     response = StoredResponse(scope, body_of(command), reply, state.time_ms)
     return state._replace(responses=(*state.responses, response)), reply
 
 
-def write(state: State, command: Write, new_id: int) -> tuple[State, Reply]:
+def write(state: State, command: Write, new_id: int, rules_version: int = RULES_V6) -> tuple[State, Reply]:
     """Execute a write that is not a retry of a stored transaction, and return the new state and the response."""
     if isinstance(command, CreateUser):
         if command.username in state.closed_names or any(u.username == command.username for u in state.users):
@@ -104,7 +117,10 @@ def write(state: State, command: Write, new_id: int) -> tuple[State, Reply]:
             return state, Rejected("unknown-user", len(state.users))
         creation = Message(1, new_id, "create", command.actor, command.txn_id, command.name)
         chat = Chat(new_id, command.name, (creation,), frozenset({command.actor}), owner=command.actor)
-        return state._replace(chats=(*state.chats, chat), last_id=new_id), ChatCreated(new_id, 1)
+        state = state._replace(chats=(*state.chats, chat), last_id=new_id)
+        if command.private:
+            state, _ = write(state, MakePrivate(command.actor, new_id, command.txn_id), new_id + 1)
+        return state, ChatCreated(new_id, 2 if command.private else 1)
 
     if isinstance(command, OpenDirect):
         pair = frozenset({command.actor, command.user_id})
@@ -122,6 +138,8 @@ def write(state: State, command: Write, new_id: int) -> tuple[State, Reply]:
     rejection = reject_unknown(state, command.actor, command.chat_id)
     if rejection is not None:
         return state, rejection
+    if rules_version >= RULES_V6:
+        state = with_succession(state, command.chat_id)
     chat = chat_of(state, command.chat_id)
     is_member = command.actor in chat.members
     if is_member and chat.owner == 0 and isinstance(command, Invite | Leave):
@@ -148,13 +166,22 @@ def write(state: State, command: Write, new_id: int) -> tuple[State, Reply]:
     if isinstance(command, Join):
         if is_member:
             return state, Unchanged(chat.as_of)
-        if chat.guests is not None and command.actor not in chat.guests:
+        if command.actor in chat.banned:
+            return state, Rejected("banned", chat.as_of)
+        if chat.guests is not None and not is_admitted(chat, command.actor):
             return state, Rejected("not-invited", chat.as_of)
+        chat = with_guest(without_invitation(chat, command.actor), command.actor)
         return post(state, chat, new_id, "join", command, "", chat.members | {command.actor})
+    if isinstance(command, Decline):
+        if command.actor not in chat.invited:
+            return state, Unchanged(chat.as_of)
+        chat = without_invitation(chat, command.actor)
+        chat = chat if command.actor == chat.owner else without_admission(chat, command.actor)
+        return post(state, chat, new_id, "decline", command, "", chat.members)
     if isinstance(command, MakePrivate | Invite | Manage | Describe) and not is_member:
         return state, Rejected("not-a-member", chat.as_of)
     if isinstance(command, Manage):
-        return manage(state, chat, new_id, command)
+        return manage(state, chat, new_id, command, rules_version)
     if isinstance(command, MakePrivate | Describe) and rank_of(chat, command.actor) == 0:
         return state, Rejected("not-allowed", chat.as_of)
     if isinstance(command, Describe):
@@ -169,26 +196,49 @@ def write(state: State, command: Write, new_id: int) -> tuple[State, Reply]:
         chat = chat._replace(guests=chat.members | {chat.owner})
         return post(state, chat, new_id, "private", command, "", chat.members)
     if isinstance(command, Invite):
-        if chat.guests is not None and command.user_id <= ID_MAX:
-            chat = chat._replace(guests=chat.guests | {command.user_id})
-        return post(state, chat, new_id, "invite", command, command.text, chat.members)
+        return invite(state, chat, new_id, command, rules_version)
     if not is_member:
         return state, Unchanged(chat.as_of)
     chat = chat._replace(moderators=chat.moderators - {command.actor})
     return post(state, chat, new_id, "leave", command, "", chat.members - {command.actor})
 
 
-def manage(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[State, Reply]:
-    """Apply a command that removes, uninvites or assigns a role to a user, if the actor's own role permits it."""
+def invite(state: State, chat: Chat, new_id: int, command: Invite, rules_version: int) -> tuple[State, Reply]:
+    """Apply a member's invitation. It replaces an earlier one of the same user."""
+    user = command.user_id
+    if user in chat.banned:
+        return state, Rejected("banned", chat.as_of)
+    if user <= ID_MAX:
+        chat = with_guest(chat, user)
+    if rules_version >= RULES_V6 and 0 < user <= ID_MAX and user not in chat.members:
+        chat = chat._replace(invitations=without_invitation(chat, user).invitations | {(user, command.actor)})
+    return post(state, chat, new_id, "invite", command, command.text, chat.members)
+
+
+def manage(
+    state: State, chat: Chat, new_id: int, command: Manage, rules_version: int = RULES_V6
+) -> tuple[State, Reply]:
+    """Apply a command about another user of the chat, if the actor's own role permits it.
+
+    Only ``remove`` messages end another user's membership, and they always do. So the ban of a member is preceded by
+    one, and the removal of a non-member is recorded as ``uninvite``.
+    """
     kind, user = command.kind, command.user_id
     rank, is_member = rank_of(chat, command.actor), user in chat.members
     if rank <= rank_of(chat, user) or (kind in ROLES and rank < 2):
         return state, Rejected("not-allowed", chat.as_of)
     if kind in ROLES and not is_member:
         return state, Rejected("no-such-member", chat.as_of)
+    if kind == "remove" and not is_member and rules_version >= RULES_V6:
+        kind = "uninvite"
+    if kind == "ban" and is_member:
+        state, _ = manage(state, chat, new_id, command._replace(kind="remove", txn_id=""))
+        chat, new_id = chat_of(state, chat.chat_id), new_id + 1
     changes_something = {
         "remove": is_member,
-        "uninvite": not is_member and chat.guests is not None and user in chat.guests,
+        "uninvite": not is_member and is_admitted(chat, user),
+        "ban": 0 < user <= ID_MAX and user not in chat.banned,
+        "unban": user in chat.banned,
         "moderator": user not in chat.moderators,
         "member": user in chat.moderators,
         "owner": True,
@@ -197,11 +247,50 @@ def manage(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[Stat
         return state, Unchanged(chat.as_of)
     if kind == "owner":
         chat = chat._replace(owner=user)
-    if kind in ("remove", "uninvite") and chat.guests is not None:
-        chat = chat._replace(guests=chat.guests - {user})
+    if kind in ("remove", "uninvite", "ban"):
+        chat = without_admission(chat, user)
+    if kind in ("ban", "unban"):
+        chat = chat._replace(banned=chat.banned ^ {user})
     moderators = chat.moderators | {user} if kind == "moderator" else chat.moderators - {user}
     members = chat.members - {user} if kind == "remove" else chat.members
     return post(state, chat._replace(moderators=moderators), new_id, kind, command, command.text, members)
+
+
+def is_admitted(chat: Chat, user_id: int) -> bool:
+    """Return whether the user is a guest of the chat or has a pending invitation to it."""
+    return user_id in (chat.guests or ()) or user_id in chat.invited
+
+
+def with_guest(chat: Chat, user_id: int) -> Chat:
+    """Return the chat with the user among its guests, if it is private."""
+    return chat if chat.guests is None else chat._replace(guests=chat.guests | {user_id})
+
+
+def without_invitation(chat: Chat, user_id: int) -> Chat:
+    return chat._replace(invitations=frozenset(one for one in chat.invitations if one[0] != user_id))
+
+
+def without_admission(chat: Chat, user_id: int) -> Chat:
+    """Return the chat in which the user is neither invited nor a guest."""
+    return without_invitation(chat, user_id)._replace(guests=None if chat.guests is None else chat.guests - {user_id})
+
+
+def successor(chat: Chat) -> int:
+    """Return the next owner: the oldest account among the moderators, or else among the other members; 0 if none."""
+    return min((chat.moderators or chat.members) - {chat.owner}, default=0)
+
+
+def with_succession(state: State, chat_id: int) -> State:
+    """Return the state in which the chat has passed to the successor, if its owner's account is closed.
+
+    Closing an account transfers only the chats that the user is still in and that have another member. For the others,
+    queries show this state, and the next command on the chat stores it before it can change who the successor is.
+    """
+    chat = chat_of(state, chat_id)
+    if not chat.owner or user_exists(state, chat.owner) or not (owner := successor(chat)):
+        return state
+    passed = chat._replace(owner=owner, moderators=chat.moderators - {owner})
+    return state._replace(chats=tuple(passed if c.chat_id == chat_id else c for c in state.chats))
 
 
 def post(
@@ -254,9 +343,9 @@ def visible_reply(state: State, command: Command, reply: Reply) -> Reply:
 
 def known_length(chat: Chat, user_id: int, length: int) -> int:
     """Return the chat length that a user may learn: ``length`` for a member, the number of the message that ended the
-    membership for a former member, and 0 for anyone else."""
+    membership for a former member, that of the ``decline`` for a user who declined, and 0 for anyone else."""
     for message in reversed(chat.messages[:length]):
-        if departing_user(message) == user_id:
+        if departing_user(message) == user_id or (message.kind == "decline" and message.author == user_id):
             return message.seq
         is_own = message.author == user_id and message.kind != "text"
         if is_own or (message.kind == "direct" and message.text == str(user_id)):
@@ -356,7 +445,10 @@ def scope_of(command: Write) -> tuple[int | str, ...]:
 
 
 def body_of(command: Write) -> Write:
-    """Return the command without its ``proposed_id``, which differs between retries."""
+    """Return the command without the fields that may differ between retries: ``proposed_id``, and ``private``, which
+    earlier releases send as a second command."""
+    if isinstance(command, CreateChat):
+        command = command._replace(private=False)
     return command._replace(proposed_id=0)
 
 

@@ -56,7 +56,7 @@ def close_account(state: State, command: CloseAccount, limit: int) -> tuple[Stat
     count = max(limit // LEAVE_UNITS, 1) if limit else len(exits)
     for steps in exits[:count]:
         for step in steps:
-            now, _ = chat.write(now, step, max(now.last_id + 1, command.proposed_id))
+            now, _ = chat.write(now, step, max(now.last_id + 1, command.proposed_id), rules_version=0)  # no succession
     state = state._replace(chat=now)
     if exits[count:]:
         return state, DoneInPart(0)
@@ -85,28 +85,38 @@ def close_account(state: State, command: CloseAccount, limit: int) -> tuple[Stat
 
 
 def leave_commands(subject: chat.Chat, user_id: int) -> tuple[chat.Write, ...]:
-    """Return the commands by which a closing account leaves a chat. An owner first transfers the chat to the oldest
-    account among the moderators or, if there are none, the members. Nobody leaves a direct chat: the other user keeps
-    it."""
+    """Return the commands by which a closing account leaves a chat. An owner first transfers the chat to the
+    successor. Nobody leaves a direct chat: the other user keeps it."""
     if user_id not in subject.members or not subject.owner:
         return ()
     leave = chat.Leave(user_id, subject.chat_id, "")
-    successors = (subject.moderators or subject.members) - {user_id}
-    if subject.owner != user_id or not successors:
+    if subject.owner != user_id or not chat.successor(subject):
         return (leave,)
-    return chat.Manage(user_id, subject.chat_id, "", "owner", min(successors)), leave
+    return chat.Manage(user_id, subject.chat_id, "", "owner", chat.successor(subject)), leave
 
 
-def delete_chat(state: State, command: DeleteChat, limit: int) -> tuple[State, Reply]:
-    """Remove a chat's members and guests, then its read markers, then its messages from the newest, then the chat."""
+def delete_chat(
+    state: State, command: DeleteChat, limit: int, rules_version: int = chat.RULES_V6
+) -> tuple[State, Reply]:
+    """Remove a chat's members, guests, invitations and bans, then its read markers, then its messages from the newest,
+    then the chat."""
+    if rules_version >= chat.RULES_V6:
+        state = state._replace(chat=chat.with_succession(state.chat, command.chat_id))
     subject = chat.chat_of(state.chat, command.chat_id)
     if not subject.as_of:
         return state, Done()
     if command.actor != subject.owner and command.actor not in state.administrators:
         return state, Rejected("not-allowed", 0)
-    people = sorted(subject.members.union(subject.guests or ()))
+    guests = subject.members.union(subject.guests or ())
+    people = sorted(guests | subject.invited | subject.banned)
     rest = frozenset(people[limit:] if limit and subject.owner else ())  # both users leave a direct chat at once
-    subject = subject._replace(members=subject.members & rest, guests=rest, moderators=subject.moderators & rest)
+    subject = subject._replace(
+        members=subject.members & rest,
+        guests=guests & rest,
+        moderators=subject.moderators & rest,
+        banned=subject.banned & rest,
+        invitations=frozenset(one for one in subject.invitations if one[0] in rest),
+    )
     if rest:
         return with_chat(state, subject), DoneInPart(0)
 

@@ -12,7 +12,7 @@ class Message(NamedTuple):
 
     seq: int
     message_id: int
-    kind: str  # "create", "direct", "join", "leave", "private", "invite", "text", or one of ABOUT, MANAGE and DESCRIBE
+    kind: str  # "create", "direct", "join", "leave", "private", "invite", "decline", "text", ABOUT, MANAGE or DESCRIBE
     author: int  # user id
     txn_id: str
     text: str  # a name in "create", a user's id in "direct", "invite" and MANAGE; see ``SendAbout`` for those of ABOUT
@@ -32,6 +32,13 @@ class Chat(NamedTuple):
     owner: int = 0  # 0: it is a direct chat
     moderators: frozenset[int] = frozenset()  # members
     topic: str = ""
+    banned: frozenset[int] = frozenset()
+    invitations: frozenset[tuple[int, int]] = frozenset()  # the pending ones, as (user, invited by)
+
+    @property
+    def invited(self) -> frozenset[int]:
+        """The users who have a pending invitation."""
+        return frozenset(user_id for user_id, _ in self.invitations)
 
     @property
     def as_of(self) -> int:
@@ -72,6 +79,7 @@ class CreateChat(NamedTuple):
     txn_id: str
     name: str
     proposed_id: int = 0
+    private: bool = False
 
 
 class OpenDirect(NamedTuple):
@@ -124,16 +132,25 @@ class Invite(NamedTuple):
         return str(self.user_id)
 
 
+class Decline(NamedTuple):
+    """Decline one's pending invitation to a chat."""
+
+    actor: int
+    chat_id: int
+    txn_id: str
+    proposed_id: int = 0
+
+
 ROLES = ("moderator", "member", "owner")
 """Kinds of ``Manage`` that assign a role. Only the owner may use them; "owner" transfers the chat."""
 
-MANAGE = ("remove", "uninvite", *ROLES)
+MANAGE = ("remove", "uninvite", *ROLES, "ban", "unban")
 """Kinds of messages that record an action on a user of the chat."""
 
 
 class Manage(NamedTuple):
-    """Remove a member, revoke an unused invitation, or assign a role. A removed member needs a new invitation to rejoin
-    a private chat."""
+    """Remove a member, revoke an unused invitation, assign a role, or ban or unban a user. A removed member needs a new
+    invitation to rejoin a private chat."""
 
     actor: int
     chat_id: int
@@ -234,7 +251,7 @@ class FindUser(NamedTuple):
     username: str
 
 
-WriteOnChat: TypeAlias = Join | Leave | MakePrivate | Invite | Manage | Describe | Send | SendAbout
+WriteOnChat: TypeAlias = Join | Leave | MakePrivate | Invite | Decline | Manage | Describe | Send | SendAbout
 Write: TypeAlias = CreateUser | CreateChat | OpenDirect | WriteOnChat
 OnChat: TypeAlias = WriteOnChat | ReadMessages | ListMembers
 Query: TypeAlias = ReadMessages | ListMembers | ListChats | LookUpUsers | FindUser
@@ -251,7 +268,7 @@ class UserCreated(NamedTuple):
 
 class ChatCreated(NamedTuple):
     chat_id: int
-    as_of: int  # always 1: the creation is the chat's first message
+    as_of: int  # 1: the creation is the chat's first message; 2 if the chat was created private
 
 
 class ChatFound(NamedTuple):
@@ -324,6 +341,7 @@ REASONS = (
     "not-allowed",
     "no-such-member",
     "no-such-user",
+    "banned",
 )
 
 Reply: TypeAlias = (

@@ -25,7 +25,7 @@ DECODE_ERRORS = (LookupError, TypeError, ValueError, AttributeError)
 """The exceptions that decoding a malformed record can raise."""
 
 ID_FIELDS = frozenset({"actor", "author", "chat_id", "message_id", "user_id", "user_ids"})
-UNRECORDED = frozenset({"proposed_id", "page"})
+UNRECORDED = frozenset({"proposed_id", "page", "private"})
 """Command fields that the harness's clients do not set."""
 
 Json: TypeAlias = dict[str, Any]

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from harness.simulation.cluster.machines import DATA_DIR, NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Event, Journal
-from impl.chat.commands import WriteInSteps, in_session
+from impl.chat.commands import WriteInSteps, in_session, rules_version_of
 from impl.chat.state_machine import writes_of
 from impl.raft import Core
 from impl.raft.events import Effects
@@ -42,6 +42,7 @@ class CommittedWrite(NamedTuple):
     reply: Any
     proposed_s: float
     step_limit: int = 0
+    rules_version: int = 0
 
     def __str__(self) -> str:
         return f"{name_of(self.command)} (entry {self.log_index})"
@@ -95,10 +96,12 @@ def contrast(found: Any, wanted: Any) -> tuple[str, Callable[[Any], str]]:
     return f"{label}{show(found)}, but the specification requires {show(wanted)}", show
 
 
-def execute(state: State, session_id: int, command: Any, step_limit: int = 0) -> tuple[State, Any]:
+def execute(
+    state: State, session_id: int, command: Any, step_limit: int = 0, rules_version: int = 0
+) -> tuple[State, Any]:
     """Run a command on the specification. Return the new state, and the reply as the caller sees it."""
     command = InSession(session_id, command) if session_id else command
-    state, reply = accounts.apply(state, command, step_limit)
+    state, reply = accounts.apply(state, command, step_limit, rules_version)
     return state, accounts.visible_reply(state, command, reply)
 
 
@@ -203,7 +206,7 @@ class CommittedLog:
 
     def _fail_reply(self, node_id: int, write: CommittedWrite, found: Any) -> None:
         def answer(state: State) -> Any:
-            return execute(state, write.session_id, write.command, write.step_limit)[1]
+            return execute(state, write.session_id, write.command, write.step_limit, write.rules_version)[1]
 
         def scope(one: CommittedWrite) -> list[Any]:
             return [getattr(one.command, name, None) for name in ("txn_id", "chat_id", "actor", "username")]
@@ -226,9 +229,10 @@ class CommittedLog:
                 session_id, plain = in_session(wrapped)
                 command = to_spec(plain)._replace(proposed_id=batch.proposed_id)
                 limit = wrapped.step_limit if isinstance(wrapped, WriteInSteps) else 0
-                state, reply = self._execute(state, session_id, command, limit)
+                options = limit, rules_version_of(wrapped)
+                state, reply = self._execute(state, session_id, command, *options)
                 position = len(self.writes) + len(writes)
-                writes.append(CommittedWrite(entry.index, position, session_id, command, reply, proposed_s, limit))
+                writes.append(CommittedWrite(entry.index, position, session_id, command, reply, proposed_s, *options))
         self.entries.append(entry)
         self.states.append(state)
         self.writes += writes
@@ -237,13 +241,13 @@ class CommittedLog:
             for observe in self.on_write:
                 observe(write)
 
-    def _execute(self, state: State, session_id: int, command: Any, step_limit: int) -> tuple[State, Any]:
+    def _execute(self, state: State, session_id: int, command: Any, *options: int) -> tuple[State, Any]:
         """Run a write. The specification scans all stored responses, so it gets only the one that can concern it."""
         if not isinstance(command, chat.WriteOnChat):
-            return execute(state, session_id, command, step_limit)
+            return execute(state, session_id, command, *options)
         scope, others = chat.scope_of(command), state.chat.responses
         state = _with_responses(state, self._responses.get(scope, ()))
-        state, reply = execute(state, session_id, command, step_limit)
+        state, reply = execute(state, session_id, command, *options)
         self._responses[scope] = state.chat.responses
         return _with_responses(state, others), reply
 

@@ -15,7 +15,7 @@ from typing import Annotated
 import msgspec
 
 from impl.api import costs, error_mapping, schemas
-from impl.api.endpoints.base import EndpointGroup, expect, one_more
+from impl.api.endpoints.base import EndpointGroup, cut, expect, one_more
 from impl.api.parameters import (
     Around,
     Before,
@@ -36,12 +36,14 @@ from impl.api.routing import Operation
 from impl.chat import commands
 from impl.chat.service import Outcome, execute_many
 from impl.http import header_formats, problems
-from impl.http.limits import BATCH_MAX_BYTES
+from impl.http.limits import BATCH_MAX_BYTES, PAGE_DEFAULT_ITEMS
 from impl.http.problems import Problem
-from impl.node.service import Consistency, NotDone, OutcomeUnknown
+from impl.node.service import EARLIER_RELEASE, Consistency, NotDone, OutcomeUnknown
 from impl.runtime.event_loop import current_time
 
 ChatChange = schemas.MembershipChanged | schemas.MembershipUnchanged
+
+FIRST_PAGE = commands.Page(0, PAGE_DEFAULT_ITEMS)
 
 
 class ChatEndpoints(EndpointGroup):
@@ -100,9 +102,16 @@ class ChatEndpoints(EndpointGroup):
     )
     async def create_chat(self, actor: Caller, txn_id: HeaderTxnId, body: schemas.NewChat) -> schemas.Chat:
         """Create a chat; the caller becomes its first member."""
-        created = await self._execute(commands.CreateChat(actor, txn_id, body.name), commands.ChatCreated)
+        private = body.private or body.is_private
+        try:
+            command = commands.CreateChat(actor, txn_id, body.name, private=private)
+            created = await self._execute(command, commands.ChatCreated)
+        except NotDone as error:
+            if error.reason != EARLIER_RELEASE:
+                raise
+            created = await self._execute(commands.CreateChat(actor, txn_id, body.name), commands.ChatCreated)
         as_of = created.as_of
-        if body.is_private:  # nobody else knows its id yet
+        if private and as_of == 1:  # it was created open, by this or an earlier attempt during an upgrade
             try:
                 as_of = (await self._change(commands.MakePrivate(actor, created.chat_id, txn_id))).as_of
             except NotDone as error:
@@ -134,7 +143,11 @@ class ChatEndpoints(EndpointGroup):
         """Make a chat invitation-only; current members may leave and rejoin. Owner and moderators only."""
         return await self._change_chat(commands.MakePrivate(actor, chat, txn_id))
 
-    @Operation("PUT", "/v1/chats/{chat}/invitations/{user}", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
+    @Operation(
+        "PUT",
+        "/v1/chats/{chat}/invitations/{user}",
+        problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED, problems.BANNED),
+    )
     async def invite(
         self, actor: Caller, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId
     ) -> Annotated[bytes, schemas.Sent]:
@@ -143,8 +156,51 @@ class ChatEndpoints(EndpointGroup):
 
     @Operation("DELETE", "/v1/chats/{chat}/invitations/{user}", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
     async def uninvite(self, actor: Caller, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId) -> ChatChange:
-        """Revoke an unused invitation to a private chat. Owner and moderators only."""
+        """Revoke an unused invitation. Owner and moderators only."""
         return await self._change_chat(commands.Manage(actor, chat, txn_id, "uninvite", user_id))
+
+    @Operation("GET", "/v1/users/me/invitations", cost=costs.LIST)
+    async def invitations(
+        self, actor: Caller, page: ListPage, consistency: ConsistencyParameter
+    ) -> schemas.InvitationPage:
+        """List a page of the caller's pending invitations. To accept one, join its chat."""
+        page = page or FIRST_PAGE
+        query = commands.ListInvitations(actor, commands.Page(page.after, page.limit + 1))
+        reply = await self._execute(query, commands.Invitations, consistency)
+        shown, cursor = cut(reply.items, page, attrgetter("chat_id"))
+        items = tuple(
+            schemas.Invitation(
+                chat_id=str(one.chat_id), name=one.name, private=one.private, invited_by=str(one.invited_by)
+            )
+            for one in shown
+        )
+        return schemas.InvitationPage(items=items, as_of=reply.as_of, next=str(cursor) if cursor else None)
+
+    @Operation("DELETE", "/v1/users/me/invitations/{chat}")
+    async def decline(self, actor: Caller, chat: ChatId, txn_id: HeaderTxnId) -> ChatChange:
+        """Decline a pending invitation. Joining a private chat then takes a new one."""
+        return await self._change_chat(commands.Decline(actor, chat, txn_id))
+
+    @Operation("PUT", "/v1/chats/{chat}/bans/{user}", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
+    async def ban(self, actor: Caller, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId) -> ChatChange:
+        """Remove a user, and keep them from joining or being invited. Owner and moderators only."""
+        return await self._change_chat(commands.Manage(actor, chat, txn_id, "ban", user_id))
+
+    @Operation("DELETE", "/v1/chats/{chat}/bans/{user}", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
+    async def unban(self, actor: Caller, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId) -> ChatChange:
+        """Lift a ban. The user still needs an invitation to a private chat. Owner and moderators only."""
+        return await self._change_chat(commands.Manage(actor, chat, txn_id, "unban", user_id))
+
+    @Operation("GET", "/v1/chats/{chat}/bans", problems=(problems.NOT_A_MEMBER,), cost=costs.LIST)
+    async def bans(
+        self, actor: Caller, chat: ChatId, page: ListPage, consistency: ConsistencyParameter
+    ) -> schemas.MemberPage:
+        """List a page of the users who are banned from a chat."""
+        page = page or FIRST_PAGE
+        query = commands.ListBans(actor, chat, commands.Page(page.after, page.limit + 1))
+        reply = await self._execute(query, commands.Members, consistency)
+        shown, cursor = cut(reply.user_ids, page, int)
+        return schemas.MemberPage(items=tuple(map(str, shown)), as_of=reply.as_of, next=str(cursor) if cursor else None)
 
     @Operation("GET", "/v1/chats/{chat}/members", problems=(problems.NOT_A_MEMBER,))
     async def members(
@@ -159,7 +215,7 @@ class ChatEndpoints(EndpointGroup):
             empty = schemas.MemberPage(**dict(empty), next=cursor)
         return await self._encode_list(empty, user_ids, schemas.listed_id)
 
-    @Operation("PUT", "/v1/chats/{chat}/members/me", problems=(problems.NOT_INVITED,))
+    @Operation("PUT", "/v1/chats/{chat}/members/me", problems=(problems.NOT_INVITED, problems.BANNED))
     async def join(self, actor: Caller, chat: ChatId, txn_id: HeaderTxnId) -> ChatChange:
         """Join a chat."""
         return await self._change_chat(commands.Join(actor, chat, txn_id))
@@ -171,7 +227,10 @@ class ChatEndpoints(EndpointGroup):
 
     @Operation("DELETE", "/v1/chats/{chat}/members/{user}", problems=(problems.NOT_A_MEMBER, problems.NOT_ALLOWED))
     async def remove(self, actor: Caller, chat: ChatId, user_id: UserId, txn_id: HeaderTxnId) -> ChatChange:
-        """Remove a member, who needs a new invitation to rejoin a private chat. Owner and moderators only."""
+        """Remove a user, who then needs a new invitation to join a private chat. Owner and moderators only.
+
+        This also applies to a user who has already left, or is only invited.
+        """
         return await self._change_chat(commands.Manage(actor, chat, txn_id, "remove", user_id))
 
     @Operation(

@@ -255,6 +255,7 @@ REJECTED = [
     ("no-such-message", 404, "text or reply"),
     ("not-the-author", 403, "Reply"),
     ("not-invited", 403, "invitations"),
+    ("banned", 403, "lift the ban"),
     ("not-allowed", 403, "owner"),
     ("no-such-user", 404, "username"),
     ("no-such-member", 404, "GET /v1/chats/9/members"),

@@ -32,11 +32,13 @@ class WriteInSession(msgspec.Struct, frozen=True, array_like=True, tag=22):
     command: PlainWrite
 
 
-class WriteInSteps(WriteInSession, frozen=True, array_like=True, tag=42):
+class WriteInSteps(WriteInSession, frozen=True, array_like=True, omit_defaults=True, tag=42):
     """Wraps a write so that it does at most ``step_limit`` units of work (``impl.chat.rules.steps``). If more remains,
     the reply is ``DoneInPart``. Only a leader adds this wrapper, with ``session_id`` 0 if there is no session."""
 
     step_limit: int
+    rules_version: int = 0
+    """The schema version whose rules apply to the write; 0 for the rules before ``RULES_V6``."""
 
 
 class QueryInSession(msgspec.Struct, frozen=True, array_like=True, tag=23):
@@ -54,6 +56,12 @@ Query: TypeAlias = PlainQuery | QueryInSession
 Command: TypeAlias = Write | Query
 
 W = TypeVar("W", bound=Write)
+
+RULES_V6 = 6
+"""The schema version that changed the rules of membership; see ``spec.chat``, *Rules versions*."""
+
+_CHANGED_IN_V6 = frozenset({Join, Leave, MakePrivate, Invite, Decline, Manage, Describe, DeleteChat})
+"""The commands that depend on a chat's owner or change its members. So does the deletion of a message."""
 
 _WRITES = frozenset({*get_args(Write), WriteInSteps})  # a set lookup is ten times as fast as ``isinstance``
 
@@ -81,10 +89,18 @@ def in_session(command: Command) -> tuple[int, PlainWrite | PlainQuery]:
     return 0, command
 
 
-def with_step_limit(command: Write, step_limit: int) -> Write:
-    """Wrap the command in ``WriteInSteps`` if its work depends on the amount of data and the limit is not 0."""
+def rules_version_of(command: Write) -> int:
+    """Return the version of the rules that apply to a write in the log."""
+    return command.rules_version if type(command) is WriteInSteps else 0
+
+
+def with_step_limit(command: Write, step_limit: int, rules_version: int = 0) -> Write:
+    """Wrap the command in ``WriteInSteps`` if a limit or a version other than 0 can affect it: if its work depends on
+    the amount of data, or its rules on the version."""
     session_id, request = in_session(command)
     is_deletion = type(request) is SendAbout and request.kind == "delete"
+    if rules_version and (is_deletion or type(request) in _CHANGED_IN_V6):
+        return WriteInSteps(session_id, request, step_limit, rules_version)
     is_unbounded = is_deletion or type(request) in (CloseAccount, DeleteChat, ForgetTexts, MakePrivate)
     return WriteInSteps(session_id, request, step_limit) if is_unbounded and step_limit else command
 
@@ -114,7 +130,8 @@ def schema_of(command: Command) -> int:
     if version is not None:
         return version
     if isinstance(command, IN_SESSION):
-        version, since = schema_of(command.command), STEPS_SINCE if type(command) is WriteInSteps else _SESSIONS_SINCE
+        since = max(STEPS_SINCE, command.rules_version) if type(command) is WriteInSteps else _SESSIONS_SINCE
+        version = schema_of(command.command)
         return version if version > since else since
     declared = DECLARATIONS.get(type(command))
     if declared is None:

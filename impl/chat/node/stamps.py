@@ -13,7 +13,7 @@ from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING
 
-from impl.chat.commands import CloseAccount, Send, Write, in_session
+from impl.chat.commands import CloseAccount, CreateChat, Manage, Send, Write, in_session
 from impl.chat.commands.batch_entry import BatchEntry
 from impl.chat.snowflake import GROUP_MAX, SEQUENCE_MAX, SnowflakeOutOfRange, Snowflakes, decode
 from impl.chat.state_machine import writes_of
@@ -72,4 +72,9 @@ def _most_ids(command: Write | BatchEntry) -> int:
     """Return the most ids that a command can assign. Closing an account posts a message to each of its chats."""
     if isinstance(command, BatchEntry):
         return max(len(command.commands), 1)
-    return SEQUENCE_MAX + 1 if isinstance(in_session(command)[1], CloseAccount) else 1
+    match in_session(command)[1]:
+        case CloseAccount():
+            return SEQUENCE_MAX + 1
+        case CreateChat(private=True) | Manage(kind="ban"):
+            return 2
+    return 1

@@ -9,9 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+import msgspec
+
 from impl.chat import commands
 from impl.chat.commands import Message, Posted, Rejected, Reply, Unchanged
-from impl.chat.rules import steps
+from impl.chat.rules import admission, steps
 from impl.chat.rules.context import Handlers, Membership, State, user_exists
 from impl.chat.secrets import digest_of
 from impl.chat.snowflake import ID_MAX
@@ -51,7 +53,11 @@ def create_chat(state: State, progress: Progress, command: commands.CreateChat, 
     state.cache.add_message((new_id, new_id, 1, "create", command.actor, command.txn_id, command.name))
     progress.last_id = new_id
     _add_member(state, new_id, command.actor)
-    return commands.ChatCreated(new_id, 1)
+    if not command.private:
+        return commands.ChatCreated(new_id, 1)
+    second = commands.MakePrivate(command.actor, new_id, command.txn_id)
+    make_private(state, progress, second, progress.next_id(new_id), Membership(True, 1, True))
+    return commands.ChatCreated(new_id, 2)
 
 
 def open_direct(state: State, progress: Progress, command: commands.OpenDirect, new_id: int) -> Reply:
@@ -149,22 +155,29 @@ def _post(
 def join(state: State, progress: Progress, command: commands.Join, new_id: int, membership: Membership) -> Reply:
     if membership.is_member:
         return Unchanged(membership.as_of)
-    if not may_join(state, command.chat_id, command.actor):
+    row = command.chat_id, command.actor
+    if admission.is_banned(state, *row):
+        return Rejected("banned", membership.as_of)
+    if not may_join(state, *row):
         return Rejected("not-invited", membership.as_of)
-    _add_member(state, command.chat_id, command.actor)
+    if admission.end_invitation(state, *row):
+        admission.add_guest(state, *row)  # the chat may have been open when the user was invited
+    _add_member(state, *row)
     return _post(state, progress, command, membership, new_id, "join", "")
 
 
 def may_join(state: State, chat_id: int, user_id: int) -> bool:
     """Return whether the chat is public or the user is invited to it."""
-    (is_allowed,) = state.database.conn.execute(
-        """
-        SELECT NOT EXISTS (SELECT 1 FROM private_chats WHERE chat_id = :chat)
-            OR EXISTS (SELECT 1 FROM guests WHERE chat_id = :chat AND user_id = :user)
-        """,
-        {"chat": chat_id, "user": user_id},
-    ).fetchone()
-    return bool(is_allowed)
+    is_private = state.database.conn.execute("SELECT 1 FROM private_chats WHERE chat_id = ?", (chat_id,)).fetchone()
+    return not is_private or admission.is_admitted(state, chat_id, user_id)
+
+
+def decline(state: State, progress: Progress, command: commands.Decline, new_id: int, membership: Membership) -> Reply:
+    if not admission.end_invitation(state, command.chat_id, command.actor):
+        return Unchanged(membership.as_of)
+    if command.actor != owner_of(state, command.chat_id):
+        admission.revoke(state, command.chat_id, command.actor)
+    return _post(state, progress, command, membership, new_id, "decline", "")
 
 
 def leave(state: State, progress: Progress, command: commands.Leave, new_id: int, membership: Membership) -> Reply:
@@ -200,14 +213,13 @@ def make_private(
 def invite(state: State, progress: Progress, command: commands.Invite, new_id: int, membership: Membership) -> Reply:
     if not owner_of(state, command.chat_id):
         return Rejected("not-allowed", membership.as_of)
-    if storable(command.user_id) == command.user_id:  # any other id cannot belong to a user
-        state.database.conn.execute(
-            """
-            INSERT OR IGNORE INTO guests (chat_id, user_id)
-            SELECT chat_id, ? FROM private_chats WHERE chat_id = ?
-            """,
-            (command.user_id, command.chat_id),
-        )
+    chat_id, user_id = command.chat_id, storable(command.user_id)
+    if admission.is_banned(state, chat_id, user_id):
+        return Rejected("banned", membership.as_of)
+    if user_id == command.user_id:  # any other id cannot belong to a user
+        admission.add_guest(state, chat_id, user_id)
+    if state.rules_version >= commands.RULES_V6 and user_id > 0 and not _is_member(state, chat_id, user_id):
+        admission.add_invitation(state, chat_id, user_id, command.actor)
     return _post(state, progress, command, membership, new_id, "invite", str(command.user_id))
 
 
@@ -216,26 +228,34 @@ def manage(state: State, progress: Progress, command: commands.Manage, new_id: i
     rank, other = _rank_of(state, command.chat_id, command.actor), _rank_of(state, *row)
     if rank <= other or (kind in commands.ROLES and rank < 2):
         return Rejected("not-allowed", membership.as_of)
-    connection = state.database.conn
-    is_member = connection.execute("SELECT 1 FROM members WHERE chat_id = ? AND user_id = ?", row).fetchone()
-    if kind in commands.ROLES and is_member is None:
+    is_member = _is_member(state, *row)
+    if kind in commands.ROLES and not is_member:
         return Rejected("no-such-member", membership.as_of)
-    if kind == "remove":
-        is_changed = is_member is not None
-    elif kind == "uninvite":
-        guest = connection.execute("SELECT 1 FROM guests WHERE chat_id = ? AND user_id = ?", row).fetchone()
-        is_changed = is_member is None and guest is not None
-    else:
-        is_changed = kind == "owner" or other != (kind == "moderator")
-    if not is_changed:
-        return Unchanged(membership.as_of)
-    if kind == "remove":
+    if kind == "remove" and not is_member and state.rules_version >= commands.RULES_V6:
+        kind = "uninvite"
+    if kind == "ban" and is_member:
+        manage(state, progress, msgspec.structs.replace(command, kind="remove", txn_id=""), new_id, membership)
+        new_id, membership = progress.next_id(new_id), Membership(True, membership.as_of + 1, True)
+
+    if kind == "remove" and is_member:
         _end_membership(state, *row)
-    if kind in ("remove", "uninvite"):
-        connection.execute("DELETE FROM guests WHERE chat_id = ? AND user_id = ?", row)
-    else:
+        admission.revoke(state, *row)
+    elif kind == "uninvite" and not is_member and admission.is_admitted(state, *row):
+        admission.revoke(state, *row)
+    elif kind == "ban" and row[1] > 0 and not admission.is_banned(state, *row):
+        admission.ban(state, *row)
+    elif kind == "unban" and admission.is_banned(state, *row):
+        admission.unban(state, *row)
+    elif kind == "owner" or (kind in commands.ROLES and other != (kind == "moderator")):
         _give_role(state, *row, kind)
+    else:
+        return Unchanged(membership.as_of)
     return _post(state, progress, command, membership, new_id, kind, str(command.user_id))
+
+
+def _is_member(state: State, chat_id: int, user_id: int) -> bool:
+    select = "SELECT 1 FROM members WHERE chat_id = ? AND user_id = ?"
+    return state.database.conn.execute(select, (chat_id, user_id)).fetchone() is not None
 
 
 def _add_member(state: State, chat_id: int, user_id: int) -> None:
@@ -286,6 +306,27 @@ def owner_of(state: State, chat_id: int) -> int:
     return int(owner)
 
 
+def successor_of(state: State, chat_id: int, owner: int) -> int:
+    """Return the next owner: the oldest account among the moderators, or else among the other members; 0 if none."""
+    for table in ("roles", "members"):  # all other rows of ``roles`` are moderators, who are members
+        select = f"SELECT user_id FROM {table} WHERE chat_id = ? AND user_id != ? ORDER BY user_id LIMIT 1"
+        if row := state.database.conn.execute(select, (chat_id, owner)).fetchone():
+            return int(row[0])
+    return 0
+
+
+def _pending_successor(state: State, chat_id: int) -> int:
+    """Return the user to whom an existing chat has passed because its stored owner's account is closed, or else 0."""
+    owner = owner_of(state, chat_id)
+    return successor_of(state, chat_id, owner) if owner and not user_exists(state, owner) else 0
+
+
+def settle_succession(state: State, chat_id: int) -> None:
+    """Store the owner that queries already show, before a command depends on it or changes who the successor is."""
+    if successor := _pending_successor(state, chat_id):
+        _give_role(state, chat_id, successor, "owner")
+
+
 # --- queries ----------------------------------------------------------------------------------------------------
 
 
@@ -332,11 +373,15 @@ def list_members(state: State, query: commands.ListMembers, membership: Membersh
 
 
 def list_roles(state: State, query: commands.ListRoles, membership: Membership) -> commands.Roles:
+    owner = _pending_successor(state, query.chat_id) or owner_of(state, query.chat_id)
     moderators = state.database.conn.execute(
-        "SELECT user_id FROM roles WHERE chat_id = ? AND role = 'moderator' AND user_id > ? ORDER BY user_id LIMIT ?",
-        (query.chat_id, *bounds_of(query.page)),
+        """
+        SELECT user_id FROM roles WHERE chat_id = ? AND role = 'moderator' AND user_id != ? AND user_id > ?
+        ORDER BY user_id LIMIT ?
+        """,
+        (query.chat_id, owner, *bounds_of(query.page)),
     )
-    return commands.Roles(owner_of(state, query.chat_id), tuple(user_id for (user_id,) in moderators), membership.as_of)
+    return commands.Roles(owner, tuple(user_id for (user_id,) in moderators), membership.as_of)
 
 
 def read_messages(state: State, query: commands.ReadMessages, membership: Membership) -> commands.Messages:
@@ -378,6 +423,7 @@ HANDLERS: Final[Handlers] = {
     commands.Leave: leave,
     commands.MakePrivate: make_private,
     commands.Invite: invite,
+    commands.Decline: decline,
     commands.Manage: manage,
     commands.FindUser: find_user,
     commands.LookUpUsers: look_up_users,

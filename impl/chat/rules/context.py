@@ -31,6 +31,8 @@ class State(Protocol):
     """The digest of the secret that makes a user the first administrator; empty if there is none."""
     step_limit: int
     """The limit on the work of the write that is being applied (``impl.chat.rules.steps``); 0 for none."""
+    rules_version: int
+    """The version of the rules for the write that is being applied; see ``commands.WriteInSteps``."""
     plugin: PluginProcess | None
     """The process of the plug-in state machine, if this node has one."""
 

@@ -9,7 +9,7 @@ command::
     other writes            (state, progress, command, session_id)
 
 In the first two rows, the handler of a command with a ``chat_id`` also receives the actor's ``Membership``. It
-runs only if the user and the chat exist and, except for ``Join`` and ``Leave``, only for members.
+runs only if the user and the chat exist and, except for ``OPEN_TO_ALL``, only for members.
 
 *Determinism.* All replicas must reach the same state and give the same replies, so no handler reads a clock, draws a
 random number or depends on the order of a set. Time and ids come from the leader's stamp, ``proposed_id``.
@@ -35,7 +35,7 @@ import msgspec
 
 from impl.chat import commands
 from impl.chat.commands import Posted, Rejected, Reply, Transaction, Write, decode_reply, encode_reply, in_session
-from impl.chat.rules import accounts, chats, erasure, idempotency, plugin, user_views
+from impl.chat.rules import accounts, admission, chats, erasure, idempotency, plugin, user_views
 from impl.chat.rules.context import Handlers, Membership, State, is_on_chat, is_transaction, membership_of, user_exists
 from impl.chat.rules.idempotency import body_of, body_of_send, scope_of
 from impl.chat.snowflake import ID_MAX, TIME_SHIFT
@@ -48,12 +48,12 @@ REGISTRATIONS: Final = (commands.CreateUser, commands.Register)
 NEED_ACTOR: Final = frozenset(
     get_args(commands.MakeToken | commands.SetPassword | commands.EndSession | commands.EndOtherSessions)
     + get_args(commands.ClaimAdministration | commands.CloseAccount | commands.DeleteChat | commands.ForgetTexts)
-    + get_args(commands.LookUpUsers | commands.ListChats | commands.CatchUp)
+    + get_args(commands.LookUpUsers | commands.ListChats | commands.ListInvitations | commands.CatchUp)
     + get_args(commands.MaySearch | commands.ListOwnChats | commands.ListMentions)
 )
 """Account writes and queries whose handler runs only if the actor exists."""
 
-OPEN_TO_ALL: Final = (commands.Join, commands.Leave)
+OPEN_TO_ALL: Final = (commands.Join, commands.Leave, commands.Decline)
 """Commands on a chat that do not require membership."""
 
 REVEAL_LENGTH: Final = (Rejected, commands.Unchanged)
@@ -84,6 +84,7 @@ def execute(state: State, progress: Progress, command: Write, scope: bytes, prop
     id that the leader proposed for its entry."""
     session_id, request = in_session(command)
     state.step_limit = command.step_limit if type(command) is commands.WriteInSteps else 0
+    state.rules_version = commands.rules_version_of(command)
     reply: Reply | None = accounts.check_caller(state, progress.time_ms, session_id, request)
     if reply is None:
         if session_id:
@@ -142,6 +143,8 @@ def run_transaction(state: State, progress: Progress, command: Transaction, new_
     if not is_on_chat(command):
         return handler(state, progress, command, new_id)
     membership = membership_of(state, command.actor, command.chat_id)
+    if state.rules_version >= commands.RULES_V6 and membership.user_exists and membership.as_of:
+        chats.settle_succession(state, command.chat_id)
     if membership.is_member or (membership.user_exists and membership.as_of and isinstance(command, OPEN_TO_ALL)):
         return handler(state, progress, command, new_id, membership)
     return _reject_outsider(membership)
@@ -159,6 +162,7 @@ def register(state: State, progress: Progress, command: commands.Register, _sess
 HANDLERS: Final[Handlers] = {
     commands.Register: register,
     **accounts.HANDLERS,
+    **admission.HANDLERS,
     **chats.HANDLERS,
     **erasure.HANDLERS,
     **plugin.HANDLERS,
@@ -182,6 +186,8 @@ def is_short(query: commands.Query | WithinBudget, limits: Limits = DEFAULT_LIMI
             return limit <= limits.max_items_in_place
         case commands.ListMembers(page=page) | commands.ListChats(page=page) | commands.ListRoles(page=page):
             return page is not None and page.limit <= limits.max_items_in_place
+        case commands.ListBans(page=page) | commands.ListInvitations(page=page):
+            return page.limit <= limits.max_items_in_place
         case commands.ListOwnChats(page=page):
             return page.limit * user_views.UNREAD_WINDOW <= limits.max_scanned_in_place
         case commands.LookUpUsers(user_ids=user_ids):
@@ -223,12 +229,12 @@ def redact(state: State, command: commands.Command, reply: Reply) -> Reply:
 
 def _visible_length(state: State, chat_id: int, user_id: int, length: int) -> int:
     """Return how much of a chat's ``length`` a user may see: all for a member, the length at departure for a former
-    member, and otherwise 0."""
+    member or a user who declined an invitation, and otherwise 0."""
     state.cache.flush()
     row = state.database.conn.execute(
         """
         SELECT * FROM (
-            SELECT seq, kind = 'leave' FROM messages INDEXED BY moves
+            SELECT seq, kind IN ('leave', 'decline') FROM messages INDEXED BY moves
             WHERE chat_id = :chat AND author = :user AND kind != 'text' AND seq <= :length ORDER BY seq DESC LIMIT 1
         ) UNION ALL SELECT * FROM (
             SELECT seq, kind = 'remove' FROM messages INDEXED BY moved

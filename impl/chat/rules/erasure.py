@@ -12,7 +12,7 @@ from typing import Final
 
 from impl.chat import commands
 from impl.chat.commands import Done, Rejected, Reply
-from impl.chat.rules import accounts, chats, steps
+from impl.chat.rules import accounts, admission, chats, steps
 from impl.chat.rules.context import Handlers, State, membership_of, user_exists
 from impl.chat.rules.idempotency import horizon_ms, scope_of
 from impl.chat.secrets import digest_of
@@ -82,11 +82,8 @@ def _leave_chats(state: State, progress: Progress, user_id: int, proposed_id: in
 def _exit_commands(state: State, chat_id: int, user_id: int) -> tuple[commands.Manage | commands.Leave, ...]:
     """Return the commands that make a user leave a chat, first passing on its ownership."""
     leave = commands.Leave(user_id, chat_id, "")
-    if chats.owner_of(state, chat_id) == user_id:
-        for table in ("roles", "members"):  # all other rows of ``roles`` are moderators, who are members
-            select = f"SELECT user_id FROM {table} WHERE chat_id = ? AND user_id != ? ORDER BY user_id LIMIT 1"
-            if next_owner := state.database.conn.execute(select, (chat_id, user_id)).fetchone():
-                return (commands.Manage(user_id, chat_id, "", "owner", next_owner[0]), leave)
+    if chats.owner_of(state, chat_id) == user_id and (successor := chats.successor_of(state, chat_id, user_id)):
+        return (commands.Manage(user_id, chat_id, "", "owner", successor), leave)
     return (leave,)
 
 
@@ -141,6 +138,8 @@ def delete_chat(state: State, progress: Progress, command: commands.DeleteChat, 
     (length,) = connection.execute("SELECT max(seq) FROM messages WHERE chat_id = ?", (chat_id,)).fetchone()
     if length is None:
         return Done()
+    if state.rules_version >= commands.RULES_V6:
+        chats.settle_succession(state, chat_id)
     if chats.owner_of(state, chat_id) != command.actor and command.actor not in accounts.load_administrators(state):
         return Rejected("not-allowed", 0)
 
@@ -166,12 +165,15 @@ def delete_chat(state: State, progress: Progress, command: commands.DeleteChat, 
 
 
 def _remove_members(state: State, chat_id: int) -> bool:
-    """Make a chat private, and remove one step's share of its members and guests. Return whether none are left."""
+    """Make a chat private, and remove one step's share of its members, guests, invitations and bans. Return whether
+    none are left."""
     connection, kept = state.database.conn, None
     if state.step_limit and chats.owner_of(state, chat_id):  # both users leave a direct chat at once
         kept = connection.execute(
             """
             SELECT user_id FROM members WHERE chat_id = :chat UNION SELECT user_id FROM guests WHERE chat_id = :chat
+            UNION SELECT user_id FROM invitations WHERE chat_id = :chat
+            UNION SELECT user_id FROM bans WHERE chat_id = :chat
             ORDER BY user_id LIMIT 1 OFFSET :limit
             """,
             {"chat": chat_id, "limit": state.step_limit},
@@ -179,7 +181,10 @@ def _remove_members(state: State, chat_id: int) -> bool:
     removed, values = "WHERE chat_id = ? AND user_id <= ?", (chat_id, kept[0] - 1 if kept else ID_MAX)
     for (user_id,) in sorted(connection.execute(f"DELETE FROM members {removed} RETURNING user_id", values)):
         state.cache.forget_member(chat_id, user_id)
-    connection.execute(f"DELETE FROM guests {removed}", values)
+    invited = connection.execute(f"DELETE FROM invitations {removed} RETURNING user_id", values).fetchall()
+    admission.announce(state, sorted(user_id for (user_id,) in invited))
+    for table in ("guests", "bans"):
+        connection.execute(f"DELETE FROM {table} {removed}", values)
     connection.execute(f"DELETE FROM roles {removed} AND role = 'moderator'", values)
     if connection.execute("INSERT OR IGNORE INTO private_chats (chat_id) VALUES (?)", (chat_id,)).rowcount:
         connection.execute("INSERT INTO implicit_guests (chat_id) VALUES (?)", (chat_id,))

@@ -30,12 +30,13 @@ BODY_FIELDS: Final = {
     kind: tuple(
         field
         for field in kind.__struct_fields__
-        if field not in ("actor", "chat_id", "username", "txn_id", "proposed_id")
+        if field not in ("actor", "chat_id", "username", "txn_id", "proposed_id", "private")
     )
     for kind in get_args(Transaction)
 }
 """The fields of each transaction that are part of neither its scope nor its stamp. A field that a later release adds
-must be left out while it has its default: a retry may straddle the upgrade, and replicas would diverge."""
+must be left out while it has its default: a retry may straddle the upgrade, and replicas would diverge.
+``private`` is always left out, because the other attempts may send it as a second command."""
 
 _encoder = msgspec.msgpack.Encoder()
 

@@ -45,7 +45,8 @@ def sample(kind, /, **held):
 def known():
     """What nodes of this release know: each command with its arguments, and each kind, with its version."""
     for name in commands.WriteInSteps.__struct_fields__:
-        yield f"WriteInSteps.{name}", schema_of(commands.WriteInSteps(0, CreateUser("t", "ann"), 1))
+        rules_version = commands.RULES_V6 if name == "rules_version" else 0
+        yield f"WriteInSteps.{name}", schema_of(commands.WriteInSteps(0, CreateUser("t", "ann"), 1, rules_version))
     for command in WRITES:
         kinds = KINDS.get(command, ())
         given = {"kind": kinds[0]} if kinds else {}
