@@ -8,7 +8,7 @@ from typing import ParamSpec, TypeVar
 
 import trio
 
-from impl.chat.commands import Message, OwnChat
+from impl.chat.commands import DESCRIBE, Message, OwnChat
 from impl.chat.subscriptions.subscriber import ChatPresence
 from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestRejected
@@ -29,6 +29,13 @@ CONTEXT_MESSAGES = 2
 FETCHED_AROUND = 30
 """Messages fetched around a search result; more than are shown, because edits and reactions get no row."""
 
+MIN_ROWS = 50
+MAX_PAGES = 20
+"""Edits and reactions get no row, so up to this many pages are read to find ``MIN_ROWS`` rows."""
+
+POLL_INTERVAL_S = 15.0
+"""How often to look for changes that no event announces: erased texts, closed accounts and reading on other devices."""
+
 MAX_SEQ = 2**62
 """A sequence number greater than any message's, for reading a chat's newest page."""
 
@@ -40,7 +47,7 @@ RESTORED = "The cluster was restored from a backup. Recent messages may be lost.
 CLOSED_ACCOUNT = "(closed account)"
 """Shown in place of the name of a user who no longer exists."""
 
-USER_KINDS = ("direct", "invite", "uninvite", "remove", "owner", "moderator", "member")
+USER_KINDS = ("direct", "invite", "uninvite", "remove", "ban", "unban", "owner", "moderator", "member")
 """Kinds of messages about a user, whose id is the text of the message."""
 
 
@@ -52,13 +59,21 @@ def subject_of(message: Message) -> int:
 class Chat:
     """The locally loaded part of a chat."""
 
-    def __init__(self, chat: OwnChat) -> None:
-        self.id = chat.chat_id
-        self.name = chat.name
-        self.unread = chat.unread
-        self.as_of = chat.as_of  # the highest known sequence number
+    def __init__(self, chat_id: int) -> None:
+        self.id = chat_id
+        self.name = self.topic = ""
+        self.read = self.unread = self.mentions = 0
+        self.as_of = 0  # the highest known sequence number
         self.log = ChatLog()
+        self.needs_reload = True  # the log may be outdated, or longer than needed
         self.scroll = ScrollPosition()
+
+    def update(self, item: OwnChat, name: str) -> None:
+        """Take over a node's summary, except for what new messages or the user's reading have overtaken."""
+        if item.as_of >= self.as_of:
+            self.name, self.topic, self.as_of = name, item.topic, item.as_of
+            if item.read >= self.read:
+                self.read, self.unread, self.mentions = item.read, item.unread, item.mentions
 
 
 class ChatList:
@@ -87,6 +102,7 @@ class ChatList:
         self._refresh_needed = Wakeup()  # notified when the open chat needs a refresh
         self._wants_older = False
         self._list_is_stale = False  # the user may have lost a chat, so reload the list
+        self._updating = trio.Lock()  # an older list must not replace a newer one
 
     def __iter__(self) -> Iterator[Chat]:
         return iter(self._all.values())
@@ -103,7 +119,8 @@ class ChatList:
         """Open a chat, scrolled to its end."""
         chat = self._all.get(chat_id)
         if chat is not None:
-            self.open, chat.unread, chat.scroll = chat, 0, ScrollPosition()
+            self.open, chat.scroll, chat.needs_reload = chat, ScrollPosition(), True
+            chat.unread = chat.mentions = 0
             self._refresh_needed.notify()
             self._changed()
 
@@ -162,6 +179,7 @@ class ChatList:
                 if chat_id is not None:
                     self.show(chat_id)
                 nursery.start_soon(self._follow_open)
+                nursery.start_soon(self._poll)
                 while True:
                     event = await self.retry(events.__anext__)
                     await self._receive(event.chat_id, event.message)
@@ -209,16 +227,23 @@ class ChatList:
                 await trio.sleep(RETRY_DELAY_S)
 
     async def update(self) -> None:
-        """Reload the list of chats."""
+        """Reload the list of chats, with their names, topics and counts."""
+        async with self._updating:
+            await self._update()
+        self._refresh_needed.notify()
+        self._changed()
+
+    async def _update(self) -> None:
         found: dict[int, Chat] = {}
         after = 0
         while True:
             page = (await self.retry(self._client.own_chats, after=after, limit=PAGE)).items
-            await self._load_usernames({item.user_id for item in page})
+            await self._load_usernames({item.user_id for item in page}, again=True)
             for item in page:
-                chat = self._all.get(item.chat_id) or Chat(item)
-                chat.name = item.name or self.names.get(item.user_id, "")  # a direct chat has no name
-                found[item.chat_id] = chat
+                chat = found[item.chat_id] = self._all.get(item.chat_id) or Chat(item.chat_id)
+                chat.update(item, item.name or self.names.get(item.user_id, ""))  # a direct chat has no name
+                if chat is self.open:
+                    chat.unread = chat.mentions = 0
             if len(page) < PAGE:
                 break
             after = page[-1].chat_id
@@ -239,19 +264,33 @@ class ChatList:
 
     async def _receive(self, chat_id: int, message: Message) -> None:
         who_left = {"leave": message.author, "remove": subject_of(message)}.get(message.kind)
-        if chat_id not in self._all or who_left == self.me:
-            await self.update()
         chat = self._all.get(chat_id)
-        if chat is None or message.seq <= chat.as_of:  # already counted in the list
-            return
-        chat.as_of = message.seq
-        await self._load_names_in([message])
-        if chat.log.last:
-            chat.log.add([message])
-        if chat is self.open:
+        if chat is None or who_left == self.me or (message.seq > chat.as_of and self._changes_summary(chat, message)):
+            await self.update()
+        elif message.seq > chat.as_of:  # otherwise the list has already counted it
+            chat.as_of = message.seq
+            if chat is self.open:
+                await self._load_names_in([message])
+                if chat.log.last:
+                    chat.log.add([message])
+                self._refresh_needed.notify()
+            elif message.kind in TEXTS and message.author != self.me:
+                chat.unread += 1
+
+    def _changes_summary(self, chat: Chat, message: Message) -> bool:
+        """Return whether a message may change a chat's entry in the list by more than one unread message."""
+        if message.kind in TEXTS:
+            return chat is not self.open and not chat.mentions and f"@{self.names[self.me]}" in message.text.lower()
+        return message.kind in DESCRIBE or (message.kind == "delete" and chat.unread > 0)
+
+    async def _poll(self) -> None:
+        """Background task: have the list and the open chat reloaded every ``POLL_INTERVAL_S``."""
+        while True:
+            await trio.sleep(POLL_INTERVAL_S)
+            self._list_is_stale = True
+            if self.open is not None:
+                self.open.needs_reload = True
             self._refresh_needed.notify()
-        elif message.kind in TEXTS and message.author != self.me:
-            chat.unread += 1
 
     def _on_presence(self, presence: ChatPresence) -> None:
         """Handle a presence or typing update."""
@@ -271,31 +310,49 @@ class ChatList:
             if chat is None:
                 continue
             try:
-                if not chat.log.last:
-                    await self._read(chat, before=MAX_SEQ)
+                if not chat.log.last or (chat.needs_reload and not chat.scroll.scrolled):
+                    await self._reload(chat)
                 while chat.log.last < chat.as_of:
-                    await self._read(chat, after=chat.log.last)
+                    await self._read(chat.id, chat.log, after=chat.log.last)
                 if self._wants_older and chat.log.first > 1:
-                    await self._read(chat, before=chat.log.first)
+                    await self._read_older(chat.id, chat.log)
                 self._wants_older = False
                 if chat.id in self.presence:
                     await self._load_usernames({*self.presence[chat.id].here})
                 self._changed()
-                await self.retry_unless_restored(self.restores, partial(self._client.mark_read, chat.id, chat.log.last))
+                if chat is self.open and chat.read < chat.log.last:
+                    chat.read = chat.log.last
+                    await self.retry_unless_restored(self.restores, partial(self._client.mark_read, chat.id, chat.read))
             except RequestRejected:  # the user is no longer a member
                 await self.update()
 
-    async def _read(self, chat: Chat, *, after: int = 0, before: int | None = None) -> None:
-        page = await self.retry(self._client.read, chat.id, after=after, before=before, limit=PAGE)
-        await self._load_names_in(page.items)
-        chat.log.add(page.items)
-        chat.as_of = max(chat.as_of, page.as_of)
+    async def _reload(self, chat: Chat) -> None:
+        """Replace a chat's log with its newest messages, unless that would take rows off the screen."""
+        chat.needs_reload, log = False, ChatLog()
+        await self._read_older(chat.id, log)
+        is_enough = log.first <= chat.log.first or len(log.shown()) >= MIN_ROWS
+        if not chat.log.last or (is_enough and not chat.scroll.scrolled):
+            chat.log = log
 
-    async def _load_names_in(self, messages: Iterable[Message]) -> None:
-        await self._load_usernames({user_id for one in messages for user_id in (one.author, subject_of(one))})
+    async def _read_older(self, chat_id: int, log: ChatLog) -> None:
+        wanted = len(log.shown()) + MIN_ROWS
+        for _ in range(MAX_PAGES):
+            await self._read(chat_id, log, before=log.first or MAX_SEQ)
+            if log.first <= 1 or len(log.shown()) >= wanted:
+                break
 
-    async def _load_usernames(self, user_ids: set[int]) -> None:
-        unknown = sorted(user_ids - self.names.keys() - {0})
+    async def _read(self, chat_id: int, log: ChatLog, *, after: int = 0, before: int | None = None) -> None:
+        page = await self.retry(self._client.read, chat_id, after=after, before=before, limit=PAGE)
+        await self._load_names_in(page.items, again=not log.last)
+        log.add(page.items)
+
+    async def _load_names_in(self, messages: Iterable[Message], *, again: bool = False) -> None:
+        user_ids = {user_id for one in messages for user_id in (one.author, subject_of(one))}
+        await self._load_usernames(user_ids, again=again)
+
+    async def _load_usernames(self, user_ids: set[int], *, again: bool = False) -> None:
+        """Look up the names that are not known yet; with ``again`` all, because accounts may have been closed."""
+        unknown = sorted((user_ids if again else user_ids - self.names.keys()) - {0})
         for begin in range(0, len(unknown), PAGE):
             some = unknown[begin : begin + PAGE]
             users = (await self.retry(self._client.users, some)).items

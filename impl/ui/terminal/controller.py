@@ -7,6 +7,7 @@ nor duplicates messages.
 
 from __future__ import annotations
 
+import re
 import secrets
 from collections import deque
 from collections.abc import Awaitable, Callable
@@ -22,10 +23,12 @@ from impl.client.client import Client
 from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
 from impl.client.message_view import TEXTS, DisplayedMessage
 from impl.http.header_formats import ID_MAX
+from impl.http.limits import TEXT_MAX_CHARACTERS
 from impl.runtime.event_loop import Wakeup
 from impl.ui.terminal.chat_state import PAGE, Chat, ChatList, subject_of
-from impl.ui.terminal.line_editor import LineEditor
+from impl.ui.terminal.line_editor import LineEditor, trim
 from impl.ui.terminal.screen import Row, ScrollPosition, Tab, View
+from impl.ui.terminal.text_layout import shorten
 
 STATUS_INTERVAL_S = 2.0
 STATUS_TIMEOUT_S = 3.0
@@ -40,6 +43,9 @@ EXIT_TIMEOUT_S = 2.0
 NAMES_SHOWN = 3
 """The maximum number of present users listed by name; more are shown as a count."""
 
+QUOTE_CELLS = 40
+"""The width of a quotation from another message."""
+
 NOTICES_KEPT = 30
 NO_CHAT = "Open a chat first: /new NAME, or /join ID."
 
@@ -50,7 +56,7 @@ HELP = """\
 /delete        delete your last one   /leave         leave this chat
 /find WORDS    search messages        /find          next older result
 Tab, /1, /2    switch chats           Page Up, Down  scroll
-/quit, Ctrl-D  quit"""
+/quit, Ctrl-D  quit                   Alt+Enter      add a line"""
 
 EVENTS = {
     "create": "created this chat",
@@ -60,7 +66,10 @@ EVENTS = {
     "private": "made this chat private",
     "invite": "invited {}",
     "uninvite": "revoked the invitation of {}",
+    "decline": "declined the invitation",
     "remove": "removed {}",
+    "ban": "banned {}",
+    "unban": "lifted the ban on {}",
     "owner": "transferred this chat to {}",
     "moderator": "made {} a moderator",
     "member": "made {} a regular member",
@@ -72,6 +81,18 @@ EVENTS = {
 
 def now() -> datetime:
     return datetime.now().astimezone()
+
+
+def parse_line(line: str) -> tuple[str | None, str]:
+    """Return the name of the command in an entered line, or None for a message, and the remaining text.
+
+    Pasted code is a message even if it begins with a slash, and ``//word`` sends ``/word``.
+    """
+    if "\n" in line and not re.match(r"/(reply|edit)\s", line):
+        return None, line
+    if command := re.fullmatch(r"/(?!/)(\S*) ?(.*)", line, re.DOTALL):
+        return command[1], trim(command[2])
+    return None, line[1:] if re.match(r"//\w", line) else line
 
 
 class PendingMessage(NamedTuple):
@@ -151,6 +172,11 @@ class Controller:
             self._has_entered.notify()
             self._changed()
 
+    def excess_characters(self) -> int:
+        """Return by how many characters the text in the input line exceeds the limit of a message."""
+        name, text = parse_line(trim(self.line.text))
+        return max(len(text) - TEXT_MAX_CHARACTERS, len(name or "") - TEXT_MAX_CHARACTERS, 0)
+
     def on_typing(self) -> None:
         """Note a change of the input line; unless it is a command, others see a typing indicator."""
         self._has_typed.notify()
@@ -173,16 +199,16 @@ class Controller:
                 self._entered.popleft()
                 self._changed()
 
-    async def _process_line(self, text: str) -> None:
-        if text.startswith("/") and not text.startswith("//"):
-            name, _, rest = text[1:].partition(" ")
-            await self._command(name, rest.strip())
+    async def _process_line(self, line: str) -> None:
+        name, text = parse_line(line)
+        if name is not None:
+            await self._command(name, text)
             return
         await self.chats.loaded.wait()  # the user may type before the chats are loaded
         if self.chats.open is None:
             self.notify(NO_CHAT)
         else:
-            chat_id, text = self.chats.open.id, text.removeprefix("/")
+            chat_id = self.chats.open.id
             self._enqueue(chat_id, text, partial(self._client.send, chat_id, text), refers=False)
 
     def _enqueue(self, chat_id: int, text: str, send: Callable[..., Awaitable[object]], *, refers: bool = True) -> None:
@@ -194,13 +220,14 @@ class Controller:
             await self._has_pending.wait()
             while self._pending:
                 one, txn_id = self._pending[0], secrets.token_hex(16)
+                quoted = shorten(one.text, QUOTE_CELLS)
                 try:
                     if one.restores is None:
                         await self.chats.retry(one.send, txn_id=txn_id)
                     elif not await self.chats.retry_unless_restored(one.restores, partial(one.send, txn_id=txn_id)):
-                        self.notify(f"{one.text[:60]!r} was dropped: the message that it refers to may be lost.")
+                        self.notify(f"'{quoted}' was dropped: the message that it refers to may be lost.")
                 except (RequestRejected, RequestInvalid) as error:
-                    self.notify(f"{one.text[:60]!r} was rejected: {error}")
+                    self.notify(f"'{quoted}' was rejected: {error}")
                     await self.chats.update()  # the chat may be deleted, or the user removed
                 self._pending.popleft()
                 self._changed()
@@ -223,7 +250,7 @@ class Controller:
             "find": self._find,
         }
         if name not in commands:
-            self.notify(f"Unknown command /{name}; see /help.")
+            self.notify(f"Unknown command /{name}; see /help. To send text that begins with /, type // instead.")
             return
         try:
             await commands[name](rest)
@@ -275,11 +302,14 @@ class Controller:
 
     async def _people(self, _rest: str) -> None:
         if self.chats.open is not None:
-            members = (await self._client.members(self.chats.open.id)).user_ids[:PAGE]
-            users = (await self._client.users(members)).items
-            roles = await self._client.roles(self.chats.open.id)
+            chat_id = self.chats.open.id
+            members = (await self._client.members(chat_id)).user_ids
+            users = (await self._client.users(members[:PAGE])).items
+            roles = await self._client.roles(chat_id)
             notes = dict.fromkeys(roles.moderators, " (moderator)") | {roles.owner: " (owner)"}
-            self.notify("Members: " + ", ".join(sorted(user.username + notes.get(user.user_id, "") for user in users)))
+            names = (f"{one.username}{one.name and f' [{one.name}]'}{notes.get(one.user_id, '')}" for one in users)
+            more = f" and {len(members) - PAGE} more" if len(members) > PAGE else ""
+            self.notify(f"Members: {', '.join(sorted(names))}{more}")
 
     async def _reply(self, text: str) -> None:
         if last := self._last_message(mine=False):
@@ -347,13 +377,23 @@ class Controller:
         waiting = [one.text for one in self._pending if chat is not None and one.chat_id == chat.id]
         rows += [Row(now(), self._username, text, True) for text in (*waiting, *self._entered)]
         return View(
-            f"{chat.name} · {self._username}{self._presence_summary(chat)}" if chat else self._username,
+            self._title(chat) if chat else self._username,
             self._connection_status(),
             rows,
-            [Tab(one.name, one.unread, one is chat) for one in self.chats],
+            [Tab(one.name, one.unread, one is chat, one.mentions > 0) for one in self.chats],
             self.line.text,
             self.line.at,
+            self._input_hint(),
         )
+
+    def _title(self, chat: Chat) -> str:
+        return " · ".join(filter(None, (chat.name, self._username + self._presence_summary(chat), chat.topic)))
+
+    def _input_hint(self) -> str:
+        if excess := self.excess_characters():
+            return f"{excess:,} characters too many"
+        breaks = trim(self.line.text).count("\n")
+        return f"{breaks + 1} lines" if breaks else ""
 
     def _connection_status(self) -> str:
         link = self.chats.link
@@ -381,14 +421,17 @@ class Controller:
         message = one.message
         at = message.sent_at.astimezone()
         author = self.chats.name_of(message.author)
+        if message.kind == "topic" and not message.text:
+            return Row(at, "", f"{author} removed the topic")
         if message.kind not in TEXTS:
             what = message.text if message.kind in DESCRIBE else self.chats.name_of(subject_of(message))
             return Row(at, "", f"{author} {EVENTS.get(message.kind, message.kind).format(what)}")
         text = "(deleted)" if one.is_deleted else one.text + " (edited)" * one.is_edited
         about = chat.log.get(message.about) if message.kind == "reply" else None
         if about is not None:
-            quoted = "(deleted)" if about.is_deleted else about.text.split("\n")[0][:40]
-            text = f"[{self.chats.name_of(about.message.author)}: {quoted}] {text}"
+            quoted = "(deleted)" if about.is_deleted else shorten(about.text.strip(), QUOTE_CELLS)
+            separator = "\n" if "\n" in text else " "  # keeps the lines of code aligned
+            text = f"[{self.chats.name_of(about.message.author)}: {quoted}]{separator}{text}"
         if one.reactions:
             text += "  " + " ".join(f"{reaction} {count}" for reaction, count in one.reactions)
         return Row(at, author, text)

@@ -5,6 +5,10 @@ from __future__ import annotations
 import codecs
 import re
 
+from rich.cells import split_graphemes
+
+from impl.ui.terminal.text_layout import CODE_POINTS_PER_CELL
+
 CONTROLS = {
     "\r": "enter",
     "\n": "enter",
@@ -32,12 +36,18 @@ SEQUENCES = {
     "[5~": "page-up",
     "[6~": "page-down",
     "[Z": "back-tab",
+    "\r": " \n",  # Alt+Enter types a line break
 }
 """Key names by escape sequence, without the leading ESC."""
 
 PASTE_START, PASTE_END = "\x1b[200~", "\x1b[201~"
 
-_SEQUENCE = re.compile(r"\x1b(\[[0-9;]*[A-Za-z~]|O[A-Za-z]|[^\[O])")
+MAX_PASTE_CHARACTERS = 100_000
+"""A longer paste is discarded, and reported as the key ``paste-too-long``."""
+
+_SEQUENCE = re.compile(r"\x1b(\[[0-?]*[ -/]*[@-~]|O[@-~]|[^\x1b\x03]?)")
+_SEQUENCE_START = re.compile(r"\x1b(\[[0-?]*[ -/]*|O)?")
+_CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 
 
 class KeyDecoder:
@@ -56,13 +66,14 @@ class KeyDecoder:
             if text.startswith(PASTE_START):
                 pasted, found, rest = text.removeprefix(PASTE_START).partition(PASTE_END)
                 if not found:
-                    self._incomplete = text
+                    kept = MAX_PASTE_CHARACTERS + len(PASTE_END)  # enough to be too long, and to find the end
+                    self._incomplete = PASTE_START + pasted[-kept:]
                     break
-                keys.append(" " + re.sub(r"\s*[\r\n]+\s*", " ", pasted).strip())
+                is_too_long = len(pasted) > MAX_PASTE_CHARACTERS
+                keys.append("paste-too-long" if is_too_long else " " + re.sub(r"\r\n?", "\n", pasted))
                 text = rest
-            elif text[0] == "\x1b":
-                sequence = _SEQUENCE.match(text)
-                if sequence is None:
+            elif sequence := _SEQUENCE.match(text):
+                if _SEQUENCE_START.fullmatch(text):
                     self._incomplete = text
                     break
                 if sequence[1] in SEQUENCES:
@@ -71,7 +82,7 @@ class KeyDecoder:
             else:
                 if text[0] in CONTROLS:
                     keys.append(CONTROLS[text[0]])
-                elif text[0].isprintable():
+                elif not _CONTROL.match(text):
                     keys.append(" " + text[0])
                 text = text[1:]
         return keys
@@ -81,8 +92,15 @@ HISTORY_LINES = 50
 """The number of lines in the history."""
 
 
+def trim(text: str) -> str:
+    """Remove the whitespace around a text, but keep the indentation of the first of several lines."""
+    stripped = text.strip()
+    indent = text[: len(text) - len(text.lstrip())].rpartition("\n")[2]
+    return indent + stripped if "\n" in stripped else stripped
+
+
 class LineEditor:
-    """A single-line editor with history."""
+    """An editor with history for one line of input, which may contain line breaks."""
 
     def __init__(self) -> None:
         self.text = ""
@@ -93,6 +111,9 @@ class LineEditor:
     def key(self, key: str) -> str | None:
         """Apply a key from ``KeyDecoder.feed``. Return the line on Enter, otherwise None."""
         before, after = self.text[: self.at], self.text[self.at :]
+        previous = split_graphemes(before[-CODE_POINTS_PER_CELL:])[0][-1:]
+        following = split_graphemes(after[:CODE_POINTS_PER_CELL])[0][:1]
+        back, forward = (sum(end - begin for begin, end, _ in span) for span in (previous, following))
         match key:
             case _ if key.startswith(" "):
                 self._set(before + key[1:], after)
@@ -101,30 +122,30 @@ class LineEditor:
             case "up" | "down":
                 self._recall(self._history_position + (1 if key == "up" else -1))
             case "left":
-                self.at = max(self.at - 1, 0)
+                self.at -= back
             case "right":
-                self.at = min(self.at + 1, len(self.text))
+                self.at += forward
             case "home":
                 self.at = 0
             case "end":
                 self.at = len(self.text)
             case "backspace":
-                self._set(before[:-1], after)
+                self._set(before[: self.at - back], after)
             case "delete":
-                self._set(before, after[1:])
+                self._set(before, after[forward:])
             case "delete-before":
                 self._set("", after)
             case "delete-after":
                 self._set(before, "")
             case "delete-word":
-                self._set(before.rstrip().rpartition(" ")[0] + " " if " " in before.rstrip() else "", after)
+                self._set(before.rstrip().removesuffix("".join(before.split()[-1:])), after)
         return None
 
     def _set(self, before: str, after: str) -> None:
         self.text, self.at = before + after, len(before)
 
     def _submit(self) -> str:
-        text = self.text.strip()
+        text = trim(self.text)
         if text:
             self._history = [*self._history, text][-HISTORY_LINES:]
         self._history_position = 0

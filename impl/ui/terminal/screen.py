@@ -1,18 +1,23 @@
-"""Renders the view as terminal lines, replacing control characters in user text."""
+"""Renders the view as terminal lines. Only the rows from the visible ones down are laid out."""
 
 from __future__ import annotations
 
-import unicodedata
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 from io import StringIO
 from typing import NamedTuple
 
-from rich.cells import cell_len, set_cell_size
+from rich.cells import cell_len, set_cell_size, split_graphemes
 from rich.console import Console
 from rich.text import Text
 
+from impl.ui.terminal.text_layout import CODE_POINTS_PER_CELL, sanitize, shorten, wrap
+
 NAME_CELLS = 10
+"""The least width of the name column. A longer name may take a third of the line."""
+
+TAB_NAME_CELLS = 20
+MAX_BADGE = 99
 NAME_COLORS = ("cyan", "green", "magenta", "yellow", "blue", "bright_red")
 PROMPT = "> "
 
@@ -32,6 +37,7 @@ class Tab(NamedTuple):
     name: str
     unread: int
     is_open: bool
+    has_mention: bool = False
 
 
 class View(NamedTuple):
@@ -43,6 +49,7 @@ class View(NamedTuple):
     tabs: Sequence[Tab]
     text: str  # the input line
     at: int  # cursor position in the input line
+    hint: str = ""  # about the input line
 
 
 class Height(NamedTuple):
@@ -65,11 +72,19 @@ class ScrollPosition:
         self._last: datetime | None = None  # timestamp of the last visible row; None at the end
         self._lines_below = 0  # lines in the rows after that
 
-    def adjust(self, heights: Sequence[Height], page: int) -> None:
-        """Adjust the position to the current rows (oldest first) and a message area of ``page`` lines."""
-        if self.scrolled and self._last is not None:
-            self.scrolled += _lines_after(heights, self._last) - self._lines_below
-        self.scrolled = max(min(self.scrolled, sum(height.lines for height in heights) - page), 0)
+    def adjust(self, newest_first: Iterable[Height], page: int) -> None:
+        """Adjust the position to the current rows and a message area of ``page`` lines. Rows above that area are not
+        consumed, so they need no layout."""
+        heights: list[Height] = []
+        lines, anchor = 0, self._last if self.scrolled else None
+        for height in newest_first:
+            if anchor is not None and height.at <= anchor:
+                self.scrolled, anchor = self.scrolled + lines - self._lines_below, None
+            heights.append(height)
+            lines += height.lines
+            if anchor is None and lines >= self.scrolled + page:
+                break
+        self.scrolled = max(min(self.scrolled, lines - page), 0)
         self._last = _last_visible(heights, self.scrolled) if self.scrolled else None
         self._lines_below = 0 if self._last is None else _lines_after(heights, self._last)
 
@@ -80,21 +95,13 @@ def _lines_after(heights: Sequence[Height], at: datetime) -> int:
 
 
 def _last_visible(heights: Sequence[Height], scrolled: int) -> datetime | None:
-    """Return the timestamp of the last row that is at least partly visible."""
+    """Return the timestamp of the last row that is at least partly visible. ``heights`` are newest first."""
     below = 0
-    for height in reversed(heights):
+    for height in heights:
         below += height.lines
         if below > scrolled:
             return height.at
     return None
-
-
-def sanitize(text: str) -> str:
-    """Replace control characters and bidirectional formatting characters with U+FFFD."""
-    return "".join("�" if unicodedata.category(one) == "Cc" or one in _BIDI_CONTROLS else one for one in text)
-
-
-_BIDI_CONTROLS = frozenset("\u202a\u202b\u202c\u202d\u202e\u2066\u2067\u2068\u2069")
 
 
 class Screen:
@@ -123,18 +130,28 @@ class Screen:
         ``scroll`` is adjusted to the view's rows; by default the newest rows are shown.
         """
         scroll = scroll or ScrollPosition()
-        drawn = [self._row(row) for row in view.rows]
-        scroll.adjust([Height(row.at, len(lines)) for row, lines in zip(view.rows, drawn, strict=True)], self.page)
-        rows = [line for lines in drawn for line in lines]
-        end = len(rows) - scroll.scrolled
-        shown = rows[max(end - self.page, 0) : end]
-        below = f" {len(rows) - end} lines below, Page Down " if end < len(rows) else ""
+        laid_out: list[tuple[Row, Sequence[str]]] = []
+
+        def heights() -> Iterator[Height]:
+            for row in reversed(view.rows):
+                parts = wrap(row.text, self.width - cell_len(self._prefix(row)))
+                laid_out.append((row, parts))
+                yield Height(row.at, len(parts))
+
+        scroll.adjust(heights(), self.page)
+        shown: list[Text] = []
+        hidden = scroll.scrolled  # lines of this row and of older ones that are below the message area
+        for row, parts in laid_out:
+            visible = range(len(parts) - hidden)[::-1][: self.page - len(shown)]
+            shown += [self._line(row, number, parts[number]) for number in visible]
+            hidden = max(hidden - len(parts), 0)
+        note = f"{scroll.scrolled} lines below, Page Down" if scroll.scrolled else view.hint
         input_line, column = self._input_line(view)
         lines = [
             self._title_bar(view.title, view.state),
             *[Text()] * (self.page - len(shown)),
-            *shown,
-            self._tabs(view.tabs, below),
+            *reversed(shown),
+            self._tabs(view.tabs, note),
             input_line,
         ]
         return [self._to_ansi(line) for line in lines], column
@@ -145,40 +162,49 @@ class Screen:
         return captured.get()
 
     def _title_bar(self, title: str, state: str) -> Text:
+        state = shorten(state, self.width - 3)
         available = self.width - cell_len(state) - 3
-        return Text(f" {set_cell_size(sanitize(title), max(available, 0))} {state} "[: self.width], style="reverse")
+        return Text(f" {set_cell_size(shorten(title, available), available)} {state} ", style="reverse")
 
-    def _tabs(self, tabs: Sequence[Tab], below: str) -> Text:
-        line = Text(below, style="reverse") if below else Text()
-        for number, tab in enumerate(tabs, 1):
-            unread = f" ({tab.unread})" if tab.unread else ""
-            line.append(
-                f" {number} {sanitize(tab.name)[:20]}{unread} ", style="bold underline" if tab.is_open else "dim"
-            )
+    def _tabs(self, tabs: Sequence[Tab], note: str) -> Text:
+        """Return the tab bar, scrolled to keep the open chat visible."""
+        line = Text.assemble((f" {note} " if note else "", "reverse"))
+        labels = [_label(number, tab) for number, tab in enumerate(tabs, 1)]
+        first = current = next((index for index, tab in enumerate(tabs) if tab.is_open), 0)
+        while first and line.cell_len + cell_len("".join(labels[first - 1 : current + 1])) + 2 <= self.width:
+            first -= 1
+        line.append("…" if first else "", style="dim")
+        for index, label in enumerate(labels[first : first + self.width], first):
+            line.append(label, style="bold underline" if tabs[index].is_open else "dim")
         line.truncate(self.width, overflow="ellipsis")
         return line
 
-    def _row(self, row: Row) -> list[Text]:
-        time = f"{row.at:%H:%M} "
-        name = set_cell_size(sanitize(row.name), NAME_CELLS) + " " if row.name else "* "
+    def _prefix(self, row: Row) -> str:
+        """Return the time and the author, which precede the first line of a row."""
+        name = shorten(row.name, max(self.width // 3, NAME_CELLS))
+        return f"{row.at:%H:%M} {set_cell_size(name, max(cell_len(name), NAME_CELLS)) if name else '*'} "
+
+    def _line(self, row: Row, number: int, text: str) -> Text:
+        """Return one line of a row."""
+        time, space, name = self._prefix(row).partition(" ")
         color = NAME_COLORS[sum(row.name.encode()) % len(NAME_COLORS)] if row.name else "dim"
-        first = Text.assemble((time, "dim"), (name, color))
+        prefix = Text.assemble((time + space, "dim"), (name, color))
         style = "dim" if row.is_pending or not row.name else ""
-        available = max(self.width - first.cell_len, 10)
-        lines: list[Text] = []
-        for paragraph in row.text.split("\n"):
-            for part in Text(sanitize(paragraph), style=style).wrap(self._console, available) or [Text()]:
-                part.rstrip()
-                lines.append(Text.assemble(Text(" " * first.cell_len) if lines else first, part))
-        return lines
+        return Text.assemble(" " * prefix.cell_len if number else prefix, (text, style))
 
     def _input_line(self, view: View) -> tuple[Text, int]:
         """Return the input line, scrolled to keep the cursor visible, and the cursor's column."""
-        text, available = sanitize(view.text), self.width - len(PROMPT) - 1
-        begin = 0
-        while cell_len(text[begin : view.at]) > available:
-            begin += 1
-        end = len(text)
-        while cell_len(text[begin:end]) > available:
-            end -= 1
-        return Text(PROMPT + text[begin:end]), len(PROMPT) + cell_len(text[begin : view.at])
+        available = self.width - len(PROMPT) - 1
+        before = sanitize(view.text[max(view.at - available * CODE_POINTS_PER_CELL, 0) : view.at])
+        spans, cells = split_graphemes(before)
+        if cells >= available:
+            while cells >= available - 1:
+                cells -= spans.pop(0)[2]
+            before, cells = "…" + before[spans[0][0] :], cells + 1
+        after = shorten(view.text[view.at :], available - cells)
+        return Text(PROMPT + before + after), len(PROMPT) + cells
+
+
+def _label(number: int, tab: Tab) -> str:
+    unread = f" ({MAX_BADGE}+)" if tab.unread > MAX_BADGE else f" ({tab.unread})" if tab.unread else ""
+    return f" {number} {shorten(tab.name, TAB_NAME_CELLS)}{unread}{' @' if tab.has_mention else ''} "

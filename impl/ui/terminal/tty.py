@@ -15,14 +15,15 @@ import trio
 from impl.client.client import Client
 from impl.runtime.event_loop import Wakeup
 from impl.ui.terminal.controller import Controller
-from impl.ui.terminal.line_editor import KeyDecoder
+from impl.ui.terminal.line_editor import MAX_PASTE_CHARACTERS, KeyDecoder
 from impl.ui.terminal.login import ChatStartError, log_in
 from impl.ui.terminal.screen import Screen
 
-ENTER_UI = "\x1b[?1049h\x1b[?2004h"
-"""Enables the alternate screen and bracketed paste."""
+ENTER_UI = "\x1b[?1049h\x1b[?2004h\x1b[?7l"
+"""Enables the alternate screen and bracketed paste. Disables automatic wrapping, so that a character that the terminal
+draws wider than expected cannot shift the other lines."""
 
-LEAVE_UI = "\x1b[?2004l\x1b[?1049l"
+LEAVE_UI = "\x1b[?7h\x1b[?2004l\x1b[?1049l"
 
 
 @contextmanager
@@ -68,7 +69,7 @@ async def _run_ui(session: Client, username: str, chat_id: int | None) -> list[s
         while True:
             screen = Screen(*os.get_terminal_size(sys.stdout.fileno()), colors="NO_COLOR" not in os.environ)
             lines, column = screen.draw(controller.view(), controller.scroll)
-            drawn = "\r\n".join(f"{line}\x1b[K" for line in lines)
+            drawn = "\r\n".join(f"\x1b[K{line}" for line in lines)  # erasing after a full line would take its last cell
             _write(f"\x1b[?25l\x1b[H{drawn}\x1b[{len(lines)};{column + 1}H\x1b[?25h")
             await changed.wait()
 
@@ -109,6 +110,10 @@ def handle_key(controller: Controller, key: str) -> None:
             controller.chats.load_older()
         case "page-down":
             controller.scroll.scrolled = max(controller.scroll.scrolled - 10, 0)
+        case "paste-too-long":
+            controller.notify(f"Nothing was pasted: the text has more than {MAX_PASTE_CHARACTERS:,} characters.")
+        case "enter" if excess := controller.excess_characters():
+            controller.notify(f"Not sent: {excess:,} characters too many. Shorten the text; Ctrl-U clears it.")
         case _:
             text = controller.line.key(key)
             controller.on_typing()

@@ -3,8 +3,11 @@
 from datetime import datetime, timedelta
 
 import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
 from rich.cells import cell_len
 
+from impl.node.tests.counting import counted_calls
 from impl.ui.terminal.screen import Row, Screen, ScrollPosition, Tab, View
 
 NOON = datetime(2026, 5, 1, 12, 0)
@@ -33,8 +36,8 @@ def test_the_screen():
 12:00 ann        a text that is longer
                  than the line of the
                  terminal
-12:00 a-very-lon two
-                 lines
+12:00 a-very-long-… two
+                    lines
 12:00 bob        wide:
                  漢字漢字漢字漢字漢字漢
                  字漢字
@@ -50,7 +53,7 @@ def test_scrolling_up():
         "12:00 * ann created this chat",
         "12:00 ann        a text that is longer than the line of the",
         "                 terminal",
-        "12:00 a-very-lon two",
+        "12:00 a-very-long-name two",
         " 2 lines below, Page Down  1 tea  2 coffee (3)",
     ]
     farthest, _ = Screen(60, 7, colors=False).draw(VIEW, ScrollPosition(999))
@@ -79,12 +82,14 @@ def test_the_text_stays_while_lines_are_added_below_and_above_it():
     assert shown(rows) == ["35", "36", "37", "38", "39"]
 
 
-@pytest.mark.parametrize("hostile", ["\x1b[2J\x1b]0;mine\x07", "\x9b2J", "a\rb", "\u202eright to left", "[red]x[/red]"])
+@pytest.mark.parametrize(
+    "hostile", ["\x1b[2J\x1b]0;mine\x07", "\x9b2J", "a\rb", "\u202eright to left", "a\u2028b", "a\n\tb", "[red]x[/red]"]
+)
 def test_control_characters_are_never_drawn(hostile):
     view = View(hostile, "", [Row(NOON, hostile, hostile)], [Tab(hostile, 0, False)], hostile, 0)
     drawn = "".join(Screen(80, 24, colors=False).draw(view)[0])
-    assert not set(drawn) & {"\x1b", "\x9b", "\x07", "\r", "\u202e"}
-    assert hostile != "[red]x[/red]" or drawn.count(hostile) == 4
+    assert not set(drawn) & {"\x1b", "\x9b", "\x07", "\r", "\n", "\t", "\u202e", "\u2028"}
+    assert hostile != "[red]x[/red]" or drawn.count(hostile) == 5
 
 
 @pytest.mark.parametrize("text", ["x" * 100, "漢" * 100])
@@ -93,3 +98,64 @@ def test_the_cursor_stays_in_the_line(text):
         lines, column = Screen(40, 8, colors=False).draw(VIEW._replace(text=text, at=at))
         assert 2 <= column < 40
         assert cell_len(lines[-1]) <= 40
+
+
+def message_lines(text, width=40):
+    """The lines of one message, without the time and the name."""
+    lines, _ = Screen(width, 200, colors=False).draw(VIEW._replace(rows=[Row(NOON, "ann", text)]))
+    return [line[17:] for line in lines[1:-2] if line]
+
+
+def test_code_keeps_its_lines_and_tab_stops():
+    code = "if a:\r\n\tb()\r\n\r\n漢\tc\ne\u0301\td"
+    assert message_lines(code) == ["if a:", "    b()", "", "漢  c", "e\u0301   d"]
+
+
+def test_a_joiner_between_letters_does_not_hide_their_width():
+    assert message_lines("x\u200d" * 30) == ["x" * 23, "x" * 7]
+
+
+PIECES = st.lists(st.sampled_from(["a", "word", " ", " " * 9, "\t", "\n", "漢", "e\u0301", "👩\u200d💻", "❤\ufe0f"]))
+
+
+@settings(max_examples=30, derandomize=True, deadline=None)
+@given(PIECES, st.integers(20, 30), st.integers(0, 50))
+def test_nothing_is_lost_or_wider_than_the_terminal(pieces, width, at):
+    text = "".join(pieces)
+    view = View(text, "node 2 leads", [Row(NOON, text, text)], [Tab(text, 1, True)] * 2, text, min(at, len(text)))
+    lines, column = Screen(width, 30, colors=False).draw(view)
+    assert len(lines) == 30
+    assert max(map(cell_len, lines)) <= width > column
+    assert lines[0].endswith(" node 2 leads ")
+    shown = message_lines(text, width)
+    assert "".join("".join(shown).split()) == "".join(text.split())
+    assert not any(line.startswith(("\u0301", "\u200d", "\ufe0f", "💻")) for line in shown)
+
+
+def test_what_does_not_fit_ends_in_an_ellipsis():
+    view = View("t" * 50, "", [], [Tab("n" * 50, 100, True, True)], "x" * 200, 100)
+    lines, _ = Screen(40, 8, colors=False).draw(view)
+    assert lines[0].strip() == "t" * 36 + "…"
+    assert lines[-2] == f" 1 {'n' * 19}… (99+) @ "
+    assert lines[-1] == f"> …{'x' * 35}…"
+
+
+def test_the_open_chat_is_always_in_the_tab_bar():
+    for current in range(30):
+        tabs = [Tab(f"chat{number}", 0, number == current) for number in range(30)]
+        assert f" chat{current} " in Screen(40, 8, colors=False).draw(VIEW._replace(tabs=tabs))[0][-2]
+
+
+def calls_per_key(rows, text, scrolled=0):
+    view, screen = VIEW._replace(rows=rows, text=text, at=len(text) // 2), Screen(80, 24)
+    screen.draw(view, ScrollPosition(scrolled))
+    with counted_calls() as calls:
+        screen.draw(view, ScrollPosition(scrolled))
+    return calls.total()
+
+
+def test_the_work_per_key_does_not_grow_with_what_is_not_visible():
+    pastes = [Row(NOON, "ann", f"{number} 漢\n" * 500) for number in range(10)]
+    usual = calls_per_key([Row(NOON, "ann", "0 漢\n" * 30)], "漢" * 3000)
+    assert calls_per_key(pastes, "漢" * 3000, scrolled=2000) < 1.2 * usual
+    assert calls_per_key(pastes[:1], "漢" * 4000) < 1.2 * usual

@@ -1,0 +1,136 @@
+"""What the terminal shows after changes that others make, and what it sends of pasted text."""
+
+from contextlib import asynccontextmanager
+
+import pytest
+import trio
+
+from impl.chat import commands
+from impl.client.client import Client
+from impl.client.tests.nodes import serving
+from impl.ui.terminal import chat_state
+from impl.ui.terminal.tests.test_controller import Person
+from impl.ui.terminal.tty import handle_key
+
+
+@asynccontextmanager
+async def bob_in_two_chats():
+    """Yield Ann's client, Bob at his terminal, and the ids of his open chat (tea) and of another (milk)."""
+    async with serving() as nodes, Client(nodes.urls) as client, trio.open_nursery() as people:
+        service = nodes.service
+        ann, bob = client.as_user(service.ann), Person(client.as_user(service.bob), "bob")
+        milk = (await ann.create_chat("milk")).chat_id
+        await service.do(commands.Join(service.bob, milk, "t"))
+        bob.service = service
+        people.start_soon(bob.controller.run, None)
+        await bob.sees("bob joined")
+        yield ann, bob, service.chat, milk
+        people.cancel_scope.cancel()
+
+
+async def shows_tabs(person, tabs):
+    with trio.fail_after(5):
+        while " ".join(person.screen().splitlines()[-2].split()) != tabs:
+            person.changed = trio.Event()
+            await person.changed.wait()
+
+
+@pytest.fixture(autouse=True)
+def no_polling(monkeypatch):
+    monkeypatch.setattr(chat_state, "POLL_INTERVAL_S", 86400.0, raising=False)
+
+
+@pytest.fixture
+def polling(no_polling, monkeypatch):
+    monkeypatch.setattr(chat_state, "POLL_INTERVAL_S", 0.05, raising=False)
+
+
+async def test_a_deleted_message_loses_its_badge_and_its_mention():
+    async with bob_in_two_chats() as (ann, bob, _, milk):
+        first, second = [(await ann.send(milk, text)).seq for text in ("hello", "tea, @Bob?")]
+        await ann.edit(milk, first, "hi")
+        await shows_tabs(bob, "1 tea 2 milk (2) @")
+        await ann.delete(milk, second)
+        await shows_tabs(bob, "1 tea 2 milk (1)")
+        await ann.delete(milk, second)
+        await ann.send(milk, "@bobby")
+        await shows_tabs(bob, "1 tea 2 milk (2)")
+
+
+async def test_names_topics_and_removals_show_at_once():
+    async with bob_in_two_chats() as (ann, bob, tea, milk):
+        await ann.rename(tea, "mate")
+        await ann.rename(milk, "cream")
+        await shows_tabs(bob, "1 mate 2 cream")
+        await ann.set_topic(tea, "bitter")
+        await bob.sees(" · bitter")
+        await ann.set_topic(tea, "")
+        await bob.sees("ann removed the topic")
+        assert "bitter" not in bob.screen().splitlines()[0]
+        await ann.set_profile(name="Ann Lee")
+        bob.types("/people")
+        await bob.sees("ann [Ann Lee] (owner)")
+        await ann.remove(milk, bob.service.bob)
+        await bob.sees("You are no longer a member of cream.")
+        await shows_tabs(bob, "1 mate")
+
+
+@pytest.mark.usefixtures("polling")
+async def test_changes_without_an_event_are_found():
+    async with bob_in_two_chats() as (ann, bob, tea, milk):
+        service = bob.service
+        read = await ann.send(milk, "read elsewhere")
+        await ann.send(milk, "@bob")
+        await ann.send(tea, "a secret")
+        await bob.sees("a secret")
+        await service.do(commands.MoveMarker(service.bob, milk, read.seq))
+        await shows_tabs(bob, "1 tea 2 milk (1) @")
+        await ann.forget_messages()
+        await shows_tabs(bob, "1 tea 2 milk")
+        await bob.sees("(deleted)")
+        await ann.open_direct(service.bob)
+        await shows_tabs(bob, "1 tea 2 milk 3 ann")
+        await service.do(commands.CloseAccount(service.ann, service.ann, ""))
+        await shows_tabs(bob, "1 tea 2 milk 3 (closed account)")
+        await bob.sees("(closed account) created this chat")
+
+
+async def test_a_chat_whose_newest_pages_are_edits_opens_with_its_messages():
+    async with bob_in_two_chats() as (ann, bob, _, milk):
+        seq = (await ann.send(milk, "build: 0")).seq
+        for step in range(1, 251):
+            await bob.service.do(commands.SendAbout(ann.user_id, milk, f"e{step}", "edit", seq, f"build: {step}"))
+        await shows_tabs(bob, "1 tea 2 milk (1)")
+        handle_key(bob.controller, "tab")
+        await bob.sees("build: 250 (edited)")
+
+
+@pytest.mark.usefixtures("polling")
+async def test_a_busy_chat_does_not_fill_the_client():
+    async with bob_in_two_chats() as (_, bob, _, _):
+        await bob.service.say(*(f"line {number}" for number in range(250)))
+        await bob.sees("line 249")
+        with trio.fail_after(5):
+            while len(bob.controller.view().rows) > chat_state.PAGE:
+                bob.changed = trio.Event()
+                await bob.changed.wait()
+        assert "line 249" in bob.screen()
+
+
+async def test_pasted_code_is_sent_as_it_is_and_overlong_text_is_kept():
+    texts = ["/* one */\n\ttwo()", "// one\n// two", "// one", "    one\n    two"]
+    async with bob_in_two_chats() as (ann, bob, tea, _):
+        await ann.send(tea, "which code?")
+        await bob.sees("which code?")
+        for text in (*texts, "//help", f"/reply {texts[-1]}", "x" * 4002):
+            handle_key(bob.controller, f" {text}")
+            assert ("2 lines" in bob.screen()) == ("\n" in text)
+            handle_key(bob.controller, "enter")
+        await bob.sees("Not sent: 2 characters too many.")
+        assert bob.controller.line.text == "x" * 4002
+        for key in ("backspace", "backspace", "enter"):
+            handle_key(bob.controller, key)
+        while bob.controller.unsent():
+            bob.changed = trio.Event()
+            await bob.changed.wait()
+        assert [one.remark for one in await bob.service.log()][3:] == [*texts, "/help", texts[-1], "x" * 4000]
