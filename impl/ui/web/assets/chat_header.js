@@ -1,7 +1,9 @@
 // A chat's header and its entry in the list. ``chat.item`` is the chat's latest summary.
 
+import { showChatMenu } from "./chat_menu.js";
 import { showMembers } from "./members_dialog.js";
-import { h } from "./dom.js";
+import { h, isolate } from "./dom.js";
+import { icon, privateMark } from "./icons.js";
 
 export class ChatHeader {
   constructor(chat) {
@@ -13,27 +15,54 @@ export class ChatHeader {
       (this.title = h("h2")),
       (this.present = h("small", { className: "present" })),
       chat.other ? null : h("button", { className: "plain", onclick: () => showMembers(chat) }, "Members"),
+      (this.mute = h("button", { className: "plain tool", onclick: () => this.toggleMuted() })),
+      h("button", { className: "plain tool", title: "More", "aria-label": "More", onclick: () => showChatMenu(chat) }, icon("more")),
     );
   }
 
   /** Called when the chat's summary, its presence or a user's name has changed. */
   draw() {
     const { chat } = this;
-    this.title.replaceChildren(...[h("bdi", null, chat.name), chat.topic && h("small", null, h("bdi", null, chat.topic))].filter(Boolean));
+    this.title.replaceChildren(...[...nameOf(chat), chat.topic && h("small", { title: chat.topic }, isolate(chat.topic))].filter(Boolean));
     const here = chat.othersWho("here").map((id) => chat.chats.nameOf(id));
     const others = here.length > 1 ? `with ${here.length} others` : `with ${here[0]}`;
     this.present.textContent = !here.length ? "" : chat.other ? "online" : others;
     this.present.title = here.join(", ");
+    const action = chat.item.muted ? "Unmute" : "Mute";
+    if (this.mute.title === action) return;
+    this.mute.title = action;
+    this.mute.replaceChildren(icon(chat.item.muted ? "muted" : "bell", action));
   }
+
+  async toggleMuted() {
+    const { chat } = this;
+    await chat.request(chat.item.muted ? "DELETE" : "PUT", "/muted");
+    await chat.chats.stream.refresh();
+  }
+}
+
+function nameOf(chat) {
+  return chat.other ? [chat.name] : [chat.item.private && privateMark(), isolate(chat.name)];
+}
+
+export function badge(label, text) {
+  return h("span", { className: "unread", role: "img", "aria-label": label }, text);
+}
+
+export function countBadge(count) {
+  const text = count > 99 ? "99+" : count; // the node counts only up to 100
+  return count > 0 && badge(`${text} new`, text);
 }
 
 /** Return a chat's entry in the list. */
 export function entryOf(chat) {
+  const { muted } = chat.item;
   return h(
     "a",
-    { href: `#${chat.id}`, id: `chat-${chat.id}`, "aria-current": chat.chats.open === chat ? "page" : null },
-    h("span", { className: "name" }, h("bdi", null, chat.name), chat.other && chat.othersWho("here").length > 0 && h("span", { className: "online", role: "img", "aria-label": "online" })),
-    chat.mentions > 0 && h("span", { className: "unread", role: "img", "aria-label": "mentions you" }, "@"),
-    chat.unread > 0 && h("span", { className: "unread", role: "img", "aria-label": `${chat.unread} new` }, chat.unread > 99 ? "99+" : chat.unread),
+    { href: `#${chat.id}`, id: `chat-${chat.id}`, className: muted ? "is-muted" : null, "aria-current": chat.chats.open === chat ? "page" : null },
+    h("span", { className: "name" }, nameOf(chat), chat.other && chat.othersWho("here").length > 0 && h("span", { className: "online", role: "img", "aria-label": "online" })),
+    muted && icon("muted", "muted"),
+    chat.mentions > 0 && badge("mentions you", "@"),
+    countBadge(chat.unread),
   );
 }

@@ -1,12 +1,23 @@
-// The user's chats: the list, and the one that is open.
+// The user's chats: the sidebar, and the chat or page that is open beside it.
 
 import { Chat } from "./chat.js";
+import { countBadge } from "./chat_header.js";
 import { EventStream } from "./event_stream.js";
+import { Invitations } from "./invitations.js";
+import { ListRefresher } from "./list_refresher.js";
+import { Notifications, titleOf } from "./notifications.js";
 import { Outbox } from "./outbox.js";
-import { formatDay, h, isolate, reuseIfEqual, setChildren, showToast } from "./dom.js";
-import { field, formDialog } from "./forms.js";
-import { isChatLost, NoResponse } from "./cluster.js";
+import { PAGES, outsiderPage, pageOf, startPage } from "./pages.js";
+import { coalesced, isChatLost, sleep } from "./cluster.js";
+import { h, isolate, reuseIfEqual, setChildren, showToast } from "./dom.js";
+import { icon } from "./icons.js";
+import { namesIn } from "./mentions.js";
+import { searchResults } from "./found_messages.js";
 import { showAccount } from "./account_dialog.js";
+import { showNewChat } from "./new_chat_dialog.js";
+
+const LOOKUP_DELAY_MS = 20; // collects the ids of one redraw
+const MAX_LOOKUP_IDS = 250; // per request
 
 export class ChatList {
   constructor(cluster, session, { logOut, restored, drafts }) {
@@ -17,12 +28,44 @@ export class ChatList {
     this.presence = new Map(); // present and typing users, by chat id
     this.names = new Map([[session.user_id, session.username]]); // usernames by id
     this.pendingIds = new Set(); // user ids waiting to be looked up
+    this.lookUp = coalesced(() => this.readNames());
+    this.stream = new EventStream(cluster, {
+      chats: (items) => this.updateList(items),
+      message: (item) => this.onMessage(item),
+      people: (presence) => {
+        this.presence.set(presence.chat_id, presence);
+        this.chats.get(presence.chat_id)?.drawPresence();
+        if (!presence.here.length) this.stream.refresh(); // not even this user: the chat may be deleted
+      },
+      invitations: () => this.invitations.refresh(),
+      connected: (isConnected) => (this.state.textContent = isConnected ? "" : "Connecting …"),
+      restored,
+    });
+    const { signal } = this.stream.ended;
+    this.refresher = new ListRefresher(this.stream);
+    this.invitations = new Invitations(this);
+    this.notifications = new Notifications(this, signal);
+    this.build(logOut);
+    const changed = (chatId, refusal) => {
+      this.chats.get(chatId)?.drawPending();
+      if (isChatLost(refusal)) this.stream.refresh();
+    };
+    this.outbox = new Outbox(cluster, session.user_id, changed, this.stream);
+    addEventListener("keydown", (event) => this.key(event), { signal });
+    addEventListener("focus", () => this.draw(), { signal });
+    document.addEventListener("visibilitychange", () => this.open?.isShown && this.open.markRead(), { signal });
+    this.stream.start();
+  }
+
+  build(logOut) {
     this.list = h("nav", { "aria-label": "Chats" });
-    this.lines = new WeakMap(); // list elements by chat
-    this.noChats = h("p", { className: "empty" }, "No chats yet. Press + to create one.");
+    this.shortcuts = h("nav", { className: "shortcuts", "aria-label": "Pages" });
+    this.lines = new WeakMap(); // list elements by chat or page
+    this.noChats = h("p", { className: "empty" }, "No chats yet. Browse the open ones, or press + to create one.");
     this.state = h("p", { className: "state", role: "status" });
-    this.nothing = h("section", { className: "pane" }, h("p", { className: "empty" }, "Select a chat or create one."));
-    this.pane = this.nothing;
+    this.words = h("input", { type: "search", placeholder: "Search", "aria-label": "Search messages", dir: "auto", oninput: () => this.words.value || this.search() });
+    this.results = null; // shown in place of the chats until the search field is empty
+    this.pane = h("section", { className: "pane" });
     this.element = h(
       "main",
       { className: "chats" },
@@ -36,50 +79,26 @@ export class ChatList {
           h("button", { className: "plain", onclick: () => this.create(), title: "New chat", "aria-label": "New chat" }, "+"),
         ),
         this.state,
-        h(
-          "form",
-          { role: "search", onsubmit: (event) => (event.preventDefault(), this.search()) },
-          (this.words = h("input", { type: "search", placeholder: "Search", "aria-label": "Search messages", oninput: () => this.words.value || this.draw() })),
-        ),
+        h("form", { role: "search", onsubmit: (event) => (event.preventDefault(), this.search()) }, this.words),
+        this.shortcuts,
+        this.invitations.element,
         this.list,
+        this.notifications.offer,
         h(
           "footer",
           null,
-          h("button", { className: "plain me", title: "Your account", onclick: () => showAccount(this, logOut) }, session.username),
+          h("button", { className: "plain me", title: "Your account", onclick: () => showAccount(this, logOut) }, this.me.username),
           h("a", { href: "#nodes" }, "Nodes"),
           h("button", { className: "plain", onclick: () => logOut() }, "Log out"),
         ),
       ),
       this.pane,
     );
-    this.stream = new EventStream(cluster, {
-      chats: (items) => this.updateList(items),
-      message: (item) => this.onMessage(item),
-      people: (presence) => {
-        this.presence.set(presence.chat_id, presence);
-        this.chats.get(presence.chat_id)?.drawPresence();
-        if (!presence.here.length) this.stream.refresh(); // not even this user: the chat may be deleted
-      },
-      connected: (isConnected) => (this.state.textContent = isConnected ? "" : "Connecting …"),
-      restored,
-    });
-    const changed = (chatId, refusal) => {
-      this.chats.get(chatId)?.drawPending();
-      if (isChatLost(refusal)) this.stream.refresh();
-    };
-    this.outbox = new Outbox(cluster, session.user_id, changed, this.stream);
-    this.onKey = (event) => this.key(event);
-    this.onVisibilityChange = () => this.open?.isShown && this.open.markRead();
-    addEventListener("keydown", this.onKey);
-    document.addEventListener("visibilitychange", this.onVisibilityChange);
-    this.stream.start();
   }
 
   stop() {
-    this.stream.stop();
-    this.outbox.stop();
-    removeEventListener("keydown", this.onKey);
-    document.removeEventListener("visibilitychange", this.onVisibilityChange);
+    for (const part of [this.stream, this.outbox, this.refresher, this.notifications, this.results, this.pageList]) part?.stop();
+    document.title = titleOf([], 0);
   }
 
   get open() {
@@ -93,6 +112,7 @@ export class ChatList {
       const chat = this.chats.get(item.chat_id);
       if (chat) chat.update(item);
       else this.chats.set(item.chat_id, new Chat(this, item, this.drafts?.get(item.chat_id)));
+      if (chat?.unread && item.as_of < chat.length) this.refresher.soon(); // its counts were too old to use
     }
     for (const chat of this.chats.values()) if (!ids.has(chat.id)) this.removeIfLost(chat);
     this.draw();
@@ -104,115 +124,133 @@ export class ChatList {
     const why = await this.cluster.request("GET", `/v1/chats/${chat.id}/roles`).then(() => null, (error) => error);
     if (!isChatLost(why) || !this.chats.delete(chat.id)) return; // or the list is stale
     this.outbox.of(chat.id).forEach((one) => this.outbox.drop(one));
-    showToast(why.kind === "unknown-chat" ? `${chat.name} was deleted.` : `You are no longer a member of ${chat.name}.`);
-    if (this.shown === chat.id) location.hash = "";
+    showToast(why.kind === "unknown-chat" ? `${isolate(chat.name)} was deleted.` : `You are no longer a member of ${isolate(chat.name)}.`);
+    if (this.shown === chat) {
+      document.querySelectorAll("dialog.panel, dialog.menu").forEach((dialog) => dialog.close());
+      location.replace("#"); // going back to its link would join it again
+    }
     this.draw();
   }
 
-  /** Show search results in place of the chat list until the search field is empty. */
-  async search() {
+  search() {
     const text = this.words.value.trim();
-    if (!text) return this.draw();
-    const isCurrent = () => this.words.value.trim() === text;
-    const show = (note) => isCurrent() && this.list.replaceChildren(h("p", { className: "empty", role: "status" }, note));
-    show("Searching …");
-    let [items, next, progress] = [[], null, null];
-    const onRetry = ({ reason, detail }) => reason === "indexing" && show((progress = detail));
-    try {
-      do { // a page that ran out of time may be empty
-        const path = `/v1/search?text=${encodeURIComponent(text)}&limit=50${next ? `&before=${next}` : ""}`;
-        ({ items, next } = await this.cluster.request("GET", path, { onRetry }));
-      } while (next && !items.length && isCurrent());
-    } catch (error) {
-      if (progress && error instanceof NoResponse) return; // the progress stays on display
-      show("The search failed.");
-      throw error;
-    }
-    if (!isCurrent()) return;
-    const found = items.filter((item) => this.chats.has(item.chat_id)).map((item) =>
-      h(
-        "a",
-        { href: `#${item.chat_id}`, className: "found", onclick: () => this.chats.get(item.chat_id).find(item.seq) },
-        h("small", null, `${this.chats.get(item.chat_id).name}, ${this.nameOf(item.author)}, ${formatDay(new Date(item.sent_at))}`),
-        h("span", { className: "name" }, item.text),
-      ),
-    );
-    this.list.replaceChildren(...(found.length ? found : [h("p", { className: "empty" }, "No results.")]));
+    this.results?.stop();
+    this.results = text ? searchResults(this, text) : null;
+    this.draw();
+    return this.results?.reload();
   }
 
   onMessage(item) {
     const chat = this.chats.get(item.chat_id);
     chat?.receive([item]);
+    this.notifications.receive(item);
+    if (item.kind === "delete" && chat?.unread) this.refresher.soon();
+    if (this.shown === "mentions" && (item.kind === "delete" || namesIn(item.text).includes(this.me.username))) this.pageList.reload();
     // This may have changed the members or the name of a chat.
     if (!chat || !["text", "reply", "edit", "delete", "react"].includes(item.kind)) this.stream.refresh();
   }
 
   draw() {
-    if (this.words.value) return;
+    if (this.stream.ended.signal.aborted) return;
     const chats = [...this.chats.values()].sort((a, b) => (b.newestId > a.newestId ? 1 : -1));
-    setChildren(this.list, chats.length ? chats.map((chat) => reuseIfEqual(this.lines, chat, chat.entry())) : [this.noChats]);
-    const unread = chats.filter((chat) => chat.unread).length;
-    document.title = unread ? `(${unread}) Telegraft` : "Telegraft";
+    const entries = chats.length ? chats.map((chat) => reuseIfEqual(this.lines, chat, chat.entry())) : [this.noChats];
+    setChildren(this.list, this.results ? [this.results.element] : entries);
+    const counts = { mentions: chats.reduce((sum, chat) => sum + chat.mentions, 0) };
+    setChildren(this.shortcuts, Object.entries(PAGES).map(([name, page]) => reuseIfEqual(this.lines, page, this.shortcut(name, counts[name]))));
+    document.title = titleOf(chats, this.invitations.items.length);
+    if (chats.some((chat) => chat.unread || chat.mentions)) this.refresher.poll();
+    const { open } = this;
+    if (!open?.isShown) return;
+    this.notifications.withdraw(open);
+    this.refresher.tellOtherTabs(`${open.id} ${open.read} ${open.item.muted}`);
   }
 
-  /** Show the chat named in the URL, joining it if needed. */
+  shortcut(name, count) {
+    const properties = { href: `#${name}`, id: `page-${name}`, "aria-current": this.shown === name ? "page" : null };
+    return h("a", properties, icon(name), h("span", { className: "name" }, PAGES[name].title), countBadge(count));
+  }
+
+  // --- Navigation ---
+
+  /** Show the chat or page named in the URL, joining the chat if needed. */
   async route() {
-    const id = location.hash.slice(1);
-    if (this.shown === id) return;
-    const chat = this.open;
-    this.element.classList.toggle("is-open", Boolean(chat));
+    const [name, chat] = [location.hash.slice(1), this.open];
+    if (this.shown === (chat ?? name)) return;
+    this.shown = chat ?? name;
+    this.pageList?.stop();
     if (chat) {
-      this.shown = id;
-      this.pane.replaceWith((this.pane = chat.element));
+      this.setPane(chat.element);
       await chat.show();
-    } else if (/^\d{5,19}$/.test(id)) {
-      this.shown = id;
-      await this.join(id);
-    } else {
-      this.shown = null;
-      this.pane.replaceWith((this.pane = this.nothing));
-    }
+    } else if (Object.hasOwn(PAGES, name)) {
+      const { title, intro, list } = PAGES[name];
+      this.pageList = list(this);
+      this.setPane(pageOf(title, intro?.(this), this.pageList.element));
+      await this.pageList.reload();
+    } else if (/^\d+$/.test(name)) {
+      this.setPane(pageOf("Opening the chat …"));
+      await this.enter(name).catch((error) => this.shown === name && this.setPane(outsiderPage(this, name, error)));
+    } else this.setPane(startPage(this), { isOpen: false });
+  }
+
+  /** ``isOpen``: whether the pane replaces the sidebar on a narrow screen. */
+  setPane(pane, { isOpen = true } = {}) {
+    this.element.classList.toggle("is-open", isOpen);
+    this.pane.replaceWith((this.pane = pane));
     this.draw();
   }
 
+  async enter(id) {
+    await this.cluster.request("PUT", `/v1/chats/${id}/members/me`);
+    await this.stream.refresh();
+  }
+
+  /** Become a member of a chat, and open it. */
   async join(id) {
-    try {
-      await this.cluster.request("PUT", `/v1/chats/${id}/members/me`);
-      this.shown = null;
-      await this.stream.refresh();
-    } catch (error) {
-      showToast(error.kind === "unknown-chat" ? "This chat no longer exists." : error.message);
-      location.hash = "";
-    }
+    await this.enter(id);
+    location.hash = id;
+  }
+
+  async openDirect(userId) {
+    const { chat_id: id } = await this.cluster.request("PUT", `/v1/users/${userId}/chat`);
+    await this.stream.refresh();
+    location.hash = id;
   }
 
   create() {
-    const name = h("input", { required: true, autocomplete: "off", dir: "auto" });
-    const submit = async () => {
-      location.hash = (await this.cluster.request("POST", "/v1/chats", { body: { name: name.value.trim() } })).chat_id;
-      await this.stream.refresh();
-    };
-    return formDialog("New chat", { action: "Create", submit }, field("Name", name, 200));
+    return showNewChat(this);
   }
+
+  // --- Names ---
 
   /** Return a user's name. Chats are redrawn when missing names arrive. */
   nameOf(id) {
-    if (!this.names.has(id) && !this.pendingIds.has(id)) {
-      if (!this.pendingIds.size) setTimeout(() => this.lookUp(), 20);
-      this.pendingIds.add(id);
-    }
+    if (!this.names.has(id) && !this.pendingIds.has(id)) this.loadNames([id]);
     return this.names.get(id) ?? "…";
   }
 
-  async lookUp() {
-    const ids = [...this.pendingIds].slice(0, 250);
-    const { items } = await this.cluster.request("GET", `/v1/users?ids=${ids.join(",")}`);
-    for (const id of ids) this.names.set(id, "a closed account");
-    for (const user of items) this.names.set(user.user_id, user.name ? `${isolate(user.name)} (${user.username})` : user.username);
-    for (const id of ids) this.pendingIds.delete(id);
-    if (this.pendingIds.size) setTimeout(() => this.lookUp(), 20);
-    this.open?.redraw();
-    this.draw();
+  /** Wait until ``nameOf`` knows these users. */
+  async loadNames(ids) {
+    const missing = ids.filter((id) => !this.names.has(id));
+    for (const id of missing) this.pendingIds.add(id);
+    if (missing.length) await this.lookUp();
+  }
+
+  rememberName({ user_id: id, name, username }) {
+    this.names.set(id, name ? `${isolate(name)} (${username})` : username);
+    return this.names.get(id);
+  }
+
+  async readNames() {
+    await sleep(LOOKUP_DELAY_MS);
+    while (this.pendingIds.size) {
+      const ids = [...this.pendingIds].slice(0, MAX_LOOKUP_IDS);
+      const { items } = await this.cluster.request("GET", `/v1/users?ids=${ids.join(",")}`, { timeout_ms: Infinity, signal: this.stream.ended.signal });
+      for (const id of ids) this.names.set(id, "a closed account");
+      for (const user of items) this.rememberName(user);
+      for (const id of ids) this.pendingIds.delete(id);
+      this.open?.redraw();
+      this.draw();
+    }
   }
 
   /** Switch to the previous or next chat on Alt+arrow. */

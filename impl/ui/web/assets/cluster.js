@@ -3,7 +3,7 @@
 // It does so only if the page was loaded from a member's URL. Any other origin may be a reverse proxy, and the members'
 // URLs then are internal addresses, which must not receive passwords or tokens.
 
-import { describeProblem, kindOf } from "./problems.js";
+import { describeOutage, describeProblem, kindOf } from "./problems.js";
 
 const REQUEST_TIMEOUT_MS = 6000; // longer than a node takes to report an unknown outcome
 const RETRY_DELAY_MS = [100, 300, 700, 1500, 3000];
@@ -27,6 +27,16 @@ export class NoResponse extends Error {}
 
 export function sleep(ms) {
   return new Promise((resolve) => setTimeout(resolve, ms));
+}
+
+/**
+ * Return a function that runs ``task`` one call at a time, so that results arrive in order. Calls during a run share the
+ * next one, which begins after them.
+ */
+export function coalesced(task) {
+  let [running, waiting] = [Promise.resolve(), null];
+  const start = () => ((waiting = null), task());
+  return () => (waiting ??= running = running.then(start, start));
 }
 
 export function newTransactionId() {
@@ -100,6 +110,7 @@ export class Cluster {
       ...(writes && { "Idempotency-Key": transaction ?? newTransactionId() }),
     });
     const deadline = Date.now() + timeout_ms;
+    let reason = null; // of the last problem that led to a retry
     for (let attempt = 0; ; attempt++) {
       const limits = [AbortSignal.timeout(REQUEST_TIMEOUT_MS), ...(signal ? [signal] : [])];
       try {
@@ -114,13 +125,14 @@ export class Cluster {
         if (response.ok) return content;
         if (response.status < 500 && response.status !== 429) throw new RequestRejected(response.status, content);
         if (response.status === 429 && timeout_ms < 60_000) throw new RequestRejected(response.status, content);
+        reason = content.reason;
         onRetry?.(content);
         this.next(); // this node may be partitioned
       } catch (error) {
         if (error instanceof RequestRejected || signal?.aborted) throw error;
         this.next();
       }
-      if (Date.now() > deadline) throw new NoResponse("No node is responding.");
+      if (Date.now() > deadline) throw new NoResponse(describeOutage(reason));
       await sleep(RETRY_DELAY_MS[Math.min(attempt, RETRY_DELAY_MS.length - 1)]);
     }
   }

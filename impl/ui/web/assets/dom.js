@@ -98,9 +98,10 @@ export function showModal(properties, ...children) {
 
 /** Show a notice for some seconds. */
 export function showToast(text) {
-  const line = h("p", { className: "toast", role: "status" }, text);
+  const line = h("p", { className: "toast", role: "status", popover: "manual" }, text);
   document.querySelector(".toast:not(.offer)")?.remove();
   document.body.append(line);
+  line.showPopover?.(); // above any open dialog
   setTimeout(() => line.remove(), 6000);
 }
 

@@ -6,19 +6,20 @@
 // A restore from a backup gives the sequence numbers of lost messages to new ones. The stream then calls ``restored`` and
 // ends: a node has rejected its position, or reports another epoch.
 
-import { RequestRejected, sleep } from "./cluster.js";
+import { RequestRejected, coalesced, sleep } from "./cluster.js";
 
 const IDLE_TIMEOUT_MS = 15_000; // longer than a node's keep-alive interval
 const RETRY_DELAY_MS = 300;
 const PAGE = 250;
 
 export class EventStream {
-  constructor(cluster, { chats, message, people, connected, restored }) {
+  constructor(cluster, { chats, message, people, invitations, connected, restored }) {
     this.cluster = cluster;
-    this.callbacks = { chats, message, people, connected, restored };
+    this.callbacks = { chats, message, people, invitations, connected, restored };
     this.position = null;
     this.epoch = null; // changes whenever the cluster is restored
     this.ended = new AbortController();
+    this.refresh = coalesced(() => this.readChats());
     this.disconnect();
   }
 
@@ -73,7 +74,9 @@ export class EventStream {
     let timer = setTimeout(() => silence.abort(), IDLE_TIMEOUT_MS);
     try {
       const signal = AbortSignal.any([this.ended.signal, silence.signal]);
-      const response = await fetch(`${this.cluster.url}/v1/events?people=true`, { headers, credentials: "omit", signal });
+      const open = (query) => fetch(`${this.cluster.url}/v1/events?${query}`, { headers, credentials: "omit", signal });
+      let response = await open("people=true&invitations=true");
+      if (response.status === 400) response = await open("people=true"); // a node of an earlier release
       if (response.status === 401) throw new RequestRejected(401, await response.json());
       if (response.status === 410) return this.onRestored();
       if (!response.ok) return;
@@ -98,6 +101,7 @@ export class EventStream {
     if (id) this.position = id;
     if (event === "message") this.callbacks.message(JSON.parse(data));
     else if (event === "people") this.callbacks.people(JSON.parse(data));
+    else if (event === "invitations") this.callbacks.invitations();
     else if (event === "position") {
       const { epoch = "0" } = JSON.parse(data);
       if (epoch !== (this.epoch ??= epoch)) return this.onRestored();
@@ -107,18 +111,19 @@ export class EventStream {
     } else if (event === "gap") await this.refresh();
   }
 
-  /** Read the list of the user's chats. */
-  async refresh() {
-    const chats = [];
+  async readChats() {
+    this.callbacks.chats(await this.readAll("/v1/users/me/chats"));
+  }
+
+  /** Return the items of all pages of a list, however long the cluster is unavailable or this user is rate limited. */
+  async readAll(path) {
+    const items = [];
     for (let after = "0"; after !== null; ) {
-      const page = await this.cluster.request("GET", `/v1/users/me/chats?after=${after}&limit=${PAGE}`, {
-        timeout_ms: Infinity,
-        signal: this.ended.signal,
-      });
-      chats.push(...page.items);
+      const page = await this.cluster.request("GET", `${path}?after=${after}&limit=${PAGE}`, { timeout_ms: Infinity, signal: this.ended.signal });
+      items.push(...page.items);
       after = page.next;
     }
-    this.callbacks.chats(chats);
+    return items;
   }
 }
 

@@ -51,3 +51,26 @@ export function formDialog(title, { action = "Save", submit = () => {}, isDanger
 export function confirmAction(question, { note, action, submit }, ...fields) {
   return formDialog(question, { action, submit, isDangerous: true }, note && h("p", { className: "note" }, note), ...fields);
 }
+
+/** Return a button that runs ``action``, one call at a time. A failure is left to the page, which shows it as a notice. */
+export function actionButton(label, action, properties) {
+  async function onclick() {
+    if (button.getAttribute("aria-busy") === "true") return;
+    button.setAttribute("aria-busy", "true"); // a disabled button would lose the focus
+    try {
+      await action();
+    } finally {
+      button.setAttribute("aria-busy", "false");
+    }
+  }
+
+  const button = h("button", { type: "button", className: "plain", ...properties, onclick }, label);
+  return button;
+}
+
+/** Show a wide dialog with a title and a Close button, and return it. */
+export function showPanel(title, { className = "", onclose }, ...children) {
+  const close = h("button", { type: "button", className: "plain", onclick: () => dialog.close() }, "Close");
+  const dialog = showModal({ className: `panel ${className}`, "aria-label": title, onclose }, h("header", null, h("h2", null, title), close), ...children);
+  return dialog;
+}

@@ -1,9 +1,11 @@
-// The dialog that lists and manages a chat's members. The server enforces permissions.
+// The dialog that lists and manages a chat's members and bans. The server enforces permissions.
 
-import { h, showModal, showToast } from "./dom.js";
-import { field, formDialog } from "./forms.js";
+import { pickPeople } from "./directories.js";
+import { h, isolate, showToast } from "./dom.js";
+import { actionButton, confirmAction, showPanel } from "./forms.js";
+import { PagedList, listRow } from "./paged_list.js";
 
-const PAGE = 250;
+const PAGE = 100;
 const RANKS = { member: 0, moderator: 1, owner: 2 };
 
 /** Return a user's role from the response to ``GET .../roles``. */
@@ -16,94 +18,122 @@ export function canModerate(roles, id) {
   return RANKS[roleIn(roles, id)] > 0;
 }
 
-export async function showMembers(chat) {
-  const { chats } = chat;
-  const { cluster, me } = chats;
-  const chatPath = `/v1/chats/${chat.id}`;
-  const [{ items }, known] = await Promise.all([chat.request("GET", `/members?limit=${PAGE}`), chat.request("GET", "/roles")]);
-  const roleOf = (id) => roleIn(known, id);
-  const myRank = RANKS[roleOf(me.user_id)];
+export function showMembers(chat) {
+  return new MembersDialog(chat).reload();
+}
 
-  /** Run an action and show the reason if it is rejected. */
-  async function act(action) {
-    dialog.close();
-    try {
-      await action();
-      await chats.stream.refresh();
-    } catch (error) {
-      showToast(error.message);
-    }
+export async function copyLink(chat) {
+  const link = `${location.origin}/#${chat.id}`;
+  const copied = navigator.clipboard?.writeText(link) ?? Promise.reject(); // requires a secure context
+  const note = chat.item.private ? "Only people who are invited can use it." : "Others can use it to join.";
+  await copied.then(() => showToast(`Link copied. ${note}`), () => showToast(link));
+}
+
+class MembersDialog {
+  constructor(chat) {
+    this.chat = chat;
+    this.chats = chat.chats;
+    this.name = isolate(chat.name);
+    this.members = this.listOf("/members", (id) => this.memberRow(id), "");
+    this.bans = this.listOf("/bans", (id) => this.banRow(id), "Nobody is banned.");
+    const banSomeone = actionButton("Ban someone", () => this.pickToBan(), { className: "plain danger" });
+    this.banSection = h("section", { "aria-label": "Banned", hidden: true }, h("header", null, h("h3", null, "Banned"), banSomeone), this.bans.element);
+    this.dialog = showPanel(
+      `Members of ${this.name}`,
+      {},
+      h("p", { className: "note" }, chat.item.private ? "This chat is private. Only people who are invited can join." : "This chat is open. Anyone can find and join it."),
+      h("div", { className: "actions" }, actionButton("Invite", () => this.pickToInvite(), { className: null }), actionButton("Copy link", () => copyLink(chat))),
+      this.members.element,
+      this.banSection,
+    );
   }
 
-  function actionButton(label, action, className = "plain") {
-    return h("button", { type: "button", className, onclick: () => act(action) }, label);
+  listOf(path, rowOf, empty) {
+    const read = async (after, signal) => {
+      const { items, next } = await this.chat.request("GET", `${path}?limit=${PAGE}&after=${after ?? 0}`, { signal });
+      await this.chats.loadNames(items);
+      return { rows: items.map(rowOf), next };
+    };
+    return new PagedList(read, { empty });
   }
 
-  /** Render another member's role, which the owner can change. */
-  function roles(id, name) {
-    const role = roleOf(id);
-    if (myRank < RANKS.owner) return role !== "member" && h("small", null, role);
+  async reload() {
+    this.roles = await this.chat.request("GET", "/roles");
+    this.myRank = RANKS[roleIn(this.roles, this.chats.me.user_id)];
+    this.banSection.hidden = !this.myRank;
+    await Promise.all([this.members.reload(), this.myRank && this.bans.reload()]);
+  }
+
+  /** Make a request about the chat, and show the lists as they are afterward. */
+  change(method, path, body) {
+    return this.chat.request(method, path, { body }).finally(() => void this.reload());
+  }
+
+  outranks(id) {
+    return this.myRank > RANKS[roleIn(this.roles, id)];
+  }
+
+  memberRow(id) {
+    const [name, role] = [this.chats.nameOf(id), roleIn(this.roles, id)];
+    const roleLabel = role !== "member" && h("small", null, role);
+    if (id === this.chats.me.user_id) return listRow(`${name} (you)`, null, roleLabel);
+    const row = listRow(
+      [name, this.chat.othersWho("here").includes(id) && h("span", { className: "online", role: "img", "aria-label": "online" })],
+      null,
+      this.myRank === RANKS.owner ? this.roleChoice(id, name, role) : roleLabel,
+      actionButton("Message", () => this.chats.openDirect(id).then(() => this.dialog.close()), { value: "message", "aria-label": `Message ${name}` }),
+      this.outranks(id) && actionButton("Remove", () => this.remove(id, name), { value: "remove", "aria-label": `Remove ${name}` }),
+      this.outranks(id) && this.banButton(id, name),
+    );
+    row.id = `member-${id}`; // keeps the focus when the list is reloaded
+    return row;
+  }
+
+  roleChoice(id, name, role) {
+    const submit = () => this.change("PUT", `/members/${id}/role`, { role: select.value });
+    const note = "You will become a regular member, and only the new owner can change that.";
+    const onchange = async () => {
+      if (select.value !== "owner") await submit();
+      else if (!(await confirmAction(`Transfer ${this.name} to ${name}?`, { note, action: "Transfer", submit }))) select.value = role;
+    };
     const options = Object.keys(RANKS).map((one) => h("option", { selected: one === role }, one));
-    const isConfirmed = () => select.value !== "owner" || confirm(`Transfer ${chat.name} to ${name}? You will no longer be its owner.`);
-    const give = () => isConfirmed() && cluster.request("PUT", `${chatPath}/members/${id}/role`, { body: { role: select.value } });
-    const select = h("select", { "aria-label": `Role of ${name}`, onchange: () => act(give) }, options);
+    const select = h("select", { "aria-label": `Role of ${name}`, onchange }, options);
     return select;
   }
 
-  /** Render the actions available on another member. */
-  function actions(id, name) {
-    return [
-      roles(id, name),
-      actionButton("Message", async () => (location.hash = (await cluster.request("PUT", `/v1/users/${id}/chat`)).chat_id)),
-      myRank > RANKS[roleOf(id)] && actionButton("Remove", () => cluster.request("DELETE", `${chatPath}/members/${id}`)),
-    ];
+  remove(id, name) {
+    const note = this.chat.item.private ? "They will need a new invitation to return." : "The chat is open, so they can join again. A ban would keep them out.";
+    return confirmAction(`Remove ${name} from ${this.name}?`, { note, action: "Remove", submit: () => this.change("DELETE", `/members/${id}`) });
   }
 
-  const rows = [me.user_id, ...items.filter((id) => id !== me.user_id)].map((id) => {
-    const name = chats.nameOf(id);
-    if (id === me.user_id) return h("li", null, h("span", null, `${name} (you)`), myRank > 0 && h("small", null, roleOf(id)));
-    const isHere = chat.othersWho("here").includes(id) && h("span", { className: "online", role: "img", "aria-label": "online" });
-    return h("li", null, h("span", null, name, isHere), actions(id, name));
-  });
-  const deletes = () => confirm(`Delete ${chat.name} with all its messages, for everyone? This cannot be undone.`) && cluster.request("DELETE", chatPath);
-  const dialog = showModal(
-    { className: "members", "aria-label": `Members of ${chat.name}` },
-    h("header", null, h("h2", null, chat.name), h("button", { type: "button", className: "plain", onclick: () => dialog.close() }, "Close")),
-    h("ul", null, rows),
-    h(
-      "div",
-      { className: "actions" },
-      actionButton("Copy link", () => copyLink(chat)),
-      actionButton("Invite", () => invite(chat)),
-      myRank > 0 && actionButton("Rename", () => describe(chat, "name", "Name", chat.name)),
-      myRank > 0 && actionButton("Topic", () => describe(chat, "topic", "Topic", chat.topic)),
-      myRank > 0 && actionButton("Make private", () => cluster.request("PUT", `${chatPath}/private`)),
-      actionButton("Leave", () => confirm(`Leave ${chat.name}?`) && cluster.request("DELETE", `${chatPath}/members/me`)),
-      myRank === RANKS.owner && actionButton("Delete", deletes, "plain danger"),
-    ),
-  );
-}
+  banButton(id, name, done) {
+    const note = "They lose access, and can neither join nor be invited until the ban is lifted.";
+    const submit = () => this.change("PUT", `/bans/${id}`).then(done);
+    const ask = () => confirmAction(`Ban ${name} from ${this.name}?`, { note, action: "Ban", submit });
+    return actionButton("Ban", ask, { className: "plain danger", value: "ban", "aria-label": `Ban ${name}` });
+  }
 
-const linkOf = (chat) => `${location.origin}/#${chat.id}`;
+  banRow(id) {
+    const name = this.chats.nameOf(id);
+    return listRow(name, null, actionButton("Lift ban", () => this.change("DELETE", `/bans/${id}`), { "aria-label": `Lift the ban on ${name}` }));
+  }
 
-async function copyLink(chat) {
-  const copied = navigator.clipboard?.writeText(linkOf(chat)) ?? Promise.reject(); // requires a secure context
-  await copied.then(() => showToast("Link copied. Others can use it to join."), () => showToast(linkOf(chat)));
-}
+  pickToBan() {
+    const picker = pickPeople(this.chats, `Ban from ${this.name}`, (id, name) => this.outranks(id) && this.banButton(id, name, () => picker.close()));
+  }
 
-function invite(chat) {
-  const { cluster } = chat.chats;
-  const name = h("input", { required: true, autocomplete: "off" });
-  const submit = async () => {
-    const { items } = await cluster.request("GET", `/v1/users?username=${encodeURIComponent(name.value.trim().toLowerCase())}`);
-    if (!items.length) throw new Error(`No user is named ${name.value}.`);
-    await chat.request("PUT", `/invitations/${items[0].user_id}`);
-  };
-  return formDialog(`Invite to ${chat.name}`, { action: "Invite", submit }, field("Username", name));
-}
-
-function describe(chat, what, label, value = "") {
-  const input = h("input", { value, required: what === "name", autocomplete: "off", dir: "auto" });
-  const submit = () => chat.request("PUT", `/${what}`, { body: { [what]: input.value.trim() } });
-  return formDialog(chat.name, { submit }, field(label, input));
+  async pickToInvite() {
+    const members = new Set(await this.chats.stream.readAll(`/v1/chats/${this.chat.id}/members`));
+    const invited = new Set();
+    pickPeople(this.chats, `Invite to ${this.name}`, (id, name) => {
+      const state = () => h("small", { role: "status" }, invited.has(id) ? "invited" : "member");
+      const invite = async () => {
+        await this.chat.request("PUT", `/invitations/${id}`);
+        invited.add(id);
+        button.replaceWith(state());
+      };
+      const button = actionButton("Invite", invite, { "aria-label": `Invite ${name}` });
+      return members.has(id) || invited.has(id) ? state() : button;
+    });
+  }
 }

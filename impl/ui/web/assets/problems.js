@@ -3,6 +3,7 @@
 const LOG_IN_AGAIN = "Your session has ended. Log in again.";
 const TOO_FAST = "That was too much at once. Wait a moment and try again.";
 const TOO_LONG = "That is too long. Shorten it and try again.";
+const NOT_UPGRADED = "The server does not have this feature yet. Try again once all nodes are upgraded.";
 const UNEXPECTED = "The server could not handle this request. Reload the page and try again.";
 
 /** Sentences by the last part of a problem's type. */
@@ -36,7 +37,7 @@ const SENTENCES = {
   "body-too-large": TOO_LONG,
   "target-too-long": TOO_LONG,
   "body-timeout": "The connection is too slow. Try again.",
-  "not-found": "The server does not have this feature yet. Try again once all nodes are upgraded.",
+  "not-found": NOT_UPGRADED,
   "foreign-page": "The server does not accept requests from this address. Ask an administrator to allow it.",
   reachable: "The server is not set up for use from other machines. Ask an administrator to require login.",
 };
@@ -64,4 +65,9 @@ export function describeProblem(problem) {
   const errors = (problem.errors ?? []).filter(({ field }) => Object.hasOwn(FIELDS, field));
   if (errors.length) return errors.map(({ field, detail }) => `${FIELDS[field]}: ${detail}.`).join(" ");
   return SENTENCES[kindOf(problem)] ?? UNEXPECTED;
+}
+
+/** Return what to tell the user when retries did not help. ``reason`` is the last one that a node gave, if any. */
+export function describeOutage(reason) {
+  return reason === "earlier-release" ? NOT_UPGRADED : "The server is not responding. Check your connection and try again.";
 }

@@ -108,3 +108,13 @@ def test_a_restore_ends_the_stream_and_holds_back_requests_about_its_messages(se
     page.run(5000)
     assert page.call("() => received") == [0, *["restored"] * is_restored]
     assert len(marked) == (not is_restored)
+
+
+def test_a_node_that_does_not_know_invitations_still_delivers_messages():
+    nodes = Nodes()
+    page = Engine(
+        "event_stream.js", answer=lambda one: {"status": 400} if "invitations" in one["url"] else nodes.answer(one)
+    )
+    page.call(OPEN)
+    page.run(5000)
+    assert page.call("() => received") == [0, *range(1, MESSAGES + 1)]

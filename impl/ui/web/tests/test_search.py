@@ -1,8 +1,10 @@
-"""A search shows the node's progress while the index is being built."""
+"""A search reads past empty pages, and shows the node's progress while the index is being built."""
 
 import pytest
 
 from impl.ui.web.tests.engine import Engine
+from impl.ui.web.tests.fake_node import FakeNode
+from impl.ui.web.tests.test_chat import entry, listed
 
 SEARCH = """() => {
   const session = { user_id: "7", username: "ann" };
@@ -10,7 +12,7 @@ SEARCH = """() => {
   shown.words.value = "tea";
   shown.search().catch(() => {});
 }"""
-NOTE = "() => shown.list.textContent"
+NOTE = "() => shown.list.all.find((one) => one.tag === 'p').textContent"
 
 
 class Node:
@@ -56,7 +58,7 @@ def test_the_progress_stays_when_the_request_gives_up(page):
 
 def test_the_progress_does_not_replace_the_chats_once_the_field_is_empty(page):
     page.run(1000)
-    page.call("() => { shown.words.value = ''; shown.draw(); }")
+    page.call("() => { shown.words.value = ''; shown.search(); }")
     page.run(5000)
     assert page.call(NOTE).startswith("No chats yet")
 
@@ -66,4 +68,36 @@ def test_another_refusal_is_not_shown_as_progress(node):
     page = Engine("chat_list.js", answer=node.answer)
     page.call(SEARCH)
     page.run(60_000)
-    assert page.call(NOTE) == "The search failed."
+    assert page.call(NOTE).startswith("The server is not responding")
+
+
+def searched(pages):
+    """Return a node whose search has these pages, after a search for them."""
+
+    def search(query):
+        at = int(query.get("before", 0))
+        return {"items": pages[at], "next": str(at + 1) if pages[at + 1 :] else None}
+
+    node = FakeNode(listed(1))
+    node.routes["GET /v1/search"] = search
+    node.do("all.words.value = 'tea'; all.search()")
+    return node
+
+
+def test_results_after_empty_and_short_pages_are_shown_with_their_authors():
+    text = searched([[], [entry(1, "green tea")], [], [entry(2, "black tea", author="9")]]).text("all.list")
+    assert [part for part in ("bob in tea", "green tea", "cy in tea", "black tea") if part not in text] == []
+    assert "No results" not in text
+
+
+def test_a_long_search_pauses_without_claiming_that_nothing_matches():
+    node = searched([[]] * 60 + [[entry(1, "green tea")]])
+    assert node.text("all.list") == "Nothing so far.Show more"
+    node.click("Show more")
+    assert "green tea" in node.text("all.list")
+
+
+def test_the_title_is_updated_while_results_are_shown():
+    node = searched([[]])
+    node.receive(entry(2, "@ann"))
+    assert (node.title, node.text("all.list")) == ("(1) Telegraft", "No results.")

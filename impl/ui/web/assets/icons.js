@@ -1,0 +1,27 @@
+// Line icons, drawn in the color of the surrounding text.
+
+const SVG = "http://www.w3.org/2000/svg";
+const BELL = "M4 11.5V7a4 4 0 0 1 8 0v4.5M2.5 11.5h11M6.8 14h2.4";
+
+/** Paths in a square of 16 units. */
+const PATHS = {
+  private: "M3.5 7.5h9v6h-9zM5.5 7.5V5a2.5 2.5 0 0 1 5 0v2.5",
+  bell: BELL,
+  muted: `${BELL}M2 2l12 12`,
+  more: "M3 7.5a.5.5 0 1 0 .01 0M8 7.5a.5.5 0 1 0 .01 0M13 7.5a.5.5 0 1 0 .01 0",
+  mentions: "M8 5.5a2.5 2.5 0 1 0 .01 0M10.5 5.5V9a1.75 1.75 0 0 0 3.5 0V8a6 6 0 1 0-3 5.2",
+  browse: "M6.5 2l-2 12M11.5 2l-2 12M2.8 5.5h11M2.2 10.5h11",
+  people: "M8 2.5a2.5 2.5 0 1 0 .01 0M3 14a5 4.5 0 0 1 10 0",
+};
+
+/** Return an icon. Without a ``label``, it is decoration that screen readers skip. */
+export function icon(name, label) {
+  const [svg, path] = ["svg", "path"].map((tag) => document.createElementNS(SVG, tag));
+  path.setAttribute("d", PATHS[name]);
+  const attributes = { class: "icon", viewBox: "0 0 16 16", ...(label ? { role: "img", "aria-label": label } : { "aria-hidden": "true" }) };
+  for (const [attribute, value] of Object.entries(attributes)) svg.setAttribute(attribute, value);
+  svg.append(path);
+  return svg;
+}
+
+export const privateMark = () => icon("private", "private");

@@ -1,0 +1,73 @@
+// A list that loads the pages of a paginated response on demand.
+//
+// A page may be short or empty although more follow, so the list is empty only once ``next`` is null.
+
+import { h, setChildren } from "./dom.js";
+
+const MIN_ROWS = 20; // loading continues until this many rows were added
+const MAX_PAGES = 40; // or this many pages were read; the user can then ask for more
+const PAUSE_MS = 200; // in typing, before a filter is applied
+
+export class PagedList {
+  /** ``read(cursor, signal)`` returns ``{rows, next}``. The cursor is null at first, and then the previous ``next``. */
+  constructor(read, { empty, loading = "Loading …" }) {
+    this.read = read;
+    this.texts = { empty, loading };
+    this.list = h("ul", { className: "rows" });
+    this.status = h("p", { className: "empty", role: "status" });
+    this.more = h("button", { type: "button", className: "plain", hidden: true, onclick: () => this.load() });
+    this.element = h("div", { className: "paged" }, this.list, this.status, this.more);
+  }
+
+  /** Start over. The old rows stay until the first page arrives. */
+  reload() {
+    this.rows = [];
+    this.cursor = null;
+    return this.load();
+  }
+
+  stop() {
+    this.loading?.abort();
+  }
+
+  async load() {
+    this.stop();
+    const { signal } = (this.loading = new AbortController());
+    const wanted = this.rows.length + MIN_ROWS;
+    this.show(this.texts.loading);
+    try {
+      for (let pages = 0; pages < MAX_PAGES && this.rows.length < wanted; pages++) {
+        const { rows, next } = await this.read(this.cursor, signal);
+        if (signal.aborted) return;
+        this.rows.push(...rows);
+        this.cursor = next;
+        setChildren(this.list, this.rows);
+        if (!next) return this.show(this.rows.length ? "" : this.texts.empty);
+      }
+      this.show(this.rows.length ? "" : "Nothing so far.", "Show more");
+    } catch (error) {
+      if (signal.aborted) return;
+      setChildren(this.list, this.rows);
+      this.show(error.message, "Try again");
+      if (error.kind === "unauthenticated") throw error; // leads to the login form
+    }
+  }
+
+  show(status, button = "") {
+    this.status.textContent = status;
+    this.more.textContent = button;
+    this.more.hidden = !button;
+  }
+}
+
+/** Return a list's row: a title, a second line if ``detail`` is given, and controls. */
+export function listRow(title, detail, ...controls) {
+  return h("li", null, h("span", { className: "summary" }, h("span", null, title), detail && h("small", null, detail)), ...controls);
+}
+
+/** Return a field that reloads ``list`` when the user pauses in typing. */
+export function filterField(label, list) {
+  let timer;
+  const oninput = () => (clearTimeout(timer), (timer = setTimeout(() => list.reload(), PAUSE_MS)));
+  return h("input", { type: "search", value: "", placeholder: label, "aria-label": label, autocomplete: "off", autocapitalize: "none", dir: "auto", oninput });
+}

@@ -1,0 +1,148 @@
+"""Invitations, the directories, the list of mentions, and what an outsider sees at a chat's link."""
+
+import re
+
+import pytest
+
+from impl.ui.web.static_files import assets
+from impl.ui.web.tests.engine import Engine
+from impl.ui.web.tests.fake_node import FakeNode, page_of
+from impl.ui.web.tests.test_chat import entry, listed
+
+INVITATION = {"chat_id": "5", "name": "tea", "private": False, "invited_by": "8"}
+INVITATIONS_EVENT = "all.stream.handle({ event: 'invitations', data: '{}' })"
+
+
+def invite(node, *invitations):
+    node.routes["GET /v1/users/me/invitations"] = lambda _: page_of(invitations)
+    node.do(INVITATIONS_EVENT)
+
+
+def test_invitations_come_and_go_with_the_event_stream():
+    node = FakeNode()
+    invite(node, INVITATION)
+    assert (node.text("all.invitations.list"), node.title) == ("teafrom bobDeclineAccept", "(1) Telegraft")
+    invite(node)
+    assert (node.text("all.invitations.list"), node.title) == ("", "Telegraft")
+
+
+@pytest.mark.parametrize(
+    ("button", "route"), [("Accept", "PUT /v1/chats/5/members/me"), ("Decline", "DELETE /v1/users/me/invitations/5")]
+)
+def test_a_double_click_answers_an_invitation_once(button, route):
+    node = FakeNode()
+    invite(node, INVITATION)
+    for _ in range(2):
+        node.page.call(
+            "(text) => void all.invitations.list.all.find((one) => one.textContent === text)['on click']()", button
+        )
+    assert node.requests.count(route) == 1
+
+
+@pytest.mark.parametrize(
+    ("reason", "words"),
+    [("not-invited", "invite you as ann"), ("banned", "You are banned"), ("unknown-chat", "does not exist")],
+)
+def test_an_outsider_is_told_what_to_do(reason, words):
+    node = FakeNode()
+    node.routes["PUT /v1/chats/5/members/me"] = lambda _: reason
+    node.go_to("5")
+    assert words in node.text("all.pane")
+    assert "/v1" not in node.text("document.body")
+
+
+def test_an_outsider_sees_the_invitation_arrive_and_then_the_chat():
+    node = FakeNode()
+    node.routes["PUT /v1/chats/5/members/me"] = lambda _: "not-invited"
+    node.go_to("5")
+    invite(node, INVITATION, {**INVITATION, "chat_id": "6", "name": "coffee"})
+    assert node.text("all.pane").endswith("teafrom bobDeclineAccept")
+    node.chats.append(listed(1))
+    node.do("all.stream.refresh()")
+    assert node.page.call("() => all.pane === all.chats.get('5').element")
+
+
+@pytest.mark.parametrize(
+    ("typed", "found"),
+    [("", ["abe", "ben", "zoe"]), ("@BE", ["ben", "abe"]), ("muller", ["zoe"]), ("ë M", ["zoe"]), ("&limit=1", [])],
+)
+def test_people_are_found_by_username_first_and_then_by_any_part_of_a_name(typed, found):
+    names = {"abe": "", "ben": "Ben", "zoe": "Zoë Müller"}
+    users = [{"user_id": str(at), "username": one, "name": name} for at, (one, name) in enumerate(names.items(), 1)]
+
+    def directory(query):
+        """One user per page."""
+        rest = [
+            one for one in users[int(query.get("after", 0)) :] if one["username"].startswith(query.get("prefix", ""))
+        ]
+        return {"items": rest[:1], "next": rest[0]["user_id"] if rest[1:] else None}
+
+    node = FakeNode()
+    node.routes["GET /v1/directory/users"] = directory
+    node.go_to("people")
+    node.do("const input = all.pageList.element.firstChild; input.value = values[0]; input['on input']()", typed)
+    assert re.findall(r"(abe|ben|zoe)\)?Message", node.text("all.pageList.list")) == found
+
+
+def test_the_list_of_mentions_follows_new_and_deleted_messages():
+    node, mentions = FakeNode(listed(1)), []
+    node.routes["GET /v1/users/me/mentions"] = lambda _: page_of(mentions)
+    node.go_to("mentions")
+    mentions.append(entry(2, "@ann, tea?"))
+    node.receive(*mentions)
+    assert "@ann, tea?" in node.text("all.pane")
+    mentions.clear()
+    node.receive(entry(3, "", kind="delete", about=2))
+    assert "@ann, tea?" not in node.text("all.pane")
+
+
+def test_a_list_that_failed_can_be_loaded_again():
+    node = FakeNode()
+    node.routes["GET /v1/directory/chats"] = lambda _: "too-many-requests"
+    node.go_to("browse")
+    node.routes["GET /v1/directory/chats"] = lambda _: page_of([{"chat_id": "5", "name": "tea", "is_member": False}])
+    node.click("Try again")
+    assert node.text("all.pageList.element") == "teaJoin"
+
+
+def test_many_changes_share_two_readings_of_the_list():
+    node = FakeNode(listed(1))
+    node.requests.clear()
+    node.receive(*(entry(seq, "", kind="join") for seq in range(2, 50)))
+    assert 1 <= node.requests.count("GET /v1/users/me/chats") <= 2
+
+
+@pytest.mark.parametrize(
+    ("name", "shown"),
+    [
+        ("Ann", "Ann"),
+        ("\u202enna", "nna"),
+        ("\u05d0\u05d1", "\u2068\u05d0\u05d1\u2069"),
+        ("\u2069\u05d0\u202e", "\u2068\u05d0\u2069"),
+    ],
+)
+def test_a_name_cannot_reorder_the_text_around_it(name, shown):
+    node = FakeNode({**listed(1), "name": name})
+    node.users[1] = {**node.users[1], "name": name}
+    node.do("all.nameOf('8')")
+    assert node.page.call("() => all.nameOf('8')") == f"{shown} (bob)"
+    assert node.text("all.list") == shown
+
+
+def test_only_private_chats_are_marked():
+    direct = {**listed(1), "chat_id": "7", "private": True, "user_id": "8"}
+    node = FakeNode(listed(1), {**listed(1), "chat_id": "6", "private": True}, direct)
+    marks = "() => all.list.all.filter((one) => one.attributes['aria-label'] === 'private').map((one) => one.closest().id)"
+    assert node.page.call(marks) == ["chat-6"]
+
+
+def test_an_outage_during_an_upgrade_is_named():
+    page = Engine("cluster.js", answer=lambda _: {"status": 503, "content": {"reason": "earlier-release"}})
+    page.call("() => void new cluster.Cluster('http://a').request('PUT', '/').catch((e) => (globalThis.e = e))")
+    page.run(60_000)
+    assert "upgraded" in page.call("() => e.message")
+
+
+def test_no_module_uses_the_dialogs_of_the_browser():
+    native = re.compile(rb"(?<![\w.])(confirm|prompt|alert)\(")
+    assert [name for name, asset in assets().items() if native.search(asset.content)] == []
