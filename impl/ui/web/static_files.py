@@ -14,6 +14,7 @@ from starlette.routing import Route
 
 from impl.http.etags import etag_of, is_not_modified
 from impl.http.origins import DEFAULT_PORTS, split_url
+from impl.ui.web.emoji_table import emoji_module
 
 MEDIA_TYPES = {
     ".html": "text/html; charset=utf-8",
@@ -46,7 +47,8 @@ class Asset(NamedTuple):
 @cache
 def assets() -> dict[str, Asset]:
     """Return the static files by name."""
-    found = {}
+    emoji = emoji_module()
+    found = {"emoji_table.js": Asset(emoji, MEDIA_TYPES[".js"], etag_of(emoji))}
     for file in files("impl.ui.web").joinpath("assets").iterdir():
         media_type = MEDIA_TYPES.get(file.name[file.name.rfind(".") :])
         if media_type:
