@@ -129,6 +129,7 @@ export class Cluster {
         onRetry?.(content);
         this.next(); // this node may be partitioned
       } catch (error) {
+        if (error instanceof RequestRejected) error.isAfterRetry = attempt > 0; // an earlier attempt may have taken effect
         if (error instanceof RequestRejected || signal?.aborted) throw error;
         this.next();
       }
