@@ -12,6 +12,7 @@ const SENTENCES = {
   "unknown-user": LOG_IN_AGAIN,
   "password-changed": "The password has just been changed. Log in again.",
   "wrong-credentials": "The username or password is wrong.",
+  "wrong-reset-code": "The username or code is wrong, or the code has expired or been used. Ask an administrator for a new one.",
   "no-password": "This account has no password.",
   "username-taken": "This username is taken. Choose another.",
   "registration-closed": "Registration is closed. Ask an administrator to create your account.",
