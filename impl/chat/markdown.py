@@ -1,6 +1,6 @@
 """Parses a message's Markdown into a small tree that clients can display without an HTML sanitizer.
 
-The dialect is CommonMark's emphasis, links, lists, quotes and fenced code, plus strikethrough. Everything else stays
+The dialect is CommonMark's emphasis, links, lists, quotes and code, plus strikethrough. Everything else stays
 text: HTML, entities, images, headings, link definitions, and links other than HTTP and ``mailto``. Line breaks and
 indentation stay in the strings. A text past a limit, or with nothing but markers, is one paragraph, unchanged.
 """
@@ -33,7 +33,8 @@ STEPS_PER_YIELD: Final = 32
 Tag: TypeAlias = Literal["p", "blockquote", "ul", "ol", "li", "pre", "code", "em", "strong", "s", "a"]
 
 _TAGS: Final[dict[str, Tag]] = {tag: tag for tag in get_args(Tag)}
-_RULES: Final = ("blockquote", "fence", "list", "autolink", "backticks", "emphasis", "escape", "link", "strikethrough")
+_BLOCK_RULES: Final = ("blockquote", "code", "fence", "list")
+_INLINE_RULES: Final = ("autolink", "backticks", "emphasis", "escape", "link", "strikethrough")
 _SAFE_URL: Final = re.compile(r"https?://|mailto:", re.ASCII | re.IGNORECASE)
 # The start of an image, or the rest of a bare URL, in which "_" and "*" are not emphasis.
 _LITERAL: Final = re.compile(r"!\[|(?:(?<=http)|(?<=https))://[^\s<>\[\]`]*[^\s<>\[\]`*_~.,;:!?)]")
@@ -74,7 +75,7 @@ def _parser() -> MarkdownIt:
         def normalizeLinkText(self, link: str) -> str:
             return link  # decoding could make it look like another URL
 
-    parser = Parser("zero", {"maxNesting": 2 * MAX_DEPTH}).enable(_RULES)
+    parser = Parser("zero", {"maxNesting": 2 * MAX_DEPTH}).enable(_BLOCK_RULES + _INLINE_RULES)
     parser.block.ruler.before("table", "step", _step)
     parser.inline.ruler.before("text", "step", _step)
     parser.inline.ruler.after("text", "literal", _literal)
@@ -123,7 +124,7 @@ def _blocks(tokens: Sequence[Token], lines: Sequence[str]) -> list[MarkdownNode]
                 closed.children = [closed.href]
             elif closed.tag == "a" and not closed.href:  # code such as handlers[0]()
                 path[-1].children[-1:] = ["[", *closed.children, "]()"]
-        elif token.type == "fence":
+        elif token.type in ("fence", "code_block"):
             children.append(
                 MarkdownNode("pre", [token.content.removesuffix("\n")], language=token.info.strip() or None)
             )

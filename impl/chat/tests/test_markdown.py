@@ -37,7 +37,8 @@ def outline_of(text):
         ("> a\n> b\n\nc", "{blockquote|{p|a\nb}}{p|c}"),
         ("```py\nif a:\n\t*b*\n```", "{pre py|if a:\n\t*b*}"),
         ("```print(1)\nprint(2)", "{pre print(1)|print(2)}"),
-        ("def f():\n    *a*\n\n    b", "{p|def f():\n    {em|a}}{p|    b}"),
+        ("def f():\n    *a*\n\n  b", "{p|def f():\n    {em|a}}{p|  b}"),
+        ("    a\n      *b*", "{pre|a\n  *b*}"),
         (r"\*a\*", "{p|*a*}"),
     ],
 )

@@ -5,13 +5,19 @@ import { MessageLog, isText } from "./message_log.js";
 import { namesIn } from "./mentions.js";
 import { HistoryWindow } from "./history_window.js";
 import { ChatHeader, entryOf } from "./chat_header.js";
+import { ChatMembers } from "./chat_members.js";
+import { MarkdownCache } from "./markdown_cache.js";
+import { MentionCompletion } from "./mention_completion.js";
+import { directionOf, previewOf, textOf } from "./message_text.js";
 import { rowOf } from "./message_row.js";
 import { limitLength } from "./text_limit.js";
 import { h, reuseIfEqual, setChildren } from "./dom.js";
 
 const PAGE = 60; // messages per request
 const TYPING_MS = 3000; // interval between typing notifications
-const ROLES = new Set(["owner", "moderator", "member"]); // kinds of messages that change a role
+const MAX_CHARACTERS = 4000; // of a message
+const ROLES = new Set(["owner", "moderator", "member", "leave", "remove"]); // kinds of messages that may change a role
+const MEMBERSHIPS = new Set(["join", "leave", "remove"]);
 
 export class Chat {
   constructor(chats, item, draft = "") {
@@ -25,6 +31,9 @@ export class Chat {
     this.unsent = new WeakMap(); // elements by outbox message
     this.subject = null; // the message being replied to or edited: {kind, message}
     this.newestId = BigInt(this.id);
+    const redraw = () => this.element.isConnected && this.redraw(); // otherwise it is redrawn when it is opened
+    this.markdown = new MarkdownCache(chats.cluster, redraw);
+    this.members = new ChatMembers(this, () => (this.completion.update(), redraw()));
     this.update(item);
     this.build();
     this.text.value = draft;
@@ -83,7 +92,8 @@ export class Chat {
       oninput: () => (this.resizeInput(), this.reportTyping()),
       onkeydown: (event) => this.key(event),
     });
-    this.counter = limitLength(this.text, 4000);
+    this.counter = limitLength(this.text, MAX_CHARACTERS);
+    this.completion = new MentionCompletion(this.text, this.members, () => this.resizeInput());
     this.header = new ChatHeader(this);
     this.header.draw();
     this.element = h(
@@ -92,7 +102,7 @@ export class Chat {
       this.header.element,
       this.messages,
       (this.writing = h("p", { className: "writing", role: "status" })),
-      h("form", { onsubmit: (event) => (event.preventDefault(), this.send()) }, this.about, this.text, h("button", null, "Send"), this.counter),
+      h("form", { onsubmit: (event) => (event.preventDefault(), this.send()) }, this.completion.element, this.about, this.text, h("button", null, "Send"), this.counter),
     );
   }
 
@@ -100,6 +110,7 @@ export class Chat {
 
   async show() {
     this.firstNew = this.read && this.unread ? this.read + 1 : 0; // a user who has just joined starts at the end
+    this.resizeInput(); // for a draft
     if (!this.log.entries.size) await this.load();
     else this.redraw();
     if (this.jumpTarget) return this.goTo(this.jumpTarget);
@@ -151,13 +162,13 @@ export class Chat {
     this.mentions += texts.filter((text) => namesIn(text).includes(this.chats.me.username)).length;
     this.length = Math.max(newest.seq, this.length);
     this.newestId = BigInt(newest.message_id);
+    if (items.some((item) => MEMBERSHIPS.has(item.kind))) this.members.isStale = true;
     if (this.log.entries.size) {
       if (items[0].seq > this.log.last + 1) return this.loadNewer();
       if (items.some((item) => ROLES.has(item.kind))) this.loadRoles();
-      const { isAtEnd } = this;
       for (const item of items) this.history?.recordChange(item);
-      this.redraw(this.log.add(items));
-      if (isAtEnd && !this.history) this.messages.scrollTop = this.messages.scrollHeight;
+      const changed = this.log.add(items);
+      this.redraw(items.some(({ kind }) => kind === "edit" || kind === "delete") ? null : changed); // these also affect quotations and reactions
     }
     const presence = this.chats.presence.get(this.id);
     if (presence) presence.typing = presence.typing.filter((id) => !items.some((item) => item.author === id));
@@ -262,6 +273,7 @@ export class Chat {
   /** Redraw the messages whose sequence numbers are in ``changed`` (default: all). */
   redraw(changed = null) {
     this.drawPresence();
+    const restorePosition = this.savePosition();
     const rows = [];
     let before = null;
     for (const message of this.shownLog.shown()) {
@@ -274,6 +286,21 @@ export class Chat {
     }
     setChildren(this.messages, [...rows, this.history ? this.toEnd : this.waiting]);
     this.drawPending();
+    restorePosition();
+  }
+
+  /** Return a function that scrolls back to what the user sees now: the end, or else the first message in view. */
+  savePosition() {
+    const { messages } = this;
+    if (this.isAtEnd && !this.history) return () => (messages.scrollTop = messages.scrollHeight);
+    const articles = [...messages.querySelectorAll("article")].filter((one) => one.id);
+    const inView = articles.filter((one) => one.offsetTop >= messages.scrollTop && one.offsetTop < messages.scrollTop + messages.clientHeight);
+    const anchor = inView.find((one) => one === document.activeElement) ?? inView[0] ?? articles.findLast((one) => one.offsetTop < messages.scrollTop);
+    const distance = anchor?.offsetTop - messages.scrollTop;
+    return () => {
+      const shift = document.getElementById(anchor?.id)?.offsetTop - messages.scrollTop - distance;
+      if (Math.abs(shift) >= 1) messages.scrollTop += shift; // any assignment would interrupt smooth scrolling
+    };
   }
 
   /** Draw the unacknowledged messages below the others. */
@@ -281,14 +308,14 @@ export class Chat {
     const { isAtEnd } = this;
     const texts = this.chats.outbox.of(this.id).filter((one) => one.refusal || !["react", "delete"].includes(one.message.kind));
     setChildren(this.waiting, texts.map((one) => reuseIfEqual(this.unsent, one, this.unsentRow(one))));
-    if (isAtEnd) this.messages.scrollTop = this.messages.scrollHeight;
+    if (isAtEnd && !this.history) this.messages.scrollTop = this.messages.scrollHeight;
   }
 
   unsentRow(one) {
     return h(
       "article",
       { className: "message mine" },
-      h("p", { className: "text" }, one.message.text ?? "a deletion"),
+      one.refusal ? h("p", { className: "text", dir: "auto" }, one.message.text ?? "a deletion") : textOf(this, one.message.text),
       one.refusal
         ? h("p", { className: "problem" }, one.refusal, " ", h("button", { className: "plain", onclick: () => this.chats.outbox.drop(one) }, "Discard"))
         : h("small", null, "sending …"),
@@ -304,7 +331,7 @@ export class Chat {
   compose(kind, message) {
     this.subject = { kind, message };
     this.about.replaceChildren(
-      h("span", null, kind === "edit" ? "Editing" : `Replying to ${this.chats.nameOf(message.author)}: ${message.text.slice(0, 100)}`),
+      h("p", { className: "preview" }, kind === "edit" ? "Editing" : [h("b", null, "Replying to "), ...previewOf(this, message)]),
       h("button", { type: "button", className: "plain", onclick: () => this.cancelSubject() }, "Cancel"),
     );
     this.about.hidden = false;
@@ -328,18 +355,21 @@ export class Chat {
   }
 
   send() {
-    const text = this.text.value.trim();
+    const text = this.text.value.replace(/^\s*\n/, "").trimEnd(); // pasted code keeps its indentation
     if (!text || !this.text.reportValidity()) return;
     const subject = this.subject;
     this.text.value = "";
     this.typedAt = 0;
     this.cancelSubject();
+    this.completion.update();
     this.chats.outbox.add(this.id, subject ? { text, kind: subject.kind, about: subject.message.seq } : { text });
     this.showEnd();
   }
 
   key(event) {
-    if (event.key === "Enter" && !event.shiftKey && !event.isComposing) {
+    if (this.completion.key(event)) return;
+    const addsLine = event.shiftKey || matchMedia("(pointer: coarse)").matches; // on-screen keyboards have no Shift+Enter
+    if (event.key === "Enter" && !addsLine && !event.isComposing) {
       event.preventDefault();
       this.send();
     } else if (event.key === "Escape") this.cancelSubject();
@@ -351,6 +381,7 @@ export class Chat {
 
   resizeInput() {
     this.counter.update();
+    this.text.dir = directionOf(this.text.value);
     this.text.style.height = "auto";
     const borders = this.text.offsetHeight - this.text.clientHeight; // height includes borders, scrollHeight does not
     this.text.style.height = `${this.text.scrollHeight + borders}px`; // the style sheet sets the maximum

@@ -57,11 +57,16 @@ export class MessageLog {
     for (const later of this.about.get(seq) ?? []) {
       if (later.kind === "edit") Object.assign(message, { text: later.text, isEdited: true });
       else if (later.kind === "delete") message.isDeleted = true;
-      else toggle(message.reactions, later.text, later.author);
     }
+    for (const { text, author } of this.reactionsTo(seq)) toggle(message.reactions, text, author);
     // Deleting all of a user's messages at once leaves no per-message entry.
     message.isDeleted ||= isText(message) && !message.text;
     return message;
+  }
+
+  /** Return the entries that add or remove a reaction to a message, except those that were deleted. */
+  reactionsTo(seq) {
+    return (this.about.get(seq) ?? []).filter((one) => one.kind === "react" && one.text && !this.about.has(one.seq));
   }
 }
 

@@ -2,7 +2,12 @@
 
 import { isText } from "./message_log.js";
 import { canModerate } from "./members_dialog.js";
-import { formatDay, formatTime, h, withLinks } from "./dom.js";
+import { pickEmoji } from "./emoji_picker.js";
+import { confirmAction } from "./forms.js";
+import { namesIn } from "./mentions.js";
+import { previewOf, textOf } from "./message_text.js";
+import { reactionsOf, showReactions } from "./reactions.js";
+import { formatDay, formatTime, h, isolate } from "./dom.js";
 
 const REACTIONS = ["👍", "❤️", "😄", "🎉"];
 const GROUPING_MS = 5 * 60_000; // a user's messages within this interval are grouped
@@ -16,12 +21,15 @@ const EVENTS = {
   private: () => "made this chat private",
   invite: (text, nameOf) => `invited ${nameOf(text)}`,
   uninvite: (text, nameOf) => `revoked the invitation of ${nameOf(text)}`,
+  decline: () => "declined the invitation",
+  ban: (text, nameOf) => `banned ${nameOf(text)}`,
+  unban: (text, nameOf) => `lifted the ban on ${nameOf(text)}`,
   remove: (text, nameOf) => `removed ${nameOf(text)}`,
   owner: (text, nameOf) => `transferred this chat to ${nameOf(text)}`,
   moderator: (text, nameOf) => `made ${nameOf(text)} a moderator`,
   member: (text, nameOf) => `made ${nameOf(text)} a regular member`,
-  name: (text) => `renamed this chat to ${text}`,
-  topic: (text) => (text ? `set the topic to ${text}` : "cleared the topic"),
+  name: (text) => `renamed this chat to ${isolate(text)}`,
+  topic: (text) => (text ? `set the topic to ${isolate(text)}` : "cleared the topic"),
 };
 
 /** Return the element for a message; ``before`` is the preceding message. */
@@ -31,10 +39,11 @@ export function rowOf(chat, message, before) {
   const day = isNewDay && h("p", { className: "day" }, formatDay(sent));
   const author = chat.chats.nameOf(message.author);
   if (!isText(message)) {
-    const description = EVENTS[message.kind]?.(message.text, (id) => chat.chats.nameOf(id)) ?? message.kind;
+    const description = EVENTS[message.kind]?.(message.text, (id) => chat.chats.nameOf(id)) ?? "changed this chat";
     return h("div", null, day, h("p", { className: "event" }, `${author} ${description}`));
   }
   const isMine = message.author === chat.chats.me.user_id;
+  const mentionsMe = !isMine && !message.isDeleted && namesIn(message.text).includes(chat.chats.me.username);
   const follows = !isNewDay && before.author === message.author && isText(before) && sent - new Date(before.sent_at) < GROUPING_MS;
   return h(
     "div",
@@ -42,13 +51,12 @@ export function rowOf(chat, message, before) {
     day,
     h(
       "article",
-      { className: `message${isMine ? " mine" : ""}${follows ? " follows" : ""}`, tabIndex: 0, id: `m${message.seq}` },
+      { className: `message${isMine ? " mine" : ""}${follows ? " follows" : ""}${mentionsMe ? " mentions-me" : ""}`, tabIndex: 0, id: `m${message.seq}` },
       !follows && h("p", { className: "by" }, !isMine && h("b", null, author, " "), h("time", { dateTime: message.sent_at }, formatTime(sent))),
       message.kind === "reply" && quote(chat, message.about),
-      message.isDeleted
-        ? h("p", { className: "text deleted" }, "This message was deleted.")
-        : h("p", { className: "text" }, withLinks(message.text), message.isEdited && h("small", null, " (edited)")),
-      message.reactions.size > 0 && !message.isDeleted && reactions(chat, message),
+      message.isDeleted ? h("p", { className: "text deleted" }, "This message was deleted.") : textOf(chat, message.text),
+      message.isEdited && !message.isDeleted && h("small", null, "(edited)"),
+      message.reactions.size > 0 && !message.isDeleted && reactionsOf(chat, message),
       !message.isDeleted && actions(chat, message, isMine),
     ),
   );
@@ -56,27 +64,8 @@ export function rowOf(chat, message, before) {
 
 function quote(chat, seq) {
   const about = chat.shownLog.message(seq);
-  const text = !about ? "an earlier message" : about.isDeleted ? "a deleted message" : `${chat.chats.nameOf(about.author)}: ${about.text}`;
-  return h("button", { className: "quote", onclick: () => chat.find(seq) }, text.slice(0, 200));
-}
-
-function reactions(chat, message) {
-  return h(
-    "p",
-    { className: "reactions" },
-    [...message.reactions].map(([text, people]) =>
-      h(
-        "button",
-        {
-          value: text,
-          "aria-pressed": String(people.has(chat.chats.me.user_id)),
-          title: [...people].map((id) => chat.chats.nameOf(id)).join(", "),
-          onclick: () => chat.sendAbout(message, "react", text),
-        },
-        `${text} ${people.size}`,
-      ),
-    ),
-  );
+  const preview = !about ? "an earlier message" : about.isDeleted ? "a deleted message" : previewOf(chat, about);
+  return h("button", { className: "quote preview", onclick: () => chat.find(seq) }, preview);
 }
 
 function actions(chat, message, isMine) {
@@ -85,8 +74,14 @@ function actions(chat, message, isMine) {
     "div",
     { className: "actions" },
     REACTIONS.map((text) => button(`React with ${text}`, text, () => chat.sendAbout(message, "react", text))),
+    button("Add a reaction", "+", () => pickEmoji((emoji) => chat.sendAbout(message, "react", emoji))),
+    message.reactions.size > 0 && button("Show reactions", "☰", () => showReactions(chat, message.seq)),
     button("Reply", "↩", () => chat.compose("reply", message)),
     isMine && button("Edit", "✎", () => chat.compose("edit", message)),
-    (isMine || canModerate(chat.roles, chat.chats.me.user_id)) && button("Delete", "🗑", () => confirm("Delete this message for everyone?") && chat.sendAbout(message, "delete")),
+    (isMine || canModerate(chat.roles, chat.chats.me.user_id)) && button("Delete", "🗑", () => remove(chat, message)),
   );
+}
+
+async function remove(chat, message) {
+  if (await confirmAction("Delete this message?", { note: "It is deleted for everyone. This cannot be undone.", action: "Delete" })) chat.sendAbout(message, "delete");
 }

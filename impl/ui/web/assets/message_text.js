@@ -1,0 +1,65 @@
+// Renders a message's text: its Markdown, bare links and mentions. Each block and line takes the direction of its own
+// first letter. Mentions, links and code are isolated, so they do not decide it.
+
+import { namesIn } from "./mentions.js";
+import { h, isolate } from "./dom.js";
+
+const TAGS = new Set(["p", "blockquote", "ul", "ol", "li", "em", "strong", "s"]);
+const SAFE_URL = /^(https?:\/\/|mailto:)/i;
+// A bare URL ends before closing punctuation, but may contain pairs of parentheses.
+const BARE_URL = /(\bhttps?:\/\/(?:[^\s<>"()]|\([^\s<>"()]*\))+(?<!['.,;:!?\]]))/;
+const AT_NAME = /@([a-z0-9](?:[a-z0-9._-]*[a-z0-9_])?)/gi; // ``namesIn`` decides whether it is a mention
+const PREVIEW_CHARACTERS = 200;
+
+/** Return the element for a text in a chat. */
+export function textOf(chat, text) {
+  const names = namesIn(text);
+
+  function node(one, dir) {
+    if (typeof one === "string") return one.split(BARE_URL).flatMap((part, at) => (at % 2 ? link(part, "ltr", isolate(part)) : withMentions(part)));
+    if (one.tag === "code") return h("code", { dir: "ltr" }, one.children);
+    if (one.tag === "pre") return h("pre", { dir: "ltr" }, one.language && h("small", null, one.language), h("code", null, one.children));
+    if (one.tag === "a" && SAFE_URL.test(one.href)) return link(one.href, "auto", one.children.map(label));
+    return h(TAGS.has(one.tag) ? one.tag : "span", { dir, start: one.start }, one.children.flatMap((child) => node(child)));
+  }
+
+  /** Render part of a link's label, which has no links of its own. */
+  function label(one) {
+    return typeof one === "string" ? one : h(TAGS.has(one.tag) || one.tag === "code" ? one.tag : "span", null, one.children.map(label));
+  }
+
+  function withMentions(part) {
+    const nodes = [];
+    let end = 0;
+    for (const { 0: { length }, 1: written, index: start } of part.matchAll(AT_NAME)) {
+      const name = written.toLowerCase();
+      const context = part.slice(Math.max(start - 1, 0), start + length + 1);
+      if (!names.includes(name) || !namesIn(context).includes(name)) continue;
+      const className = name === chat.chats.me.username ? "mention me" : chat.members.has(name) ? "mention" : null;
+      nodes.push(part.slice(end, start), h("bdi", { className }, part.slice(start, (end = start + length))));
+    }
+    return [...nodes, part.slice(end)];
+  }
+
+  return h("div", { className: "text" }, chat.markdown.get(text).map((block) => node(block, "auto")));
+}
+
+function link(href, dir, label) {
+  return h("a", { href, dir, title: href, target: "_blank", rel: "noopener noreferrer" }, label);
+}
+
+/** Return the author and the start of a message, without markup, for a quotation. */
+export function previewOf(chat, message) {
+  const words = (one) => (typeof one === "string" ? one : one.children.map(words).join("") + (["p", "pre"].includes(one.tag) ? " " : ""));
+  const characters = [...chat.markdown.get(message.text).map(words).join("").trim()];
+  const start = characters.slice(0, PREVIEW_CHARACTERS).join("") + (characters.length > PREVIEW_CHARACTERS ? "…" : "");
+  const dir = directionOf(start);
+  const shown = dir === "rtl" ? start.replace(AT_NAME, "\u2066$&\u2069") : start; // keeps "@" left of the name
+  return [h("b", null, chat.chats.nameOf(message.author), ": "), h("span", { dir }, shown)];
+}
+
+/** Return the ``dir`` of a text that is shown as one string, by its first letter outside a mention. */
+export function directionOf(text) {
+  const [letter = ""] = /\p{L}/u.exec(text.replace(AT_NAME, "")) ?? [];
+  return isolate(letter) === letter ? "ltr" : "rtl";
+}
