@@ -30,9 +30,12 @@ RETRY_MS: Final = 1000
 
 KEEP_ALIVE: Final = b":\n\n"
 
+INVITATIONS: Final = b"event: invitations\ndata: {}\n\n"
+"""Tells the client to list its invitations. It has no id, so the client's position does not change."""
+
 
 class EventStream:
-    """Sends new messages and presence updates to one client as server-sent events."""
+    """Sends new messages, presence updates and invitation notices to one client as server-sent events."""
 
     def __init__(self, subscriber: Subscriber, first: Sequence[SharedMessage] | Gap, position: int) -> None:
         """Prepare a stream that resumes after the message id ``position`` and begins with the messages ``first``."""
@@ -49,11 +52,19 @@ class EventStream:
         framed, ending = (chunk, LAST_CHUNK) if CHUNKED_LINE in head else (bytes, b"")
         try:
             await stream.send(head + framed(self._preamble))
-            while subscriber.is_readable or subscriber.presence_updates or await stream.pause():
+            while (
+                subscriber.is_readable
+                or subscriber.presence_updates
+                or subscriber.has_invitation_news
+                or await stream.pause()
+            ):
                 events = await subscriber.read()
                 presence, subscriber.presence_updates = subscriber.presence_updates, {}
-                if events or presence:
-                    await stream.send(framed(_encoded(events) + b"".join(map(_presence_event, presence.values()))))
+                notices = b"".join(map(_presence_event, presence.values())) if presence else b""
+                if subscriber.has_invitation_news:
+                    subscriber.has_invitation_news, notices = False, notices + INVITATIONS
+                if events or notices:
+                    await stream.send(framed(_encoded(events) + notices))
                 elif subscriber.needs_keep_alive:
                     await stream.send(framed(KEEP_ALIVE))
                 else:

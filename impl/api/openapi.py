@@ -19,6 +19,7 @@ from impl.api.endpoints.accounts import AccountEndpoints
 from impl.api.endpoints.base import EndpointGroup
 from impl.api.endpoints.chats import ChatEndpoints
 from impl.api.endpoints.cluster import ClusterEndpoints
+from impl.api.endpoints.directory import DirectoryEndpoints
 from impl.api.endpoints.node import NodeEndpoints
 from impl.api.endpoints.plugin import PluginEndpoints
 from impl.api.endpoints.subscriptions import SubscriptionEndpoints
@@ -46,6 +47,7 @@ ENDPOINT_GROUPS: tuple[type[EndpointGroup], ...] = (
     AccountEndpoints,
     ChatEndpoints,
     UserViewEndpoints,
+    DirectoryEndpoints,
     SubscriptionEndpoints,
     PluginEndpoints,
     ClusterEndpoints,

@@ -324,6 +324,21 @@ def _is_true(name: str, request: Request) -> bool:
     return text == "true"
 
 
+def _wants_invitations(request: Request) -> bool:
+    wants = _is_true("invitations", request)
+    if wants and "chat" in request.query_params:
+        raise invalid([("invitations", "send either chat or invitations=true")])
+    return wants
+
+
+def _name_page(request: Request) -> tuple[str, str, int]:
+    texts = {name: request.query_params.get(name, "") for name in ("prefix", "after")}
+    most = limits.USERNAME_MAX_CHARACTERS
+    errors = [(name, f"a username has at most {most} characters") for name, text in texts.items() if len(text) > most]
+    (limit,) = _integers(request, *errors, limit=_LIMIT_RANGE)
+    return texts["prefix"].lower(), texts["after"], limit
+
+
 def _user_ids(request: Request) -> tuple[int, ...] | None:
     text = request.query_params.get("ids")
     if text is None:
@@ -391,15 +406,28 @@ SearchTerms = Annotated[
 ]
 """The search terms."""
 
-ListPage = Annotated[
-    commands.Page | None,
+_AFTER_ID = {"type": "string", "pattern": "^[0-9]{1,19}$", "description": "Return items with greater ids."}
+
+ListPage = Annotated[commands.Page | None, _query(_list_page, after=_AFTER_ID, limit=_LIMIT)]
+"""A page of a list ordered by id, or None for the entire list."""
+
+IdPage = Annotated[
+    commands.Page, _query(_page, after=_AFTER_ID, limit={**_LIMIT, "default": limits.PAGE_DEFAULT_ITEMS})
+]
+"""A page of a list ordered by id; by default the first."""
+
+_NAME = {"type": "string", "maxLength": limits.USERNAME_MAX_CHARACTERS}
+
+NamePage = Annotated[
+    tuple[str, str, int],
     _query(
-        _list_page,
-        after={"type": "string", "pattern": "^[0-9]{1,19}$", "description": "Return items with greater ids."},
-        limit=_LIMIT,
+        _name_page,
+        prefix={**_NAME, "description": "Return usernames that begin with this text, ignoring case."},
+        after={**_NAME, "description": "Return usernames that sort after this one."},
+        limit={**_LIMIT, "default": limits.PAGE_DEFAULT_ITEMS},
     ),
 ]
-"""A page of a list ordered by id, or None for the entire list."""
+"""A page of a list ordered by username: the prefix, the exclusive lower bound, and the limit."""
 
 ConsistencyParameter = Annotated[
     Consistency,
@@ -454,6 +482,9 @@ Fresh = Annotated[bool, _query(partial(_is_true, "fresh"), fresh={"type": "boole
 
 WantsPresence = Annotated[bool, _query(partial(_is_true, "people"), people={"type": "boolean", "default": False})]
 """Whether the subscriber also receives presence and typing events."""
+
+WantsInvitations = Annotated[bool, _query(_wants_invitations, invitations={"type": "boolean", "default": False})]
+"""Whether the subscriber is also told when the caller's pending invitations may have changed."""
 
 UserIds = Annotated[
     tuple[int, ...] | None,

@@ -3,7 +3,7 @@
 Every frame is JSON text. The client sends ``{"messages": [...]}`` as in ``POST /v1/messages`` and receives that
 operation's responses in order. New messages arrive in the format of ``GET /v1/sync``, under credit-based flow control:
 ``{"credits": 100}`` allows 100 more. Delivery pauses without credits and resumes at the same position. Presence events
-cost no credits.
+and invitation notices cost no credits.
 
 After authentication, the application hands the connection to ``WebSocket`` (see ``impl.http.asgi``). One task reads and
 executes frames in order, and another writes new messages.
@@ -188,6 +188,9 @@ class WebSocket:
                     text = b'{"people":[%b]}' % b",".join([encode_presence(one) for one in presence.values()])
                     await self._write_texts(stream, text)
                     subscriber.last_write_at = trio.current_time()
+                elif subscriber.has_invitation_news:
+                    subscriber.has_invitation_news = False
+                    await self._write_texts(stream, b'{"invitations":{}}')
                 elif subscriber.needs_keep_alive:
                     await self._write(stream, self._frames.ping())
                     subscriber.last_write_at = trio.current_time()

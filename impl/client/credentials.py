@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from datetime import datetime
 from typing import TypeAlias
 
 import msgspec
@@ -32,12 +33,20 @@ class SessionList(msgspec.Struct, frozen=True):
     items: tuple[Session, ...]
 
 
+class ResetCode(msgspec.Struct, frozen=True):
+    """A one-time code with which a user sets a new password."""
+
+    code: str
+    expires_at: datetime
+
+
 def session_of(token: str) -> int:
     """Return the id of a token's session. Raises ``ValueError`` for an invalid token."""
     return read_token(token)[0]
 
 
 decode_opened = msgspec.json.Decoder(OpenSession).decode
+decode_reset_code = msgspec.json.Decoder(ResetCode).decode
 decode_sessions = msgspec.json.Decoder(SessionList, strict=False).decode  # ids arrive as strings
 
 Credentials: TypeAlias = Callable[[int], Mapping[str, str]]

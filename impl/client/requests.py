@@ -108,11 +108,14 @@ def get(path: str, actor: int | None, decode: Decode) -> Request:
     return Request("GET", path, None, {}, actor, False, decode)
 
 
-def events_request(actor: int, position: int | None, chat_id: int, *, people: bool = False) -> Request:
+def events_request(
+    actor: int, position: int | None, chat_id: int, *, people: bool = False, invitations: bool = False
+) -> Request:
     """Return the request for a stream of the messages after ``position``, or of new ones if it is None. ``chat_id`` 0
-    selects all chats, and ``people`` adds presence and typing events."""
-    named = (("since", position), ("chat", chat_id or None), ("people", "true" if people else None))
-    query = "&".join(f"{name}={value}" for name, value in named if value is not None)
+    selects all chats, ``people`` adds presence and typing events, and ``invitations`` notices about invitations."""
+    flags = {name: "true" for name, is_set in (("people", people), ("invitations", invitations)) if is_set}
+    named = {"since": position, "chat": chat_id or None, **flags}
+    query = "&".join(f"{name}={value}" for name, value in named.items() if value is not None)
     return get(f"/v1/events?{query}", actor, missed_of)
 
 

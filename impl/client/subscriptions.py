@@ -84,6 +84,7 @@ class Events(trio.abc.AsyncResource):
         position: int | None,
         people: Callable[[ChatPresence], object] | None = None,
         link: Callable[[Link], object] | None = None,
+        invitations: Callable[[], object] | None = None,
     ) -> None:
         self.position = position
         self.epoch: int | None = None
@@ -92,6 +93,7 @@ class Events(trio.abc.AsyncResource):
         """The connection state when the last event was awaited. ``Client.events`` accepts a callback for changes."""
         self._people = people
         self._on_link = link
+        self._on_invitations = invitations
         self._source = source
         self._request = request
         self._urls = cycle(source.urls)
@@ -146,6 +148,9 @@ class Events(trio.abc.AsyncResource):
         if name == "people":
             if self._people is not None:
                 self._people(msgspec.json.decode(data, type=ChatPresence, strict=False))  # ids come as strings
+        elif name == "invitations":
+            if self._on_invitations is not None:
+                self._on_invitations()
         elif name == "gap":
             try:
                 missed = await self._source.missed(position)

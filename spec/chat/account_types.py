@@ -6,6 +6,7 @@ from typing import NamedTuple, TypeAlias
 
 from spec import chat
 from spec.chat import user_views as personal
+from spec.chat.directory import DirectoryQuery, OpenChats
 from spec.chat.user_views import PersonalQuery, PersonalReply, PersonalWrite
 
 # --- contents of the state -------------------------------------------------------------------------------------
@@ -28,6 +29,14 @@ class Session(NamedTuple):
     ends_ms: int = 0  # log time at which an API token expires; 0: never
 
 
+class ResetCode(NamedTuple):
+    """The last password reset code that was issued for a user."""
+
+    user_id: int
+    secret: str  # a digest
+    ends_ms: int  # log time at which it expires; 0 once the password has changed
+
+
 class State(NamedTuple):
     chat: chat.State = chat.State()
     passwords: tuple[Password, ...] = ()
@@ -36,6 +45,7 @@ class State(NamedTuple):
     claim: str = ""  # digest of the secret that makes the first administrator; empty: no claim is pending
     personal: personal.State = personal.State()
     is_registration_closed: bool = False  # for all but administrators
+    reset_codes: tuple[ResetCode, ...] = ()
 
     @property
     def needs_sessions(self) -> bool:
@@ -98,6 +108,24 @@ class ResetPassword(NamedTuple):
 
     actor: int
     user_id: int
+    password: str
+    proposed_id: int = 0
+
+
+class IssueResetCode(NamedTuple):
+    """Let an administrator give a user a code with which to set a new password. It replaces any earlier code."""
+
+    actor: int
+    user_id: int
+    secret: str  # a digest of the code
+    proposed_id: int = 0
+
+
+class RedeemResetCode(NamedTuple):
+    """Set a user's password with a reset code. All of the user's sessions end."""
+
+    username: str
+    secret: str
     password: str
     proposed_id: int = 0
 
@@ -194,6 +222,10 @@ class ListSessions(NamedTuple):
     actor: int
 
 
+class FindRegistration(NamedTuple):
+    """Query whether anyone may register."""
+
+
 class MayOperate(NamedTuple):
     """Query whether the actor may change the cluster's membership and copy its data."""
 
@@ -207,6 +239,8 @@ AccountWrite: TypeAlias = (
     | UseSession
     | SetPassword
     | ResetPassword
+    | IssueResetCode
+    | RedeemResetCode
     | CloseAccount
     | DeleteChat
     | ForgetTexts
@@ -217,19 +251,22 @@ AccountWrite: TypeAlias = (
     | AskForSessions
     | ClaimAdministration
 )
-AccountQuery: TypeAlias = FindAccount | FindSession | ListSessions | MayOperate
+AccountQuery: TypeAlias = FindAccount | FindSession | ListSessions | FindRegistration | MayOperate
+
+
+Request: TypeAlias = chat.Command | AccountWrite | AccountQuery | PersonalWrite | PersonalQuery | DirectoryQuery
 
 
 class InSession(NamedTuple):
     """A command that is applied only if the session is open and belongs to the command's actor."""
 
     session_id: int
-    command: chat.Command | AccountWrite | AccountQuery | PersonalWrite | PersonalQuery
+    command: Request
 
 
-Command: TypeAlias = chat.Command | AccountWrite | AccountQuery | PersonalWrite | PersonalQuery | InSession
+Command: TypeAlias = Request | InSession
 
-OPEN_TO_ALL = (Register, LogIn, UseSession, AskForSessions, FindAccount, FindSession)
+OPEN_TO_ALL = (Register, LogIn, RedeemResetCode, UseSession, AskForSessions, FindAccount, FindSession, FindRegistration)
 """Commands and queries that need no session: they come before there is one, or are about one."""
 
 
@@ -262,6 +299,10 @@ class Sessions(NamedTuple):
     time_ms: int  # log time
 
 
+class Registration(NamedTuple):
+    open: bool
+
+
 REASONS = (
     "session-needed",
     "session-ended",
@@ -273,7 +314,9 @@ REASONS = (
     "last-administrator",
     "wrong-claim",
     "registration-closed",
+    "wrong-reset-code",
 )
 """The reasons of ``Rejected`` besides ``chat.REASONS``."""
 
-Reply: TypeAlias = chat.Reply | PersonalReply | SessionOpened | Done | DoneInPart | Account | Sessions
+AccountReply: TypeAlias = SessionOpened | Done | DoneInPart | Account | Sessions | Registration
+Reply: TypeAlias = chat.Reply | PersonalReply | AccountReply | OpenChats

@@ -19,6 +19,9 @@ secret written down by the node that bootstrapped the cluster.
 *Registration* is open to anyone who can reach a node until an administrator closes it. Then only administrators can
 register users, from their sessions. A retried registration still gets its stored response.
 
+*Reset codes.* An administrator can issue a code with which a user sets a new password without the old one or a session.
+A user has at most one. It ends after ``RESET_CODE_MS``, and when the password changes, so it works only once.
+
 *API tokens.* ``MakeToken`` opens a session with limited rights: read, or read and write, in one or all of the user's
 chats. It cannot change passwords, sessions or administrators. It has no idle timeout, since a program may be silent for
 months.
@@ -45,12 +48,13 @@ at most once per ``USE_STEP_MS``, so most commands leave the session unchanged.
 from __future__ import annotations
 
 from spec import chat
-from spec.chat import Rejected, UserCreated
+from spec.chat import Rejected, UserCreated, directory
 from spec.chat import user_views as personal
 from spec.chat.account_types import (
     OPEN_TO_ALL,
     Account,
     AccountQuery,
+    AccountReply,
     AccountWrite,
     AskForSessions,
     ClaimAdministration,
@@ -62,13 +66,17 @@ from spec.chat.account_types import (
     EndOtherSessions,
     EndSession,
     FindAccount,
+    FindRegistration,
     FindSession,
     ForgetTexts,
     InSession,
+    IssueResetCode,
     ListSessions,
     LogIn,
     MakeToken,
+    RedeemResetCode,
     Register,
+    Registration,
     Reply,
     ResetPassword,
     SessionOpened,
@@ -78,6 +86,7 @@ from spec.chat.account_types import (
     State,
     UseSession,
 )
+from spec.chat.directory import DirectoryQuery, OpenChats
 from spec.chat.erasure import (
     close_account,
     delete_chat,
@@ -87,10 +96,12 @@ from spec.chat.erasure import (
 )
 from spec.chat.sessions import (
     is_open,
+    issue_reset_code,
     log_in,
     make_token,
     password_of,
     record_use,
+    redeem_reset_code,
     remove_other_sessions,
     remove_session,
     scope_allows,
@@ -108,6 +119,19 @@ def apply(
     state: State, command: Command, step_limit: int = 0, rules_version: int = chat.RULES_V6
 ) -> tuple[State, Reply]:
     """Return the new state and the response for any command, without side effects. Queries leave the state as is."""
+    changed, reply = execute(state, command, step_limit, rules_version)
+    return (changed if changed.chat is state.chat else without_orphans(changed)), reply
+
+
+def without_orphans(state: State) -> State:
+    """Drop the mutes of users who are no longer members, and the reset codes of closed accounts."""
+    mutes = frozenset(mute for mute in state.personal.mutes if mute[0] in chat.chat_of(state.chat, mute[1]).members)
+    codes = tuple(code for code in state.reset_codes if chat.user_exists(state.chat, code.user_id))
+    return state._replace(personal=state.personal._replace(mutes=mutes), reset_codes=codes)
+
+
+def execute(state: State, command: Command, step_limit: int, rules_version: int) -> tuple[State, Reply]:
+    """Check the command's session, and pass it to the part of the specification that defines it."""
     request = command.command if isinstance(command, InSession) else command
     if isinstance(request, chat.Write | AccountWrite | PersonalWrite):
         state = state._replace(chat=chat.advance_time(state.chat, request.proposed_id >> chat.TIME_SHIFT))
@@ -140,9 +164,13 @@ def apply(
     if isinstance(request, PersonalWrite):
         own, answer = personal.write(state.personal, state.chat, request)
         return state._replace(personal=own), answer
-    changed, reply = chat.apply(state.chat, request, rules_version)
+    reply: Reply
+    if isinstance(request, DirectoryQuery):
+        changed, reply = state.chat, directory.query(state.chat, state.administrators, request)
+    else:
+        changed, reply = chat.apply(state.chat, request, rules_version)
     if isinstance(reply, chat.Users):
-        return state, personal.with_profiles(state.personal, reply)
+        return state, personal.with_profiles(state.personal, reply, state.administrators)
     if isinstance(request, chat.SendAbout) and request.kind == "delete" and changed.last_id > state.chat.last_id:
         edits = excess_edits(state, request, step_limit)
         if edits:
@@ -155,9 +183,9 @@ def apply(
 def visible_reply(state: State, command: Command, reply: Reply) -> Reply:
     """Return the response with any chat length reduced to what the caller may know; see ``chat.visible_reply``."""
     request = command.command if isinstance(command, InSession) else command
-    if isinstance(request, AccountWrite | AccountQuery | PersonalWrite | PersonalQuery):
+    if isinstance(request, AccountWrite | AccountQuery | PersonalWrite | PersonalQuery | DirectoryQuery):
         return reply
-    if isinstance(reply, PersonalReply | SessionOpened | Done | DoneInPart | Account | Sessions):
+    if isinstance(reply, PersonalReply | AccountReply | OpenChats):
         return reply
     return chat.visible_reply(state.chat, request, reply)
 
@@ -199,6 +227,12 @@ def write(
         return remove_other_sessions(
             with_password(state, command.user_id, command.password), command.user_id, 0
         ), Done()
+
+    if isinstance(command, IssueResetCode):
+        return issue_reset_code(state, command)
+
+    if isinstance(command, RedeemResetCode):
+        return redeem_reset_code(state, command)
 
     if isinstance(command, AskForSessions):  # only in a cluster where nothing has happened yet
         if not state.chat.last_id and not state.needs_sessions:
@@ -244,6 +278,8 @@ def query(state: State, command: AccountQuery) -> Reply:
     if isinstance(command, ListSessions):
         sessions = tuple(s for s in state.sessions if s.user_id == command.actor and is_open(state, s))
         return Sessions(sessions, state.chat.time_ms)
+    if isinstance(command, FindRegistration):
+        return Registration(not state.is_registration_closed)
     allowed = not state.needs_sessions or command.actor in state.administrators
     return Done() if allowed else Rejected("not-an-administrator", 0)
 

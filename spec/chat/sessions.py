@@ -1,4 +1,4 @@
-"""Passwords and sessions: login, expiry, and the commands allowed in a session. See ``spec.chat.accounts``."""
+"""Passwords and sessions: login, expiry, reset codes, and the scopes of tokens. See ``spec.chat.accounts``."""
 
 from __future__ import annotations
 
@@ -7,15 +7,20 @@ from spec.chat import Rejected, user_views
 from spec.chat.account_types import (
     AccountQuery,
     AccountWrite,
+    Done,
+    IssueResetCode,
     LogIn,
     MakeToken,
     Password,
+    RedeemResetCode,
     Reply,
+    Request,
+    ResetCode,
     Session,
     SessionOpened,
     State,
 )
-from spec.chat.user_views import PersonalQuery, PersonalWrite
+from spec.chat.user_views import PersonalWrite
 
 IDLE_MS = 30 * 24 * 60 * 60 * 1000
 LIFETIME_MS = 180 * 24 * 60 * 60 * 1000
@@ -29,6 +34,9 @@ MAX_SESSIONS = 50
 MAX_TOKENS = 50
 """Maximum API tokens per account. A further one is rejected, since the others may still be in use."""
 
+RESET_CODE_MS = 24 * 60 * 60 * 1000
+"""The lifetime of a password reset code."""
+
 
 def is_open(state: State, session: Session) -> bool:
     """Return whether the session has not expired."""
@@ -38,9 +46,7 @@ def is_open(state: State, session: Session) -> bool:
     return now_ms - session.used_ms <= IDLE_MS and now_ms - session.opened_ms <= LIFETIME_MS
 
 
-def scope_allows(
-    session: Session, request: chat.Command | AccountWrite | AccountQuery | PersonalWrite | PersonalQuery
-) -> bool:
+def scope_allows(session: Session, request: Request) -> bool:
     """Return whether the session has the rights for this request. Only API tokens have restricted rights."""
     if not session.scope:
         return True
@@ -119,5 +125,31 @@ def password_of(state: State, user_id: int) -> str:
 
 
 def with_password(state: State, user_id: int, password: str) -> State:
+    """Set a user's password, which voids the user's reset code."""
     others = tuple(p for p in state.passwords if p.user_id != user_id)
-    return state._replace(passwords=(*others, Password(user_id, password)))
+    codes = tuple(code._replace(ends_ms=0) if code.user_id == user_id else code for code in state.reset_codes)
+    return state._replace(passwords=(*others, Password(user_id, password)), reset_codes=codes)
+
+
+def issue_reset_code(state: State, command: IssueResetCode) -> tuple[State, Reply]:
+    """Store a user's reset code. A retry neither extends it nor revives it after its use."""
+    if command.actor not in state.administrators:
+        return state, Rejected("not-an-administrator", 0)
+    if not chat.user_exists(state.chat, command.user_id):
+        return state, Rejected("no-such-user", 0)
+    if any(code[:2] == (command.user_id, command.secret) for code in state.reset_codes):
+        return state, Done()
+    others = tuple(code for code in state.reset_codes if code.user_id != command.user_id)
+    issued = ResetCode(command.user_id, command.secret, state.chat.time_ms + RESET_CODE_MS)
+    return state._replace(reset_codes=(*others, issued)), Done()
+
+
+def redeem_reset_code(state: State, command: RedeemResetCode) -> tuple[State, Reply]:
+    """Set a password with a code. The rejection does not reveal whether the user exists or has a code."""
+    user_id = next((u.user_id for u in state.chat.users if u.username == command.username), 0)
+    code = next((code for code in state.reset_codes if code[:2] == (user_id, command.secret)), None)
+    if code is not None and password_of(state, user_id) == command.password:  # a retry
+        return state, Done()
+    if code is None or state.chat.time_ms >= code.ends_ms:
+        return state, Rejected("wrong-reset-code", 0)
+    return remove_other_sessions(with_password(state, user_id, command.password), user_id, 0), Done()

@@ -1,9 +1,12 @@
-"""Specification of per-user views: read markers, mentions, profiles, roles and message context.
+"""Specification of per-user views: read markers, muting, mentions, profiles, roles and message context.
 
 A *read marker* is the sequence number of the last message that a user has read in a chat. It is replicated, so all of
 the user's devices share it. Only members can move their marker, and it never moves back, so duplicate or late commands
 are harmless and need no transaction id. ``spec.chat.accounts`` defines who may send them. ``spec.chat.unread`` defines
 which messages after the marker count as unread.
+
+A member may *mute* a chat, which tells the user's clients not to announce its messages. Nothing else changes, not even
+the unread counts. The setting ends with the membership.
 
 A text or reply *mentions* a user with ``@`` and the username. Users are never mentioned by their own messages, or by
 messages older than their account, which meant another user of that name.
@@ -55,6 +58,7 @@ class Profile(NamedTuple):
 class State(NamedTuple):
     markers: tuple[Marker, ...] = ()
     profiles: tuple[Profile, ...] = ()
+    mutes: frozenset[tuple[int, int]] = frozenset()  # (user id, chat id)
 
 
 # --- commands and queries of clients ---------------------------------------------------------------------------
@@ -69,8 +73,31 @@ class MoveMarker(NamedTuple):
     proposed_id: int = 0
 
 
+class SetMuted(NamedTuple):
+    """Mute or unmute a chat for the actor."""
+
+    actor: int
+    chat_id: int
+    is_muted: bool
+    proposed_id: int = 0
+
+
 class ListOwnChats(NamedTuple):
     """Query for the actor's chats, each with its counts of unread messages and mentions."""
+
+    actor: int
+    page: Page
+
+
+class FindOwnChat(NamedTuple):
+    """Query for one item of ``ListOwnChats``."""
+
+    actor: int
+    chat_id: int
+
+
+class ListOwnTexts(NamedTuple):
+    """Query for a page of the actor's texts, replies and edits that are not deleted, even in chats that it has left."""
 
     actor: int
     page: Page
@@ -128,7 +155,7 @@ class SetProfile(NamedTuple):
     proposed_id: int = 0
 
 
-PersonalWrite: TypeAlias = MoveMarker | SetProfile
+PersonalWrite: TypeAlias = MoveMarker | SetMuted | SetProfile
 
 
 class MaySearch(NamedTuple):
@@ -137,7 +164,17 @@ class MaySearch(NamedTuple):
     actor: int
 
 
-PersonalQuery: TypeAlias = MaySearch | ListOwnChats | ListMentions | ListRoles | ListBans | ListInvitations | ReadAround
+PersonalQuery: TypeAlias = (
+    MaySearch
+    | ListOwnChats
+    | FindOwnChat
+    | ListOwnTexts
+    | ListMentions
+    | ListRoles
+    | ListBans
+    | ListInvitations
+    | ReadAround
+)
 
 
 # --- replies ---------------------------------------------------------------------------------------------------
@@ -159,6 +196,8 @@ class OwnChat(NamedTuple):
     mentions: int  # those after it that mention the user
     topic: str
     user_id: int  # of a direct chat: the other user; else 0
+    private: bool
+    muted: bool
 
 
 class OwnChats(NamedTuple):
@@ -185,7 +224,7 @@ class Invitations(NamedTuple):
 
 
 class Found(NamedTuple):
-    """A message that mentions the user, with the id of its chat."""
+    """A message with the id of its chat."""
 
     chat_id: int
     message: Message
@@ -197,10 +236,14 @@ class FoundMessages(NamedTuple):
     as_of: int  # of the directory
 
 
-class Granted(NamedTuple):
-    """Response to ``SetProfile`` (the profile was saved) or ``MaySearch`` (the actor may search)."""
+class OwnTexts(NamedTuple):
+    items: tuple[Found, ...]  # the oldest first
 
-    as_of: int  # of the directory
+
+class Granted(NamedTuple):
+    """Response to ``SetProfile`` and ``SetMuted`` (the setting was saved) or ``MaySearch`` (the actor may search)."""
+
+    as_of: int  # of the directory, or for ``SetMuted`` of the chat
 
 
 class User(NamedTuple):
@@ -210,6 +253,7 @@ class User(NamedTuple):
     username: str
     name: str
     about: str
+    is_administrator: bool
 
 
 class Users(NamedTuple):
@@ -219,14 +263,16 @@ class Users(NamedTuple):
     as_of: int
 
 
-PersonalReply: TypeAlias = MarkerMoved | OwnChats | Roles | Invitations | FoundMessages | Granted | Users
+PersonalReply: TypeAlias = (
+    MarkerMoved | OwnChat | OwnChats | OwnTexts | Roles | Invitations | FoundMessages | Granted | Users
+)
 
 
 # --- the specification -----------------------------------------------------------------------------------------
 
 
 def write(state: State, service: chat.State, command: PersonalWrite) -> tuple[State, PersonalReply | Rejected]:
-    """Move a read marker or set a profile for an authorized caller. ``service`` holds the chats and their members."""
+    """Apply a write that passed the session checks. ``service`` holds the chats and their members."""
     if isinstance(command, SetProfile):
         if not chat.user_exists(service, command.actor):
             return state, Rejected("unknown-user", len(service.users))
@@ -237,6 +283,11 @@ def write(state: State, service: chat.State, command: PersonalWrite) -> tuple[St
     rejection = reject_non_member(service, command.actor, subject, command.chat_id)
     if rejection is not None:
         return state, rejection
+    if isinstance(command, SetMuted):
+        mute = {(command.actor, command.chat_id)}
+        return state._replace(mutes=state.mutes | mute if command.is_muted else state.mutes - mute), Granted(
+            subject.as_of
+        )
     if command.seq > subject.as_of:
         return state, Rejected("no-such-message", subject.as_of)
     before = marker_of(state, command.actor, command.chat_id)
@@ -262,6 +313,10 @@ def query(
     if isinstance(command, ReadAround):
         subject = chat.chat_of(service, command.chat_id)
         return reject_non_member(service, command.actor, subject, command.chat_id) or messages_around(subject, command)
+    if isinstance(command, FindOwnChat):
+        subject = chat.chat_of(service, command.chat_id)
+        rejection = reject_non_member(service, command.actor, subject, command.chat_id)
+        return rejection or own_chat(state, subject, command.actor, username_of(service, command.actor))
     if isinstance(command, ListRoles):
         subject = chat.chat_of(chat.with_succession(service, command.chat_id), command.chat_id)
         roles = Roles(subject.owner, chat.page_of(subject.moderators, command.page), subject.as_of)
@@ -278,6 +333,8 @@ def query(
         return invitations_of(service, command)
     if isinstance(command, ListMentions):
         return mentions_of(service, command)
+    if isinstance(command, ListOwnTexts):
+        return texts_of(service, command)
     mine = {c.chat_id: c for c in service.chats if command.actor in c.members}
     name = username_of(service, command.actor)
     items = tuple(own_chat(state, mine[chat_id], command.actor, name) for chat_id in chat.page_of(mine, command.page))
@@ -294,10 +351,13 @@ def invitations_of(service: chat.State, command: ListInvitations) -> Invitations
     return Invitations(tuple(pending[chat_id] for chat_id in chat.page_of(pending, command.page)), len(service.users))
 
 
-def with_profiles(state: State, found: chat.Users) -> Users:
-    """Add profiles to the result of a user lookup."""
+def with_profiles(state: State, found: chat.Users, administrators: frozenset[int]) -> Users:
+    """Add profiles and the administrator role to the result of a user lookup."""
     known = {profile.user_id: profile for profile in state.profiles}
-    items = (User(*user, *known.get(user.user_id, Profile(user.user_id))[1:]) for user in found.items)
+    items = (
+        User(*user, *known.get(user.user_id, Profile(user.user_id))[1:], user.user_id in administrators)
+        for user in found.items
+    )
     return Users(tuple(items), found.as_of)
 
 
@@ -308,7 +368,19 @@ def own_chat(state: State, subject: chat.Chat, user_id: int, username: str) -> O
     mentions = sum(is_mentioned(user_id, username, m) for m in subject.messages[read:])
     other = chat.other_in(subject, user_id)
     summary = (subject.chat_id, subject.name, subject.as_of, read, unread, min(mentions, UNREAD_WINDOW))
-    return OwnChat(*summary, subject.topic, other)
+    return OwnChat(
+        *summary, subject.topic, other, subject.guests is not None, (user_id, subject.chat_id) in state.mutes
+    )
+
+
+def texts_of(service: chat.State, command: ListOwnTexts) -> OwnTexts:
+    own = {
+        m.message_id: Found(c.chat_id, m)
+        for c in service.chats
+        for m in c.messages
+        if m.author == command.actor and m.kind in ("text", "reply", "edit") and not chat.is_deleted(m)
+    }
+    return OwnTexts(tuple(own[message_id] for message_id in chat.page_of(own, command.page)))
 
 
 def messages_around(subject: chat.Chat, command: ReadAround) -> chat.Messages:
@@ -363,9 +435,9 @@ def names_in(text: str) -> Iterable[str]:
 
 def remove_user(state: State, user_id: int) -> State:
     """Return the state without this user's read markers and profile."""
-    return State(
-        tuple(marker for marker in state.markers if marker.user_id != user_id),
-        tuple(profile for profile in state.profiles if profile.user_id != user_id),
+    return state._replace(
+        markers=tuple(marker for marker in state.markers if marker.user_id != user_id),
+        profiles=tuple(profile for profile in state.profiles if profile.user_id != user_id),
     )
 
 

@@ -51,6 +51,14 @@ REVOKED: Final = "revoked"
 CHAT: Final = "/v1/chats/{chat}"
 MESSAGE: Final = CHAT + "/messages/{txn_id:path}"
 
+
+async def _reset_with_code(client: Client, a: Arguments) -> None:
+    """Issue a password reset code, and try to use it twice."""
+    code, user = (await client.issue_reset_code(a.user)).code, await client.user(a.user)
+    for _ in range(2):
+        await client.redeem_reset_code(user.username if user else a.username, code, a.new_password)
+
+
 CALLS: Final[dict[str, Call]] = {
     "register": Call("POST /v1/users", lambda c, a: c.create_user(a.word, password=a.new_password, **a.txn)),
     "log_in": Call("POST /v1/sessions", lambda c, a: c.log_in(a.username, a.password, label=a.word)),
@@ -60,6 +68,8 @@ CALLS: Final[dict[str, Call]] = {
     "end_other_sessions": Call("DELETE /v1/sessions", lambda c, _: c.end_other_sessions(), REVOKED),
     "set_password": Call("PUT /v1/users/me/password", lambda c, a: c.set_password(a.password, a.new_password), REVOKED),
     "reset_password": Call("PUT /v1/users/{user}/password", lambda c, a: c.reset_password(a.user, a.new_password)),
+    "reset_with_code": Call("POST /v1/users/{user}/password-reset", _reset_with_code),
+    "guess_code": Call("POST /v1/password-resets", lambda c, a: c.redeem_reset_code(a.username, a.word, a.password)),
     "close_account": Call("PUT /v1/users/me/closed", lambda c, a: c.close_account(a.password), REVOKED),
     "close_account_of": Call("PUT /v1/users/{user}/closed", lambda c, a: c.close_account_of(a.user), "users"),
     "forget_own": Call("DELETE /v1/users/me/messages", lambda c, _: c.forget_messages(0), "search"),
@@ -68,7 +78,11 @@ CALLS: Final[dict[str, Call]] = {
     "demote": Call("DELETE /v1/administrators/{user}", lambda c, a: c.set_administrator(a.user, False)),
     "claim": Call("POST /v1/administrators", lambda c, a: c.claim_administration(a.word)),
     "close_registration": Call("PUT /v1/registration/closed", lambda c, _: c.set_registration(False), "register"),
-    "open_registration": Call("DELETE /v1/registration/closed", lambda c, _: c.set_registration(True)),
+    "open_registration": Call("DELETE /v1/registration/closed", lambda c, _: c.set_registration(True), "registration"),
+    "registration": Call("GET /v1/registration", lambda c, _: c.is_registration_open()),
+    "administrators": Call("GET /v1/administrators", lambda c, a: c.administrators(limit=a.limit)),
+    "user_directory": Call("GET /v1/directory/users", lambda c, a: c.user_directory("e" * a.flag, limit=a.limit)),
+    "chat_directory": Call("GET /v1/directory/chats", lambda c, a: c.chat_directory(limit=a.limit)),
     "users": Call("GET /v1/users", lambda c, a: c.users([a.user, a.chat], consistency=a.consistency)),
     "find_user": Call("GET /v1/users", lambda c, a: c.find_user(a.username, consistency=a.consistency)),
     "me": Call("GET /v1/users/me", lambda c, a: c.me(consistency=a.consistency)),
@@ -85,7 +99,7 @@ CALLS: Final[dict[str, Call]] = {
     "delete_chat": Call(f"DELETE {CHAT}", lambda c, a: c.delete_chat(a.chat), "read"),
     "rename": Call(f"PUT {CHAT}/name", lambda c, a: c.rename(a.chat, a.word, **a.txn), "chats"),
     "set_topic": Call(f"PUT {CHAT}/topic", lambda c, a: c.set_topic(a.chat, a.word * a.flag, **a.txn), "chat"),
-    "make_private": Call(f"PUT {CHAT}/private", lambda c, a: c.make_private(a.chat, **a.txn), "chat"),
+    "make_private": Call(f"PUT {CHAT}/private", lambda c, a: c.make_private(a.chat, **a.txn), "chat_directory"),
     "invite": Call(f"PUT {CHAT}/invitations/{{user}}", lambda c, a: c.invite(a.chat, a.user, **a.txn)),
     "uninvite": Call(f"DELETE {CHAT}/invitations/{{user}}", lambda c, a: c.uninvite(a.chat, a.user, **a.txn)),
     "invitations": Call("GET /v1/users/me/invitations", lambda c, a: c.invitations(limit=a.limit)),
@@ -100,6 +114,8 @@ CALLS: Final[dict[str, Call]] = {
     "give_role": Call(f"PUT {CHAT}/members/{{user}}/role", lambda c, a: c.give_role(a.chat, a.user, a.role), "roles"),
     "roles": Call(f"GET {CHAT}/roles", lambda c, a: c.roles(a.chat, **a.page)),
     "mark_read": Call(f"PUT {CHAT}/marker", lambda c, a: c.mark_read(a.chat, a.seq), "own_chats"),
+    "mute": Call(f"PUT {CHAT}/muted", lambda c, a: c.set_muted(a.chat), "chat"),
+    "unmute": Call(f"DELETE {CHAT}/muted", lambda c, a: c.set_muted(a.chat, False), "own_chats"),
     "say_typing": Call(f"PUT {CHAT}/typing", lambda c, a: c.say_typing(a.chat)),
     "send": Call(f"PUT {MESSAGE}", lambda c, a: c.send(a.chat, a.text, **a.txn), "search"),
     "send_many": Call("POST /v1/messages", lambda c, a: c.send_many([(a.chat, a.text), (a.user, a.word)] * 2), "chat"),
@@ -125,6 +141,7 @@ ADMINISTRATIVE: Final = (
     "promote",
     "demote",
     "reset_password",
+    "reset_with_code",
     "forget",
     "close_account_of",
 )

@@ -20,7 +20,7 @@ from impl.chat.snowflake import unix_ms
 from impl.http.header_formats import PROBLEM_PREFIX, TXN_HEADER, USER_HEADER, read_token
 from impl.http.limits import PAGE_DEFAULT_ITEMS
 from spec import chat
-from spec.chat import Page, search
+from spec.chat import Page, directory, search
 from spec.chat import account_types as account
 from spec.chat import user_views as views
 from spec.chat.account_types import State
@@ -141,6 +141,8 @@ WRITES: dict[str, Callable[[Question], Any]] = {
     "end_other_sessions": lambda q: account.EndOtherSessions(q.actor),
     "set_password": lambda q: account.SetPassword(q.actor, ANY, ANY),
     "reset_password": lambda q: account.ResetPassword(q.actor, q.user, ANY),
+    "issue_reset_code": lambda q: account.IssueResetCode(q.actor, q.user, ANY),
+    "redeem_reset_code": lambda q: account.RedeemResetCode(q.body["username"], digest_of(q.body["code"].strip()), ANY),
     "close_own_account": lambda q: account.CloseAccount(q.actor, q.actor, ANY),
     "close_account": lambda q: account.CloseAccount(q.actor, q.user, ""),
     "forget_own_messages": lambda q: account.ForgetTexts(q.actor, q.actor, ANY),
@@ -169,12 +171,19 @@ WRITES: dict[str, Callable[[Question], Any]] = {
     "delete": lambda q: chat.SendAbout(*q.on_chat, "delete", _id(q.path["txn_id"]), ""),
     "send_many": lambda q: [chat.Send(q.actor, _id(m["chat_id"]), m["txn_id"], m["text"]) for m in q.body["messages"]],
     "move_marker": lambda q: views.MoveMarker(q.actor, q.chat, q.body["read"]),
+    "mute": lambda q: views.SetMuted(q.actor, q.chat, True),
+    "unmute": lambda q: views.SetMuted(q.actor, q.chat, False),
     "set_profile": lambda q: views.SetProfile(q.actor, q.body.get("name", ""), q.body.get("about", "")),
 }
 """The command of each endpoint that writes, or the list of them for a batch."""
 
 CHECKED_PASSWORDS = {"log_in": "password", "set_password": "old", "close_own_account": "password"}
-NEW_PASSWORDS = {"create_user": "password", "set_password": "new", "reset_password": "new"}
+NEW_PASSWORDS = {
+    "create_user": "password",
+    "set_password": "new",
+    "reset_password": "new",
+    "redeem_reset_code": "password",
+}
 """The keys of request bodies that hold passwords, by endpoint."""
 
 
@@ -201,6 +210,8 @@ def response_to_write(q: Question, write: CommittedWrite) -> Json:
             wanted = {"chat_id": str(command.chat_id), "name": q.body["name"], "as_of": reply.as_of}
         case "create_chat":
             wanted |= {"name": command.name} | ({"as_of": 2} if _is_private(q) else {})
+        case "issue_reset_code":
+            wanted["code"] = command.secret
         case "open_direct":
             wanted["created"] = isinstance(reply, chat.ChatCreated)
         case _ if len(q.operation.responses) > 1:
@@ -212,6 +223,7 @@ def response_to_write(q: Question, write: CommittedWrite) -> Json:
 # --- queries ---------------------------------------------------------------------------------------------------------
 
 _ID_FIELDS = frozenset({"user_id", "chat_id", "message_id", "session_id", "author", "owner", "invited_by", "next"})
+_ONLY_IF_SET = ("topic", "user_id", "is_administrator")
 
 
 def problem(name: str) -> Json:
@@ -231,8 +243,8 @@ def to_json(value: Any) -> Any:
             return [str(item) if type(item) is int else to_json(item) for item in value]
         case tuple():
             fields = {"items" if key == "user_ids" else key: item for key, item in value._asdict().items()}  # type: ignore[attr-defined]
-            if isinstance(value, chat.ChatSummary | views.OwnChat):
-                fields = {key: item for key, item in fields.items() if item or key not in ("topic", "user_id")}
+            if isinstance(value, chat.ChatSummary | views.OwnChat | views.User):
+                fields = {key: item for key, item in fields.items() if item or key not in _ONLY_IF_SET}
             return {k: (str(v) if v else None) if k in _ID_FIELDS else to_json(v) for k, v in fields.items()}
     return value
 
@@ -254,7 +266,7 @@ def ask(q: Question, state: State, query: Any) -> Json:
 
 
 def _paged(q: Question, answer: Json, key: str = "items", id_key: str = "", *, always: bool = False) -> Json:
-    if (q.page is None and not always) or key not in answer:
+    if (not always and q.page is None) or key not in answer:
         return answer
     items, last = answer[key][: q.limit], answer[key][q.limit - 1] if len(answer[key]) > q.limit else None
     return answer | {key: items, "next": last and (last[id_key] if id_key else last)}
@@ -276,6 +288,25 @@ def _user(q: Question, state: State) -> Json:
     if "items" not in answer:
         return answer
     return {**answer["items"][0], "as_of": answer["as_of"]} if answer["items"] else problem("no-such-user")
+
+
+def _me(q: Question, state: State) -> Json:
+    answer = _user(q, state)
+    return answer if "type" in answer else {"is_administrator": False} | answer
+
+
+def _list_users(q: Question, state: State) -> Json:
+    query = directory.ListUsers(q.actor, q.query.get("prefix", "").lower(), q.query.get("after", ""), q.limit + 1)
+    return _paged(q, ask(q, state, query), id_key="username", always=True)
+
+
+def _open_chats(q: Question, state: State) -> Json:
+    query = directory.ListOpenChats(q.actor, Page(q.after, q.limit + 1))
+    return _paged(q, ask(q, state, query), id_key="chat_id", always=True)
+
+
+def _administrators(q: Question, state: State) -> Json:
+    return _paged(q, ask(q, state, directory.ListAdministrators(q.actor, Page(q.after, q.limit + 1))), always=True)
 
 
 def _chats(q: Question, state: State) -> Json:
@@ -324,16 +355,6 @@ def _read(q: Question, state: State, earlier: Sequence[State], _found: Json) -> 
         yield answer | {"next": last if 0 < last < answer["as_of"] else None}
 
 
-def _chat(q: Question, state: State, earlier: Sequence[State], _found: Json) -> Iterator[Json]:
-    may_read = views.ListRoles(q.actor, q.chat)
-    if refusal := _permission(q, state, may_read):
-        yield refusal
-    if not all(_permission(q, one, may_read) for one in earlier):
-        answer = ask(q, state, views.ListOwnChats(q.actor, Page(q.chat - 1, 1)))
-        own = (item for item in answer.get("items", ()) if item["chat_id"] == str(q.chat))
-        yield answer if "type" in answer else next(own, problem("unknown-chat"))
-
-
 def _search(q: Question, state: State, earlier: Sequence[State], found: Json) -> Iterator[Json]:
     if refusal := _permission(q, state, views.MaySearch(q.actor)):
         yield refusal
@@ -351,7 +372,12 @@ def _search(q: Question, state: State, earlier: Sequence[State], found: Json) ->
 
 QUERIES: dict[str, Callable[[Question, State], Json]] = {
     "users": _users,
-    "me": _user,
+    "me": _me,
+    "list_users": _list_users,
+    "open_chats": _open_chats,
+    "administrators": _administrators,
+    "registration": lambda q, state: ask(q, state, account.FindRegistration()),
+    "chat": lambda q, state: ask(q, state, views.FindOwnChat(q.actor, q.chat)),
     "user": _user,
     "chats": _chats,
     "sessions": _sessions,
@@ -366,7 +392,6 @@ QUERIES: dict[str, Callable[[Question, State], Json]] = {
 
 TWO_STEP_QUERIES: dict[str, Callable[[Question, State, Sequence[State], Json], Iterator[Json]]] = {
     "read": _read,
-    "chat": _chat,
     "search": _search,
 }
 """The allowed responses of each endpoint that may first read one of the ``earlier`` states, which include the last."""

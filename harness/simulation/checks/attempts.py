@@ -75,7 +75,7 @@ _REFUSALS = (401, 403, 404, 409)
 
 _GUARDS = (problems.REACHABLE.type, problems.FOREIGN_PAGE.type)
 
-_MULTI_STEP = {"create_chat", "chat", "search", *api_model.CHECKED_PASSWORDS, *api_model.NEW_PASSWORDS}
+_MULTI_STEP = {"create_chat", "search", *api_model.CHECKED_PASSWORDS, *api_model.NEW_PASSWORDS}
 """The endpoints that take several steps, each with its own timeout."""
 
 _DELETIONS = {"delete", "delete_chat", "forget_own_messages", "forget_messages", "close_account"}
@@ -358,6 +358,8 @@ class AttemptChecker:
         if "token" in found:
             session_id, secret = header_formats.read_token(found["token"])
             found["token"] = session_id, digest_of(secret)
+        if "code" in found:
+            found["code"] = digest_of(found["code"])
         writes, chat_id = self._writes_of(part), getattr(part.commands[0], "chat_id", 0)
         steps = [write for write in writes if isinstance(write.reply, account.DoneInPart)]
         writes = [write for write in writes if write not in steps]  # only the last step may be reported
@@ -435,7 +437,9 @@ class AttemptChecker:
             self._sessions |= {session.session_id: session for session in self._log.states[-1].sessions}
         elif isinstance(reply, chat.UserCreated):
             self._usernames[reply.user_id] = command.username
-        if isinstance(command, account.Register | account.SetPassword | account.ResetPassword):
+        if isinstance(
+            command, account.Register | account.SetPassword | account.ResetPassword | account.RedeemResetCode
+        ):
             questions = [part.attempt.question for part in self._askers(write) if part.outcome == "unknown"]
             given = {q.body.get(api_model.NEW_PASSWORDS[q.operation.endpoint]) for q in questions}
             self._passwords.setdefault(command.password, given)

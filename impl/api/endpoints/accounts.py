@@ -13,6 +13,7 @@ from impl.api.endpoints.base import EndpointGroup, cut
 from impl.api.parameters import Caller, ChatId, ClientAddress, HeaderTxnId, ListPage, SessionId, UserId
 from impl.api.routing import Operation
 from impl.chat import commands
+from impl.chat.rules.accounts import RESET_CODE_MS
 from impl.chat.secrets import digest_of, new_secret
 from impl.http import problems
 from impl.http.header_formats import token_of
@@ -186,6 +187,30 @@ class AccountEndpoints(EndpointGroup):
         hashed = await self._context.passwords.hashed(body.new)
         return await self._done(commands.ResetPassword(actor, user_id, hashed))
 
+    @Operation("POST", "/v1/users/{user}/password-reset", status=201, problems=(problems.NOT_AN_ADMINISTRATOR,))
+    async def issue_reset_code(self, actor: Caller, user_id: UserId) -> schemas.ResetCode:
+        """Issue a one-time code with which a user sets a new password. Administrators only."""
+        environment = self._context.environment
+        code, expires_at = new_secret(environment.entropy), schemas.timestamp(environment.clock_ms() + RESET_CODE_MS)
+        await self._run(commands.IssueResetCode(actor, user_id, digest_of(code)))
+        return schemas.ResetCode(code=code, expires_at=expires_at)
+
+    @Operation(
+        "POST",
+        "/v1/password-resets",
+        problems=(problems.WRONG_RESET_CODE, problems.TOO_MANY_ATTEMPTS),
+        is_public=True,
+    )
+    async def redeem_reset_code(self, address: ClientAddress, body: schemas.PasswordReset) -> schemas.Done:
+        """Set a new password with a reset code, and end all of the user's sessions."""
+        self._context.address_logins.count(address)
+        self._context.account_logins.count(body.username)
+        reject_weak_password(body.password, "password", body.username)
+        hashed = await self._context.passwords.hashed(body.password)
+        await self._run(commands.RedeemResetCode(body.username, digest_of(body.code.strip()), hashed))
+        self._context.account_logins.reset(body.username)
+        return schemas.Done()
+
     @Operation("PUT", "/v1/administrators/{user}", problems=(problems.NOT_AN_ADMINISTRATOR, problems.NO_PASSWORD))
     async def add_administrator(self, actor: Caller, user_id: UserId) -> schemas.Done:
         """Make a user an administrator. Once an administrator exists, all users must log in."""
@@ -199,6 +224,12 @@ class AccountEndpoints(EndpointGroup):
     async def remove_administrator(self, actor: Caller, user_id: UserId) -> schemas.Done:
         """Revoke a user's administrator role."""
         return await self._done(commands.SetAdministrator(actor, user_id, False))
+
+    @Operation("GET", "/v1/registration", problems=(problems.NOT_DONE,), is_public=True)
+    async def registration(self) -> schemas.Registration:
+        """Get whether anyone may register."""
+        reply = await self._execute(commands.FindRegistration(), commands.Registration)
+        return schemas.Registration(open=reply.open)
 
     @Operation("PUT", "/v1/registration/closed", problems=(problems.NOT_AN_ADMINISTRATOR,))
     async def close_registration(self, actor: Caller) -> schemas.Done:

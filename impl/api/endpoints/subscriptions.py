@@ -25,6 +25,7 @@ from impl.api.parameters import (
     SocketKey,
     Subprotocol,
     Wait,
+    WantsInvitations,
     WantsPresence,
 )
 from impl.api.routing import Operation
@@ -47,10 +48,17 @@ _PROBLEMS = (problems.NOT_A_MEMBER, problems.NOT_FOUND, problems.CLUSTER_RESTORE
 class SubscriptionEndpoints(EndpointGroup):
     @Operation("GET", "/v1/events", problems=_PROBLEMS, media_type=MEDIA_TYPE)
     async def events(
-        self, actor: Caller, position: EventPosition, only_chat: ChatFilter, wants_presence: WantsPresence
+        self,
+        actor: Caller,
+        position: EventPosition,
+        only_chat: ChatFilter,
+        wants_presence: WantsPresence,
+        wants_invitations: WantsInvitations,
     ) -> Response:
         """Stream new messages from one or all of the caller's chats as server-sent events."""
-        subscriber = self._subscribe(actor, position, only_chat, skips=True, wants_presence=wants_presence)
+        subscriber = self._subscribe(
+            actor, position, only_chat, skips=True, wants_presence=wants_presence, wants_invitations=wants_invitations
+        )
         first = await _or_close(subscriber, subscriber.read())
         # X-Accel-Buffering stops nginx from buffering the stream
         headers = {"Content-Type": f"{MEDIA_TYPE}; charset=utf-8", "X-Accel-Buffering": "no"}
@@ -63,14 +71,17 @@ class SubscriptionEndpoints(EndpointGroup):
         position: Position,
         only_chat: ChatFilter,
         wants_presence: WantsPresence,
+        wants_invitations: WantsInvitations,
         key: SocketKey,
         subprotocol: Subprotocol,
     ) -> Response:
         """Open a WebSocket for sending and receiving messages."""
-        subscriber = self._subscribe(actor, position, only_chat, skips=False, wants_presence=wants_presence)
+        subscriber = self._subscribe(
+            actor, position, only_chat, skips=False, wants_presence=wants_presence, wants_invitations=wants_invitations
+        )
         if position == ID_MAX:  # the stream begins now, not with the first frame
             await _or_close(subscriber, subscriber.read())
-        elif self._dispatcher().is_restored:  # reject a lost position before the client sends anything
+        elif wants_invitations or self._dispatcher().is_restored:  # reject the caller or a lost position at once
             await _or_close(subscriber, subscriber.check())
         socket = WebSocket(subscriber, partial(self._send_frame, actor))
         headers = {"Upgrade": "websocket", "Sec-WebSocket-Accept": accept_of(key), **subprotocol}
@@ -111,7 +122,14 @@ class SubscriptionEndpoints(EndpointGroup):
         return self._context.subscriptions
 
     def _subscribe(
-        self, actor: int, position: int, only_chat: int, *, skips: bool, wants_presence: bool = False
+        self,
+        actor: int,
+        position: int,
+        only_chat: int,
+        *,
+        skips: bool,
+        wants_presence: bool = False,
+        wants_invitations: bool = False,
     ) -> Subscriber:
         self._turn.release()
         subscriber = self._dispatcher().subscribe(
@@ -121,6 +139,7 @@ class SubscriptionEndpoints(EndpointGroup):
             only_chat=only_chat,
             skips=skips,
             wants_presence=wants_presence,
+            wants_invitations=wants_invitations,
         )
         subscriber.query = self._query_in_turn
         return subscriber

@@ -1,4 +1,4 @@
-"""Endpoints for per-user views: read markers, roles, mentions, profile and search.
+"""Endpoints for per-user views: read markers, muting, roles, mentions, profile and search.
 
 None takes a transaction id. A read marker never moves backward, so repeated or delayed requests are harmless.
 """
@@ -27,13 +27,17 @@ class UserViewEndpoints(EndpointGroup):
     @Operation("GET", "/v1/chats/{chat}", problems=(problems.NOT_A_MEMBER,))
     async def chat(self, actor: Caller, chat: ChatId, consistency: ConsistencyParameter) -> schemas.OwnChat:
         """Get one of the caller's chats, with unread counts."""
-        await self._run(commands.ListRoles(actor, chat, commands.Page(0, 1)), consistency)  # rejects non-members
-        query = commands.ListOwnChats(actor, commands.Page(chat - 1, 1))
-        reply = await self._execute(query, commands.OwnChats, consistency)
-        found = next((item for item in reply.items if item.chat_id == chat), None)
-        if found is None:  # membership ended between the two reads
-            raise problems.unknown_chat(str(chat))
-        return schemas.own_chat(found)
+        return schemas.own_chat(await self._execute(commands.FindOwnChat(actor, chat), commands.OwnChat, consistency))
+
+    @Operation("PUT", "/v1/chats/{chat}/muted", problems=(problems.NOT_A_MEMBER,))
+    async def mute(self, actor: Caller, chat: ChatId) -> schemas.Done:
+        """Mute a chat, so that the caller's clients show no notifications for it."""
+        return await self._done(commands.SetMuted(actor, chat, True))
+
+    @Operation("DELETE", "/v1/chats/{chat}/muted", problems=(problems.NOT_A_MEMBER,))
+    async def unmute(self, actor: Caller, chat: ChatId) -> schemas.Done:
+        """Unmute a chat."""
+        return await self._done(commands.SetMuted(actor, chat, False))
 
     @Operation("GET", "/v1/chats/{chat}/roles", problems=(problems.NOT_A_MEMBER,))
     async def roles(

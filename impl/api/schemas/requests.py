@@ -50,6 +50,14 @@ class AnotherPassword(Body):
     new: Password
 
 
+class PasswordReset(Body):
+    """A new password, authorized by an administrator's one-time code. It ends all of the user's sessions."""
+
+    username: str = Field(max_length=limits.USERNAME_MAX_CHARACTERS)
+    code: str = Field(max_length=200)
+    password: Password
+
+
 class ClosedAccount(Body):
     """Confirmation for closing an account. The account's data is permanently deleted, except for its messages."""
 

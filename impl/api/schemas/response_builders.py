@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from impl.api.schemas.responses import Cluster, ClusterHealth, ListedChat, MemberState, OwnChat, Status
+from impl.api.schemas.responses import Cluster, ClusterHealth, ListedChat, MemberState, OwnChat, Status, UserItem
 from impl.chat import commands
 from impl.chat.snowflake import unix_ms
 from impl.node.service import ClusterView, MemberView, NodeStatus, cluster_status
@@ -59,7 +59,18 @@ def listed_id(user_id: int) -> bytes:
 
 
 def own_chat(chat: commands.OwnChat) -> OwnChat:
-    return OwnChat(**listed(chat), read=chat.read, unread=chat.unread, mentions=chat.mentions)
+    return OwnChat(
+        **listed(chat),
+        read=chat.read,
+        unread=chat.unread,
+        mentions=chat.mentions,
+        private=chat.private,
+        muted=chat.muted,
+    )
+
+
+def user_item(user: commands.User) -> UserItem:
+    return UserItem(**msgspec.structs.asdict(user) | {"user_id": str(user.user_id)})
 
 
 def sent(reply: commands.Posted) -> bytes:
@@ -131,7 +142,12 @@ def _message_item(message: commands.Message) -> bytes:
 
 def sent_at(message_id: int) -> str:
     """Format the timestamp in a Snowflake id as RFC 3339, in UTC with milliseconds."""
-    second, millisecond = divmod(unix_ms(message_id), 1000)
+    return timestamp(unix_ms(message_id))
+
+
+def timestamp(time_ms: int) -> str:
+    """Format a Unix time as RFC 3339, in UTC with milliseconds."""
+    second, millisecond = divmod(time_ms, 1000)
     return f"{_second(second)}.{millisecond:03}Z"
 
 

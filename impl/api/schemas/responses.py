@@ -35,6 +35,15 @@ class SessionPage(SessionList):
     next: NextId
 
 
+class ResetCode(Body):
+    code: str = Field(description="Give it to the user. It works once, and is shown only once.")
+    expires_at: str = Field(description="RFC 3339, UTC, in milliseconds.")
+
+
+class Registration(Body):
+    open: bool = Field(description="Whether anyone may register. Administrators can always create users.")
+
+
 class StateMachineReply(Body):
     reply: Any = Field(description="The state machine's reply: any JSON value.")
 
@@ -62,10 +71,15 @@ class UserItem(Body):
     username: str
     name: str = Field(default="", description="The display name; empty if not set.")
     about: str = Field(default="", description="The user's self-description.")
+    is_administrator: bool = Field(default=False, exclude_if=lambda role: not role, description="Present only if true.")
 
 
 class User(UserItem):
     as_of: AsOf
+
+
+class Caller(User):
+    is_administrator: bool = False
 
 
 class UserList(Body):
@@ -73,6 +87,27 @@ class UserList(Body):
 
     items: tuple[UserItem, ...]
     as_of: AsOf
+
+
+class UserPage(Body):
+    """Users in the order of their usernames."""
+
+    items: tuple[UserItem, ...]
+    as_of: AsOf
+    next: str | None = Field(description="Send it as `after` to get the following page; null on the last page.")
+
+
+class OpenChat(Body):
+    chat_id: Id
+    name: str
+    topic: str = Field(description="Empty if not set.")
+    is_member: bool = Field(description="Whether the caller has joined the chat.")
+
+
+class OpenChatPage(Body):
+    items: tuple[OpenChat, ...]
+    as_of: AsOf
+    next: NextId
 
 
 class Chat(Body):
@@ -106,6 +141,8 @@ class OwnChat(ListedChat):
     mentions: int = Field(
         ge=0, le=UNREAD_WINDOW, description=f"Unread mentions of the caller, of any age; capped at {UNREAD_WINDOW}."
     )
+    private: bool = Field(description="Whether joining needs an invitation; also true for a direct chat.")
+    muted: bool = Field(description="Whether the caller wants no notifications from this chat.")
 
 
 class Marker(Body):

@@ -61,11 +61,21 @@ def default_reply(command):
             return commands.SessionOpened(3)
         case commands.ListMentions():
             return commands.FoundMessages((commands.Found(9, MESSAGES[1]),), MESSAGE_ID + 1, 2)
-        case commands.SetProfile():
+        case commands.FindOwnChat():
+            return commands.OwnChat(9, "a chat", 5, 3, 1)
+        case commands.ListOpenChats():
+            return commands.OpenChats((commands.OpenChat(9, "a chat", "", True),), 2)
+        case commands.ListInvitations():
+            return commands.Invitations((), 2)
+        case commands.ListAdministrators() | commands.ListBans():
+            return commands.Members((7,), 2)
+        case commands.FindRegistration():
+            return commands.Registration(True)
+        case commands.SetProfile() | commands.SetMuted():
             return commands.Granted(2)
         case commands.MoveMarker():
             return commands.MarkerMoved(4, 5)
-        case commands.LookUpUsers() | commands.FindUser():
+        case commands.LookUpUsers() | commands.FindUser() | commands.ListUsers():
             return commands.Users((commands.User(8, "bob", "Bob", "<b>"),), 2)
         case commands.CustomCommand() | commands.CustomQuery():
             return commands.CustomReply("[1]")

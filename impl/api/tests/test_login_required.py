@@ -15,7 +15,7 @@ from impl.api.tests.subscription_server import SubscribableService
 
 DOCUMENT = json.loads(openapi.document())
 
-OPEN = {"status", "metrics", "livez", "readyz", "cluster_health", "openapi", "openapi_at_the_root"}
+OPEN = {"registration", "status", "metrics", "livez", "readyz", "cluster_health", "openapi", "openapi_at_the_root"}
 """What anybody may ask."""
 
 
@@ -67,5 +67,6 @@ async def test_requests_without_a_token_are_rejected(service, operation, named):
     answer = await call(app, operation.method, target, body, user=user, headers=headers)
     outcomes = answer.json["outcomes"] if operation.endpoint == "send_many" and answer.status == 200 else ()
     status = outcomes[0]["status"] if outcomes else answer.status
-    assert status == (200 if operation.endpoint in OPEN else 401), answer
+    refusal = 403 if operation.endpoint == "redeem_reset_code" else 401  # the code takes the place of a token
+    assert status == (200 if operation.endpoint in OPEN else refusal), answer
     assert b"secret" not in answer.body

@@ -65,7 +65,7 @@ ANSWERS = [
     (200, {"items": [BOB], "as_of": 2}),
     (200, {"items": [BOB], "as_of": 2}),
     (200, BOB | {"as_of": 2}),
-    (200, BOB | {"user_id": "7", "as_of": 2}),
+    (200, BOB | {"is_administrator": False, "as_of": 2}),
     (200, {}),
 ]
 """One for each of the requests."""
@@ -107,11 +107,12 @@ async def test_next_is_the_last_seq_of_a_page_that_is_not_the_last(items, as_of,
 async def test_a_page_of_a_list_says_where_the_next_begins(query, page):
     """The service is asked for one item more than is shown."""
     limit = page[1] - 1
-    chats = (commands.OwnChat(9, "a", 5, 3, 1, 1, "b", 8), commands.OwnChat(BIG, "b", 1, 0, 0, 0))
+    chats = (commands.OwnChat(9, "a", 5, 3, 1, 1, "b", 8, True, True), commands.OwnChat(BIG, "b", 1, 0, 0, 0))
     shown = [
         {"chat_id": "9", "name": "a", "as_of": 5, "topic": "b", "user_id": "8", "read": 3, "unread": 1, "mentions": 1},
         {"chat_id": str(BIG), "name": "b", "as_of": 1, "read": 0, "unread": 0, "mentions": 0},
     ]
+    shown = [item | {"private": flag, "muted": flag} for item, flag in zip(shown, (True, False), strict=True)]
     asked = commands.Page(*page)
     for path, command, reply, items in (
         ("/v1/users/me/chats", commands.ListOwnChats(7, asked), commands.OwnChats(chats, 3), shown),

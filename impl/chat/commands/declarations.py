@@ -385,6 +385,26 @@ class ResetPassword(msgspec.Struct, frozen=True, array_like=True, tag=29):
     proposed_id: int = 0
 
 
+@_declare(6, replies.Done, Route("POST /v1/users/{user_id}/password-reset"))
+class IssueResetCode(msgspec.Struct, frozen=True, array_like=True, tag=80):
+    """Give a user a one-time code for setting a new password, in place of any earlier one. Administrators only."""
+
+    actor: int
+    user_id: int
+    secret: str  # a digest of the code
+    proposed_id: int = 0
+
+
+@_declare(6, replies.Done, Route("POST /v1/password-resets"))
+class RedeemResetCode(msgspec.Struct, frozen=True, array_like=True, tag=81):
+    """Set a user's password with a reset code, and end all of that user's sessions."""
+
+    username: str
+    secret: str  # a digest of the code
+    password: str
+    proposed_id: int = 0
+
+
 @_declare(2, replies.Done, Route("PUT /v1/users/{user_id}/closed"))
 class CloseAccount(msgspec.Struct, frozen=True, array_like=True, tag=36):
     """Close a user account. Users may close their own; administrators may close any."""
@@ -504,6 +524,11 @@ class ListSessions(msgspec.Struct, frozen=True, array_like=True, tag=20):
     actor: int
 
 
+@_declare(6, replies.Registration, Route("GET /v1/registration"))
+class FindRegistration(msgspec.Struct, frozen=True, array_like=True, tag=82):
+    """Look up whether anyone may register."""
+
+
 @_declare(2, replies.Done, internal=True)
 class MayOperate(msgspec.Struct, frozen=True, array_like=True, tag=21):
     """Check that the calling user may change cluster membership and take backups."""
@@ -518,6 +543,8 @@ AccountWrite: TypeAlias = (
     | UseSession
     | SetPassword
     | ResetPassword
+    | IssueResetCode
+    | RedeemResetCode
     | CloseAccount
     | DeleteChat
     | ForgetTexts
@@ -528,7 +555,7 @@ AccountWrite: TypeAlias = (
     | AskForSessions
     | ClaimAdministration
 )
-AccountQuery: TypeAlias = FindAccount | FindSession | ListSessions | MayOperate
+AccountQuery: TypeAlias = FindAccount | FindSession | ListSessions | FindRegistration | MayOperate
 
 # --- per-user views ---------------------------------------------------------------------------------------------
 
@@ -541,6 +568,37 @@ class MoveMarker(msgspec.Struct, frozen=True, array_like=True, tag=50):
     chat_id: int
     seq: int
     proposed_id: int = 0
+
+
+@_declare(
+    6,
+    replies.Granted,
+    Route("DELETE /v1/chats/{chat_id}/muted", when=("is_muted", False)),
+    Route("PUT /v1/chats/{chat_id}/muted"),
+)
+class SetMuted(msgspec.Struct, frozen=True, array_like=True, tag=83):
+    """Mute or unmute one of the calling user's chats."""
+
+    actor: int
+    chat_id: int
+    is_muted: bool
+    proposed_id: int = 0
+
+
+@_declare(6, replies.OwnChat, Route("GET /v1/chats/{chat_id}?consistency={consistency}"))
+class FindOwnChat(msgspec.Struct, frozen=True, array_like=True, tag=84):
+    """Look up one of the calling user's chats, as ``ListOwnChats`` lists it."""
+
+    actor: int
+    chat_id: int
+
+
+@_declare(6, replies.OwnTexts, internal=True)
+class ListOwnTexts(msgspec.Struct, frozen=True, array_like=True, tag=85):
+    """List the calling user's texts, replies and edits that are not deleted, even in chats that the user has left."""
+
+    actor: int
+    page: Page  # by message id
 
 
 @_declare(2, replies.OwnChats, Route("GET /v1/users/me/chats{page}&consistency={consistency}"))
@@ -617,8 +675,47 @@ class MaySearch(msgspec.Struct, frozen=True, array_like=True, tag=56):
     actor: int
 
 
-PersonalWrite: TypeAlias = MoveMarker | SetProfile
-PersonalQuery: TypeAlias = MaySearch | ListOwnChats | ListMentions | ListRoles | ListBans | ListInvitations | ReadAround
+PersonalWrite: TypeAlias = MoveMarker | SetMuted | SetProfile
+PersonalQuery: TypeAlias = (
+    MaySearch
+    | ListOwnChats
+    | FindOwnChat
+    | ListOwnTexts
+    | ListMentions
+    | ListRoles
+    | ListBans
+    | ListInvitations
+    | ReadAround
+)
+
+# --- directories ------------------------------------------------------------------------------------------------
+
+
+@_declare(6, replies.OpenChats, Route("GET /v1/directory/chats{page}{options}"))
+class ListOpenChats(msgspec.Struct, frozen=True, array_like=True, tag=86):
+    """List the chats that are neither private nor direct."""
+
+    actor: int
+    page: Page
+
+
+@_declare(6, replies.Users, Route("GET /v1/directory/users?prefix={prefix}&after={after}&limit={limit}{options}"))
+class ListUsers(msgspec.Struct, frozen=True, array_like=True, tag=87):
+    """List at most ``limit`` users whose usernames begin with ``prefix`` and sort after ``after``, in that order."""
+
+    actor: int
+    prefix: str
+    after: str
+    limit: int
+
+
+@_declare(6, replies.Members, Route("GET /v1/administrators{page}{options}"))
+class ListAdministrators(msgspec.Struct, frozen=True, array_like=True, tag=88):
+    actor: int
+    page: Page
+
+
+DirectoryQuery: TypeAlias = ListOpenChats | ListUsers | ListAdministrators
 
 # --- plug-in state machine --------------------------------------------------------------------------------------
 

@@ -52,6 +52,7 @@ class User(msgspec.Struct, frozen=True, array_like=True, gc=False):
     username: str
     name: str = ""  # the display name
     about: str = ""  # the bio
+    is_administrator: bool = False
 
 
 class UserCreated(msgspec.Struct, frozen=True, array_like=True, tag=1):
@@ -166,6 +167,10 @@ class Sessions(msgspec.Struct, frozen=True, array_like=True, tag=13):
     time_ms: int  # log time
 
 
+class Registration(msgspec.Struct, frozen=True, array_like=True, tag=80):
+    open: bool  # to anyone; administrators can always register users
+
+
 class MarkerMoved(msgspec.Struct, frozen=True, array_like=True, tag=50):
     """The reply to ``MoveMarker``: the chat is now marked as read at least up to the requested message."""
 
@@ -173,7 +178,7 @@ class MarkerMoved(msgspec.Struct, frozen=True, array_like=True, tag=50):
     as_of: int  # of the chat
 
 
-class OwnChat(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class OwnChat(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=81):
     chat_id: int
     name: str
     as_of: int  # of that chat
@@ -182,6 +187,20 @@ class OwnChat(msgspec.Struct, frozen=True, array_like=True, gc=False):
     mentions: int = 0  # messages after the marker that mention the user
     topic: str = ""
     user_id: int = 0  # of a direct chat: the other user
+    private: bool = False  # also true for a direct chat
+    muted: bool = False
+
+
+class OpenChat(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    chat_id: int
+    name: str
+    topic: str
+    is_member: bool  # the calling user
+
+
+class OpenChats(msgspec.Struct, frozen=True, array_like=True, tag=82):
+    items: tuple[OpenChat, ...]
+    as_of: int
 
 
 class Roles(msgspec.Struct, frozen=True, array_like=True, tag=57):
@@ -215,6 +234,10 @@ class FoundMessages(msgspec.Struct, frozen=True, array_like=True, tag=52):
     items: tuple[Found, ...]  # the newest first
     next: int  # the ``before`` of the next page; 0: there is none
     as_of: int  # of the directory
+
+
+class OwnTexts(msgspec.Struct, frozen=True, array_like=True, tag=83):
+    items: tuple[Found, ...]  # the oldest first
 
 
 class OwnChats(msgspec.Struct, frozen=True, array_like=True, tag=51):
@@ -252,7 +275,7 @@ class Missed(msgspec.Struct, frozen=True, array_like=True, tag=40):
 
 
 class Granted(msgspec.Struct, frozen=True, array_like=True, tag=53):
-    """The reply to a successful ``SetProfile`` or ``MaySearch``."""
+    """The reply to a successful ``SetProfile``, ``SetMuted`` or ``MaySearch``."""
 
     as_of: int
 
@@ -305,6 +328,7 @@ ACCOUNT_REASONS = (
     "last-administrator",
     "wrong-claim",
     "registration-closed",
+    "wrong-reset-code",
 )
 
 CUSTOM_REASONS = ("no-state-machine",)
@@ -326,7 +350,11 @@ Reply: TypeAlias = (
     | Account
     | Sessions
     | MarkerMoved
+    | Registration
+    | OwnChat
     | OwnChats
+    | OwnTexts
+    | OpenChats
     | Roles
     | Invitations
     | Missed

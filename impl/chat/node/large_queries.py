@@ -26,7 +26,14 @@ if TYPE_CHECKING:
     from impl.chat.out_of_process.proxy import AnyMachine
 
 MAY_BE_LARGE: Final = frozenset(
-    {commands.ListChats, commands.ListMembers, commands.ListRoles, commands.ListOwnChats, commands.ListMentions}
+    {
+        commands.ListChats,
+        commands.ListMembers,
+        commands.ListRoles,
+        commands.ListOwnChats,
+        commands.ListMentions,
+        commands.FindOwnChat,
+    }
 )
 
 

@@ -30,6 +30,9 @@ MAX_SESSIONS: Final = 50
 MAX_TOKENS: Final = 50
 """The API token limit of an account. One more is rejected, because a program would not notice an evicted token."""
 
+RESET_CODE_MS: Final = 24 * 60 * 60 * 1000
+"""The lifetime of a password reset code, in log time."""
+
 EVERY_NAME: Final = "*"
 """The row of the table ``closed_names`` that means registration is closed. Its other rows are digests of names."""
 
@@ -37,13 +40,15 @@ SESSIONLESS: Final = frozenset(
     {
         commands.Register,
         commands.LogIn,
+        commands.RedeemResetCode,
         commands.UseSession,
         commands.AskForSessions,
         commands.FindAccount,
         commands.FindSession,
+        commands.FindRegistration,
     }
 )
-"""Commands and queries that precede a session or look one up. The API exposes none of them directly."""
+"""Commands and queries that precede a session or look one up."""
 
 DENIED_TO_TOKENS: Final = frozenset(
     get_args(commands.AccountWrite | commands.AccountQuery | commands.CreateUser | commands.SetProfile)
@@ -149,6 +154,7 @@ def save_password(state: State, user_id: int, password: str) -> None:
     state.database.conn.execute(
         "INSERT OR REPLACE INTO passwords (user_id, password) VALUES (?, ?)", (user_id, password)
     )
+    state.database.conn.execute("UPDATE reset_codes SET ends_ms = 0 WHERE user_id = ?", (user_id,))
     mark_format_2(state.database.conn)
 
 
@@ -234,6 +240,34 @@ def reset_password(state: State, _progress: Progress, command: commands.ResetPas
         return Rejected("unknown-user", 0)
     save_password(state, command.user_id, command.password)
     end_sessions_except(state, command.user_id, 0)
+    return Done()
+
+
+def issue_reset_code(state: State, progress: Progress, command: commands.IssueResetCode, _session_id: int) -> Reply:
+    if command.actor not in load_administrators(state):
+        return Rejected("not-an-administrator", 0)
+    if not user_exists(state, command.user_id):
+        return Rejected("no-such-user", 0)
+    state.database.conn.execute(  # a retry neither extends the code nor revives it after its use
+        """
+        INSERT INTO reset_codes (user_id, secret, ends_ms) VALUES (:user, :secret, :ends_ms)
+        ON CONFLICT DO UPDATE SET secret = :secret, ends_ms = :ends_ms WHERE secret != :secret
+        """,
+        {"user": command.user_id, "secret": command.secret, "ends_ms": progress.time_ms + RESET_CODE_MS},
+    )
+    mark_format_2(state.database.conn)
+    return Done()
+
+
+def redeem_reset_code(state: State, progress: Progress, command: commands.RedeemResetCode, _session_id: int) -> Reply:
+    select = "SELECT user_id, ends_ms FROM users JOIN reset_codes USING (user_id) WHERE username = ? AND secret = ?"
+    user_id, ends_ms = state.database.conn.execute(select, (command.username, command.secret)).fetchone() or (0, 0)
+    if user_id and password_hash(state, user_id) == command.password:  # a retry
+        return Done()
+    if progress.time_ms >= ends_ms:
+        return Rejected("wrong-reset-code", 0)
+    save_password(state, user_id, command.password)
+    end_sessions_except(state, user_id, 0)
     return Done()
 
 
@@ -349,6 +383,10 @@ def _sessions_of(state: State, user_id: int) -> tuple[Session, ...]:
     return tuple(Session(*row) for row in rows)
 
 
+def find_registration(state: State, _query: commands.FindRegistration) -> commands.Registration:
+    return commands.Registration(not is_registration_closed(state, 0))
+
+
 def may_operate(state: State, query: commands.MayOperate) -> Reply:
     return Done() if may_administer(state, query.actor) else Rejected("not-an-administrator", 0)
 
@@ -359,6 +397,8 @@ HANDLERS: Final[Handlers] = {
     commands.UseSession: use_session,
     commands.SetPassword: set_password,
     commands.ResetPassword: reset_password,
+    commands.IssueResetCode: issue_reset_code,
+    commands.RedeemResetCode: redeem_reset_code,
     commands.EndSession: end_session,
     commands.EndOtherSessions: end_other_sessions,
     commands.SetAdministrator: set_administrator,
@@ -368,5 +408,6 @@ HANDLERS: Final[Handlers] = {
     commands.FindAccount: find_account,
     commands.FindSession: find_session,
     commands.ListSessions: list_sessions,
+    commands.FindRegistration: find_registration,
     commands.MayOperate: may_operate,
 }

@@ -1,4 +1,4 @@
-"""Implements the commands for per-user data outside the chat logs: read markers, mentions and profiles.
+"""Implements the commands for per-user data outside the chat logs: read markers, muting, mentions and profiles.
 
 Unread messages are counted on request. With a counter for each member, the cost of a message would grow with the number
 of members.
@@ -17,6 +17,7 @@ from impl.chat.rules.context import Handlers, Membership, State, user_exists
 from impl.chat.snowflake import ID_MAX
 from impl.chat.store.database import mark_format_2
 from impl.chat.store.logical_state import Progress, bounds_of
+from impl.chat.store.migration import HAS_TEXT
 from impl.chat.store.unread import SELECT_UNREAD
 
 UNREAD_WINDOW: Final = 100
@@ -47,6 +48,16 @@ def move_marker(state: State, command: commands.MoveMarker, membership: Membersh
     if row is None:
         mark_format_2(connection)
     return commands.MarkerMoved(command.seq, membership.as_of)
+
+
+def set_muted(state: State, command: commands.SetMuted, membership: Membership) -> commands.Granted:
+    connection, key = state.database.conn, (command.actor, command.chat_id)
+    if command.is_muted:
+        connection.execute("INSERT OR IGNORE INTO mutes (user_id, chat_id) VALUES (?, ?)", key)
+        mark_format_2(connection)
+    else:
+        connection.execute("DELETE FROM mutes WHERE user_id = ? AND chat_id = ?", key)
+    return commands.Granted(membership.as_of)
 
 
 def set_profile(state: State, progress: Progress, command: commands.SetProfile, _session_id: int) -> Reply:
@@ -111,12 +122,33 @@ def list_own_chats(state: State, query: commands.ListOwnChats) -> commands.OwnCh
             )
         ), coalesce((SELECT topic FROM topics WHERE topics.chat_id = mine.chat_id), ''),
         coalesce((SELECT CASE one WHEN :user THEN other ELSE one END
-                          FROM direct_chats WHERE direct_chats.chat_id = mine.chat_id), 0)
+                          FROM direct_chats WHERE direct_chats.chat_id = mine.chat_id), 0),
+        EXISTS (SELECT 1 FROM private_chats WHERE private_chats.chat_id = mine.chat_id),
+        EXISTS (SELECT 1 FROM mutes WHERE user_id = :user AND mutes.chat_id = mine.chat_id)
         FROM mine
         """,
         {"user": query.actor, "after": after, "limit": limit},
     )
-    return commands.OwnChats(tuple(commands.OwnChat(*row) for row in rows), state.progress.users)
+    items = (
+        msgspec.structs.replace(commands.OwnChat(*row), private=bool(private), muted=bool(muted))
+        for *row, private, muted in rows
+    )
+    return commands.OwnChats(tuple(items), state.progress.users)
+
+
+def find_own_chat(state: State, query: commands.FindOwnChat, _membership: Membership) -> commands.OwnChat:
+    return list_own_chats(state, commands.ListOwnChats(query.actor, commands.Page(query.chat_id - 1, 1))).items[0]
+
+
+def list_own_texts(state: State, query: commands.ListOwnTexts) -> commands.OwnTexts:
+    rows = state.database.conn.execute(
+        f"""
+        SELECT chat_id, seq, message_id, kind, author, txn_id, text FROM messages INDEXED BY texts_by_author
+        WHERE {HAS_TEXT} AND author = ? AND message_id > ? ORDER BY message_id LIMIT ?
+        """,
+        (query.actor, *bounds_of(query.page)),
+    )
+    return commands.OwnTexts(tuple(commands.Found(chat_id, Message(*message)) for chat_id, *message in rows))
 
 
 def list_mentions(state: State, query: commands.ListMentions) -> commands.FoundMessages:
@@ -142,9 +174,12 @@ def list_mentions(state: State, query: commands.ListMentions) -> commands.FoundM
 
 HANDLERS: Final[Handlers] = {
     commands.MoveMarker: move_marker,
+    commands.SetMuted: set_muted,
     commands.SetProfile: set_profile,
     commands.MaySearch: may_search,
     commands.ReadAround: read_around,
     commands.ListOwnChats: list_own_chats,
+    commands.FindOwnChat: find_own_chat,
+    commands.ListOwnTexts: list_own_texts,
     commands.ListMentions: list_mentions,
 }

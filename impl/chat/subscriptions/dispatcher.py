@@ -108,14 +108,17 @@ class Dispatcher:
         only_chat: int = 0,
         skips: bool = False,
         wants_presence: bool = False,
+        wants_invitations: bool = False,
     ) -> Subscriber:
         """Subscribe a user to the messages with ids above ``position``. The caller must close the subscriber.
 
         A position beyond the last id means "from now". With ``skips``, a subscriber that is far behind gets a ``Gap``
-        notice instead of the old messages. With ``wants_presence``, it also learns who is online or typing.
+        notice instead of the old messages. With ``wants_presence``, it also learns who is online or typing. With
+        ``wants_invitations``, it is told to list the user's invitations now, and whenever they may have changed.
         """
         subscriber = Subscriber(self, user_id, session_id, position, only_chat, skips=skips)
         subscriber.end_reason = self.close_reason
+        subscriber.wants_invitations = subscriber.has_invitation_news = wants_invitations
         self._subscribers[subscriber] = None
         self._by_user.setdefault(user_id, {})[subscriber] = None
         if wants_presence:
@@ -181,7 +184,8 @@ class Dispatcher:
         self._machine.changes.take()
         self._pending.clear()
         self._dispatched_index = self._machine.applied_index
-        self._pending.append(Change(logged_out=[*self._by_user]))  # handled in steps, ahead of all later changes
+        users = [*self._by_user]
+        self._pending.append(Change(logged_out=users, invited=users))  # handled in steps, ahead of all later changes
         self._has_work.set()
 
     async def run(self) -> None:
@@ -216,6 +220,10 @@ class Dispatcher:
             for subscriber in [*self._by_user.get(user_id, ())]:
                 self._reauthorize(subscriber)
                 yield subscriber
+        for user_id in dict.fromkeys(change.invited):
+            for subscriber in [*self._by_user.get(user_id, ())]:
+                subscriber.has_invitation_news = subscriber.wants_invitations
+                yield subscriber if subscriber.wants_invitations else None
         self.presence.on_change(change)
         for chat_id, user_id in change.joined:
             yield from self._update(change, user_id, chat_id, self._join)

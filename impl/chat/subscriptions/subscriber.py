@@ -114,6 +114,9 @@ class Subscriber:
         """The time at which something was last written to the client, if its connection is kept alive."""
         self.presence_updates: dict[int, ChatPresence] = {}
         """Pending presence updates by chat. The reader removes them."""
+        self.wants_invitations = False
+        self.has_invitation_news = False
+        """Whether to tell the client that its user's pending invitations may have changed. The reader resets it."""
         self._dispatcher = dispatcher
         self._limits = dispatcher.limits
         self._has_begun = False

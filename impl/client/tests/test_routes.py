@@ -33,6 +33,7 @@ ELSEWHERE = {
 VALUES = {
     "after": [0],
     "chat_id": [9],
+    "code": ["x"],
     "command": [{}],
     "is_open": [True, False],
     "label": ["bot"],
@@ -59,6 +60,7 @@ NO_REQUEST = {"aclose", "as_user", "in_session", "statistics"}
 
 SPECIAL = (
     lambda client: client.set_administrator(8, False),
+    lambda client: client.set_muted(9, False),
     lambda client: client.forget_messages(8),
     lambda client: client.events().begin(),
     lambda client: client.execute(commands.CatchUp(0, 0, 0)),

@@ -1,0 +1,70 @@
+"""Implements the queries that find users and open chats."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Final
+
+from impl.chat import commands
+from impl.chat.rules.context import Handlers, State
+from impl.chat.store.logical_state import bounds_of, storable
+
+SELECT_USERS: Final = """
+    SELECT user_id, username, coalesce(name, ''), coalesce(about, ''), user_id IN administrators
+    FROM users LEFT JOIN profiles USING (user_id)
+"""
+
+
+def find_user(state: State, query: commands.FindUser) -> commands.Users:
+    return _users(state, state.database.conn.execute(f"{SELECT_USERS} WHERE username = ?", (query.username,)))
+
+
+def look_up_users(state: State, query: commands.LookUpUsers) -> commands.Users:
+    select, user_ids = f"{SELECT_USERS} WHERE user_id = ?", sorted({storable(user_id) for user_id in query.user_ids})
+    return _users(state, (row for user_id in user_ids for row in state.database.conn.execute(select, (user_id,))))
+
+
+def list_users(state: State, query: commands.ListUsers) -> commands.Users:
+    _, limit = bounds_of(commands.Page(0, query.limit))
+    rows = state.database.conn.execute(  # no UTF-8 text has the byte 0xff
+        f"""
+        {SELECT_USERS} WHERE username >= max(:prefix, :after) AND username < :prefix || x'ff' AND username != :after
+        ORDER BY username LIMIT :limit
+        """,
+        {"prefix": query.prefix, "after": query.after, "limit": limit},
+    )
+    return _users(state, rows)
+
+
+def _users(state: State, rows: Iterable[tuple[Any, ...]]) -> commands.Users:
+    items = (commands.User(user_id, username, name, about, bool(role)) for user_id, username, name, about, role in rows)
+    return commands.Users(tuple(items), state.progress.users)
+
+
+def list_administrators(state: State, query: commands.ListAdministrators) -> commands.Members:
+    select = "SELECT user_id FROM administrators WHERE user_id > ? ORDER BY user_id LIMIT ?"
+    rows = state.database.conn.execute(select, bounds_of(query.page))
+    return commands.Members(tuple(user_id for (user_id,) in rows), state.progress.users)
+
+
+def list_open_chats(state: State, query: commands.ListOpenChats) -> commands.OpenChats:
+    rows = state.database.conn.execute(
+        """
+        SELECT open_chats.chat_id, name, coalesce(topic, ''),
+               EXISTS (SELECT 1 FROM members WHERE members.chat_id = chats.chat_id AND user_id = ?)
+        FROM open_chats CROSS JOIN chats USING (chat_id) LEFT JOIN topics USING (chat_id)
+        WHERE open_chats.chat_id > ? ORDER BY open_chats.chat_id LIMIT ?
+        """,
+        (query.actor, *bounds_of(query.page)),
+    )
+    items = (commands.OpenChat(chat_id, name, topic, bool(is_member)) for chat_id, name, topic, is_member in rows)
+    return commands.OpenChats(tuple(items), state.progress.users)
+
+
+HANDLERS: Final[Handlers] = {
+    commands.FindUser: find_user,
+    commands.LookUpUsers: look_up_users,
+    commands.ListUsers: list_users,
+    commands.ListAdministrators: list_administrators,
+    commands.ListOpenChats: list_open_chats,
+}
