@@ -210,6 +210,7 @@ def chat_cases(data, config):
         case("GET /v1/chats/{chat}/messages", f"around={data.edited + 125}&{PAGE}", **big),
         case("GET /v1/chats/{chat}/messages", caller="dan", status=403, **big),
         case("GET /v1/search", f"text=tea&{PAGE}", is_large=True),
+        case("POST /v1/markdown", "", {"texts": ["*tea*"] * 10 + ["*_" * 2000]}),
         case("GET /v1/sync", "since=0"),
         case("GET /v1/sync", "since=0", caller="dan"),  # few chats, from far back
         case("GET /v1/sync", f"since={data.recent}"),  # many chats, little news

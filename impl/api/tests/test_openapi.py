@@ -85,9 +85,9 @@ def test_the_reference_is_that_of_the_code():
     assert REFERENCE.read_text(encoding="utf-8") == reference(), "run: python -m harness.tools.api_reference"
 
 
-SHORT = {"users", "cluster", "cluster_health", "send_many"}
-"""Lists without pages: a look-up of 250 users at most, the members of the cluster, and one outcome for each message
-that was sent."""
+SHORT = {"users", "cluster", "cluster_health", "send_many", "parse_markdown"}
+"""Lists without pages: a look-up of 250 users at most, the members of the cluster, and one result for each message
+or text that was sent."""
 
 
 def fields_of(model):

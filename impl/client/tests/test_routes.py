@@ -49,6 +49,7 @@ VALUES = {
     "seq": [2],
     "session_id": [3],
     "text": ["hello"],
+    "texts": [["hello"]],
     "topic": ["tea"],
     "user_id": [8],
     "user_ids": [[8]],
