@@ -30,7 +30,7 @@ from impl.chat.state_machine import ChatStateMachine
 from impl.chat.store.logical_state import LOG_TIME_STEP_MS, RETENTION_MS, storable
 from impl.raft.messages import Entry
 from spec import chat as spec
-from spec.chat import account_types, accounts, erasure, user_views
+from spec.chat import account_types, accounts, directory, erasure, user_views
 from spec.chat import sessions as spec_sessions
 
 NO_OP = None
@@ -61,7 +61,9 @@ def pair_with_spec(kind: Any) -> None:
         return
     name, fields = kind.__name__, kind.__struct_fields__
     # ``user_views`` comes first, because it extends the chat's ``User`` and ``Users`` with profiles.
-    found = next((vars(module)[name] for module in (user_views, account_types, spec) if name in vars(module)), None)
+    found = next(
+        (vars(module)[name] for module in (user_views, account_types, directory, spec) if name in vars(module)), None
+    )
     assert found is not None, f"{name} is declared in impl.chat.commands but not in spec.chat: specify it"
     assert found._fields == fields, (
         f"{name} has the fields {found._fields} in spec.chat and {fields} in impl.chat.commands: "
@@ -83,7 +85,7 @@ def _assert_same_declarations() -> None:
     assert spec.ABOUT == impl.ABOUT
     assert (spec.ROLES, spec.MANAGE, spec.DESCRIBE) == (impl.ROLES, impl.MANAGE, impl.DESCRIBE)
     assert account_types.REASONS == impl.ACCOUNT_REASONS
-    for limit in ("IDLE_MS", "LIFETIME_MS", "USE_STEP_MS", "MAX_SESSIONS", "MAX_TOKENS"):
+    for limit in ("IDLE_MS", "LIFETIME_MS", "USE_STEP_MS", "MAX_SESSIONS", "MAX_TOKENS", "RESET_CODE_MS"):
         assert getattr(spec_sessions, limit) == getattr(impl_accounts, limit)
     for limit in ("DELETE_LIMIT", "ERASE_SCAN_LIMIT"):
         assert getattr(erasure, limit) == getattr(impl_erasure, limit)
@@ -155,6 +157,8 @@ class LogicalState(NamedTuple):
     markers: tuple[user_views.Marker, ...]
     closed_names: frozenset[str]  # digests, and ``EVERY_NAME`` while registration is closed
     profiles: tuple[user_views.Profile, ...]
+    mutes: frozenset[tuple[int, int]]
+    reset_codes: frozenset[account_types.ResetCode]
 
 
 def specified_state(service: account_types.State) -> LogicalState:
@@ -180,6 +184,8 @@ def specified_state(service: account_types.State) -> LogicalState:
         tuple(sorted(service.personal.markers)),
         frozenset(map(digest_of, state.closed_names)) | ({EVERY_NAME} if service.is_registration_closed else set()),
         tuple(sorted(service.personal.profiles)),
+        service.personal.mutes,
+        frozenset(service.reset_codes),
     )
 
 
@@ -244,6 +250,8 @@ def implemented_state(machine: ChatStateMachine) -> LogicalState:
         tuple(user_views.Marker(*row) for row in markers),
         frozenset(name for (name,) in connection.execute("SELECT name FROM closed_names")),
         tuple(user_views.Profile(*row) for row in profiles),
+        frozenset(connection.execute("SELECT user_id, chat_id FROM mutes")),
+        frozenset(account_types.ResetCode(*row) for row in connection.execute("SELECT * FROM reset_codes")),
     )
 
 

@@ -20,7 +20,7 @@ owner keeps the role and may always rejoin. If the owner's account is closed, th
 and the users invited to it. An invitation is *pending* until it is accepted, declined or revoked, and stays valid if
 the chat becomes private. Removing a user ends the membership, the invitation and the right to rejoin, whichever the
 user has. A *ban* does the same, and keeps the user from joining or being invited, even to an open chat.
-``spec.chat.properties`` states what users may rely on.
+``spec.chat.permissions`` states what users may rely on.
 
 *Rules versions.* Each log entry names the version of the rules that apply to it, so that old entries replay as they
 did. Before ``RULES_V6``, invitations were not kept pending, a removal affected only members, and a closed account could

@@ -12,8 +12,6 @@ from itertools import accumulate
 from operator import attrgetter
 from typing import Annotated
 
-import msgspec
-
 from impl.api import costs, error_mapping, schemas
 from impl.api.endpoints.base import EndpointGroup, cut, expect, one_more
 from impl.api.parameters import (
@@ -63,15 +61,12 @@ class ChatEndpoints(EndpointGroup):
         else:
             raise problems.invalid([("ids", "send either ids or username")])
         reply = await self._execute(query, commands.Users, consistency)
-        items = tuple(
-            schemas.UserItem(**msgspec.structs.asdict(user) | {"user_id": str(user.user_id)}) for user in reply.items
-        )
-        return schemas.UserList(items=items, as_of=reply.as_of)
+        return schemas.UserList(items=tuple(map(schemas.user_item, reply.items)), as_of=reply.as_of)
 
     @Operation("GET", "/v1/users/me")
-    async def me(self, actor: Caller, consistency: ConsistencyParameter) -> schemas.User:
+    async def me(self, actor: Caller, consistency: ConsistencyParameter) -> schemas.Caller:
         """Look up the caller."""
-        return await self.user(actor, actor, consistency)
+        return schemas.Caller(**dict(await self.user(actor, actor, consistency)))
 
     @Operation("GET", "/v1/users/{user}")
     async def user(self, actor: Caller, user_id: UserId, consistency: ConsistencyParameter) -> schemas.User:
@@ -79,8 +74,7 @@ class ChatEndpoints(EndpointGroup):
         reply = await self._execute(commands.LookUpUsers(actor, (user_id,)), commands.Users, consistency)
         if not reply.items:
             raise problems.no_such_user(str(user_id))
-        found = msgspec.structs.asdict(reply.items[0]) | {"user_id": str(user_id)}
-        return schemas.User(**found, as_of=reply.as_of)
+        return schemas.User(**dict(schemas.user_item(reply.items[0])), as_of=reply.as_of)
 
     @Operation("GET", "/v1/users/me/chats")
     async def chats(

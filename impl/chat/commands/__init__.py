@@ -22,7 +22,7 @@ Transaction: TypeAlias = ChatWrite | CustomCommand
 """Commands with a transaction id, whose response is stored for retries."""
 
 PlainWrite: TypeAlias = Transaction | AccountWrite | PersonalWrite
-PlainQuery: TypeAlias = ChatQuery | AccountQuery | PersonalQuery | CustomQueries
+PlainQuery: TypeAlias = ChatQuery | AccountQuery | PersonalQuery | DirectoryQuery | CustomQueries
 
 
 class WriteInSession(msgspec.Struct, frozen=True, array_like=True, tag=22):

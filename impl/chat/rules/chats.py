@@ -6,7 +6,6 @@ no owner. ``impl.chat.rules.dispatch`` describes how handlers are called.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import Final
 
 import msgspec
@@ -330,24 +329,6 @@ def settle_succession(state: State, chat_id: int) -> None:
 # --- queries ----------------------------------------------------------------------------------------------------
 
 
-def find_user(state: State, query: commands.FindUser) -> Reply:
-    return _select_users(state, "username", (query.username,))
-
-
-def look_up_users(state: State, query: commands.LookUpUsers) -> Reply:
-    return _select_users(state, "user_id", sorted({storable(user_id) for user_id in query.user_ids}))
-
-
-def _select_users(state: State, column: str, values: Iterable[int | str]) -> commands.Users:
-    """Return the users whose ``column`` equals one of ``values``, in the order of ``values``."""
-    select = f"""
-        SELECT user_id, username, coalesce(name, ''), coalesce(about, '')
-        FROM users LEFT JOIN profiles USING (user_id) WHERE {column} = ?
-    """
-    rows = (state.database.conn.execute(select, (value,)).fetchone() for value in values)
-    return commands.Users(tuple(commands.User(*row) for row in rows if row is not None), state.progress.users)
-
-
 def list_chats(state: State, query: commands.ListChats) -> Reply:
     after, limit = bounds_of(query.page)
     rows = state.database.conn.execute(
@@ -425,8 +406,6 @@ HANDLERS: Final[Handlers] = {
     commands.Invite: invite,
     commands.Decline: decline,
     commands.Manage: manage,
-    commands.FindUser: find_user,
-    commands.LookUpUsers: look_up_users,
     commands.ListChats: list_chats,
     commands.ListMembers: list_members,
     commands.ListRoles: list_roles,

@@ -5,7 +5,7 @@ it in lockstep. Each rules module lists its handlers in a table ``HANDLERS``. A 
 command::
 
     Transaction             (state, progress, command, new_id)      runs once for each transaction id
-    MoveMarker, queries     (state, command)
+    ON_MEMBERSHIP, queries  (state, command)
     other writes            (state, progress, command, session_id)
 
 In the first two rows, the handler of a command with a ``chat_id`` also receives the actor's ``Membership``. It
@@ -35,7 +35,7 @@ import msgspec
 
 from impl.chat import commands
 from impl.chat.commands import Posted, Rejected, Reply, Transaction, Write, decode_reply, encode_reply, in_session
-from impl.chat.rules import accounts, admission, chats, erasure, idempotency, plugin, user_views
+from impl.chat.rules import accounts, admission, chats, directory, erasure, idempotency, plugin, user_views
 from impl.chat.rules.context import Handlers, Membership, State, is_on_chat, is_transaction, membership_of, user_exists
 from impl.chat.rules.idempotency import body_of, body_of_send, scope_of
 from impl.chat.snowflake import ID_MAX, TIME_SHIFT
@@ -49,9 +49,13 @@ NEED_ACTOR: Final = frozenset(
     get_args(commands.MakeToken | commands.SetPassword | commands.EndSession | commands.EndOtherSessions)
     + get_args(commands.ClaimAdministration | commands.CloseAccount | commands.DeleteChat | commands.ForgetTexts)
     + get_args(commands.LookUpUsers | commands.ListChats | commands.ListInvitations | commands.CatchUp)
-    + get_args(commands.MaySearch | commands.ListOwnChats | commands.ListMentions)
+    + get_args(commands.MaySearch | commands.ListOwnChats | commands.ListMentions | commands.ListOwnTexts)
+    + get_args(commands.DirectoryQuery)
 )
 """Account writes and queries whose handler runs only if the actor exists."""
+
+ON_MEMBERSHIP: Final = (commands.MoveMarker, commands.SetMuted)
+"""Writes of a member's own settings for a chat. They have no transaction id."""
 
 OPEN_TO_ALL: Final = (commands.Join, commands.Leave, commands.Decline)
 """Commands on a chat that do not require membership."""
@@ -93,7 +97,7 @@ def execute(state: State, progress: Progress, command: Write, scope: bytes, prop
             reply = Rejected("registration-closed", 0)
         elif is_transaction(request):
             return _execute_once(state, progress, request, scope, proposed_id)
-        elif isinstance(request, commands.MoveMarker):
+        elif isinstance(request, ON_MEMBERSHIP):
             reply = _run_unstored(state, request)
         elif _lacks_actor(state, request):
             reply = Rejected("unknown-user", 0)
@@ -164,6 +168,7 @@ HANDLERS: Final[Handlers] = {
     **accounts.HANDLERS,
     **admission.HANDLERS,
     **chats.HANDLERS,
+    **directory.HANDLERS,
     **erasure.HANDLERS,
     **plugin.HANDLERS,
     **user_views.HANDLERS,
@@ -195,11 +200,13 @@ def is_short(query: commands.Query | WithinBudget, limits: Limits = DEFAULT_LIMI
         case commands.CatchUp(cursor=cursor):
             return cursor is None  # later steps take turns with those of all other subscribers
         case _:
-            return isinstance(request, commands.FindUser | commands.MaySearch | commands.AccountQuery)
+            return isinstance(
+                request, commands.FindUser | commands.FindOwnChat | commands.MaySearch | commands.AccountQuery
+            )
 
 
-def _run_unstored(state: State, query: commands.PlainQuery | commands.MoveMarker) -> Reply:
-    """Run the handler of a request whose reply is not stored for retries: a query or ``MoveMarker``."""
+def _run_unstored(state: State, query: commands.PlainQuery | commands.MoveMarker | commands.SetMuted) -> Reply:
+    """Run the handler of a request whose reply is not stored for retries: a query or one of ``ON_MEMBERSHIP``."""
     handler = HANDLERS[type(query)]
     if not is_on_chat(query):
         return Rejected("unknown-user", state.progress.users) if _lacks_actor(state, query) else handler(state, query)
