@@ -4,13 +4,16 @@ The index only proposes candidates. It maps each word that a message has ever ha
 texts. The state decides whether a candidate still exists, has the words as last edited, and may be read. So the index
 is only appended to, and a deletion costs it nothing.
 
-*Words.* The specification defines them (``words_in``). FTS5's ``ascii`` tokenizer applies the same rules to ASCII, so
+*Words.* ``impl.chat.text`` defines them. FTS5's ``ascii`` tokenizer applies the same rules to ASCII, so
 only other texts are normalized in Python. A batch is read and inserted as JSON, because a call per row would have to
 win the GIL back from the busy node each time. Query words are quoted so that none acts as syntax.
 
 *Windows.* FTS5 intersects words until it finds a match, whatever range of ids the query has. So each message also has
 a word that names its *window* of consecutive messages, and one query covers one window. After ``search_page_time_s``
 the result carries a cursor to continue from.
+
+*Chats.* Another word names the message's chat. A search that meets many candidates which it must reject goes on in the
+user's chats only, so that a word which is frequent elsewhere does not use up the page's time.
 
 *Erasure.* The words of deleted texts stay in the file until it is replaced: FTS5 would keep them in its segments even
 if their rows were deleted. Once the oldest deletion has expired, a replacement is built in a second file while the
@@ -19,11 +22,9 @@ first serves searches. Both may be deleted while no node uses them, and are rebu
 
 from __future__ import annotations
 
-import re
 import shutil
 import sqlite3
 import time
-import unicodedata
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -34,13 +35,15 @@ import structlog
 
 from impl.chat.commands import Found, FoundMessages, Message
 from impl.chat.store.database import AUXILIARY_SUFFIXES, IN_MEMORY, Connect, make_private
+from impl.chat.text import indexed_text, terms_in
+from impl.chat.text import words_in as words_in
 from impl.runtime.limits import DEFAULT_LIMITS, Limits
 
 SUFFIX: Final = "-search"
 NEXT_SUFFIX: Final = "-search-next"
 """The index is ``chat.db-search``, next to ``chat.db``, and its replacement is built in ``chat.db-search-next``."""
 
-VERSION: Final = 3
+VERSION: Final = 4
 """``user_version`` of the file. A file with any other is rebuilt: raise it when the rules for words change."""
 
 MAX_WORDS: Final = 32
@@ -54,6 +57,15 @@ MIN_FREE_BYTES: Final = 64 * 1024 * 1024
 
 WINDOW_MARK: Final = "\u00a7"
 """Begins the word that names a window. No word of a text contains it."""
+
+CHAT_MARK: Final = "\u00b6"
+"""Begins the word that names a chat. No word of a text contains it."""
+
+MAX_MISSES: Final = 32
+"""The rejected candidates after which a search is restricted to the user's chats."""
+
+MAX_SEARCHED_CHATS: Final = 500
+"""The most chats to which a search is restricted. With more, the restriction costs more than it saves."""
 
 TABLES: Final = (
     "CREATE VIRTUAL TABLE texts USING fts5 (words, content = '', tokenize = 'ascii', detail = none, columnsize = 0)",
@@ -71,13 +83,6 @@ TABLES: Final = (
     ) STRICT
     """,
 )
-
-_ACCENTS = re.compile("[\u0300-\u036f]")
-_WITHOUT_SPACES = re.compile(
-    "([\u0e00-\u0eff\u1000-\u109f\u1780-\u17ff\u3040-\u30ff\u3400-\u4dbf\u4e00-\u9fff\uf900-\ufaff\U00020000-\U0003ffff])"
-)
-_MARK_OR_SYMBOL = re.compile(r"[^\w\x01-\x7f]")  # and NUL, at which SQLite's JSON functions end a string
-_WORD = re.compile(r"[^\x00-/:-@\[-`{-\x7f]+")  # as for FTS5: all but the ASCII characters that are not alphanumeric
 
 log = structlog.get_logger()
 
@@ -107,25 +112,6 @@ class IndexStatus(NamedTuple):
     def has_expired(self, expired_ms: int) -> bool:
         """Return whether the index holds the words of a text that was deleted before this leader timestamp."""
         return self.deleted_ms is not None and self.deleted_ms < expired_ms
-
-
-def words_in(text: str) -> frozenset[str]:
-    """Return the words of a text, normalized for comparison."""
-    return frozenset(_WORD.findall(text.lower() if text.isascii() else _normalized(text)))
-
-
-def _normalized(text: str) -> str:
-    """Return a text in which FTS5 finds the words of this one."""
-    if text.isascii():
-        return text.replace("\0", " ")
-    plain = unicodedata.normalize("NFC", _without_accents(_without_accents(text).casefold()))
-    spaced = " ".join(_WITHOUT_SPACES.split(plain))
-    distinct = _MARK_OR_SYMBOL.findall("".join(set(spaced)))  # a call per character would keep the GIL for long
-    return spaced.translate({ord(one): " " for one in distinct if unicodedata.category(one)[0] != "M"})
-
-
-def _without_accents(text: str) -> str:
-    return _ACCENTS.sub("", unicodedata.normalize("NFKD", text))
 
 
 class SearchIndex:
@@ -194,21 +180,33 @@ class SearchIndex:
         (users,) = state.execute("SELECT users FROM progress").fetchone()
         items: list[Found] = []
         words = [f'"{word}"' for word in sorted(query.words)]
-        before = query.before
+        before, misses = query.before, 0
         while first_id := _next_window(index, words, before):
-            match = " ".join([*words, f'"{WINDOW_MARK}{first_id}"'])
+            match = " AND ".join([*words, f'"{WINDOW_MARK}{first_id}"'])
             for (message_id,) in index.execute(_CANDIDATES, (match, before)):
                 found = _message(state, message_id, query)
                 items += [] if found is None else [found]
                 if len(items) == query.limit or self._timer_s() > deadline:
                     return FoundMessages(tuple(items), message_id, users)
-            if self._timer_s() > deadline:
-                return FoundMessages(tuple(items), first_id, users)
-            before = first_id
+                misses += found is None
+                if found is None and misses == MAX_MISSES and (chats := _in_chats_of(state, query.actor)):
+                    words, before = [*words, chats], message_id
+                    break
+            else:
+                if self._timer_s() > deadline:
+                    return FoundMessages(tuple(items), first_id, users)
+                before = first_id
         return FoundMessages(tuple(items), 0, users)
 
 
 _CANDIDATES: Final = "SELECT rowid FROM texts WHERE texts MATCH ? AND rowid < ? ORDER BY rowid DESC"
+
+
+def _in_chats_of(state: sqlite3.Connection, user_id: int) -> str | None:
+    """Return an FTS5 expression for the messages in a user's chats; None if there are too many chats."""
+    rows = state.execute("SELECT chat_id FROM members WHERE user_id = ? LIMIT ?", (user_id, MAX_SEARCHED_CHATS + 1))
+    chats = [f'"{CHAT_MARK}{chat_id}"' for (chat_id,) in rows] or [f'"{CHAT_MARK}"']
+    return f"({' OR '.join(chats)})" if len(chats) <= MAX_SEARCHED_CHATS else None
 
 
 def _next_window(index: sqlite3.Connection, words: list[str], before: int) -> int | None:
@@ -239,7 +237,7 @@ def _message(state: sqlite3.Connection, message_id: int, query: SearchQuery) -> 
     remark = _remark(kind, text) if edit is None else _remark("edit", edit)
     text = remark if kind == "text" else f"{text.partition(' ')[0]} {remark}"
     message = Message(seq, message_id, kind, author, txn_id, text)
-    return Found(chat_id, message) if query.words <= words_in(remark) else None
+    return Found(chat_id, message) if query.words <= terms_in(remark) else None
 
 
 def _remark(kind: str, text: str) -> str:
@@ -385,7 +383,7 @@ def _read_batch(state: sqlite3.Connection, after: int, limits: Limits) -> _Batch
                 (SELECT message_id FROM messages
                  WHERE new.kind = 'edit' AND chat_id = new.chat_id AND seq = CAST(new.text AS INTEGER)),
                 message_id
-            ))
+            )), json_group_array(chat_id)
             FROM (SELECT * FROM messages WHERE message_id > ? ORDER BY message_id LIMIT ?) AS new
             """,
             (batch.last_id, min(READ_MESSAGES, limits.search_index_batch - batch.messages)),
@@ -393,11 +391,12 @@ def _read_batch(state: sqlite3.Connection, after: int, limits: Limits) -> _Batch
         if not count:
             break
         batch.messages, batch.last_id, size_bytes = batch.messages + count, last_id, size_bytes + len(columns[1])
-        for kind, text, message_id in zip(*map(msgspec.json.decode, columns), strict=True):
+        for kind, text, message_id, chat_id in zip(*map(msgspec.json.decode, columns), strict=True):
             if kind == "text":
-                batch.texts[message_id] = _normalized(text)
+                batch.texts[message_id] = f"{CHAT_MARK}{chat_id} {indexed_text(text)}"
             elif kind in ("reply", "edit"):
-                batch.texts[message_id] = f"{batch.texts.get(message_id, '')} {_normalized(_remark(kind, text))}"
+                earlier = batch.texts.get(message_id, f"{CHAT_MARK}{chat_id}")
+                batch.texts[message_id] = f"{earlier} {indexed_text(_remark(kind, text))}"
             elif kind == "delete":
                 batch.last_deletion_id = message_id
     return batch

@@ -7,9 +7,11 @@ own messages.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import islice
 from typing import NamedTuple
 
 from impl.chat.commands import Message
+from impl.http.limits import REACTION_MAX_CHARACTERS
 
 CHANGES = ("edit", "delete", "react")
 """The kinds of messages that are displayed as part of another message."""
@@ -17,6 +19,9 @@ CHANGES = ("edit", "delete", "react")
 TEXTS = ("text", "reply")
 """The kinds of messages that users write. An empty one was deleted: erasing all of a user's texts leaves no deletion
 messages."""
+
+MAX_REACTIONS = 20
+"""The most distinct reactions that are displayed with one message."""
 
 
 class DisplayedMessage(NamedTuple):
@@ -27,7 +32,7 @@ class DisplayedMessage(NamedTuple):
     is_edited: bool = False
     is_deleted: bool = False
     reactions: tuple[tuple[str, int], ...] = ()
-    """Each reaction, and the number of users who gave it."""
+    """Each reaction, and the number of users who gave it: the first ``MAX_REACTIONS``, shortened if overlong."""
 
 
 class ChatLog:
@@ -78,11 +83,20 @@ class ChatLog:
                 text, is_edited = later.remark, True
             elif later.kind == "delete":
                 is_deleted = True
-            else:  # repeating a reaction removes it
+            elif later.remark and not self._is_deleted(later):  # repeating a reaction removes it
                 people = reactions.setdefault(later.remark, set())
                 people ^= {later.author}
                 if not people:
                     del reactions[later.remark]
         is_deleted = is_deleted or (message.kind in TEXTS and not text)
-        counted = tuple((reaction, len(people)) for reaction, people in reactions.items())
+        first = islice(reactions.items(), MAX_REACTIONS)
+        counted = tuple((_shortened(reaction), len(people)) for reaction, people in first)
         return DisplayedMessage(message, text, is_edited, is_deleted, counted)
+
+    def _is_deleted(self, reaction: Message) -> bool:
+        return reaction.seq in self._about  # nothing but a deletion can refer to a reaction
+
+
+def _shortened(reaction: str) -> str:
+    """Earlier releases accepted reactions of any length."""
+    return reaction if len(reaction) <= REACTION_MAX_CHARACTERS else reaction[: REACTION_MAX_CHARACTERS - 1] + "\u2026"

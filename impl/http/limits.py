@@ -34,6 +34,9 @@ PASSWORD_MIN_CHARACTERS = 10
 PASSWORD_MAX_CHARACTERS = 256
 """Enough for any passphrase or password manager. Passwords are never truncated."""
 
+TYPED_PASSWORD_MAX_CHARACTERS = 4 * PASSWORD_MAX_CHARACTERS
+"""The length of a password to verify. A keyboard may send one character as up to four code points."""
+
 LABEL_MAX_CHARACTERS = 100
 """The length of a session's label: the name of a device, or of a program."""
 
@@ -63,6 +66,9 @@ CHAT_NAME_MAX_CHARACTERS = 200
 
 CHAT_TOPIC_MAX_CHARACTERS = 1000
 """The length of a chat's topic: a paragraph."""
+
+REACTION_MAX_CHARACTERS = 32
+"""The length of a reaction, in Unicode code points: a short word, or an emoji, the longest of which has 10."""
 
 PAGE_MAX_ITEMS = 250
 """Messages in one page. A page is built in memory, blocks the node's other requests while it is encoded, and must

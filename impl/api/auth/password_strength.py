@@ -17,6 +17,8 @@ from functools import cache
 from math import log10
 from typing import Final, NamedTuple
 
+from impl.chat.text import normalize_password
+
 GUESSES_MIN: Final = 10**6
 """A node allows 14,400 guesses a day for one account: three nodes allow this many in three weeks."""
 
@@ -119,7 +121,7 @@ class Split(NamedTuple):
 
 def guessable_pieces(password: str, *names: str) -> tuple[str, ...]:
     """Return the pieces that make a password easy to guess, or () if it is not. ``names`` count as common words."""
-    text = password.casefold()[:CHECKED_CHARACTERS]
+    text = normalize_password(password).casefold()[:CHECKED_CHARACTERS]
     best = [Split(0.0, ())]
     for end in range(1, len(text) + 1):
         splits = []

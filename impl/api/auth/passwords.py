@@ -5,16 +5,21 @@ A hash takes about 50 ms of CPU time, so hashes run one at a time in a worker th
 threads and each could wait behind a hash.
 
 Response times must not reveal whether a user exists, so unknown users are checked against a dummy hash.
+
+A password is normalized before it is hashed (``impl.chat.text``). Earlier releases hashed it as typed, so a password
+that is not ASCII is tried in each of its forms.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from functools import cache
 from typing import Any, Final, TypeAlias, TypeVar
 
 import trio
 
+from impl.chat.text import normalize_password, password_forms
 from impl.node.environment import Environment
 from impl.node.service import NotDone
 
@@ -24,6 +29,9 @@ PARALLELISM: Final = 1
 """These parameters are OWASP's recommended minimum for argon2id. Each guess at a stolen hash costs 50 ms."""
 
 SALT_BYTES: Final = 16
+
+NORMALIZED_SINCE: Final = 6
+"""The schema version of the first release that can verify the hash of a normalized password."""
 
 MAX_WAITING: Final = 32
 """The maximum number of queued requests, which amounts to one or two seconds of work."""
@@ -35,12 +43,15 @@ T = TypeVar("T")
 class Passwords:
     """Hashes and checks the passwords of one node's clients."""
 
-    def __init__(self, environment: Environment) -> None:
+    def __init__(self, environment: Environment, is_upgraded: Callable[[], bool] = lambda: True) -> None:
+        """``is_upgraded`` tells whether all nodes of the cluster can verify a normalized password."""
+        self._is_upgraded = is_upgraded
         self._environment = environment
         self._limiter = trio.CapacityLimiter(1)
 
     async def hashed(self, password: str) -> str:
         """Return the password's argon2id hash, with its parameters and a new salt. Raises ``NotDone`` if overloaded."""
+        password = normalize_password(password) if self._is_upgraded() else password
         return await self._run(_hash, password, self._environment.entropy.randbytes(SALT_BYTES))
 
     async def is_right(self, password: str, hashed: str) -> bool:
@@ -75,9 +86,9 @@ def _hash(password: str, salt: bytes, cost: Cost) -> str:
 def _verify(password: str, hashed: str, cost: Cost) -> bool:
     from argon2.exceptions import Argon2Error, InvalidHashError
 
-    try:
-        hasher = _hasher(cost)
-        hasher.verify(hashed or _dummy_hash(hasher), password)
-    except (Argon2Error, InvalidHashError):
-        return False
-    return hashed != ""
+    hasher = _hasher(cost)
+    for form in password_forms(password):
+        with suppress(Argon2Error, InvalidHashError):
+            hasher.verify(hashed or _dummy_hash(hasher), form)
+            return hashed != ""
+    return False

@@ -11,7 +11,7 @@ from typing import TypeVar
 import msgspec
 
 from impl.api import error_mapping, schemas
-from impl.api.auth.passwords import Passwords
+from impl.api.auth.passwords import NORMALIZED_SINCE, Passwords
 from impl.api.costs import FREE, JOB_STEP, Cost
 from impl.api.quotas import Quotas, Turn
 from impl.api.rate_limiter import RateLimiter
@@ -41,10 +41,12 @@ class Context:
     environment: Environment = field(default_factory=Environment)
     account_logins: RateLimiter = field(default_factory=lambda: RateLimiter(*LOGIN_LIMIT_PER_ACCOUNT))
     address_logins: RateLimiter = field(default_factory=lambda: RateLimiter(*LOGIN_LIMIT_PER_ADDRESS))
+    supports_schema: Callable[[int], bool] = lambda _: True
+    """Tells whether every node of the cluster knows a schema version."""
 
     @cached_property
     def passwords(self) -> Passwords:
-        return Passwords(self.environment)
+        return Passwords(self.environment, lambda: self.supports_schema(NORMALIZED_SINCE))
 
     @cached_property
     def markdown_thread(self) -> RunBlocking:

@@ -9,10 +9,11 @@ from __future__ import annotations
 import re
 from typing import Annotated
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
+from impl.chat.text import clean_line, clean_paragraph, normalize_reaction
 from impl.http.header_formats import ID_MAX, TXN_ID_PATTERN
-from impl.http.limits import ADDRESS_MAX_CHARACTERS, ADDRESS_PATTERN
+from impl.http.limits import ADDRESS_MAX_CHARACTERS, ADDRESS_PATTERN, REACTION_MAX_CHARACTERS
 
 ID_PATTERN = r"^[1-9][0-9]{0,18}$"
 TXN_PATTERN = f"^{TXN_ID_PATTERN}$"
@@ -32,6 +33,37 @@ Address = Annotated[str, Field(max_length=ADDRESS_MAX_CHARACTERS, pattern=ADDRES
 NextId = Annotated[Id | None, Field(description="Send it as `after` to get the following page; null on the last page.")]
 
 _ID = re.compile(ID_PATTERN)
+
+
+def _visible(text: str) -> str:
+    if not text:
+        raise ValueError("at least one visible character is needed")
+    return text
+
+
+def _unambiguous(username: str) -> str:
+    if username.endswith((".", "-")):
+        raise ValueError("the last character must not be '.' or '-', which a mention treats as punctuation")
+    return username
+
+
+def checked_reaction(text: str) -> str:
+    """Return a normalized reaction. Raises ``ValueError`` if it is too long or invisible."""
+    text = normalize_reaction(text)
+    if len(text) > REACTION_MAX_CHARACTERS:
+        raise ValueError(f"a reaction has at most {REACTION_MAX_CHARACTERS} characters, this has {len(text):,}")
+    return _visible(text)
+
+
+# These come last in ``Annotated``, so that limits apply first.
+CLEAN_LINE = AfterValidator(clean_line)
+CLEAN_PARAGRAPH = AfterValidator(clean_paragraph)
+UNAMBIGUOUS = AfterValidator(_unambiguous)
+VISIBLE = AfterValidator(_visible)
+
+# For responses, because earlier releases stored names as they were sent.
+Line = Annotated[str, CLEAN_LINE]
+Paragraph = Annotated[str, CLEAN_PARAGRAPH]
 
 
 def parse_id(text: str) -> int | None:

@@ -229,7 +229,7 @@ class TableCache:
         if self._changes.is_enabled:
             self._changes.message(row)
         if "@" in text and kind in WITH_MENTIONS:
-            self._new_mentions.append((message_id, chat_id, seq, names_as_json(text), author))
+            self._new_mentions.append((message_id, chat_id, seq, names_as_json(kind, text), author))
 
     def add_messages(self, rows: Sequence[MessageRow]) -> None:
         """Buffer one or more messages as ``add_message`` does. All must belong to one chat whose length is cached."""

@@ -7,21 +7,22 @@ Rows are written together with their messages, because every chat list counts me
 every message 4 to 8 us, whereas Python rules out a text without ``@`` in under 0.1 us.
 
 The table ``follows`` holds the applied index up to which the mentions are current. An earlier release does not update
-it, so ``rebuild_if_stale`` rebuilds the mentions after a downgrade and upgrade.
+it, or does so without ``RULES_OFFSET``, so ``rebuild_if_stale`` rebuilds the mentions after an upgrade.
 """
 
 from __future__ import annotations
 
-import re
 import sqlite3
 from collections.abc import Iterable, Sequence
-from itertools import islice
 from typing import Any, Final
 
 import msgspec
 
-MAX_MENTIONS: Final = 50
-"""The number of mentions that count in one message."""
+from impl.chat.text import MAX_MENTIONS as MAX_MENTIONS
+from impl.chat.text import names_in as names_in
+
+RULES_OFFSET: Final = 1 << 48
+"""Is added to the index in ``follows``. Double it when ``names_in`` changes, so that the mentions are rebuilt."""
 
 WITH_MENTIONS: Final = ("text", "reply")
 """The kinds of messages that can mention users."""
@@ -47,35 +48,28 @@ INSERT_MENTIONS: Final = """
 """Inserts all mentions of one message. Each statement releases the GIL, which a busy thread may then keep for
 milliseconds, so one statement per name would stall the event loop."""
 
-MARK_MENTIONS_CURRENT: Final = "UPDATE follows SET applied_index = ?"
+MARK_MENTIONS_CURRENT: Final = f"UPDATE follows SET applied_index = ? + {RULES_OFFSET}"
 """Marks the mentions as current; part of every transaction that applies entries."""
 
-_MENTION = re.compile(r"@(?<![a-z0-9._-]@)([a-z0-9][a-z0-9._-]*)", re.ASCII | re.IGNORECASE)  # "@" first is faster
 
-
-def names_in(text: str) -> Iterable[str]:
-    """Return the distinct usernames that a text mentions. Trailing dots and dashes count as punctuation."""
-    return islice(dict.fromkeys(match[1].rstrip("._-").lower() for match in _MENTION.finditer(text)), MAX_MENTIONS)
-
-
-def names_as_json(text: str) -> str:
-    """Return ``names_in`` as a JSON array."""
-    return msgspec.json.encode([*names_in(text)]).decode()
+def names_as_json(kind: str, text: str) -> str:
+    """Return the names that a stored message mentions, as a JSON array."""
+    return msgspec.json.encode(names_in(text if kind == "text" else text.partition(" ")[2])).decode()
 
 
 def remove(connection: sqlite3.Connection, selection: str, values: Sequence[int]) -> None:
     """Delete the mentions in the messages that the SQL after ``FROM messages`` selects. Call it before erasing them."""
-    texts = connection.execute(f"SELECT message_id, text FROM messages {selection} AND instr(text, '@')", values)
+    texts = connection.execute(f"SELECT message_id, kind, text FROM messages {selection} AND instr(text, '@')", values)
     connection.executemany(
         "DELETE FROM mentions WHERE username IN (SELECT value FROM json_each(?)) AND message_id = ?",
-        ((names_as_json(text), message_id) for message_id, text in texts),
+        ((names_as_json(kind, text), message_id) for message_id, kind, text in texts if kind in WITH_MENTIONS),
     )
 
 
 def rebuild_if_stale(connection: sqlite3.Connection) -> None:
     """Rebuild the mentions from all messages if they are out of date, in the caller's transaction."""
     (index,) = connection.execute("SELECT applied_index FROM progress").fetchone()
-    if connection.execute("SELECT applied_index FROM follows").fetchall() == [(index,)]:
+    if connection.execute("SELECT applied_index FROM follows").fetchall() == [(index + RULES_OFFSET,)]:
         return
     connection.execute("DELETE FROM mentions")
     columns = "message_id, chat_id, seq, kind, author, txn_id, text"
@@ -86,7 +80,7 @@ def rebuild_if_stale(connection: sqlite3.Connection) -> None:
 def add(connection: sqlite3.Connection, messages: Iterable[tuple[Any, ...]]) -> None:
     """Record the mentions in these rows of the table ``messages``."""
     found = (
-        (message_id, chat_id, seq, names_as_json(text), author)
+        (message_id, chat_id, seq, names_as_json(kind, text), author)
         for message_id, chat_id, seq, kind, author, _, text in messages
         if "@" in text and kind in WITH_MENTIONS
     )
@@ -96,4 +90,4 @@ def add(connection: sqlite3.Connection, messages: Iterable[tuple[Any, ...]]) -> 
 def mark_current(connection: sqlite3.Connection, index: int) -> None:
     """Record that the mentions are complete up to this applied index."""
     connection.execute("DELETE FROM follows")
-    connection.execute("INSERT INTO follows VALUES (?)", (index,))
+    connection.execute("INSERT INTO follows VALUES (?)", (index + RULES_OFFSET,))

@@ -1,5 +1,6 @@
 """The search index: the work of its steps, its words, and what happens when it fails."""
 
+import itertools
 import shutil
 import sqlite3
 import sys
@@ -107,7 +108,21 @@ def test_a_page_reads_one_window_of_words_that_never_meet(indexed):
     both.index._timer_s = iter(range(9)).__next__
     page, _ = both.step(SearchQuery(USER, words_in("odd even"), 91, 9))
     assert (page.items, page.next) == ((), 81)
-    assert sum('"even" "odd" "\u00a781"' in statement for statement in statements) == 1
+    assert sum('"even" AND "odd" AND "\u00a781"' in statement for statement in statements) == 1
+
+
+@pytest.mark.parametrize("chats", [1, search_index.MAX_SEARCHED_CHATS])
+def test_a_word_that_is_frequent_in_other_chats_does_not_use_up_the_page(indexed, chats):
+    both = indexed(["tea"] * 1000, search_index_batch=100, search_window_messages=100, search_page_time_s=99)
+    both.write("UPDATE messages SET chat_id = 9999 WHERE message_id NOT IN (1, 500, 967, 968, 990)")
+    both.write(f"INSERT INTO members (chat_id, user_id) SELECT seq + 1, {USER} FROM messages WHERE seq < {chats}")
+    both.index._timer_s = itertools.count().__next__  # a page has time for 99 candidates
+    assert both.search("tea") == [990, 968, 967, 500, 1]
+
+
+def test_words_are_found_without_their_particles_and_strokes(indexed):
+    both = indexed(["서울에서", "울산에서", "Łódź"])
+    assert (both.search("서울"), both.search("lodz")) == ([1], [3])
 
 
 def test_a_batch_is_bounded_in_bytes_and_takes_few_calls(indexed):

@@ -4,7 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.chat.commands import Message
-from impl.client.message_view import ChatLog
+from impl.client.message_view import MAX_REACTIONS, ChatLog
 
 ANN, BOB = 1, 2
 LOG = [
@@ -55,3 +55,12 @@ def test_a_gap_is_noticed():
     assert not log.add(LOG[6:])
     assert not log.add(LOG[:2])
     assert (log.first, log.last) == (4, 5)
+
+
+def test_reactions_are_bounded_and_deleted_ones_are_not_shown():
+    remarks = ["deleted", "", "x" * 4000, *map(str, range(100))]
+    reactions = [Message(seq, 100 + seq, "react", BOB, "t", f"2 {text}") for seq, text in enumerate(remarks, 3)]
+    log = ChatLog()
+    log.add([*LOG[:2], *reactions, Message(len(reactions) + 3, 999, "delete", ANN, "t", "3 ")])
+    shown = [reaction for reaction, _ in log.get(2).reactions]
+    assert shown == ["x" * 31 + "\u2026", *map(str, range(MAX_REACTIONS - 1))]

@@ -1,0 +1,156 @@
+"""The rules for each kind of text, by example and as properties."""
+
+import hashlib
+import re
+import sys
+import unicodedata
+
+import pytest
+from hypothesis import example, given
+from hypothesis import strategies as st
+
+from impl.chat import text as rules
+from impl.chat.tests import texts
+from impl.chat.text import clean_line, clean_paragraph, names_in, normalize_reaction, terms_in, words_in
+from impl.chat.unicode_14 import WORD_CHARACTERS
+from impl.http.limits import REACTION_MAX_CHARACTERS
+
+FORMS = ("NFC", "NFD", "NFKC", "NFKD")
+forms = st.sampled_from(FORMS)
+
+SCOTLAND = "\U0001f3f4\U000e0067\U000e0062\U000e0073\U000e0063\U000e0074\U000e007f"
+KISS = "\U0001f469\U0001f3fd\u200d\u2764\ufe0f\u200d\U0001f48b\u200d\U0001f468\U0001f3ff"
+EMOJI = (SCOTLAND, KISS, "1\ufe0f\u20e3", "\u00a9\ufe0f", "\u2139\ufe0f", "\U0001f3f3\ufe0f\u200d\u26a7\ufe0f")
+
+
+@pytest.mark.parametrize(
+    ("text", "names"),
+    [
+        ("@ann", "ann"),
+        ("Ask @Ann, or @bob.c-d_e...", "ann bob.c-d_e bob.c-d_e..."),
+        ("@ann_ hello", "ann_"),
+        ("@ann's **@bob** @cy/@di @@ed", "ann bob cy di ed"),
+        ("你好@ann再见 @bob님 \u05dc@cy", "ann bob cy"),
+        ("@année @anne\u0301e @ann\u0430 @ann\u00adika", ""),
+        ("ann@bob.example josé@ann @ann@bob.example @ @. @-x \\@ann", ""),
+        ("https://example.org/@ann/clip example.org/@ann http://x/?to=@ann [a](/@ann) www.x.org?@ann", ""),
+        ("https://example.org @ann https://example.org\uff0c@bob [@cy](https://example.org)", "ann bob cy"),
+        ("`@ann` ``a ` @ann`` `a\n@ann` @bob", "bob"),
+        ("` @ann\n\n` @bob\n\n\\` @cy `", "ann bob cy"),
+        ("```py\r\n@ann\r\n\r\n@ann\r\n```\r\n@bob\n~~~~\n~~~\n@ann", "bob"),
+        ("> ```\n> @ann\n\n@bob", "bob"),
+        ("- ```\n  @ann\n  ```\n- @bob", "bob"),
+        ("    @ann\na\n    @bob\nb\n\n\t@ann\n- a\n\n    @cy", "bob cy"),
+    ],
+)
+def test_mentions(text, names):
+    assert names_in(text) == names.split()
+
+
+@texts.SEEDED
+@given(st.text("aw1._-", max_size=9).map("n{}".format), st.sampled_from(["", " a", ",", "?", ")", "님"]))
+def test_every_username_can_be_mentioned_and_no_shorter_one_is(name, rest):
+    assert set(names_in(f"hi @{name.upper()}{rest}")) == {name, name.rstrip(".-")}
+
+
+@pytest.mark.parametrize(
+    ("query", "text"),
+    [
+        ("outage", "\u26a0\ufe0foutage"),
+        ("info first", "\u2139\ufe0finfo 1\ufe0f\u20e3first"),
+        ("widget tm", "Widget\u2122"),
+        ("lodz tromso da nang aero strasse isik", "Łódź Tromsø Đà Nẵng Ærø Straße I\u015f\u0131k"),
+        ("Łódź", "lodz"),
+        ("cooperate", "co\u00adoper\u200fate"),
+        ("서울 api 좋아", "서울에서 API를 좋아ㅋㅋ"),
+        ("東京", "東京で"),
+        ("人", "\u2f08"),
+        ("كتاب احمد 12", "وَالْكِتَابُ لأحمد \u0661\u0662"),
+        ("ירושלים ספר", "ובִירוּשָׁלַיִם בית\u05beספר"),
+        ("м'ясо", "м\u02bcясо"),
+    ],
+)
+def test_a_query_finds(query, text):
+    assert words_in(query)
+    assert words_in(query) <= terms_in(text)
+
+
+@pytest.mark.parametrize(("query", "text"), [("서울", "울산에서"), ("tea", "téam"), ("か", "が"), ("कम", "काम")])
+def test_a_query_does_not_find(query, text):
+    assert not words_in(query) <= terms_in(text)
+
+
+@texts.SEEDED
+@given(texts.unicode)
+def test_a_text_is_found_by_itself_and_by_each_of_its_words(text):
+    assert words_in(text) <= terms_in(text)
+    assert all(words_in(word) == {word} for word in words_in(text))
+
+
+@pytest.mark.parametrize(
+    ("text", "cleaned"),
+    [
+        ("Maria \u202e", "Maria "),
+        ("\u2067Ma\u200bri\u200da\x9b\u3164\ufeff\U000e0041\u2069", "Maria"),
+        ("a\r\nb\u2028c", "a b c"),
+        ("\u200d\ufe0f", ""),
+        *((kept, kept) for kept in (*EMOJI, "می\u200cخواهم", "ශ්\u200dරී", "葛\U000e0100", "Jose\u0301")),
+    ],
+)
+def test_names(text, cleaned):
+    assert clean_line(text) == cleaned
+
+
+@texts.SEEDED
+@given(texts.unicode)
+@example("a\u0301\u200c")
+def test_cleaning_is_idempotent_and_leaves_no_controls(text):
+    for clean in (clean_line, clean_paragraph, normalize_reaction):
+        assert clean(clean(text)) == clean(text)
+    assert not re.search("[\0-\x1f\x7f-\x9f\u061c\u200b\u200e\u200f\u2028-\u202e\u2060-\u206f]", clean_line(text))
+
+
+@pytest.mark.parametrize("emoji", EMOJI)
+def test_any_emoji_is_a_reaction(emoji):
+    assert normalize_reaction(emoji) == emoji
+    assert len(emoji) <= REACTION_MAX_CHARACTERS
+
+
+@texts.SEEDED
+@given(texts.unicode, forms, forms)
+def test_a_password_matches_in_any_form(password, chosen, typed):
+    chosen_as, typed_as = rules.normalize(chosen, password), rules.normalize(typed, password)
+    assert rules.password_forms(typed_as)[0] == rules.normalize_password(chosen_as)
+    assert password in rules.password_forms(password)  # as an earlier release hashed it
+    assert rules.normalize("NFD", password) in rules.password_forms(rules.normalize("NFC", password))
+
+
+def every_character():
+    planes = (*range(0xD800), *range(0xE000, 0x40000), *range(0xE0000, 0xE1000), sys.maxunicode)
+    return [*map(chr, planes)]
+
+
+@pytest.mark.long
+def test_the_table_has_what_it_describes():
+    """Exactly on Unicode 14.0; a later version has more."""
+    characters = every_character()
+    listed = set(re.findall(f"[{WORD_CHARACTERS}]", "".join(characters)))
+    described = {c for c in characters if unicodedata.category(c)[0] in "LNM" or unicodedata.normalize("NFKD", c) != c}
+    assert listed == described if unicodedata.unidata_version == "14.0.0" else listed < described
+    decomposed = unicodedata.normalize("NFD", " ".join(sorted(listed)))
+    assert rules.normalize("NFC", decomposed) == unicodedata.normalize("NFC", decomposed)
+
+
+def test_every_python_gives_the_same_results():
+    """The digest was recorded on Unicode 14.0. ``make test-newest-python`` checks it on the latest tables.
+
+    If a rule changes, raise ``search_index.VERSION`` or ``mentions.RULES_OFFSET``, and record the digest again."""
+    sample = [c for c in every_character() if not ("\u3400" < c < "\u9ff0" or (ord(c) % 16 and c > "\U00020000"))]
+    text = "\u0301a".join(sample)
+    results = [
+        rules.indexed_text(text),
+        rules.normalize_password(text),
+        normalize_reaction(text),
+        " ".join(str(len(names_in(f"@a{c}"))) for c in sample[::7]),
+    ]
+    assert hashlib.sha256("".join(results).encode()).hexdigest()[:16] == "1666053d87c4d292"

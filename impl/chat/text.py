@@ -1,0 +1,207 @@
+"""How each kind of user text is normalized and compared. ``docs/text.md`` states the rules.
+
+Replicas may run Pythons with different Unicode tables. So characters are classified only by fixed ranges, never by
+``\\w``, ``isalpha`` or the like, and only those of ``unicode_14`` are normalized or case-folded.
+"""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from functools import cache
+from itertools import islice
+from typing import Final, Literal, TypeAlias
+
+from impl.chat.unicode_14 import WORD_CHARACTERS
+
+# --- normalization forms and passwords --------------------------------------------------------------------------
+
+Form: TypeAlias = Literal["NFC", "NFD", "NFKC", "NFKD"]
+
+_COMPOSING_SYMBOLS: Final = "<=>\u2190-\u22ff"  # with U+0338 they form symbols such as "not equal"
+
+
+@cache
+def _stable_runs() -> re.Pattern[str]:
+    return re.compile(f"[{WORD_CHARACTERS}{_COMPOSING_SYMBOLS}]+")  # takes 10 ms, and ASCII does not need it
+
+
+def normalize(form: Form, text: str) -> str:
+    """Normalize a text as Unicode 14.0 does, which leaves later characters alone."""
+    return text if text.isascii() else _stable_runs().sub(lambda run: unicodedata.normalize(form, run[0]), text)
+
+
+def normalize_password(password: str) -> str:
+    """Return the form of a password that is hashed."""
+    return normalize("NFKC", password)
+
+
+def password_forms(password: str) -> list[str]:
+    """Return the distinct forms in which a password may have been hashed. Earlier releases hashed it as typed."""
+    others = (normalize(form, password) for form in ("NFC", "NFD", "NFKD"))
+    return list(dict.fromkeys((normalize_password(password), password, *others)))
+
+
+# --- names, topics, labels and reactions ------------------------------------------------------------------------
+
+_BIDI_CONTROLS: Final = "\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069"
+_INVISIBLE: Final = (
+    "\u00ad\u034f\u115f\u1160\u17b4\u17b5\u2060-\u2065\u206a-\u206f\u3164\ufeff\uffa0\ufff0-\ufffb"
+    "\U0001bca0-\U0001bca3\U0001d173-\U0001d17a\U000e0000-\U000e00ff\U000e01f0-\U000e0fff"
+)
+_VARIATION_SELECTORS: Final = "\u180b-\u180f\ufe00-\ufe0f\U000e0100-\U000e01ef"
+_JOINERS: Final = f"\u200c\u200d{_VARIATION_SELECTORS}"
+_REGIONAL_FLAG: Final = "\U0001f3f4[\U000e0030-\U000e0039\U000e0061-\U000e007a]{3,7}\U000e007f"  # such as Scotland's
+
+_HIDDEN = re.compile(f"({_REGIONAL_FLAG})|[\0-\x08\x0e-\x1f\x7f-\x84\x86-\x9f\u200b\u2800{_BIDI_CONTROLS}{_INVISIBLE}]")
+# Joiners shape emoji and many scripts. Latin letters need none, and nothing needs more than two in a row.
+_IDLE_JOINERS = re.compile(
+    f"(?<![^\0-\u00a8\u00af-\u024f])(?!\ufe0f\u20e3)[{_JOINERS}]+|([{_JOINERS}]{{2}})[{_JOINERS}]+"
+)
+_LINE_BREAKS = re.compile("[\t-\r\x85\u2028\u2029]+")
+
+
+def clean_paragraph(text: str) -> str:
+    """Remove the control characters, bidi controls and invisible characters, except for tabs and line breaks."""
+    return _IDLE_JOINERS.sub(r"\1", _HIDDEN.sub(r"\1", text))
+
+
+def clean_line(text: str) -> str:
+    """Like ``clean_paragraph``, but also replace tabs and line breaks with a space."""
+    return text if text.isascii() and text.isprintable() else clean_paragraph(_LINE_BREAKS.sub(" ", text))
+
+
+def normalize_reaction(text: str) -> str:
+    """Return the form in which reactions are compared."""
+    return clean_line(normalize("NFC", clean_line(text))).strip(" ")  # composing can leave a joiner after Latin
+
+
+CLEANERS: Final = {"create": clean_line, "name": clean_line, "topic": clean_paragraph, "react": normalize_reaction}
+"""The rule for the text of each kind of message that has one. Texts, replies and edits stay as they were sent."""
+
+# --- mentions ---------------------------------------------------------------------------------------------------
+
+MAX_MENTIONS: Final = 50
+"""The number of mentions that count in one message."""
+
+_ALPHABETIC: Final = (
+    "a-zA-Z0-9\u00aa\u00ad\u00b5\u00ba\u00c0-\u00d6\u00d8-\u00f6\u00f8-\u02af\u0300-\u037d\u0386\u0388-\u0556"
+    "\u0560-\u0588\u10a0-\u10ff\u1ab0-\u1aff\u1d00-\u1fff\u2c60-\u2c7f\ua720-\ua7ff\ufb00-\ufb06\uff21-\uff3a"
+    "\uff41-\uff5a"
+)
+"""Latin, Greek, Cyrillic, Armenian and Georgian. Other scripts attach particles to a name, or use no spaces."""
+
+_LIST_MARKER: Final = r"(?:[-+*]|[0-9]{1,9}[.)])[ \t]"
+_INDENTED: Final = r"(?:(?:[ ]{4}|\t)[^\n]*\n*)+"
+_CODE_BLOCK = re.compile(
+    rf"""
+    (?<![^\n]) (?:
+        \A\n* {_INDENTED}
+        # A fence ends at one that is at least as long, or with the quote or text that contains it.
+      | [ \t]* (?P<quote>>[ \t>]*)? (?:{_LIST_MARKER}[ \t]*)? (?P<fence>`{{3,}}(?![^`\n]*`)|~{{3,}}) [^\n]*
+        (?: \n (?(quote)(?=[ \t]*>)) (?![ \t>]*(?P=fence)[`~]*[ \t]*(?![^\n])) [^\n]* )*
+        (?: \n (?(quote)(?=[ \t]*>)) [^\n]* )?
+        # Indented lines are code unless they continue a paragraph or a list.
+      | (?![ \t]|{_LIST_MARKER}) (?P<before>[^\n]+) \n\n+ {_INDENTED}
+    )
+    """,
+    re.VERBOSE,
+)
+_INLINE = re.compile(
+    rf"""
+    (?=[\\`:.\]@w]) (?:  # skips other characters quickly
+        \\ (?:`+|[\\@])
+        # A code span ends within its paragraph. The limit on its delimiter keeps the scan linear.
+      | (?P<ticks>`{{1,4}})(?!`) (?: [^\n] | \n(?![ \t>]*(?:\n|{_LIST_MARKER})) )*? (?<!`)(?P=ticks)(?!`)
+      | `+
+      | \]\( [^ \t\n()\]]* \)
+      | (?: :// | (?<![{_ALPHABETIC}])www\. | \.[a-zA-Z]{{2,24}}(?::[0-9]{{1,5}})?/ )
+        [^\x00- <>`\u00a0\u3000-\u3002\uff01-\uff0f\uff1a-\uff1f]*
+      | (?<![{_ALPHABETIC}._-]) @ (?P<name>[a-zA-Z0-9][a-zA-Z0-9._-]*) (?![{_ALPHABETIC}._@-])
+    )
+    """,
+    re.VERBOSE,
+)
+
+
+def names_in(text: str) -> list[str]:
+    """Return the distinct usernames that a Markdown text mentions. Trailing dots and dashes are punctuation, but an
+    account of an earlier release may end in them, so such a name counts both with and without them."""
+    prose = _CODE_BLOCK.sub("\\g<before>\n\n", text.replace("\r\n", "\n"))
+    written = dict.fromkeys(name.lower() for _, name in _INLINE.findall(prose) if name)
+    return list(dict.fromkeys(form for name in islice(written, MAX_MENTIONS) for form in (name.rstrip(".-"), name)))
+
+
+# --- search terms -----------------------------------------------------------------------------------------------
+
+MAX_KOREAN_STEM: Final = 12
+"""The most syllables at the beginning of a Korean word by which it is found."""
+
+_IGNORED = re.compile(f"(?![\ufe0e\ufe0f])[\u200d{_BIDI_CONTROLS}{_INVISIBLE}{_VARIATION_SELECTORS}]")
+# Emoji, and signs such as "trade mark", that decompose into letters or digits but are no part of the next word.
+_SIGNS = re.compile(
+    "([\u00bc-\u00be\u20a8\u2100\u2101\u2103\u2105\u2106\u2109\u2116\u2120-\u2122\u2139\u213b\u2150-\u215f\u2460-\u249b"
+    "\u3200-\u33ff\U0001f14a-\U0001f14f\U0001f16a-\U0001f16c\U0001f190]|.(?=\ufe0f))"
+)
+_ACCENTS = re.compile(
+    "[\u0300-\u036f\u0483-\u0489\u1ab0-\u1aff\u1dc0-\u1dff\ufe20-\ufe2f"
+    "\u0591-\u05bd\u05bf\u05c1\u05c2\u05c4\u05c5\u05c7"  # Hebrew
+    "\u0610-\u061a\u0640\u064b-\u065f\u0670\u06d6-\u06ed\u0730-\u074a]"  # Arabic and Syriac
+)
+_PLAIN_LETTERS: Final = str.maketrans(
+    dict(zip("łøđðħıŧŋƀǥɨʉɓɗƙƴəǝɛɔ", "loddhitnbgiubdkyeeeo", strict=True))
+    | {"æ": "ae", "œ": "oe", "þ": "th"}
+    | dict(zip("\u0671\u0649\u06cc\u06a9\u0629", "\u0627\u064a\u064a\u0643\u0647", strict=True))  # Arabic variants
+    | {chr(zero + digit): str(digit) for zero in (0x660, 0x6F0, 0x966, 0x9E6) for digit in range(10)}
+    | dict.fromkeys("\u02b9\u02bb\u02bc\ufe0e\ufe0f" + "".join(map(chr, range(0x20D0, 0x20F1))), " ")  # as punctuation
+)
+_KOREAN, _HEBREW, _ARABIC = "[\uac00-\ud7a3]", "[\u05d0-\u05ea]", "[\u0620-\u064a\u066e-\u06d5]"
+_OWN_WORD = re.compile(
+    "([\u0e00-\u0eff\u1000-\u109f\u1780-\u17ff\u1950-\u19df\u1a20-\u1aaf\u1b00-\u1b7f\u3005-\u3007\u3040-\u312f"
+    "\u31f0-\u31ff\u3400-\u4dbf\u4e00-\u9fff\ua000-\ua48f\ua980-\ua9df\uf900-\ufaff\U00020000-\U0003ffff]"
+    f"|{_KOREAN}+|{_HEBREW}+|{_ARABIC}+)"
+)
+_KOREAN_WORD = re.compile(f"{_KOREAN}{{2,}}")
+# The conjunction, preposition and article with which a Hebrew or an Arabic word may begin, and the rest of it.
+_PREFIXED_WORD = re.compile(
+    "(?<![^ ])(?=[\u05d1-\u0648])(\u05d5?\u05db?\u05e9?[\u05d1\u05db\u05dc\u05de]?\u05d4?"
+    f"[\u0648\u0641]?(?:\u0644\u0644|[\u0628\u0643\u0644]?(?:\u0627\u0644)?))({_HEBREW}+|{_ARABIC}*)"
+)
+_WORD = re.compile(r"[^\x00-/:-@\[-`{-\x7f]+")  # as for FTS5: all but the ASCII characters that are not alphanumeric
+
+
+@cache
+def _separators() -> re.Pattern[str]:
+    return re.compile(f"[^\x01-\x7f{WORD_CHARACTERS}]+")  # and NUL, at which SQLite's JSON functions end a string
+
+
+def words_in(text: str) -> frozenset[str]:
+    """Return the words of a search query."""
+    return frozenset(_WORD.findall(text.lower() if text.isascii() else _folded(text)))
+
+
+def terms_in(text: str) -> frozenset[str]:
+    """Return the query words that find a message: its words, also without their particles."""
+    return frozenset(_WORD.findall(text.lower() if text.isascii() else indexed_text(text)))
+
+
+def indexed_text(text: str) -> str:
+    """Return a text in which FTS5's ``ascii`` tokenizer finds the terms of this one."""
+    if text.isascii():
+        return text.replace("\0", " ")
+    folded = _folded(text)
+    stems = {
+        word[:end] for word in _KOREAN_WORD.findall(folded) for end in range(1, min(len(word), MAX_KOREAN_STEM + 1))
+    }
+    for prefix, rest in set(_PREFIXED_WORD.findall(folded)):
+        stems.update(prefix[begin:] + rest for begin in range(1, min(len(prefix), len(prefix + rest) - 2) + 1))
+    return " ".join([folded, *sorted(stems)])
+
+
+def _folded(text: str) -> str:
+    """Return a text's words, with ASCII separators. A call per character would keep the GIL for long."""
+    separators = _separators()
+    known = separators.sub(" ", " ".join(_SIGNS.split(_IGNORED.sub("", text))))
+    plain = _ACCENTS.sub("", unicodedata.normalize("NFKD", known)).casefold()
+    plain = _ACCENTS.sub("", unicodedata.normalize("NFKD", plain)).translate(_PLAIN_LETTERS)
+    return " ".join(_OWN_WORD.split(unicodedata.normalize("NFC", separators.sub(" ", plain))))

@@ -1,0 +1,32 @@
+"""The implementation finds the words and the mentions that the specification defines."""
+
+import unicodedata
+
+import pytest
+from hypothesis import given
+
+from impl.chat import text as rules
+from impl.chat import unicode_14
+from impl.chat.tests import texts
+from impl.chat.tests.test_text import every_character
+from spec.chat import mentions, search
+
+
+@texts.SEEDED
+@given(texts.unicode)
+def test_words(text):
+    assert (rules.words_in(text), rules.terms_in(text)) == (search.words_in(text), search.terms_in(text))
+
+
+@pytest.mark.long
+def test_every_character_is_treated_alike():
+    assert unicode_14.WORD_CHARACTERS == search.WORD_CHARACTERS
+    scripts = (c for c in every_character() if c < "\u3400" or "\ua000" <= c < "\uac10" or "\ud7a0" < c < "\U00020000")
+    text = " ".join(f"{ord(c):x}{c}z" for c in scripts if unicodedata.category(c) not in ("Cn", "Co"))
+    assert rules.terms_in(text) == search.terms_in(text)
+
+
+@texts.SEEDED
+@given(texts.markdown)
+def test_mentions(text):
+    assert tuple(rules.names_in(text)) == mentions.names_in(text)

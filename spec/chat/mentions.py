@@ -1,0 +1,56 @@
+"""Specification of the names that a text mentions.
+
+A mention is ``@`` and a whole username, in any case. It is not part of a word, an email address, a URL or Markdown
+code, and not escaped with a backslash. Letters of scripts that attach particles or use no spaces may touch it.
+"""
+
+from __future__ import annotations
+
+import re
+
+MAX_MENTIONS = 50
+"""Maximum names that a message can mention; further ones are ignored."""
+
+LETTER = (
+    "[a-zA-Z0-9\u00aa\u00ad\u00b5\u00ba\u00c0-\u00d6\u00d8-\u00f6\u00f8-\u02af\u0300-\u037d\u0386\u0388-\u0556"
+    "\u0560-\u0588\u10a0-\u10ff\u1ab0-\u1aff\u1d00-\u1fff\u2c60-\u2c7f\ua720-\ua7ff\ufb00-\ufb06\uff21-\uff3a"
+    "\uff41-\uff5a]"
+)
+"""A digit, or a letter or accent of the Latin, Greek, Cyrillic, Armenian or Georgian script."""
+
+LIST_MARKER = r"(?:[-+*]|[0-9]{1,9}[.)])[ \t]"
+FENCE = re.compile(rf"[ \t]*(?P<quote>>[ \t>]*)?(?:{LIST_MARKER}[ \t]*)?(?P<fence>`{{3,}}(?=[^`]*$)|~{{3,}})")
+
+ESCAPE = r"\\(?:`+|[\\@])"
+CODE_SPAN = rf"(?P<ticks>`{{1,4}})(?!`)(?:[^\n]|\n(?![ \t>]*(?:\n|{LIST_MARKER})))*?(?<!`)(?P=ticks)(?!`)|`+"
+LINK_TARGET = r"\]\([^ \t\n()\]]*\)"
+URL_START = rf"://|(?<!{LETTER})www\.|\.[a-zA-Z]{{2,24}}(?::[0-9]{{1,5}})?/"
+URL = f"(?:{URL_START})[^\0- <>`\u00a0\u3000-\u3002\uff01-\uff0f\uff1a-\uff1f]*"
+MENTION = f"(?<!{LETTER}|[._-])@(?P<name>[a-zA-Z0-9][a-zA-Z0-9._-]*)(?!{LETTER}|[._@-])"
+TOKEN = re.compile("|".join((ESCAPE, CODE_SPAN, LINK_TARGET, URL, MENTION)))
+
+
+def names_in(text: str) -> tuple[str, ...]:
+    """Return the names that a text mentions. Trailing dots and dashes are punctuation, but an account of an earlier
+    release may end in them, so such a name counts both with and without them."""
+    tokens = TOKEN.finditer(without_code_blocks(text))
+    written = tuple(dict.fromkeys(token["name"].lower() for token in tokens if token["name"]))[:MAX_MENTIONS]
+    return tuple(dict.fromkeys(form for name in written for form in (name.rstrip(".-"), name)))
+
+
+def without_code_blocks(text: str) -> str:
+    """Return the text with empty lines in place of its fenced and indented code blocks."""
+    kept: list[str] = []
+    opening, may_indent, is_in_list = None, True, False
+    for line in text.replace("\r\n", "\n").split("\n"):
+        if opening and (not opening["quote"] or re.match(r"[ \t]*>", line)):
+            opening = None if re.fullmatch(rf"[ \t>]*{opening['fence']}[`~]*[ \t]*", line) else opening
+            line = ""
+        elif not line or (may_indent and line.startswith(("    ", "\t"))):
+            opening, may_indent, line = None, not is_in_list, ""
+        elif opening := FENCE.match(line):
+            may_indent, is_in_list, line = False, True, ""  # as far as is known
+        else:
+            may_indent, is_in_list = False, bool(re.match(rf"[ \t]|{LIST_MARKER}", line))
+        kept.append(line)
+    return "\n".join(kept)
