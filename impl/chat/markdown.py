@@ -56,7 +56,8 @@ class _TooComplex(Exception):
 
 def parse(text: str) -> tuple[list[MarkdownNode], int]:
     """Return a text's blocks, and the number of steps that parsing took. Call it on a worker thread."""
-    environment = {"steps": 0}
+    # The parser reads a run of delimiters or of empty list items in one step, but then handles each by itself.
+    environment = {"steps": min(2 * sum(map(text.count, "*_~\n\r")), MAX_STEPS)}
     try:
         blocks = _blocks(_parser().parse(text, environment), re.split(r"\r\n?|\n", text))
     except _TooComplex:

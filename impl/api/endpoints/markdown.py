@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Annotated, Final
 
 import msgspec
@@ -19,6 +20,9 @@ from impl.node.service import NotDone
 
 STEPS_PER_UNIT: Final = 2
 """The parser's steps that cost one unit. At the default rate limit, a client gets about a tenth of a core."""
+
+STEPS_PER_CALL: Final = 2000
+"""The steps after which a request lets others use the thread. A page of ordinary messages takes fewer."""
 
 
 class MarkdownTexts(Body):
@@ -47,15 +51,21 @@ class MarkdownEndpoints(EndpointGroup):
         """Parse message texts as Markdown. Nothing is stored."""
         with trio.move_on_after(self._request_timeout_s):
             await self._run(commands.MaySearch(actor))  # rejects unknown users and ended sessions
-            trees = []
-            for text in body.texts:  # one at a time, so that requests take turns on the thread
-                tree, steps = await self._context.markdown_thread(_encoded_tree, text)
-                self._turn.charge(1 + steps // STEPS_PER_UNIT)
-                trees.append(tree)
+            trees: list[bytes] = []
+            while len(trees) < len(body.texts):
+                parsed, steps = await self._context.markdown_thread(_parse_some, body.texts[len(trees) :])
+                self._turn.charge(len(parsed) + steps // STEPS_PER_UNIT)
+                trees += parsed
             return b'{"items":[%b]}' % b",".join(trees)
         raise NotDone("overloaded", "parsing took too long; send fewer texts at once")
 
 
-def _encoded_tree(text: str) -> tuple[bytes, int]:
-    blocks, steps = markdown.parse(text)
-    return msgspec.json.encode(blocks), steps
+def _parse_some(texts: Sequence[str]) -> tuple[list[bytes], int]:
+    """Parse texts until ``STEPS_PER_CALL`` are spent. Return their encoded trees and the steps."""
+    trees, spent = [], 0
+    for text in texts:
+        blocks, steps = markdown.parse(text)
+        trees.append(msgspec.json.encode(blocks))
+        if (spent := spent + steps) >= STEPS_PER_CALL:
+            break
+    return trees, spent

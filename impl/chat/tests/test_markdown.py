@@ -71,13 +71,19 @@ def test_what_stays_text(text):
     assert outline_of(text) == f"{{p|{text}}}"
 
 
-@pytest.mark.parametrize("unit", ["[", "[*", "[a](", "[[a]", "[`", "*_", "- a\n", "> > > a\nb\n", "<a:"])
-def test_the_work_for_a_text_is_bounded_and_releases_the_gil(unit, monkeypatch):
-    pauses = []
-    monkeypatch.setattr(markdown.time, "sleep", pauses.append)
+@pytest.mark.parametrize("unit", ["[a](", "[[a]", "[`", "*_", "*", "-\n", "- a\n", "> > > a\nb\n", "<a:"])
+def test_the_steps_for_a_costly_text_are_counted_and_bounded(unit):
     _, steps = parse(unit * (4000 // len(unit)))
-    assert 0 < steps <= markdown.MAX_STEPS + 1
-    assert len(pauses) == steps // markdown.STEPS_PER_YIELD
+    assert steps <= markdown.MAX_STEPS + 1
+    assert steps >= 2000 or "[" in unit, "unclosed brackets end at the limit on nesting"
+
+
+def test_the_parser_releases_the_gil(monkeypatch):
+    pauses = []
+    parse("")
+    monkeypatch.setattr(markdown.time, "sleep", pauses.append)
+    _, steps = parse("!" * 1000)
+    assert len(pauses) == steps // markdown.STEPS_PER_YIELD > 0
 
 
 def test_a_long_formatted_message_is_within_the_limit():
