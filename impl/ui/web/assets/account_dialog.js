@@ -1,42 +1,52 @@
-// The dialog for closing an account.
+// The settings dialog. Each page is an async function that returns its elements, and is loaded anew whenever it is shown.
 
+import { administrationPage, hasAdministrationPage } from "./settings_administration.js";
+import { dataPage, passwordPage, profilePage } from "./settings_account.js";
 import { h, showModal } from "./dom.js";
+import { sessionsPage, tokensPage } from "./settings_sessions.js";
 
-export function showAccount({ cluster, me }, logOut) {
-  const password = h("input", { type: "password", autocomplete: "current-password", required: true, maxLength: 256 });
-  const deleteMessages = h("input", { type: "checkbox" });
-  const problem = h("p", { className: "problem", role: "alert" });
-  const close = h("button", { className: "danger" }, "Close account");
+const PAGES = { Profile: profilePage, Password: passwordPage, Sessions: sessionsPage, "Bot tokens": tokensPage, "Your data": dataPage };
 
-  async function submit(event) {
-    event.preventDefault();
-    problem.textContent = "";
-    close.disabled = true;
-    const credentials = { username: me.username, password: password.value };
-    try {
-      if (deleteMessages.checked) {
-        await cluster.request("POST", "/v1/sessions", { body: { ...credentials, label: "closing the account" } }); // checks the password
-        await cluster.request("DELETE", "/v1/users/me/messages", { timeout_ms: 60_000 });
-      }
-      await cluster.request("PUT", "/v1/users/me/closed", { body: { password: password.value } });
-      logOut({ hasEnded: true });
-    } catch (error) {
-      problem.textContent = error.message;
-      close.disabled = false;
-    }
+export async function showAccount(chats, logOut) {
+  const { cluster, me } = chats;
+  const tabs = h("div", { className: "tabs" }, Object.entries(PAGES).map(([title, page]) => tab(title, page)));
+  const panel = h("section", { className: "content", tabIndex: -1 });
+  const status = h("p", { className: "outcome", role: "status" }); // a toast would be behind the dialog
+  const close = h("button", { className: "plain", onclick: () => dialog.close() }, "Close");
+  const dialog = showModal({ className: "settings", "aria-label": "Settings" }, h("header", null, h("h2", null, "Settings"), close), tabs, panel, status);
+  let loads = 0;
+
+  function tab(title, page) {
+    const button = h("button", { className: "plain", onclick: () => select(button, page) }, title);
+    return button;
   }
 
-  const dialog = showModal(
-    { "aria-label": "Your account" },
-    h(
-      "form",
-      { onsubmit: submit },
-      h("h2", null, me.username),
-      h("p", { className: "note" }, "Closing your account removes you from all chats. Your username cannot be reused. This cannot be undone."),
-      h("label", null, "Password", password),
-      h("label", { className: "choice" }, deleteMessages, "Also delete all my messages"),
-      problem,
-      h("div", { className: "actions" }, h("button", { type: "button", className: "plain", onclick: () => dialog.close() }, "Cancel"), close),
-    ),
-  );
+  function select(button, page) {
+    for (const other of tabs.children) other.setAttribute("aria-current", other === button);
+    panel.setAttribute("aria-label", button.textContent);
+    panel.replaceChildren(h("p", { className: "empty" }, "Loading …"));
+    return load(button, page, "");
+  }
+
+  async function load(button, page, notice) {
+    const number = ++loads;
+    const isShown = () => button.getAttribute("aria-current") === "true";
+    const notify = (text) => (status.textContent = text);
+    const reload = (text) => (isShown() ? load(button, page, text) : notify(text));
+    let elements;
+    try {
+      elements = await page({ chats, cluster, me, logOut, notify, reload });
+    } catch (error) {
+      if (error.kind === "unauthenticated") throw error; // leads to the login form
+      elements = [h("p", { className: "problem", role: "alert" }, error.message), h("button", { onclick: () => reload("") }, "Try again")];
+    }
+    if (number !== loads) return;
+    const hadFocus = panel.contains(document.activeElement);
+    panel.replaceChildren(...elements);
+    if (hadFocus) panel.focus();
+    notify(notice);
+  }
+
+  tabs.firstChild.click();
+  if (await hasAdministrationPage(chats)) tabs.append(tab("Administration", administrationPage));
 }

@@ -79,7 +79,8 @@ def test_every_asset_is_referenced_and_every_reference_exists():
 
 
 def test_the_login_form_states_the_minimum_password_length():
-    assert f"a password of {PASSWORD_MIN_CHARACTERS} characters or more" in TEXTS["main.js"]
+    assert f"a password of {PASSWORD_MIN_CHARACTERS} characters or more" in TEXTS["credentials.js"]
+    assert f"PASSWORD_MIN = {PASSWORD_MIN_CHARACTERS};" in TEXTS["credentials.js"]
 
 
 @pytest.mark.parametrize("name", [name for name in TEXTS if name.endswith(".js")])

@@ -1,0 +1,114 @@
+// The settings pages for sessions and bot tokens. The API lists both together; a session has the scope "all".
+
+import { confirmAction, field, formDialog } from "./forms.js";
+import { copyable, showSecret } from "./credentials.js";
+import { h, isolate } from "./dom.js";
+import { listRow } from "./paged_list.js";
+
+const HOUR_S = 3600;
+const DAY_S = 24 * HOUR_S;
+const SCOPES = { write: "Read and post", read: "Read only" };
+const LIFETIMES_S = { "In a day": DAY_S, "In 30 days": 30 * DAY_S, "In 90 days": 90 * DAY_S, "In a year": 365 * DAY_S, Never: "" };
+
+function formatDuration(seconds) {
+  const [unit, unit_s] = seconds >= 2 * DAY_S ? ["day", DAY_S] : seconds >= HOUR_S ? ["hour", HOUR_S] : ["minute", 60];
+  const count = Math.max(1, Math.round(seconds / unit_s));
+  return `${count} ${unit}${count === 1 ? "" : "s"}`;
+}
+
+/** Use is recorded once an hour, so a shorter time would be a guess. */
+function lastUse({ idle_s }) {
+  return idle_s <= HOUR_S ? "Active in the last hour" : `Active ${formatDuration(idle_s)} ago`;
+}
+
+function row(label, details, ...buttons) {
+  return listRow(isolate(label), details.join(" · "), ...buttons);
+}
+
+export async function sessionsPage({ cluster, reload }) {
+  const { items } = await cluster.request("GET", "/v1/sessions");
+  const sessions = items.filter(({ scope }) => scope === "all").sort((a, b) => b.is_this - a.is_this || a.idle_s - b.idle_s);
+
+  async function end(question, note, action, path, notice) {
+    if (await confirmAction(question, { note, action, submit: () => cluster.request("DELETE", path) })) await reload(notice);
+  }
+
+  const rows = sessions.map((session) => {
+    const label = session.label || "Unnamed session";
+    if (session.is_this) return row(label, ["This session"]);
+    const onclick = () => end("End this session?", `${isolate(label)} is logged out at once.`, "End session", `/v1/sessions/${session.session_id}`, "The session has ended.");
+    return row(label, [lastUse(session)], h("button", { className: "plain danger", onclick }, "End"));
+  });
+  const consequence = "You are logged out everywhere else, and all your bot tokens are revoked.";
+  const endOthers = () => end("End all other sessions?", consequence, "End sessions", "/v1/sessions", "Your other sessions have ended.");
+  return [
+    h("h3", null, "Sessions"),
+    h("p", { className: "note" }, "You are logged in here. If you do not recognize a session, end it and change your password."),
+    h("ul", { className: "rows" }, rows),
+    h("button", { className: "danger", disabled: items.length === 1, onclick: endOthers }, "End all other sessions"),
+  ];
+}
+
+export async function tokensPage({ chats, cluster, reload }) {
+  const { items } = await cluster.request("GET", "/v1/sessions");
+  const chatName = (id) => isolate(chats.chats.get(id)?.name ?? "A chat that you are not in");
+
+  async function revoke({ label, session_id }) {
+    const options = { note: "Programs that use it stop working at once.", action: "Revoke", submit: () => cluster.request("DELETE", `/v1/sessions/${session_id}`) };
+    if (await confirmAction(`Revoke ${isolate(label)}?`, options)) await reload("The token is revoked.");
+  }
+
+  const rows = items.filter(({ scope }) => scope !== "all").map((token) => {
+    const expiry = token.ends_in_s === null ? "Never expires" : `Expires in ${formatDuration(token.ends_in_s)}`;
+    const details = [SCOPES[token.scope], token.chat_id ? chatName(token.chat_id) : "All your chats", expiry, lastUse(token)];
+    return row(token.label, details, h("button", { className: "plain danger", onclick: () => revoke(token) }, "Revoke"));
+  });
+  return [
+    h("h3", null, "Bot tokens"),
+    h("p", { className: "note" }, "A token lets a program, such as an incoming webhook, read or post in your name. It cannot change your account."),
+    rows.length ? h("ul", { className: "rows" }, rows) : h("p", { className: "empty" }, "You have no tokens."),
+    h("button", { onclick: () => createToken(cluster, [...chats.chats.values()], reload) }, "New token"),
+  ];
+}
+
+function choice(options, chosen) {
+  return h("select", null, options.map(([value, text]) => h("option", { value: String(value), selected: value === chosen }, text)));
+}
+
+async function createToken(cluster, chats, reload) {
+  const label = h("input", { required: true, dir: "auto", autocomplete: "off", placeholder: "Build server" });
+  const scope = choice(Object.entries(SCOPES));
+  const names = chats.map(({ id, name }) => [id, isolate(name)]).sort((a, b) => a[1].localeCompare(b[1]));
+  const chat = choice([["", "All your chats"], ...names], location.hash.slice(1));
+  const lifetime = choice(Object.entries(LIFETIMES_S).map(([text, seconds]) => [seconds, text]), 90 * DAY_S);
+
+  async function submit() {
+    const body = { label: label.value, scope: scope.value, chat_id: chat.value || null, lasts_s: Number(lifetime.value) || null };
+    const known = (await cluster.request("GET", "/v1/sessions")).items.map((item) => item.session_id);
+    const { token, session_id } = await cluster.request("POST", "/v1/tokens", { body });
+    showToken(token, body);
+    await revokeTwins(cluster, [...known, session_id], body.label).catch(() => {}); // the list shows any that remain
+  }
+
+  const fields = [field("Label", label, 100), field("Access", scope), field("Chat", chat), field("Expires", lifetime)];
+  if (await formDialog("New bot token", { action: "Create token", submit }, ...fields)) await reload("");
+}
+
+/** Revoke the tokens of attempts whose response was lost. Nobody has their secrets. */
+async function revokeTwins(cluster, keptIds, label) {
+  const { items } = await cluster.request("GET", "/v1/sessions");
+  const twins = items.filter((item) => item.scope !== "all" && item.label === label && !keptIds.includes(item.session_id));
+  for (const { session_id } of twins) await cluster.request("DELETE", `/v1/sessions/${session_id}`);
+}
+
+function showToken(token, { scope, chat_id }) {
+  const url = `${location.origin}/v1/chats/${chat_id ?? "CHAT_ID"}/messages`;
+  const authorization = `-H 'Authorization: Bearer ${token}'`;
+  const [purpose, lines] =
+    scope === "write"
+      ? ["To post from a webhook, give each event its own id, so that a retry posts nothing twice.", [`curl -X PUT '${url}/event-1'`, authorization, `-H 'Content-Type: application/json'`, `-d '{"text": "The build passed"}'`]]
+      : ["A program can read the messages like this.", [`curl '${url}?after=0'`, authorization]];
+  const hint = chat_id ? "" : " CHAT_ID is the number at the end of a chat's link.";
+  const example = h("div", { className: "example" }, h("p", { className: "note" }, purpose + hint), copyable(lines.join(" \\\n  "), "Example"));
+  showSecret("Your new token", { name: "Token", secret: token, note: "Anyone who has it can act in your name." }, example);
+}
