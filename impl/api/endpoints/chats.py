@@ -296,7 +296,11 @@ class ChatEndpoints(EndpointGroup):
         self._turn.raise_to(costs.text_cost(body.text))
         command: commands.Send | commands.SendAbout = commands.Send(actor, chat, txn_id, body.text)
         if body.about is not None:
-            command = commands.SendAbout(actor, chat, txn_id, body.kind, body.about, body.text)
+            try:
+                remark = schemas.checked_reaction(body.text) if body.kind == "react" else body.text
+            except ValueError as error:
+                raise problems.invalid([("text", str(error))]) from error
+            command = commands.SendAbout(actor, chat, txn_id, body.kind, body.about, remark)
         return schemas.sent(await self._execute(command, commands.Posted))
 
     @Operation(
@@ -307,7 +311,7 @@ class ChatEndpoints(EndpointGroup):
     async def delete(
         self, actor: Caller, chat: ChatId, seq: MessageSeq, txn_id: HeaderTxnId
     ) -> Annotated[bytes, schemas.Sent]:
-        """Delete a message by its sequence number `seq`. Author, owner and moderators only.
+        """Delete a message or a reaction by its sequence number `seq`. Author, owner and moderators only.
 
         The message keeps its position, but its text and that of its edits are erased.
         """

@@ -225,6 +225,10 @@ class ChatNode:
         """On the leader, make one attempt to commit several writes as a single log entry, and return their replies."""
         return self.raft.writes.write(batch, deadline, len(batch.commands))
 
+    def supports_schema(self, schema: int) -> bool:
+        """Return whether every member of the cluster knows this schema version."""
+        return self._versions.supports(schema)
+
     async def search(self, query: SearchQuery, *, timeout_s: float) -> FoundMessages:
         """Search a user's chats; see ``impl.chat.service.search``."""
         return await self._search.search(query, trio.current_time() + timeout_s)
