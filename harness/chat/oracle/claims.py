@@ -80,7 +80,7 @@ class Claimed(NamedTuple):
 def memberships_of(message: spec.Message) -> tuple[Membership, ...]:
     """Return what a message proves about who was a member just before and just after it was appended."""
     before, after = MEMBERSHIP.get(message.kind, (True, None))
-    users = spec.affected_members(message)
+    users = (message.author,) if message.kind == "decline" else spec.affected_members(message)
     facts = [(user, message.seq + n, member) for user in users for n, member in ((-1, before), (0, after))]
     if message.author not in users:
         facts.append((message.author, message.seq - 1, True))
@@ -125,7 +125,7 @@ def memberships_in(call: Call, claim: Claim) -> tuple[tuple[Membership, ...], fr
     actor = getattr(call.command, "actor", 0)
     if isinstance(reply, spec.Members):
         return tuple(Membership(user, length, True) for user in reply.user_ids), frozenset(reply.user_ids)
-    if isinstance(reply, (spec.Messages, spec.Chats, spec.Unchanged)):
+    if isinstance(reply, (spec.Messages, spec.Chats, spec.Unchanged)) and not isinstance(call.command, spec.Decline):
         return (Membership(actor, length, not isinstance(call.command, spec.Leave)),), None
     return ((Membership(actor, length, False),) if is_rejected(reply, "not-a-member") else ()), None
 

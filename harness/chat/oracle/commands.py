@@ -85,6 +85,7 @@ MEMBERSHIP: Mapping[str, tuple[bool | None, bool | None]] = {
     "join": (False, True),
     "leave": (True, False),
     "remove": (True, False),
+    "decline": (False, False),
 }
 """By message kind, whether the affected users are members before and after. Other messages are written by members."""
 
@@ -159,4 +160,5 @@ def is_reuse(reply: spec.Reply | None) -> bool:
 
 def changes_member(command: spec.Command, to: bool) -> bool:
     """Return whether a write adds a member to a chat (``to`` is True) or removes one (False)."""
-    return MEMBERSHIP.get(entry_of(command).kind, (None, None))[1] is to
+    before, after = MEMBERSHIP.get(entry_of(command).kind, (None, None))
+    return after is to and before is not to

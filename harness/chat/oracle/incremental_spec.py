@@ -97,6 +97,8 @@ class IncrementalSpec:
         self._users.visible = () if actor is None else (actor,)
         if isinstance(command, spec.OpenDirect) and command.user_id in self._by_id:
             self._users.visible += (self._by_id[command.user_id],)
+        if (chat := self._chats.get(log_of(command))) is not None and chat.owner:
+            self._users.visible += (self._by_id[chat.owner],)
         if BY_TYPE[type(command)].target in (Target.DIRECTORY, Target.USERS):
             named = {self._by_id.get(user): None for user in getattr(command, "user_ids", ())}
             named[self._by_name.get(getattr(command, "username", ""))] = named[actor] = None
@@ -164,7 +166,7 @@ class IncrementalSpec:
         chat = self._chats.get(chat_id)
         if chat is None or seq != len(chat.messages) + 1 or message_id <= self._last_id:
             return False
-        if kind == "join" and chat.guests is not None and author not in chat.guests:
+        if kind == "join" and (author in chat.banned or not (chat.guests is None or spec.is_admitted(chat, author))):
             return False
         if kind not in MEMBERSHIP:
             if author not in chat.members:
@@ -172,7 +174,8 @@ class IncrementalSpec:
         elif (author in chat.members) != MEMBERSHIP[kind][0] or author not in self._by_id:
             return False
         else:
-            chat = self._update_chat(chat, chat._replace(moderators=chat.moderators - {author}))
+            changed = spec.with_guest(spec.without_invitation(chat, author), author) if kind == "join" else chat
+            chat = self._update_chat(chat, changed._replace(moderators=chat.moderators - {author}))
             self._toggle_member(chat, author)
         self._advance(message_id)
         self._last_id = message_id

@@ -8,11 +8,11 @@ omits a user that a reply showed before the lookup was called. The length that i
 
 *Direct chats.* Opening an existing direct chat changes nothing and must always return the same id.
 
-*Opaque rejections.* A caller who may not read a chat does not learn its length: a rejection, or the reply to a leave by
-a non-member, reports 0 or the position of the caller's own leave or removal. Such a reply is wrong if the caller was
-certainly a member, or certainly existed. The operation is removed, unless its transaction is repeated: another use may
-have been rejected because of it, so it stays with an unknown outcome. Rejections that do report a length, as in release
-0.1, go to the later stages.
+*Opaque rejections.* A caller who may not read a chat does not learn its length: a rejection, or the reply to a leave or
+decline by a non-member, reports 0 or the position of the caller's last departure. Such a reply is wrong if the caller
+was certainly a member, or certainly existed. The operation is removed, unless its transaction is repeated: another use
+may have been rejected because of it, so it stays with an unknown outcome. Rejections that do report a length, as in
+release 0.1, go to the later stages.
 
 *Deleted texts.* A deletion empties a message and its edits, but the later stages assume that entries never change. They
 get the history as if those texts had always been empty, in replies and in requests. Requests that were rejected for
@@ -33,12 +33,14 @@ from typing import Any, TypeAlias
 from harness.chat.oracle.commands import COMMANDS, Target
 from harness.chat.oracle.contradictions import Contradiction, contradiction_of
 from harness.chat.oracle.history_records import DECODE_ERRORS, Call, Decoder
+from harness.chat.oracle.removals import with_explicit_removals
 from linearizability import UNKNOWN, Operation, Outcome
 from spec import chat as spec
 
 LOOKUPS = frozenset(info.name for info in COMMANDS if info.target is Target.USERS)
 USER_CREATIONS = frozenset(info.name for info in COMMANDS if info.target is Target.DIRECTORY)
-LEAVES = frozenset(info.name for info in COMMANDS if info.kinds == ("leave",))
+LEAVES = frozenset(info.name for info in COMMANDS if info.kinds in (("leave",), ("decline",)))
+"""The writes after which the caller is not a member, unless it is one and declines."""
 
 NO_OP = ("rejected", "unchanged")
 SUBJECT = "the directory"
@@ -59,7 +61,7 @@ def run_side_checks(operations: Sequence[Operation]) -> tuple[Contradiction | No
 
 def all_side_contradictions(history: Sequence[Operation]) -> tuple[Iterator[Contradiction], Sequence[Operation]]:
     """Return all violations in lookups, direct chats, rejections and deletions, and the remaining operations."""
-    texts, operations = _without_deleted_texts(history)
+    texts, operations = _without_deleted_texts(with_explicit_removals(history))
     violations: Iterator[Contradiction] = iter(texts)
     lookups = [op for op in operations if isinstance(op.input, tuple) and op.input[0] in LOOKUPS]
     if lookups:
@@ -247,7 +249,7 @@ def _stale_rejections(
         if op.output.get("reason") == "unknown-user":
             shown = created.get(user)
             reason = f"user {user} was rejected as unknown after it had been created"
-        elif op.output.get("reason") in (None, "not-a-member"):
+        elif op.output.get("reason") in (None, "not-a-member") and op.input[0] != "decline":
             before = (other for other in members[chat, user] if other.precedes(op))
             shown = max(before, key=lambda other: other.ret or 0, default=None)
             reason = f"user {user} was treated as a non-member, but had joined before and had not left"

@@ -7,8 +7,8 @@ and compares the reply with the recorded one. The following adjustments do not c
 
 * **Ids.** A step proposes the id that the history shows for its entry. If there is none it proposes 0, and the
   specification assigns the smallest possible id.
-* **Actors.** A chat's partition stores no users. The actor is added for the step, unless the reply is ``unknown-user``.
-  The directory's partition and ``cross_log_checks`` check that actors exist.
+* **Actors.** A chat's partition stores no users. The actor and the owner are added for the step, unless the reply is
+  ``unknown-user``. The directory's partition and ``cross_log_checks`` check that actors exist.
 * **Stored responses.** A response is kept only if its transaction is repeated, which keeps the table that the
   specification scans short. If the other uses got only ``transaction-reused``, its content is dropped.
 * **Evidence.** A step may append only the known entry of a position or fill a hole (see ``evidence``). To save time, a
@@ -129,6 +129,8 @@ def step(request: Request, state: LogState, output: Any) -> Iterator[LogState]:
         elif not directory:
             actor = getattr(command, "actor", 0)
             users = {actor, command.user_id} if isinstance(command, spec.OpenDirect) else {actor}
+            if not request.call.is_query:
+                users.update(chat.owner for chat in before.chats if chat.owner)
             before = before._replace(users=tuple(spec.User(user, "") for user in sorted(users)) if exists else ())
         for start, proposed_id in _starting_points(request, before):
             stamped = command._replace(proposed_id=proposed_id) if isinstance(command, spec.Write) else command

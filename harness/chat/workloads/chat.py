@@ -358,7 +358,7 @@ class ChatWorkload:
             return
         other = person.rng.choice([other for other in others if chat in other.member_of] or others or [person])
         never = ("remove", "owner")[self.chats.index(chat) // 2 % 2]
-        kinds = [kind for kind in MANAGE if kind != never]
+        kinds = [kind for kind in MANAGE if kind not in (never, "ban", "unban")]  # see ``oracle.removals``
         kind = person.rng.choice(kinds + kinds.count("remove") * ["remove"] * 2)
         await self._call(person, "manage", chat=chat, kind=kind, user_id=other.user_id)
 
@@ -411,7 +411,9 @@ class ChatWorkload:
     async def _join(self, person: ClientState) -> None:
         foreign = [chat for chat in self.chats if chat not in person.member_of]
         chat = person.rng.choice(foreign or self.chats)
-        if (await self._call(person, "join", chat=chat)).reply_type in {"posted", "unchanged"}:
+        if chat in self.chats[self._params.chats :] and person.rng.random() < 0.25:
+            await self._call(person, "decline", chat=chat)
+        elif (await self._call(person, "join", chat=chat)).reply_type in {"posted", "unchanged"}:
             person.member_of.add(chat)
 
     async def _leave(self, person: ClientState) -> None:
@@ -462,9 +464,14 @@ class ChatWorkload:
         await self._post(person, chat)
 
     async def _make_private(self, person: ClientState, chat: str) -> None:
-        """Make a chat private, invite two others, and withdraw the last invitation. Other clients will try to join."""
+        """Make a chat private, ban and unban a stranger, invite two others, and withdraw the last invitation. Other
+        clients will try to join, or decline."""
         await self._call(person, "make_private", chat=chat)
         others = [user_id for user_id in self._user_ids if user_id != person.user_id] or [NO_SUCH_USER]
+        await self._call(person, "decline", chat=chat)  # a member has no invitation
+        for kind in ("ban", "unban"):
+            await self._call(person, "manage", chat=chat, kind=kind, user_id=NO_SUCH_USER)
+            await self._call(person, "invite", chat=chat, user_id=NO_SUCH_USER)
         for _ in range(2):
             invited = person.rng.choice(others)
             await self._call(person, "invite", chat=chat, user_id=invited)

@@ -268,6 +268,7 @@ async def test_a_rejection_is_a_problem_that_carries_the_whole_reply(reason, sta
     asked = {
         "username-taken": ("POST", "/v1/users", b'{"username":"a"}'),
         "not-invited": ("PUT", "/v1/chats/9/members/me"),
+        "banned": ("PUT", "/v1/chats/9/members/me"),
         "no-such-user": ("PUT", "/v1/users/8/chat"),
         "not-allowed": ("DELETE", "/v1/chats/9/members/8"),
         "no-such-member": ("PUT", "/v1/chats/9/members/8/role", b'{"role":"owner"}'),

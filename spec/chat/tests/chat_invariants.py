@@ -38,7 +38,7 @@ class Symbol(NamedTuple):
     pause_ms: int
 
 
-KINDS = (*BY_NAME, "join", "send", "send", "repeat", "quiet_day")
+KINDS = (*BY_NAME, "ban", "join", "send", "send", "repeat", "quiet_day")
 QUIET_DAY_ENTRIES = RETENTION_MS // LOG_TIME_STEP_MS
 symbols = st.builds(
     Symbol,
@@ -87,7 +87,8 @@ def command_of(symbol: Symbol, state: State, written: list[Write], now_ms: int) 
     chat_id = some_id(tuple(c.chat_id for c in state.chats), symbol.chat)
     if symbol.kind == "repeat" and written:
         return written[-1 - symbol.actor % len(written)]._replace(proposed_id=now_ms << TIME_SHIFT)
-    kinds = {"manage": spec.MANAGE, "describe": spec.DESCRIBE}.get(symbol.kind, spec.ABOUT)
+    bans = ("ban", "unban")
+    kinds = {"manage": spec.MANAGE[: -len(bans)], "ban": bans, "describe": spec.DESCRIBE}.get(symbol.kind, spec.ABOUT)
     fields = {
         "actor": actor,
         "chat_id": chat_id,
@@ -104,7 +105,7 @@ def command_of(symbol: Symbol, state: State, written: list[Write], now_ms: int) 
         "user_id": some_id(tuple(u.user_id for u in state.users), symbol.chat + len(symbol.text)),
         "user_ids": (chat_id, actor, UNKNOWN_ID),
     }
-    made = BY_NAME.get(symbol.kind, BY_NAME["send"]).command
+    made = BY_NAME.get("manage" if symbol.kind == "ban" else symbol.kind, BY_NAME["send"]).command
     return made(**{name: fields[name] for name in made._fields if name in fields})
 
 
@@ -170,7 +171,8 @@ def logs_only_grow(step: Transition) -> None:
         for before, after in zip(old.messages, new.messages, strict=False):
             assert after in (before, before._replace(text=spec.without_text(before.kind, before.text)))
             assert after == before or step.command.kind == "delete"  # type: ignore[union-attr]
-        assert new.as_of - old.as_of <= 1
+        added = [message.kind for message in new.messages[old.as_of :]]
+        assert len(added) <= 1 or added == ["remove", "ban"]
 
 
 def a_deleted_text_is_gone(step: Transition) -> None:
@@ -222,6 +224,8 @@ def membership_follows_from_the_log(step: Transition) -> None:
                 members.add(message.author)
             elif message.kind == "direct":
                 members = {message.author, int(message.text)}
+            elif message.kind == "decline":
+                assert message.author not in members
             else:
                 assert message.author in members, "only members write and leave"
                 if (gone := spec.departing_user(message)) is not None:
@@ -345,6 +349,8 @@ def a_write_says_what_it_did(step: Transition) -> None:
     if not isinstance(step.reply, spec.Posted) or effects(step.after) == effects(step.before):
         return
     left = entry_of(step.command, step.reply.seq, step.reply.message_id)
+    if left.kind == "remove" and int(left.text) not in spec.chat_of(step.before, log_of(step.command)).members:
+        left = left._replace(kind="uninvite")
     assert spec.chat_of(step.after, log_of(step.command)).messages[-1] == left
 
 

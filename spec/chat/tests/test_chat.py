@@ -41,6 +41,9 @@ RARE_OUTCOMES = [
     Symbol("open_direct", 1, 0, "t1", "", 0),
     Symbol("open_direct", 1, 0, "t2", "", 0),  # ChatFound
     Symbol("open_direct", 1, 4, "t3", "", 0),  # no-such-user
+    Symbol("ban", 0, 0, "t8", "b", 0),
+    Symbol("join", 1, 0, "t8", "", 0),  # banned
+    Symbol("create_user", 0, 0, "t2", "ann", 0),  # username-taken
 ]
 """Reaches the outcomes that random programs often miss."""
 

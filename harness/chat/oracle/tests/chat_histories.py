@@ -96,8 +96,8 @@ PRIVATE = replace(
 """What is allowed depends on more than on who is a member."""
 
 
-KINDS = {"send_about": spec.ABOUT, "manage": spec.MANAGE, "describe": spec.DESCRIBE}
-"""Of commands that are several."""
+KINDS = {"send_about": spec.ABOUT, "manage": ("remove", "uninvite", *spec.ROLES), "describe": spec.DESCRIBE}
+"""Of commands that are several. Histories have no bans of members: see ``removals``."""
 
 WRONG_REASONS = ("unknown-user", "unknown-chat", "username-taken", "not-a-member", "transaction-reused")
 """Of falsified refusals: those that most commands may have."""

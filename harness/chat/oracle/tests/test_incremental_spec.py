@@ -18,12 +18,23 @@ SEEDS, COUNT = 30, 500
 OFTEN = [kind for kind in COMMANDS if kind.name in ("join", "send", "send_about", "make_private", "manage")] * 6
 """Few messages are about one that can be edited, and few chats are made private twice."""
 
+OPENING = (
+    *(spec.CreateUser("t", name) for name in ("ann", "bob")),
+    spec.CreateChat(1, "t", "tea"),
+    *(spec.Invite(1, 3, "a", 2), spec.Decline(2, 3, "b"), spec.Manage(1, 3, "c", "ban", 2)),
+    *(spec.Invite(1, 3, "d", 2), spec.Join(2, 3, "e")),
+)
+"""Gets the replies that random commands seldom do."""
+
 
 def steps(seed):
     """Commands, their stamps and what the specification answers: few names, so that everything meets; ids as they are
     given out, and others."""
     draw = random.Random(seed)
     now_ms, ids, state = 1000, [0, 1, 7], spec.initial()
+    for command in OPENING if seed == SEEDS - 1 else ():
+        state, reply = spec.apply(state, command)
+        yield command, 0, reply
     for _ in range(COUNT):
         now_ms = max(0, now_ms + draw.choice(STEPS_MS))
         actor, chat, txn = draw.choice(ids), draw.choice(ids), draw.choice("pqrst")
@@ -43,6 +54,8 @@ def steps(seed):
         }
         made = draw.choice((*COMMANDS, *OFTEN)).command
         fields["kind"] = draw.choice(KINDS.get(made, spec.ABOUT))
+        if fields["kind"] == "ban" and fields["user_id"] in spec.chat_of(state, chat).members:
+            fields["kind"] = "remove"  # histories have no bans of members
         command = made(**{name: fields[name] for name in made._fields if name in fields})
         stamp = draw.choice([0, (now_ms << spec.TIME_SHIFT) + draw.randrange(3)])
         asked = command._replace(proposed_id=stamp) if isinstance(command, spec.Write) else command
