@@ -68,7 +68,8 @@ def create_app(
     make_id = make_id or (lambda: environment.entropy.randbytes(GENERATED_ID_BYTES).hex())
     subscriptions = getattr(service, "subscriptions", None)
     quotas = quotas or Quotas(0, environment.limits)
-    context = Context(request_timeout_s, quotas, cluster, metrics, subscriptions, environment)
+    supports = getattr(service, "supports_schema", Context.supports_schema)
+    context = Context(request_timeout_s, quotas, cluster, metrics, subscriptions, environment, supports_schema=supports)
     authenticator = authenticator or Authenticator(service, request_timeout_s=request_timeout_s)
     by_path: dict[str, dict[str, Endpoint]] = {}
     for group in openapi.ENDPOINT_GROUPS:

@@ -44,7 +44,7 @@ REJECTIONS: Mapping[str, str] = {
     "username-taken": "This username is taken: choose another, or find its id with GET /v1/users?username=...",
     "not-a-member": "Join the chat first: PUT /v1/chats/{chat}/members/me.",
     "no-such-message": "The chat has no such message. Replies, edits, deletions and reactions must refer to a message "
-    "of kind text or reply.",
+    "of kind text or reply; a reaction can only be deleted.",
     "not-the-author": "Only its author may change a message. Reply to it instead.",
     "not-allowed": "This requires the chat's owner, or a moderator if the other user has no role: see GET "
     "/v1/chats/<chat>/roles. It is not allowed in a direct chat.",

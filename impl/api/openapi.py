@@ -20,6 +20,7 @@ from impl.api.endpoints.base import EndpointGroup
 from impl.api.endpoints.chats import ChatEndpoints
 from impl.api.endpoints.cluster import ClusterEndpoints
 from impl.api.endpoints.directory import DirectoryEndpoints
+from impl.api.endpoints.exports import ExportEndpoints
 from impl.api.endpoints.markdown import MarkdownEndpoints
 from impl.api.endpoints.node import NodeEndpoints
 from impl.api.endpoints.plugin import PluginEndpoints
@@ -49,6 +50,7 @@ ENDPOINT_GROUPS: tuple[type[EndpointGroup], ...] = (
     ChatEndpoints,
     UserViewEndpoints,
     DirectoryEndpoints,
+    ExportEndpoints,
     MarkdownEndpoints,
     SubscriptionEndpoints,
     PluginEndpoints,

@@ -90,6 +90,30 @@ def set_password(
     _confirm(f"set the password of {username}")
 
 
+@app.command("reset-code")
+def issue_reset_code(username: Username, cluster: ClusterOption = None) -> None:
+    """As an administrator, print a one-time code with which a user sets a new password."""
+    _require_token()
+
+    async def work(api: NodeApi) -> None:
+        issued = await api.request("POST", f"/v1/users/{await _id_of(api, username)}/password-reset", None)
+        print(issued["code"])
+        _confirm(
+            f"until {issued['expires_at']}, it works once in the web UI or with `telegraft auth redeem {username}`"
+        )
+
+    operate(cluster, work)
+
+
+@app.command("redeem")
+def redeem_reset_code(username: Username, cluster: ClusterOption = None) -> None:
+    """Set a new password with a code from `telegraft auth reset-code`. This ends all of the user's sessions."""
+    code, password = _password("Reset code: "), _password("New password: ", again=True)
+    body = {"username": username, "code": code, "password": password}
+    operate(cluster, lambda api: api.request("POST", "/v1/password-resets", body), in_session=False)
+    _confirm(f"set the password of {username}")
+
+
 @app.command("close")
 def close_account(
     username: Username,

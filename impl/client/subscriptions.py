@@ -12,7 +12,7 @@ is no proof that everything the program has read did, so a change of the cluster
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
 from itertools import cycle
@@ -53,6 +53,33 @@ class StreamSource(NamedTuple):
     urls: tuple[str, ...]
     """The URLs of the nodes, in the order in which to try them."""
     timeout_s: float
+
+
+async def open_stream(
+    source: StreamSource, urls: Iterator[str], request: Request, on_failure: Callable[[], object] = lambda: None
+) -> tuple[str, httpx2.Response]:
+    """Send a request to one node after another. Return the URL of the first that accepts it, and its unread response.
+    Raises ``RequestRejected``, ``RequestInvalid`` or ``NotDone``."""
+    attempts, failures = 0, Failures()
+    deadline = trio.current_time() + source.timeout_s
+    while True:
+        attempts, url = attempts + 1, next(urls)
+        try:
+            response = await source.open(url, request)
+            if response.status_code == 200:
+                return url, response
+            attempt = outcomes.of_response(request, response.status_code, await response.aread())
+        except httpx2.RequestError as error:
+            attempt = outcomes.of_error(error)
+        on_failure()
+        if isinstance(attempt.value, Rejected):
+            raise RequestRejected(attempt.value, attempts=attempts, node=0, detail=attempt.detail)
+        failures.add(url, attempt)
+        if attempt.outcome is AttemptOutcome.INVALID or failures.need_https(source.urls):
+            raise RequestInvalid(attempt.status, attempt.problem or {}, attempts=attempts, node=0)
+        if not await source.pause(attempts, deadline):
+            detail = f"no node opened a stream within {source.timeout_s:g} s; last error: {failures}"
+            raise NotDone(failures.reason, detail, attempts=attempts, node=0)
 
 
 class Link(NamedTuple):
@@ -121,7 +148,9 @@ class Events(trio.abc.AsyncResource):
     async def _read(self) -> None:
         """Read and process one server-sent event, first opening a stream if none is open."""
         if self._stream is None:
-            self._url, self._stream = await self._open()
+            request = self._request(self.position)
+            self._url, response = await open_stream(self._source, self._urls, request, lambda: self._set_link(""))
+            self._stream = _Stream(response)
         try:
             found = await self._stream.next()
         except httpx2.RequestError:  # the node is gone, or the stream timed out
@@ -166,29 +195,6 @@ class Events(trio.abc.AsyncResource):
             self._pending.append(event_of(data))
         elif self.position is None:
             self.position = message_id
-
-    async def _open(self) -> tuple[str, _Stream]:
-        """Open a stream from the current position on the first node that accepts. Return its URL and the stream."""
-        source, attempts, failures = self._source, 0, Failures()
-        deadline = trio.current_time() + source.timeout_s
-        while True:
-            attempts, request, url = attempts + 1, self._request(self.position), next(self._urls)
-            try:
-                response = await source.open(url, request)
-                if response.status_code == 200:
-                    return url, _Stream(response)
-                attempt = outcomes.of_response(request, response.status_code, await response.aread())
-            except httpx2.RequestError as error:
-                attempt = outcomes.of_error(error)
-            self._set_link("")
-            if isinstance(attempt.value, Rejected):
-                raise RequestRejected(attempt.value, attempts=attempts, node=0, detail=attempt.detail)
-            failures.add(url, attempt)
-            if attempt.outcome is AttemptOutcome.INVALID or failures.need_https(source.urls):
-                raise RequestInvalid(attempt.status, attempt.problem or {}, attempts=attempts, node=0)
-            if not await source.pause(attempts, deadline):
-                detail = f"no node opened a stream within {source.timeout_s:g} s; last error: {failures}"
-                raise NotDone(failures.reason, detail, attempts=attempts, node=0)
 
     def _set_link(self, url: str) -> None:
         if url != self.link.url:

@@ -20,12 +20,12 @@ messages around a search hit or a reply's target without the rest of the log, so
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterable
 from typing import NamedTuple, TypeAlias
 
 from spec import chat
 from spec.chat import Message, Page, Rejected
+from spec.chat.mentions import MAX_MENTIONS as MAX_MENTIONS
+from spec.chat.mentions import names_in
 from spec.chat.unread import unread_messages
 
 UNREAD_WINDOW = 100
@@ -33,12 +33,6 @@ UNREAD_WINDOW = 100
 
 MENTION_SCAN_LIMIT = 1000
 """Maximum mentions scanned for one page, including those in chats that the user has left."""
-
-MAX_MENTIONS = 50
-"""Maximum names that a message can mention; further ones are ignored."""
-
-NAME = re.compile(r"(?<![a-z0-9._-])@([a-z0-9][a-z0-9._-]*)", re.ASCII | re.IGNORECASE)
-"""Matches a mention, but not an ``@`` within a word, as in an email address."""
 
 
 class Marker(NamedTuple):
@@ -97,7 +91,7 @@ class FindOwnChat(NamedTuple):
 
 
 class ListOwnTexts(NamedTuple):
-    """Query for a page of the actor's texts, replies and edits that are not deleted, even in chats that it has left."""
+    """Query for a page of the actor's undeleted texts, replies, edits and reactions, even in chats it has left."""
 
     actor: int
     page: Page
@@ -378,7 +372,7 @@ def texts_of(service: chat.State, command: ListOwnTexts) -> OwnTexts:
         m.message_id: Found(c.chat_id, m)
         for c in service.chats
         for m in c.messages
-        if m.author == command.actor and m.kind in ("text", "reply", "edit") and not chat.is_deleted(m)
+        if m.author == command.actor and m.kind in ("text", "reply", "edit", "react") and not chat.is_deleted(m)
     }
     return OwnTexts(tuple(own[message_id] for message_id in chat.page_of(own, command.page)))
 
@@ -425,12 +419,7 @@ def is_mentioned(user_id: int, username: str, message: Message) -> bool:
     """Return whether the message mentions this user."""
     if message.kind not in ("text", "reply") or message.author == user_id or message.message_id < user_id:
         return False
-    return username in names_in(message.text)
-
-
-def names_in(text: str) -> Iterable[str]:
-    """Return the names that a text mentions. Trailing dots, dashes and underscores count as punctuation."""
-    return tuple(dict.fromkeys(match[1].rstrip("._-").lower() for match in NAME.finditer(text)))[:MAX_MENTIONS]
+    return username in names_in(message.text.removeprefix(chat.without_text(message.kind, message.text)))
 
 
 def remove_user(state: State, user_id: int) -> State:

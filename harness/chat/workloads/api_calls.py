@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from io import BytesIO
 from typing import Any, Final, NamedTuple
 
 from impl.client.client import Client
@@ -127,6 +128,8 @@ CALLS: Final[dict[str, Call]] = {
     "read_before": Call(f"GET {CHAT}/messages", lambda c, a: c.read(a.chat, before=a.seq + 1, limit=a.limit)),
     "read_around": Call(f"GET {CHAT}/messages", lambda c, a: c.read(a.chat, around=a.seq, limit=a.limit)),
     "poll": Call(f"GET {CHAT}/messages", lambda c, a: a.get(c, f"/v1/chats/{a.chat}/messages?limit={a.limit}")),
+    "export_chat": Call(f"GET {CHAT}/export", lambda c, a: c.export_chat(a.chat, BytesIO())),
+    "export_account": Call("GET /v1/users/me/export", lambda c, _: c.export_account(BytesIO())),
     "status": Call("GET /v1/status", lambda c, _: c.status()),
     "metrics": Call("GET /metrics", lambda c, a: a.get(c, "/metrics")),
     "livez": Call("GET /livez", lambda c, a: a.get(c, "/livez")),

@@ -60,7 +60,7 @@ def contract_error(operation: Operation, response: httpx2.Response) -> str:
     for media_type, content in wanted.get("content", {}).items():
         if not headers.get("Content-Type", "").startswith(media_type):
             return f"is not of the type {media_type}"
-        is_checked = "json" in media_type and len(response.content) <= CHECKED_BYTES
+        is_checked = media_type.endswith(("/json", "+json")) and len(response.content) <= CHECKED_BYTES
         if is_checked and not conforms(response.json(), content["schema"]):
             return f"has a body that its schema does not allow: {response.text}"
     return ""

@@ -370,6 +370,46 @@ def _search(q: Question, state: State, earlier: Sequence[State], found: Json) ->
         yield to_json(views.FoundMessages(tuple(items), end, len(state.chat.users)))
 
 
+def _records(kind: str, answer: Json) -> list[Json]:
+    return [{"type": kind, **item} for item in answer["items"]]
+
+
+def _chat_records(q: Question, state: State, found: list[Json]) -> list[Json]:
+    summary = ask(q, state, views.FindOwnChat(q.actor, q.chat))
+    messages = ask(q, state, chat.ReadMessages(q.actor, q.chat, 0, (found[0] if found else summary)["as_of"]))
+    authors = chat.LookUpUsers(q.actor, tuple(int(message["author"]) for message in messages["items"]))
+    events = [{"chat_id": str(q.chat), **record} for record in _records("message", messages)]
+    return [{"type": "chat", **summary}, *_records("user", ask(q, state, authors)), *events]
+
+
+def _account_records(q: Question, state: State, _found: list[Json]) -> list[Json]:
+    everything = Page(0, chat.ID_MAX)
+    return [
+        *_records("user", ask(q, state, chat.LookUpUsers(q.actor, (q.actor,)))),
+        *_records("session", _sessions(q, state)),
+        *_records("invitation", ask(q, state, views.ListInvitations(q.actor, everything))),
+        *_records("chat", ask(q, state, views.ListOwnChats(q.actor, everything))),
+        *_records("message", ask(q, state, views.ListOwnTexts(q.actor, everything))),
+    ]
+
+
+EXPORTS = {"export_chat": _chat_records, "export_account": _account_records}
+"""The records of each export in one state, given those that the response has."""
+
+
+def _export(q: Question, state: State, earlier: Sequence[State], found: Json) -> Iterator[Json]:
+    """A complete export has only records of states that the caller may read, and all that those have in common."""
+    checks: list[Any] = [account.ListSessions(q.actor), chat.LookUpUsers(q.actor, ())]
+    checks = [views.FindOwnChat(q.actor, q.chat)] if "chat" in q.path else checks
+    yield from filter(None, (_permission(q, state, check) for check in checks))
+    records = found.get("records", [])[:-1]
+    readable = (one for one in earlier if not any(_permission(q, one, check) for check in checks))
+    if versions := [EXPORTS[q.operation.endpoint](q, one, records) for one in readable]:
+        kept = [record for record in records if any(record in version for version in versions)]
+        kept += [one for one in versions[0] if one not in kept and all(one in version for version in versions)]
+        yield {"records": [*kept, {"type": "end", "records": len(kept)}]}
+
+
 QUERIES: dict[str, Callable[[Question, State], Json]] = {
     "users": _users,
     "me": _me,
@@ -393,6 +433,7 @@ QUERIES: dict[str, Callable[[Question, State], Json]] = {
 TWO_STEP_QUERIES: dict[str, Callable[[Question, State, Sequence[State], Json], Iterator[Json]]] = {
     "read": _read,
     "search": _search,
+    **dict.fromkeys(EXPORTS, _export),
 }
 """The allowed responses of each endpoint that may first read one of the ``earlier`` states, which include the last."""
 

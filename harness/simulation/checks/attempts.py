@@ -75,7 +75,7 @@ _REFUSALS = (401, 403, 404, 409)
 
 _GUARDS = (problems.REACHABLE.type, problems.FOREIGN_PAGE.type)
 
-_MULTI_STEP = {"create_chat", "search", *api_model.CHECKED_PASSWORDS, *api_model.NEW_PASSWORDS}
+_MULTI_STEP = {"create_chat", "search", *api_model.EXPORTS, *api_model.CHECKED_PASSWORDS, *api_model.NEW_PASSWORDS}
 """The endpoints that take several steps, each with its own timeout."""
 
 _DELETIONS = {"delete", "delete_chat", "forget_own_messages", "forget_messages", "close_account"}
@@ -197,13 +197,19 @@ class AttemptChecker:
     ) -> httpx2.Response:
         """Send a request and judge its response."""
         attempt = self._begin(request, Question(request, operation, path, self._sessions))
-        token, found = _ATTEMPT.set(attempt), {}
+        token = _ATTEMPT.set(attempt)
+        found: Json = {}
         try:
             response = await send(request)
             attempt.socket = None
-            if "json" in response.headers.get("Content-Type", ""):
+            if "json" in (media_type := response.headers.get("Content-Type", "")):
                 try:
-                    found = json.loads(await response.aread())
+                    body = await response.aread()
+                    found = (
+                        {"records": [*map(json.loads, body.splitlines())]}
+                        if "ndjson" in media_type
+                        else json.loads(body)
+                    )
                 finally:
                     await response.aclose()
         except BaseException as error:
@@ -212,9 +218,9 @@ class AttemptChecker:
         finally:
             _ATTEMPT.reset(token)
         found["status"] = response.status_code
-        for part, body in zip(attempt.parts, found.get("outcomes") or [found] * len(attempt.parts), strict=False):
-            part.response, status = body, body["status"]
-            is_refusal = status in _REFUSALS and body.get("type") not in _GUARDS
+        for part, outcome in zip(attempt.parts, found.get("outcomes") or [found] * len(attempt.parts), strict=False):
+            part.response, status = outcome, outcome["status"]
+            is_refusal = status in _REFUSALS and outcome.get("type") not in _GUARDS
             part.outcome = "done" if status < 400 else "refused" if is_refusal else "not done"
             part.outcome = "unknown" if status == 504 else part.outcome
         self._end(attempt)

@@ -88,18 +88,7 @@ class AccountEndpoints(EndpointGroup):
         reply = await self._execute(commands.ListSessions(actor), commands.Sessions)
         sessions, cursor = cut(reply.items, page, lambda session: session.session_id)
         current_id = session_id_of(self._service)
-        items = tuple(
-            schemas.SessionItem(
-                session_id=str(session.session_id),
-                label=session.label,
-                is_this=session.session_id == current_id,
-                idle_s=(reply.time_ms - session.used_ms) // 1000,
-                scope=session.scope or "all",
-                chat_id=str(session.only_chat) if session.only_chat else None,
-                ends_in_s=(session.ends_ms - reply.time_ms) // 1000 if session.ends_ms else None,
-            )
-            for session in sessions
-        )
+        items = tuple(schemas.session_item(session, reply.time_ms, current_id) for session in sessions)
         if page is None:
             return schemas.SessionList(items=items)
         return schemas.SessionPage(items=items, next=str(cursor) if cursor else None)

@@ -6,30 +6,50 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Field
 
-from impl.api.schemas.fields import TXN_PATTERN, Address, Body, Id, Seq
+from impl.api.schemas.fields import (
+    CLEAN_LINE,
+    CLEAN_PARAGRAPH,
+    TXN_PATTERN,
+    UNAMBIGUOUS,
+    VISIBLE,
+    Address,
+    Body,
+    Id,
+    Seq,
+)
 from impl.http import limits
 from impl.http.header_formats import ID_MAX
 from impl.runtime.node_ids import MAX_NODE_ID
 
 Password = Annotated[str, Field(min_length=limits.PASSWORD_MIN_CHARACTERS, max_length=limits.PASSWORD_MAX_CHARACTERS)]
-AnyPassword = Annotated[str, Field(max_length=limits.PASSWORD_MAX_CHARACTERS)]
+AnyPassword = Annotated[str, Field(max_length=limits.TYPED_PASSWORD_MAX_CHARACTERS)]
+Label = Annotated[str, Field(max_length=limits.LABEL_MAX_CHARACTERS), CLEAN_LINE]
+TokenLabel = Annotated[str, Field(min_length=1, max_length=limits.LABEL_MAX_CHARACTERS), CLEAN_LINE, VISIBLE]
+ChatName = Annotated[str, Field(min_length=1, max_length=limits.CHAT_NAME_MAX_CHARACTERS), CLEAN_LINE, VISIBLE]
+Topic = Annotated[str, Field(max_length=limits.CHAT_TOPIC_MAX_CHARACTERS), CLEAN_PARAGRAPH]
+DisplayName = Annotated[str, Field(max_length=limits.NAME_MAX_CHARACTERS, pattern=limits.LINE_PATTERN), CLEAN_LINE]
+About = Annotated[str, Field(max_length=limits.ABOUT_MAX_CHARACTERS, pattern=limits.LINE_PATTERN), CLEAN_LINE]
 
 
 class NewUser(Body):
-    username: str = Field(min_length=1, max_length=limits.USERNAME_MAX_CHARACTERS, pattern=limits.USERNAME_PATTERN)
+    username: Annotated[
+        str,
+        Field(min_length=1, max_length=limits.USERNAME_MAX_CHARACTERS, pattern=limits.USERNAME_PATTERN),
+        UNAMBIGUOUS,
+    ]
     password: Password | None = Field(None, description="Required for the user to log in.")
 
 
 class NewSession(Body):
     username: str = Field(max_length=limits.USERNAME_MAX_CHARACTERS)
     password: AnyPassword
-    label: str = Field("", max_length=limits.LABEL_MAX_CHARACTERS, description="A label for the session.")
+    label: Label = Field("", description="A label for the session.")
 
 
 class NewToken(Body):
     """An API token for a program that acts on the caller's behalf."""
 
-    label: str = Field(min_length=1, max_length=limits.LABEL_MAX_CHARACTERS, description="A label for the token.")
+    label: TokenLabel = Field(description="A label for the token.")
     scope: Literal["read", "write"] = Field("read", description="The access to chats; `write` includes `read`.")
     chat_id: Id | None = Field(None, description="Restricts the token to one chat; by default, all chats.")
     lasts_s: int | None = Field(
@@ -69,17 +89,17 @@ class Claim(Body):
 
 
 class NewChat(Body):
-    name: str = Field(min_length=1, max_length=limits.CHAT_NAME_MAX_CHARACTERS)
+    name: ChatName
     private: bool = Field(False, description="Only invited users may join.")
     is_private: bool = Field(False, description="The same as `private`; earlier releases know only this name.")
 
 
 class NewName(Body):
-    name: str = Field(min_length=1, max_length=limits.CHAT_NAME_MAX_CHARACTERS)
+    name: ChatName
 
 
 class NewTopic(Body):
-    topic: str = Field(max_length=limits.CHAT_TOPIC_MAX_CHARACTERS, description="Empty for none.")
+    topic: Topic = Field(description="Empty for none.")
 
 
 class NewRole(Body):
@@ -109,13 +129,8 @@ class NewMessages(Body):
 class NewProfile(Body):
     """Free-form profile text, which the service does not interpret."""
 
-    name: str = Field(
-        "",
-        max_length=limits.NAME_MAX_CHARACTERS,
-        pattern=limits.LINE_PATTERN,
-        description="The display name, which need not be unique.",
-    )
-    about: str = Field("", max_length=limits.ABOUT_MAX_CHARACTERS, pattern=limits.LINE_PATTERN)
+    name: DisplayName = Field("", description="The display name, which need not be unique.")
+    about: About = ""
 
 
 class NewMarker(Body):

@@ -12,9 +12,20 @@ from typing import Any
 
 import msgspec
 
-from impl.api.schemas.responses import Cluster, ClusterHealth, ListedChat, MemberState, OwnChat, Status, UserItem
+from impl.api.schemas.responses import (
+    Cluster,
+    ClusterHealth,
+    Invitation,
+    ListedChat,
+    MemberState,
+    OwnChat,
+    SessionItem,
+    Status,
+    UserItem,
+)
 from impl.chat import commands
 from impl.chat.snowflake import unix_ms
+from impl.chat.text import CLEANERS
 from impl.node.service import ClusterView, MemberView, NodeStatus, cluster_status
 
 MESSAGE_CACHE_SIZE = 1024
@@ -73,6 +84,23 @@ def user_item(user: commands.User) -> UserItem:
     return UserItem(**msgspec.structs.asdict(user) | {"user_id": str(user.user_id)})
 
 
+def invitation(one: commands.Invitation) -> Invitation:
+    return Invitation(chat_id=str(one.chat_id), name=one.name, private=one.private, invited_by=str(one.invited_by))
+
+
+def session_item(session: commands.Session, now_ms: int, current_id: int) -> SessionItem:
+    """Describe a session at the log time ``now_ms``, to the caller whose session has the id ``current_id``."""
+    return SessionItem(
+        session_id=str(session.session_id),
+        label=session.label,
+        is_this=session.session_id == current_id,
+        idle_s=(now_ms - session.used_ms) // 1000,
+        scope=session.scope or "all",
+        chat_id=str(session.only_chat) if session.only_chat else None,
+        ends_in_s=(session.ends_ms - now_ms) // 1000 if session.ends_ms else None,
+    )
+
+
 def sent(reply: commands.Posted) -> bytes:
     """Encode the JSON response to a sent message (schema ``Sent``)."""
     return b'{"seq":%d,"message_id":"%d","as_of":%d}' % (reply.seq, reply.message_id, reply.as_of)
@@ -128,6 +156,8 @@ def _message_item(message: commands.Message) -> bytes:
     if message.kind in commands.ABOUT:
         number, _, text = text.partition(" ")
         about = b'"about":%b,' % number.encode("ascii")
+    if message.kind in CLEANERS:  # earlier releases stored any text
+        text = CLEANERS[message.kind](text)
     return b'{"seq":%d,"message_id":"%d","kind":%b,%b"author":"%d","txn_id":%b,"text":%b,"sent_at":"%b"}' % (
         message.seq,
         message.message_id,

@@ -6,7 +6,7 @@ from typing import Any, Literal
 
 from pydantic import BaseModel, Field
 
-from impl.api.schemas.fields import AsOf, Body, Id, NextId, Seq
+from impl.api.schemas.fields import AsOf, Body, Id, Line, NextId, Paragraph, Seq
 from impl.chat.commands import MessageKind
 from impl.chat.rules.user_views import UNREAD_WINDOW
 
@@ -19,7 +19,7 @@ class SessionOpened(Body):
 
 class SessionItem(Body):
     session_id: Id
-    label: str
+    label: Line
     is_this: bool = Field(description="Whether the request was made in this session.")
     idle_s: int = Field(description="Seconds since the last recorded use. Use is recorded once an hour.")
     scope: Literal["all", "read", "write"] = Field(description="`all`, except for API tokens.")
@@ -69,8 +69,8 @@ class Done(Body):
 class UserItem(Body):
     user_id: Id
     username: str
-    name: str = Field(default="", description="The display name; empty if not set.")
-    about: str = Field(default="", description="The user's self-description.")
+    name: Line = Field(default="", description="The display name; empty if not set.")
+    about: Line = Field(default="", description="The user's self-description.")
     is_administrator: bool = Field(default=False, exclude_if=lambda role: not role, description="Present only if true.")
 
 
@@ -99,8 +99,8 @@ class UserPage(Body):
 
 class OpenChat(Body):
     chat_id: Id
-    name: str
-    topic: str = Field(description="Empty if not set.")
+    name: Line
+    topic: Paragraph = Field(description="Empty if not set.")
     is_member: bool = Field(description="Whether the caller has joined the chat.")
 
 
@@ -112,12 +112,12 @@ class OpenChatPage(Body):
 
 class Chat(Body):
     chat_id: Id
-    name: str
+    name: Line
     as_of: AsOf
 
 
 class ListedChat(Chat):
-    topic: str = Field("", exclude_if=lambda topic: not topic, description="The chat's topic, if set.")
+    topic: Paragraph = Field("", exclude_if=lambda topic: not topic, description="The chat's topic, if set.")
     user_id: Id | None = Field(
         None, exclude_if=lambda user_id: user_id is None, description="The other user, in a direct chat."
     )
@@ -162,7 +162,7 @@ class RolePage(Roles):
 
 class Invitation(Body):
     chat_id: Id
-    name: str
+    name: Line
     private: bool
     invited_by: Id
 

@@ -32,7 +32,7 @@ from impl.chat.subscriptions import presence
 from impl.cli.init import format_node
 from impl.cli.node_process import NodeServer
 from impl.http import limits
-from impl.http.header_formats import ID_MAX, token_of
+from impl.http.header_formats import ID_MAX, read_token, token_of
 from impl.http.tests.memory_net import PlainClient, request_bytes
 from impl.node import disk_io
 from impl.node.environment import Environment
@@ -117,6 +117,8 @@ async def fill(node, size, hashed):
     await write(commands.Send(bob, chat, "hello", "tea @ann") for chat in chats)
     await write(commands.MoveMarker(ann, chat, 1) for chat in chats)
     await write(commands.MoveMarker(user, big, 1) for user in crowd)
+    await write(commands.SetMuted(ann, chat, True) for chat in chats)
+    await write(commands.SetMuted(user, big, True) for user in crowd)
     *_, last = await write(commands.Send(dan, quiet, f"last{n}", "tea") for n in range(3))
 
     await write(commands.SetPassword(user, "", hashed) for user in ids)
@@ -129,6 +131,8 @@ async def fill(node, size, hashed):
         subscriber = node.subscriptions.subscribe(user, position=ID_MAX, only_chat=big)
         await subscriber.read()
     await write([commands.SetAdministrator(eve, eve, True)])
+    session = read_token(tokens["eve"])[0]
+    await write(commands.WriteInSession(session, commands.IssueResetCode(eve, one, digest_of("code"))) for one in crowd)
     places = {"big": big, "quiet": quiet, "chats": chats, "edited": edited.seq, "recent": last.message_id - 1}
     return SimpleNamespace(**users, **places, crowd=crowd, tokens=tokens, session=spare.session_id)
 
@@ -195,6 +199,14 @@ def chat_cases(data, config):
         case("GET /v1/users", "ids=" + ",".join(map(str, data.crowd[: limits.PAGE_MAX_ITEMS]))),
         case("GET /v1/users", "username=user99"),
         case("GET /v1/users/{user}", "", user=user),
+        case("GET /v1/directory/users", f"prefix=user&after=user1&{PAGE}"),
+        case("GET /v1/directory/users", "prefix=bo"),
+        case("GET /v1/directory/chats", PAGE),
+        case("GET /v1/directory/chats", f"after={data.chats[-2]}"),  # only direct chats follow the last open one
+        case("GET /v1/administrators", PAGE),
+        case("GET /v1/registration"),
+        case("GET /v1/users/me/export", is_large=True),
+        case("GET /v1/chats/{chat}/export", is_large=True, **big),
         case("GET /v1/users/me/chats", is_large=True),
         case("GET /v1/users/me/chats", PAGE),
         case("GET /v1/users/me/mentions", PAGE),
@@ -238,6 +250,8 @@ def chat_cases(data, config):
         case("POST /v1/administrators", "", {"claim": "used up"}, status=403),
         case("PUT /v1/administrators/{user}", user=user, caller="eve"),
         case("DELETE /v1/administrators/{user}", user=user, caller="eve"),
+        case("POST /v1/users/{user}/password-reset", user=user, caller="eve"),
+        case("POST /v1/password-resets", "", {"username": "user0", "code": "code", "password": PASSWORD}),
         case("PUT /v1/registration/closed", caller="eve"),
         case("DELETE /v1/registration/closed", caller="eve"),
         case("POST /v1/chats", "", {"name": "tea", "is_private": True}),
@@ -251,6 +265,8 @@ def chat_cases(data, config):
         ),
         case("POST /v1/messages", "", batch("post")),
         case("PUT /v1/chats/{chat}/marker", "", {"read": data.edited}, **big),
+        case("DELETE /v1/chats/{chat}/muted", **big),
+        case("PUT /v1/chats/{chat}/muted", **big),
         case("PUT /v1/chats/{chat}/name", "", {"name": "cake"}, **big),
         case("PUT /v1/chats/{chat}/topic", "", {"topic": "!" * limits.CHAT_TOPIC_MAX_CHARACTERS}, **big),
         case("PUT /v1/chats/{chat}/private", **big),

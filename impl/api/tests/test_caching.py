@@ -110,6 +110,8 @@ WRITES = {
 LISTENING = {
     "GET /v1/search": ("GET", "/v1/search?text=tea", True),
     "GET /v1/sync": ("GET", "/v1/sync", True),
+    "GET /v1/chats/{chat}/export": ("GET", "/v1/chats/{chat}/export", False),
+    "GET /v1/users/me/export": ("GET", "/v1/users/me/export", False),
     "GET /v1/events": ("HEAD", "/v1/events", False),
     "PUT /v1/chats/{chat}/typing": ("PUT", "/v1/chats/{chat}/typing", False),
 }

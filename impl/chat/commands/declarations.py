@@ -595,7 +595,7 @@ class FindOwnChat(msgspec.Struct, frozen=True, array_like=True, tag=84):
 
 @_declare(6, replies.OwnTexts, internal=True)
 class ListOwnTexts(msgspec.Struct, frozen=True, array_like=True, tag=85):
-    """List the calling user's texts, replies and edits that are not deleted, even in chats that the user has left."""
+    """List the calling user's undeleted texts, replies, edits and reactions, even in chats that the user has left."""
 
     actor: int
     page: Page  # by message id

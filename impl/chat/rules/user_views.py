@@ -17,7 +17,7 @@ from impl.chat.rules.context import Handlers, Membership, State, user_exists
 from impl.chat.snowflake import ID_MAX
 from impl.chat.store.database import mark_format_2
 from impl.chat.store.logical_state import Progress, bounds_of
-from impl.chat.store.migration import HAS_TEXT
+from impl.chat.store.migration import HAS_TEXT, IS_REACTION
 from impl.chat.store.unread import SELECT_UNREAD
 
 UNREAD_WINDOW: Final = 100
@@ -141,12 +141,15 @@ def find_own_chat(state: State, query: commands.FindOwnChat, _membership: Member
 
 
 def list_own_texts(state: State, query: commands.ListOwnTexts) -> commands.OwnTexts:
+    after, limit = bounds_of(query.page)
+    select = "SELECT chat_id, seq, message_id, kind, author, txn_id, text FROM messages"
     rows = state.database.conn.execute(
         f"""
-        SELECT chat_id, seq, message_id, kind, author, txn_id, text FROM messages INDEXED BY texts_by_author
-        WHERE {HAS_TEXT} AND author = ? AND message_id > ? ORDER BY message_id LIMIT ?
+        {select} INDEXED BY texts_by_author WHERE {HAS_TEXT} AND author = :user AND message_id > :after
+        UNION ALL {select} INDEXED BY reactions_by_author WHERE {IS_REACTION} AND author = :user AND message_id > :after
+        ORDER BY message_id LIMIT :limit
         """,
-        (query.actor, *bounds_of(query.page)),
+        {"user": query.actor, "after": after, "limit": limit},
     )
     return commands.OwnTexts(tuple(commands.Found(chat_id, Message(*message)) for chat_id, *message in rows))
 

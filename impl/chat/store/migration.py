@@ -23,6 +23,9 @@ HAS_TEXT: Final = """
 their indexes only for queries with the same expression, so it must not change. It calls no function, because SQLite
 would then keep a statement journal for every insert, which costs more than the indexes."""
 
+IS_REACTION: Final = "kind = 'react' AND text != CAST(text AS INTEGER) || ' '"
+"""An SQL condition like ``HAS_TEXT``: the message is a reaction that has not been erased."""
+
 IS_REGISTRATION: Final = "+scope BETWEEN x'93a475736572' AND x'93a475736573'"
 """An SQL condition: the stored response's scope begins with "user". The ``+`` keeps SQLite from searching by it."""
 
@@ -60,6 +63,7 @@ FORMAT_3_SCHEMA: Final = {
 
 FORMAT_5_SCHEMA: Final = {
     "texts_by_segment": (TEXTS_BY_SEGMENT,),
+    "reactions_by_author": (f"CREATE INDEX reactions_by_author ON messages (author) WHERE {IS_REACTION}",),
     "bans": (
         """
         CREATE TABLE bans (

@@ -156,3 +156,17 @@ def test_an_invalid_token_is_distinguished_from_a_missing_one(auth, monkeypatch,
     for token in ("junk", "two words", "two\nlines", "\ufefftgs_1_é", "x" * 300):
         monkeypatch.setenv("TELEGRAFT_TOKEN", token)
         assert re.search("TELEGRAFT_TOKEN (is not the|does not hold a session) token", auth(*command.split()))
+
+
+def test_a_reset_code_sets_a_password_once(auth, monkeypatch):
+    for name in ("ann", "bob"):
+        auth("register", name, typed=OLD)
+    assert "this command requires an administrator" in auth("reset-code", "bob")
+    auth("require", "ann")
+    monkeypatch.setenv("TELEGRAFT_TOKEN", auth("log-in", "ann", typed=OLD))
+    code = auth("reset-code", "bob")
+    assert "telegraft auth redeem bob" in auth.stderr
+    monkeypatch.delenv("TELEGRAFT_TOKEN")
+    assert auth("redeem", "bob", typed=f"{code}\r\n{NEW}") == ""
+    assert "ask an administrator for a new code" in auth("redeem", "bob", typed=f"{code}\n{OLD}")
+    assert auth("log-in", "bob", typed=NEW).startswith("tgs_")

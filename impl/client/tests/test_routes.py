@@ -3,6 +3,7 @@
 import inspect
 import re
 from contextlib import suppress
+from io import BytesIO
 from itertools import product
 
 import httpx2
@@ -35,6 +36,7 @@ VALUES = {
     "chat_id": [9],
     "code": ["x"],
     "command": [{}],
+    "file": [BytesIO()],
     "is_open": [True, False],
     "label": ["bot"],
     "messages": [[(9, "hello")]],

@@ -1,0 +1,147 @@
+"""Endpoints that export a chat, or the caller's own data, as JSON lines.
+
+An export is a series of ordinary queries, one for each page. So it holds one page in memory, waits for the caller's
+read quota, and ends as soon as the caller loses its session or its membership. It is not a snapshot: each page shows
+the state at the time when it is read.
+
+Only a complete export ends with the record ``end``. After a failure the connection is aborted, so that HTTP clients
+report an error too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable
+from functools import partial
+from typing import Final
+
+import trio
+from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
+
+from impl.api import costs, error_mapping, schemas
+from impl.api.auth.sessions import session_id_of
+from impl.api.endpoints.base import EndpointGroup, Expected
+from impl.api.parameters import Caller, ChatId
+from impl.api.routing import Operation
+from impl.chat import commands
+from impl.http import problems
+from impl.http.limits import PAGE_DEFAULT_ITEMS, RETRY_AFTER_S
+from impl.http.problems import Problem
+from impl.node.service import NotDone
+
+MEDIA_TYPE: Final = "application/x-ndjson"
+
+PAGE_ITEMS: Final = PAGE_DEFAULT_ITEMS
+
+PAGE_RETRIES: Final = 3
+"""How often a page is tried again, so that an export outlasts an election."""
+
+MAX_KNOWN_AUTHORS: Final = 10_000
+"""The number of authors that an export remembers having described. Beyond it, some are described again."""
+
+Record = tuple[bytes, schemas.Body | bytes]
+"""The type of a line, and its other fields as a model or an encoded JSON object."""
+
+Write = Callable[[Iterable[Record]], Awaitable[None]]
+
+
+class ExportEndpoints(EndpointGroup):
+    @Operation("GET", "/v1/chats/{chat}/export", problems=(problems.NOT_A_MEMBER,), media_type=MEDIA_TYPE)
+    async def export_chat(self, actor: Caller, chat: ChatId) -> Response:
+        """Download a chat's messages and their authors as JSON lines."""
+        summary = await self._execute(commands.FindOwnChat(actor, chat), commands.OwnChat)
+        return _Export(f"chat-{chat}", partial(self._write_chat, actor, summary), self._charge)
+
+    async def _write_chat(self, actor: int, chat: commands.OwnChat, write: Write) -> None:
+        await write([(b"chat", schemas.own_chat(chat))])
+        known: set[int] = set()
+        for after in range(0, chat.as_of, PAGE_ITEMS):
+            query = commands.ReadMessages(actor, chat.chat_id, after, min(PAGE_ITEMS, chat.as_of - after))
+            messages = (await self._page(query, commands.Messages)).items
+            if authors := {message.author for message in messages} - known:
+                known = authors | known if len(known) < MAX_KNOWN_AUTHORS else authors
+                users = await self._page(commands.LookUpUsers(actor, tuple(sorted(authors))), commands.Users)
+                await write((b"user", schemas.user_item(user)) for user in users.items)
+            await write((b"message", schemas.event(chat.chat_id, message)) for message in messages)
+
+    @Operation("GET", "/v1/users/me/export", media_type=MEDIA_TYPE)
+    async def export_account(self, actor: Caller) -> Response:
+        """Download the caller's profile, sessions, invitations, chats and own texts as JSON lines."""
+        sessions = await self._execute(commands.ListSessions(actor), commands.Sessions)  # rejects API tokens
+        users = await self._execute(commands.LookUpUsers(actor, (actor,)), commands.Users)
+        head: list[Record] = [(b"user", schemas.user_item(user)) for user in users.items]
+        current_id = session_id_of(self._service)
+        head += [(b"session", schemas.session_item(one, sessions.time_ms, current_id)) for one in sessions.items]
+        return _Export(f"user-{actor}", partial(self._write_account, actor, head), self._charge)
+
+    async def _write_account(self, actor: int, head: list[Record], write: Write) -> None:
+        await write(head)
+        page = first = commands.Page(0, PAGE_ITEMS)
+        while invitations := (await self._page(commands.ListInvitations(actor, page), commands.Invitations)).items:
+            await write((b"invitation", schemas.invitation(one)) for one in invitations)
+            page = commands.Page(invitations[-1].chat_id, PAGE_ITEMS)
+        page = first
+        while chats := (await self._page(commands.ListOwnChats(actor, page), commands.OwnChats)).items:
+            await write((b"chat", schemas.own_chat(chat)) for chat in chats)
+            page = commands.Page(chats[-1].chat_id, PAGE_ITEMS)
+        page = first
+        while texts := (await self._page(commands.ListOwnTexts(actor, page), commands.OwnTexts)).items:
+            await write((b"message", schemas.event(found.chat_id, found.message)) for found in texts)
+            page = commands.Page(texts[-1].message.message_id, PAGE_ITEMS)
+
+    async def _page(self, query: commands.Query, expected: type[Expected]) -> Expected:
+        """Run one query within the caller's quota. Raises ``Problem`` or ``NotDone``."""
+        retries = PAGE_RETRIES
+        while True:
+            try:
+                async with self._step(costs.EXPORT, timeout_s=self._context.request_timeout_s):
+                    return await self._execute(query, expected)
+            except NotDone:
+                if not retries or self._turn.has_ended():
+                    raise
+            retries -= 1
+            await trio.sleep(RETRY_AFTER_S)
+
+    def _charge(self, lines: bytes) -> None:
+        self._turn.charge(costs.response_cost(lines, costs.EXPORT))
+
+
+class _Export(Response):
+    """Streams the records that ``produce`` writes, and then the record ``end``, or ``error`` if it fails."""
+
+    def __init__(self, name: str, produce: Callable[[Write], Awaitable[None]], charge: Callable[[bytes], None]) -> None:
+        headers = {
+            "Cache-Control": problems.NO_STORE,
+            "Content-Disposition": f'attachment; filename="telegraft-{name}.jsonl"',
+            "X-Accel-Buffering": "no",  # or nginx would copy the export to its disk
+        }
+        super().__init__(headers=headers, media_type=MEDIA_TYPE)
+        del self.headers["content-length"]
+        self._produce = produce
+        self._charge = charge
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["method"] == "HEAD":
+            await super().__call__(scope, receive, send)
+            return
+        count = 0
+
+        async def write(records: Iterable[Record], *, is_last: bool = False) -> None:
+            nonlocal count
+            lines = [_line(*record) for record in records]
+            count += len(lines)
+            self._charge(body := b"".join(lines))
+            await send({"type": "http.response.body", "body": body, "more_body": not is_last})
+
+        await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})
+        try:
+            await self._produce(write)
+        except (Problem, NotDone) as error:  # the server aborts a response that is left unfinished
+            await write([(b"error", b'{"problem":%b}' % error_mapping.problem_of(error).body())])
+        else:
+            await write([(b"end", b'{"records":%d}' % count)], is_last=True)
+
+
+def _line(kind: bytes, fields: schemas.Body | bytes) -> bytes:
+    encoded = fields if isinstance(fields, bytes) else fields.model_dump_json().encode()
+    return b'{"type":"%b",%b\n' % (kind, encoded[1:])

@@ -1,0 +1,45 @@
+"""Downloads an export, and detects whether it is complete."""
+
+from __future__ import annotations
+
+import json
+from itertools import cycle
+from typing import BinaryIO
+
+import httpx2
+import trio
+
+from impl.chat.commands import Rejected
+from impl.client import outcomes
+from impl.client.errors import NotDone, RequestRejected
+from impl.client.requests import Request
+from impl.client.subscriptions import CLOSE_TIMEOUT_S, StreamSource, open_stream
+
+
+async def download(source: StreamSource, request: Request, file: BinaryIO) -> int:
+    """Write an export to ``file`` in whole lines, and return the number of records before ``end``. If it is cut off,
+    raise ``RequestRejected`` for a loss of access, and otherwise ``NotDone``."""
+    url, response = await open_stream(source, cycle(source.urls), request)
+    last = rest = b""
+    cause = "the response ended early"
+    try:
+        async for piece in response.aiter_bytes():
+            lines, newline, rest = (rest + piece).rpartition(b"\n")
+            if newline:
+                file.write(lines + newline)
+                last = lines.rpartition(b"\n")[2]
+    except httpx2.RequestError as error:
+        cause = outcomes.of_error(error).detail
+    finally:
+        with trio.move_on_after(CLOSE_TIMEOUT_S, shield=True):
+            await response.aclose()
+    if last.startswith(b'{"type":"end",'):
+        return int(json.loads(last)["records"])
+    reason = "connection-lost"
+    if last.startswith(b'{"type":"error",'):
+        problem = json.loads(last)["problem"]
+        failure = outcomes.of_problem(problem["status"], problem)
+        if isinstance(failure.value, Rejected):
+            raise RequestRejected(failure.value, attempts=1, node=0, detail=failure.detail)
+        reason, cause = failure.reason, failure.detail
+    raise NotDone(reason, f"the export from {url} is incomplete ({cause}); start it again", attempts=1, node=0)
