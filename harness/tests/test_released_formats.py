@@ -165,7 +165,7 @@ def test_format_3_opens_with_all_rows_and_stays_in_its_format(tmp_path: Path):
     with open_read_only(path) as connection:
         origin = Origin(*connection.execute("SELECT cluster, group_number, incarnation FROM origin").fetchone())
         assert connection.execute("SELECT count(*) FROM implicit_guests").fetchone() == (2,)
-        stored = set(connection.iterdump())
+        stored = {row for row in connection.iterdump() if not row.startswith('INSERT INTO "follows"')}  # is rebuilt
     with capture_logs() as events, closing(ChatStateMachine.open(path, origin)) as machine:
         assert set(machine.database.conn.iterdump()) >= stored
         assert machine.database.conn.execute("PRAGMA user_version").fetchone() == (FORMAT_3_VERSION,)

@@ -71,7 +71,9 @@ class UserItem(Body):
     username: str
     name: Line = Field(default="", description="The display name; empty if not set.")
     about: Line = Field(default="", description="The user's self-description.")
-    is_administrator: bool = Field(default=False, exclude_if=lambda role: not role, description="Present only if true.")
+    is_administrator: bool = Field(
+        default=False, exclude_if=lambda role: not role, description="If false, present only in `/v1/users/me`."
+    )
 
 
 class User(UserItem):

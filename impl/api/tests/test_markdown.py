@@ -50,3 +50,15 @@ async def test_a_request_does_not_wait_forever_for_the_thread(autojump_clock):
 
     busy = Environment(thread_pool=lambda _: hang)
     assert (await post(create_app(FakeService(), environment=busy), "*a*")).status == 503
+
+
+@pytest.mark.parametrize(("texts", "turns"), [(["**tea** at `five`"] * 60, 1), (["*_" * 2000] * 3, 3)])
+async def test_requests_take_turns_on_the_thread_by_their_work(texts, turns):
+    calls = []
+
+    async def run(function, *arguments):
+        calls.append(function)
+        return function(*arguments)
+
+    answer = await post(create_app(FakeService(), environment=Environment(thread_pool=lambda _: run)), *texts)
+    assert (len(answer.json["items"]), len(calls)) == (len(texts), turns)
