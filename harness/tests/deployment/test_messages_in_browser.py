@@ -133,6 +133,20 @@ def test_any_emoji_is_a_reaction(team, typed, tone, emoji):
     assert page.text_content(".reactions [aria-pressed=true]") == f"{emoji} 1"
 
 
+def test_the_owner_deletes_a_reaction(team):
+    page = team.start_chat()
+    about = team.say("hello")
+    for name, text in (("bob", "buy now"), ("bobby", "buy now"), ("bobby", "+1")):
+        team.say(text, name, kind="react", about=about)
+    team.open_chat()
+    page.hover("article")
+    page.click("[title='Show reactions']")
+    page.click("dialog li:has-text('buy now') button")
+    page.click("dialog button[value=yes]")
+    page.wait_for_selector(".reactions >> text=buy now", state="detached")
+    assert page.text_content(".reactions") == "+1 1"
+
+
 def test_a_long_paste_is_kept_and_not_sent(team):
     page = team.start_chat()
     team.open_chat()
