@@ -2,6 +2,8 @@
 
 import { NoResponse } from "./cluster.js";
 import { formatDay, formatTime, h, isolate } from "./dom.js";
+import { MarkdownCache } from "./markdown_cache.js";
+import { previewOf } from "./message_text.js";
 import { PagedList } from "./paged_list.js";
 
 const PAGE = 50;
@@ -30,10 +32,14 @@ async function readPage(chats, path, cursor, options) {
   const { items, next } = await chats.cluster.request("GET", `${path}limit=${PAGE}${cursor ? `&before=${cursor}` : ""}`, options);
   if (items.some((item) => !chats.chats.has(item.chat_id))) await chats.stream.refresh();
   await chats.loadNames(items.map((item) => item.author));
-  return { rows: items.filter((item) => chats.chats.has(item.chat_id)).map((item) => rowOf(chats, item)), next };
+  const found = items.filter((item) => chats.chats.has(item.chat_id)).map((item) => ({ item, excerpt: h("span", { className: "excerpt" }) }));
+  const draw = ({ item, excerpt }) => excerpt.replaceChildren(previewOf({ chats, markdown }, item).at(-1));
+  const markdown = new MarkdownCache(chats.cluster, () => found.filter(({ excerpt }) => excerpt.isConnected).forEach(draw));
+  found.forEach(draw);
+  return { rows: found.map((one) => rowOf(chats, one)), next };
 }
 
-function rowOf(chats, item) {
+function rowOf(chats, { item, excerpt }) {
   const chat = chats.chats.get(item.chat_id);
   const sent = new Date(item.sent_at);
   const place = chat.other ? "a direct chat" : isolate(chat.name);
@@ -44,7 +50,7 @@ function rowOf(chats, item) {
       "a",
       { href: `#${chat.id}`, className: item.seq > chat.read ? "found is-unread" : "found", onclick: () => chat.find(item.seq) },
       h("small", null, `${chats.nameOf(item.author)} in ${place}, ${formatDay(sent)}, ${formatTime(sent)}`),
-      h("span", { className: "excerpt", dir: "auto" }, item.text),
+      excerpt,
     ),
   );
 }

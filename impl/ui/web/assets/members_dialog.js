@@ -58,7 +58,7 @@ class MembersDialog {
   }
 
   async reload() {
-    this.roles = await this.chat.request("GET", "/roles");
+    this.roles = this.chat.roles = await this.chat.request("GET", "/roles"); // an owner may be replaced without a message
     this.myRank = RANKS[roleIn(this.roles, this.chats.me.user_id)];
     this.banSection.hidden = !this.myRank;
     await Promise.all([this.members.reload(), this.myRank && this.bans.reload()]);
@@ -123,17 +123,19 @@ class MembersDialog {
   }
 
   async pickToInvite() {
-    const members = new Set(await this.chats.stream.readAll(`/v1/chats/${this.chat.id}/members`));
-    const invited = new Set();
+    const states = new Map(); // of the people who cannot be invited, by id
+    for (const [list, state] of [["members", "member"], ["bans", "banned"]]) {
+      for (const id of await this.chats.stream.readAll(`/v1/chats/${this.chat.id}/${list}`)) states.set(id, state);
+    }
     pickPeople(this.chats, `Invite to ${this.name}`, (id, name) => {
-      const state = () => h("small", { role: "status" }, invited.has(id) ? "invited" : "member");
+      const state = () => h("small", { role: "status" }, states.get(id));
       const invite = async () => {
         await this.chat.request("PUT", `/invitations/${id}`);
-        invited.add(id);
+        states.set(id, "invited");
         button.replaceWith(state());
       };
       const button = actionButton("Invite", invite, { "aria-label": `Invite ${name}` });
-      return members.has(id) || invited.has(id) ? state() : button;
+      return states.has(id) ? state() : button;
     });
   }
 }

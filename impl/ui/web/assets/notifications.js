@@ -83,7 +83,7 @@ export class Notifications {
   receive(item) {
     const chat = this.chats.chats.get(item.chat_id);
     if (item.kind === "delete") this.pending = this.pending.filter((one) => one.chat_id !== item.chat_id || one.seq !== item.about);
-    if (!this.lock?.isHeld || permission() !== "granted") return;
+    if (permission() !== "granted") return;
     if (!isText(item) || !item.text || item.author === this.chats.me.user_id) return;
     if (chat && (!this.isAddressed(chat, item) || (chat.isShown && document.hasFocus()))) return;
     if (!this.pending.length) this.timer = setTimeout(() => this.flush(), DELAY_MS);
@@ -97,7 +97,7 @@ export class Notifications {
   /** Show the newest pending message of each chat. */
   async flush() {
     const items = this.pending.splice(0);
-    if (!items.length) return;
+    if (!items.length || !this.lock.isHeld) return; // checked late, in case the other tab has just been closed
     await this.chats.stream.refresh(); // another device may have read or muted a chat
     await this.chats.loadNames(items.map((item) => item.author));
     const newest = new Map();

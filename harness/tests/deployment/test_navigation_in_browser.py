@@ -1,0 +1,114 @@
+"""Notifications and unread counts in Chromium, with two tabs of one user and a node that is killed."""
+
+import json
+
+import httpx2
+import pytest
+
+from harness.tests.deployment.nginx import Nodes
+from harness.tests.deployment.programs import program
+
+pytestmark = pytest.mark.deploy
+
+WAIT_MS = 60_000
+RECORD_NOTIFICATIONS = """window.Notification = class extends Notification {
+  constructor(title, options) {
+    super(title, options);
+    recordNotification(`${title}: ${options.body}`);
+  }
+}"""
+LOCKS = "async () => { const { held, pending } = await navigator.locks.query(); return [held.length, pending.length]; }"
+
+
+def register(url, username):
+    """Return a new user's session, and a function that makes its requests."""
+    headers = {}
+
+    def call(method, path, body=None):
+        for _ in range(30):  # 5xx during an election; these requests are safe to repeat
+            response = httpx2.request(
+                method, f"{url}/v1{path}", json=body, headers=headers, trust_env=False, timeout=30
+            )
+            if response.status_code < 500:
+                break
+        return response.raise_for_status().json()
+
+    login = {"username": username, "password": "seven green teapots"}
+    call("POST", "/users", login)
+    session = call("POST", "/sessions", login) | {"username": username}
+    headers["Authorization"] = f"Bearer {session['token']}"
+    return session, call
+
+
+@pytest.fixture
+def context():
+    executable = program("chromium")
+    with pytest.importorskip("playwright.sync_api").sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=executable)
+        context = browser.new_context(permissions=["notifications"])
+        context.set_default_timeout(WAIT_MS)
+        yield context
+        browser.close()
+
+
+def test_two_tabs_notify_once_per_message_and_agree_on_the_count(context, tmp_path):
+    notified = []
+    context.expose_function("recordNotification", lambda text: notified.append(text))
+    context.add_init_script(RECORD_NOTIFICATIONS)
+
+    def say(chat, text):
+        return bob("PUT", f"/chats/{chat}/messages/{text.split()[-1]}", {"text": text})["seq"]
+
+    def wait_for(observe, expected):
+        for _ in range(WAIT_MS // 100):
+            if observe() == expected:
+                return
+            first.wait_for_timeout(100)
+        assert observe() == expected
+
+    def wait_for_titles(title):
+        wait_for(lambda: {tab.title() for tab in context.pages}, {title})
+
+    def wait_for_notification(text):
+        wait_for(lambda: notified[-1:], [text])
+
+    with Nodes(tmp_path).run() as nodes:
+        (ann, _), (_, bob) = register(nodes.urls[1], "ann"), register(nodes.urls[1], "bob")
+        context.add_init_script(f"localStorage.setItem('telegraft.session', {json.dumps(json.dumps(ann))})")
+        first, second = context.new_page(), context.new_page()
+        for tab in (first, second):
+            tab.goto(nodes.urls[0])
+            tab.wait_for_selector("text=No chats yet")
+
+        tea = bob("POST", "/chats", {"name": "tea", "private": True})["chat_id"]
+        bob("PUT", f"/chats/{tea}/invitations/{ann['user_id']}")
+        wait_for_titles("(1) Telegraft")
+        first.click("[aria-label='Accept the invitation to tea']")
+        first.wait_for_selector("h2 [aria-label=private]")
+        first.click("#page-people")
+        wait_for_titles("Telegraft")
+        assert first.evaluate(LOCKS) == [1, 1]
+
+        seq = say(tea, "@ann one")
+        wait_for_notification("bob in tea: @ann one")
+        wait_for_titles("(1) Telegraft")
+        bob("DELETE", f"/chats/{tea}/messages/{seq}")
+        wait_for_titles("Telegraft")
+
+        nodes.kill(0)
+        say(tea, "@ann two")
+        wait_for_notification("bob in tea: @ann two")
+        first.click(f"#chat-{tea}")
+        wait_for_titles("Telegraft")
+        first.click("button[title=Mute]")
+        second.wait_for_selector(f"#chat-{tea} [aria-label=muted]")
+        first.click("#page-people")
+
+        second.evaluate("dispatchEvent(new Event('focus'))")  # takes the lock
+        second.close()
+        wait_for(lambda: first.evaluate(LOCKS), [1, 0])
+        say(tea, "@ann three")
+        say(bob("PUT", f"/users/{ann['user_id']}/chat")["chat_id"], "four")
+        wait_for_notification("bob: four")
+        wait_for_titles("(1) Telegraft")
+    assert notified == ["bob in tea: @ann one", "bob in tea: @ann two", "bob: four"]
