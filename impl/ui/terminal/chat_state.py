@@ -93,6 +93,7 @@ class ChatList:
         self.link: Link | None = None  # the subscription's state; None until first connected
         self.presence: dict[int, ChatPresence] = {}  # present and typing users, by chat
         self.restores = 0  # how often the cluster was restored while this client ran
+        self.invitations_changed = Wakeup()
         self._connected = trio.Event()  # set while the subscription has a node
         self._while_connected: set[trio.CancelScope] = set()
         self._client = client
@@ -168,8 +169,9 @@ class ChatList:
 
     async def _follow(self, chat_id: int | None) -> None:
         """Load the chats, open one, and apply new messages. Return if the cluster was restored from a backup."""
+        invited = self.invitations_changed.notify
         async with (
-            self._client.events(people=self._on_presence, link=self._set_link) as events,
+            self._client.events(people=self._on_presence, link=self._set_link, invitations=invited) as events,
             trio.open_nursery() as nursery,
         ):
             try:

@@ -26,6 +26,7 @@ from impl.http.header_formats import ID_MAX
 from impl.http.limits import TEXT_MAX_CHARACTERS
 from impl.runtime.event_loop import Wakeup
 from impl.ui.terminal.chat_state import PAGE, Chat, ChatList, subject_of
+from impl.ui.terminal.invitations import Invitations
 from impl.ui.terminal.line_editor import LineEditor, trim
 from impl.ui.terminal.screen import Row, ScrollPosition, Tab, View
 from impl.ui.terminal.text_layout import shorten
@@ -52,6 +53,7 @@ NO_CHAT = "Open a chat first: /new NAME, or /join ID."
 HELP = """\
 /new NAME      create a chat          /join LINK     join a chat
 /invite NAME   invite a user          /people        list the members
+/invitations   list your invitations  /decline ID    decline one
 /reply TEXT    reply to last message  /edit TEXT     edit your last message
 /delete        delete your last one   /leave         leave this chat
 /find WORDS    search messages        /find          next older result
@@ -113,6 +115,7 @@ class Controller:
         self.line = LineEditor()
         self.has_ended = trio.Event()
         self.chats = ChatList(client, username, changed, self.notify)
+        self._invitations = Invitations(client, self.notify)
         self._client = client
         self._username = username
         self._changed = changed
@@ -131,6 +134,7 @@ class Controller:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.chats.run, chat_id)
             nursery.start_soon(self._show_first_steps)
+            nursery.start_soon(self._invitations.announce, self.chats.invitations_changed)
             nursery.start_soon(self._poll_status)
             nursery.start_soon(self._process_lines)
             nursery.start_soon(self._send_pending)
@@ -243,6 +247,8 @@ class Controller:
             "join": self._join,
             "leave": self._leave,
             "invite": self._invite,
+            "invitations": self._invitations.show,
+            "decline": self._invitations.decline,
             "people": self._people,
             "reply": self._reply,
             "edit": self._edit,

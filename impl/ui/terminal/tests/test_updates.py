@@ -95,6 +95,34 @@ async def test_changes_without_an_event_are_found():
         await bob.sees("(closed account) created this chat")
 
 
+async def test_an_invitation_is_announced_once_and_can_be_declined():
+    async with bob_in_two_chats() as (ann, bob, tea, _):
+        chats = [(await ann.create_chat(name)).chat_id for name in ("plans", "games")]
+        for chat in chats:
+            await ann.invite(chat, bob.service.bob)
+            await bob.sees(f"/join {chat}")
+        assert bob.screen().count("ann invited you to plans") == 1
+        bob.types(f"/decline {chats[0]}")
+        await bob.sees("You declined the invitation.")
+        bob.types(f"/decline {tea}")
+        await bob.sees("You have no invitation to that chat")
+        bob.types("/invitations")
+        bob.types(f"/join {chats[1]}")
+        bob.types("/invitations")
+        await bob.sees("You have no invitations.")
+
+
+async def test_bans_and_declined_invitations_are_described():
+    async with bob_in_two_chats() as (ann, bob, tea, _):
+        cid = (await bob.service.do(commands.CreateUser("t", "cid"))).user_id
+        await ann.invite(tea, cid)
+        await ann.as_user(cid).decline(tea)
+        await ann.ban(tea, cid)
+        await ann.unban(tea, cid)
+        for text in ("cid declined the invitation", "ann banned cid", "ann lifted the ban on cid"):
+            await bob.sees(text)
+
+
 async def test_a_chat_whose_newest_pages_are_edits_opens_with_its_messages():
     async with bob_in_two_chats() as (ann, bob, _, milk):
         seq = (await ann.send(milk, "build: 0")).seq
