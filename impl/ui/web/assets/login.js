@@ -28,7 +28,7 @@ export function loginPage(cluster, onLogin, farewell) {
 
   function show(form) {
     page.replaceChildren(form);
-    form.querySelector("input").focus();
+    form.querySelector("[autofocus]")?.focus();
   }
 
   function loginForm() {
@@ -58,7 +58,7 @@ export function loginPage(cluster, onLogin, farewell) {
   }
 
   function resetForm(typed) {
-    const [username, code] = [usernameField({ autocomplete: "username", value: typed }), verbatimField("Reset code", { name: "code", autocomplete: "one-time-code" })];
+    const [username, code] = [usernameField({ autocomplete: "username", value: typed, autofocus: true }), verbatimField("Reset code", { name: "code", autocomplete: "one-time-code" })];
     const password = newPasswordFields();
 
     async function submit() {

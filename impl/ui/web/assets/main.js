@@ -1,6 +1,6 @@
 // Entry point: keeps the session and shows the login form, the chats or the cluster view (#nodes).
 
-import { Cluster, RequestRejected, isChatLost, sleep } from "./cluster.js";
+import { Cluster, NoResponse, RequestRejected, isChatLost, sleep } from "./cluster.js";
 import { ChatList } from "./chat_list.js";
 import { ClusterView } from "./cluster_view.js";
 import { loginPage } from "./login.js";
@@ -91,7 +91,9 @@ function logIn(created) {
   setSession(created); // no reload: the origin node may be down
 }
 
-addEventListener("unhandledrejection", ({ reason }) => {
+addEventListener("unhandledrejection", (event) => {
+  const { reason } = event;
+  if (reason instanceof RequestRejected || reason instanceof NoResponse || reason?.name === "AbortError") event.preventDefault(); // no bug
   if (reason instanceof RequestRejected && reason.status === 401) logOut({ endedBecause: "Your session has ended. Log in again." });
   else if (isChatLost(reason) || reason?.name === "AbortError") return; // the chat list shows it, or a view has stopped
   else showToast(reason?.message ?? "Something went wrong.");

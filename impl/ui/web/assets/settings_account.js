@@ -50,7 +50,7 @@ export async function dataPage({ chats, cluster, me, logOut, notify }) {
     notify("Your export is downloaded.");
   }
 
-  const contents = "Download your profile, your list of chats and your messages, as a file with one JSON object per line.";
+  const contents = "Download your profile, sessions, invitations, list of chats and messages, as a file with one JSON object per line.";
   const consequence = "You leave all chats, and nobody can use your username again. Your messages stay unless you delete them.";
   const close = () => closeAccount(chats, logOut, consequence);
   return [

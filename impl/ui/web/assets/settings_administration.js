@@ -106,9 +106,11 @@ function accountRow({ cluster, me, reload }, { user_id, username, name }, isAdmi
     const deletesMessages = h("input", { type: "checkbox" });
     let isClosed = false; // also if deleting the messages then fails
     const submit = async () => {
+      const erase = () => deletesMessages.checked && cluster.request("DELETE", `/v1/users/${user_id}/messages`, ERASURE);
+      await erase(); // first, because open pages look for erased messages when their author leaves
       await cluster.request("PUT", `/v1/users/${user_id}/closed`, ERASURE);
       isClosed = true;
-      if (deletesMessages.checked) await cluster.request("DELETE", `/v1/users/${user_id}/messages`, ERASURE);
+      await erase(); // those posted in between
     };
     const note = "The account is logged out and leaves all chats, and its username cannot be used again. This cannot be undone.";
     await confirmAction(`Close the account ${username}?`, { note, action: "Close account", submit }, field("Also delete all its messages", deletesMessages));

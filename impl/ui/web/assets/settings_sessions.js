@@ -60,7 +60,8 @@ export async function tokensPage({ chats, cluster, reload }) {
 
   const rows = items.filter(({ scope }) => scope !== "all").map((token) => {
     const expiry = token.ends_in_s === null ? "Never expires" : `Expires in ${formatDuration(token.ends_in_s)}`;
-    const details = [SCOPES[token.scope], token.chat_id ? chatName(token.chat_id) : "All your chats", expiry, lastUse(token)];
+    const details = [SCOPES[token.scope], token.chat_id ? chatName(token.chat_id) : "All your chats", expiry];
+    if (token.idle_s > HOUR_S) details.push(`Unused for ${formatDuration(token.idle_s)}`);
     return row(token.label, details, h("button", { className: "plain danger", onclick: () => revoke(token) }, "Revoke"));
   });
   return [
