@@ -1,0 +1,72 @@
+"""The members dialog and the chat's menu offer what a role allows, and ask before irreversible actions."""
+
+import pytest
+
+from impl.ui.web.tests.fake_node import FakeNode, page_of
+from impl.ui.web.tests.test_chat import listed
+
+DIALOGS = """
+  Element.prototype.showModal = () => {};
+  Element.prototype.close = function () { this["on close"](); }
+"""
+MEMBERS = "members_dialog.showMembers(all.chats.get('5'))"
+MENU = "chat_menu.showChatMenu(all.chats.get('5'))"
+SUBMIT = "document.body.all.findLast((one) => one.tag === 'form')['on submit']({ preventDefault() {} })"
+TOPMOST = "document.body.lastChild"
+
+
+def opened(dialog, *, owner="7", moderators=()):
+    node = FakeNode(listed(1), setup=DIALOGS)
+    node.routes["GET /v1/chats/5/roles"] = lambda _: {"owner": owner, "moderators": moderators}
+    node.routes["GET /v1/chats/5/members"] = lambda _: page_of(["7", "8"])
+    node.routes["GET /v1/chats/5/bans"] = lambda _: page_of(["9"])
+    node.do(dialog)
+    return node
+
+
+def writes(node):
+    return [request for request in node.requests if not request.startswith("GET")]
+
+
+@pytest.mark.parametrize(
+    ("dialog", "button", "route"),
+    [
+        (MEMBERS, "Remove bob", "DELETE /v1/chats/5/members/8"),
+        (MEMBERS, "Ban bob", "PUT /v1/chats/5/bans/8"),
+        (MENU, "Make private", "PUT /v1/chats/5/private"),
+        (MENU, "Leave", "DELETE /v1/chats/5/members/me"),
+        (MENU, "Delete chat", "DELETE /v1/chats/5"),
+    ],
+)
+def test_an_irreversible_action_waits_for_confirmation_and_shows_a_failure_in_place(dialog, button, route):
+    node = opened(dialog)
+    node.routes[route] = lambda _: "not-allowed"
+    node.click(button)
+    assert writes(node) == []
+    node.do(f"{SUBMIT}; {SUBMIT}")
+    assert writes(node) == [route]
+    assert "Your role in this chat does not allow that" in node.text(TOPMOST)
+
+
+@pytest.mark.parametrize(
+    ("moderators", "owner", "offered"),
+    [((), "9", []), (("7",), "9", ["RemoveBan", "cyLift ban"]), (("7",), "8", ["cyLift ban"])],
+    ids=["member", "moderator and member", "moderator and owner"],
+)
+def test_bans_are_offered_only_to_a_higher_role(moderators, owner, offered):
+    node = opened(MEMBERS, owner=owner, moderators=moderators)
+    assert [part for part in ("RemoveBan", "cyLift ban") if part in node.text(TOPMOST)] == offered
+
+
+def test_only_people_who_are_neither_members_nor_banned_can_be_invited():
+    node = opened(MEMBERS)
+    users = [*node.users, {"user_id": "10", "username": "di", "name": ""}]
+    node.routes["GET /v1/directory/users"] = lambda _: page_of(users)
+    node.routes["PUT /v1/chats/5/invitations/10"] = lambda _: {}
+    node.click("Invite")
+    node.click("Invite di")
+    assert node.text(TOPMOST).endswith("annyoubobmembercybanneddiinvited")
+
+
+def test_a_member_is_offered_no_administration():
+    assert opened(MENU, owner="8").text(TOPMOST) == "Copy linkExport messagesLeave"
