@@ -8,16 +8,14 @@ import { ListRefresher } from "./list_refresher.js";
 import { Notifications, titleOf } from "./notifications.js";
 import { Outbox } from "./outbox.js";
 import { PAGES, outsiderPage, pageOf, startPage } from "./pages.js";
-import { coalesced, isChatLost, sleep } from "./cluster.js";
+import { UserNames } from "./user_names.js";
+import { isChatLost } from "./cluster.js";
 import { h, isolate, reuseIfEqual, setChildren, showToast } from "./dom.js";
 import { icon } from "./icons.js";
 import { namesIn } from "./mentions.js";
 import { searchResults } from "./found_messages.js";
 import { showAccount } from "./account_dialog.js";
 import { showNewChat } from "./new_chat_dialog.js";
-
-const LOOKUP_DELAY_MS = 20; // collects the ids of one redraw
-const MAX_LOOKUP_IDS = 250; // per request
 
 export class ChatList {
   constructor(cluster, session, { logOut, restored, drafts }) {
@@ -26,9 +24,6 @@ export class ChatList {
     this.me = session;
     this.chats = new Map(); // by id
     this.presence = new Map(); // present and typing users, by chat id
-    this.names = new Map([[session.user_id, session.username]]); // usernames by id
-    this.pendingIds = new Set(); // user ids waiting to be looked up
-    this.lookUp = coalesced(() => this.readNames());
     this.stream = new EventStream(cluster, {
       chats: (items) => this.updateList(items),
       message: (item) => this.onMessage(item),
@@ -42,6 +37,7 @@ export class ChatList {
       restored,
     });
     const { signal } = this.stream.ended;
+    this.names = new UserNames(cluster, signal, () => (this.open?.redraw(), this.draw()));
     this.refresher = new ListRefresher(this.stream);
     this.invitations = new Invitations(this);
     this.notifications = new Notifications(this, signal);
@@ -220,37 +216,9 @@ export class ChatList {
     return showNewChat(this);
   }
 
-  // --- Names ---
-
   /** Return a user's name. Chats are redrawn when missing names arrive. */
   nameOf(id) {
-    if (!this.names.has(id) && !this.pendingIds.has(id)) this.loadNames([id]);
-    return this.names.get(id) ?? "…";
-  }
-
-  /** Wait until ``nameOf`` knows these users. */
-  async loadNames(ids) {
-    const missing = ids.filter((id) => !this.names.has(id));
-    for (const id of missing) this.pendingIds.add(id);
-    if (missing.length) await this.lookUp();
-  }
-
-  rememberName({ user_id: id, name, username }) {
-    this.names.set(id, name ? `${isolate(name)} (${username})` : username);
     return this.names.get(id);
-  }
-
-  async readNames() {
-    await sleep(LOOKUP_DELAY_MS);
-    while (this.pendingIds.size) {
-      const ids = [...this.pendingIds].slice(0, MAX_LOOKUP_IDS);
-      const { items } = await this.cluster.request("GET", `/v1/users?ids=${ids.join(",")}`, { timeout_ms: Infinity, signal: this.stream.ended.signal });
-      for (const id of ids) this.names.set(id, "a closed account");
-      for (const user of items) this.rememberName(user);
-      for (const id of ids) this.pendingIds.delete(id);
-      this.open?.redraw();
-      this.draw();
-    }
   }
 
   /** Switch to the previous or next chat on Alt+arrow. */

@@ -34,7 +34,7 @@ export function chatDirectory(chats) {
 /** Return the list of people. ``controlsOf(id, name)`` returns what is offered for another user. */
 export function peopleDirectory(chats, controlsOf) {
   function rowOf(user) {
-    const name = chats.rememberName(user);
+    const name = chats.names.remember(user);
     const controls = user.user_id === chats.me.user_id ? h("small", null, "you") : controlsOf(user.user_id, name);
     return listRow(name, user.about && isolate(user.about), controls);
   }

@@ -31,7 +31,7 @@ export function mentionList(chats) {
 async function readPage(chats, path, cursor, options) {
   const { items, next } = await chats.cluster.request("GET", `${path}limit=${PAGE}${cursor ? `&before=${cursor}` : ""}`, options);
   if (items.some((item) => !chats.chats.has(item.chat_id))) await chats.stream.refresh();
-  await chats.loadNames(items.map((item) => item.author));
+  await chats.names.load(items.map((item) => item.author));
   const found = items.filter((item) => chats.chats.has(item.chat_id)).map((item) => ({ item, excerpt: h("span", { className: "excerpt" }) }));
   const draw = ({ item, excerpt }) => excerpt.replaceChildren(previewOf({ chats, markdown }, item).at(-1));
   const markdown = new MarkdownCache(chats.cluster, () => found.filter(({ excerpt }) => excerpt.isConnected).forEach(draw));

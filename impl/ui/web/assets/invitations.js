@@ -20,7 +20,7 @@ export class Invitations {
   async load() {
     try {
       const items = await this.chats.stream.readAll("/v1/users/me/invitations");
-      await this.chats.loadNames(items.map((item) => item.invited_by));
+      await this.chats.names.load(items.map((item) => item.invited_by));
       this.items = items;
     } catch (error) {
       if (error instanceof RequestRejected && error.status !== 404) throw error; // 404: a node of an earlier release

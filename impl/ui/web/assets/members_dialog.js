@@ -51,7 +51,7 @@ class MembersDialog {
   listOf(path, rowOf, empty) {
     const read = async (after, signal) => {
       const { items, next } = await this.chat.request("GET", `${path}?limit=${PAGE}&after=${after ?? 0}`, { signal });
-      await this.chats.loadNames(items);
+      await this.chats.names.load(items);
       return { rows: items.map(rowOf), next };
     };
     return new PagedList(read, { empty });

@@ -99,7 +99,7 @@ export class Notifications {
     const items = this.pending.splice(0);
     if (!items.length || !this.lock.isHeld) return; // checked late, in case the other tab has just been closed
     await this.chats.stream.refresh(); // another device may have read or muted a chat
-    await this.chats.loadNames(items.map((item) => item.author));
+    await this.chats.names.load(items.map((item) => item.author));
     const newest = new Map();
     for (const item of items) {
       const chat = this.chats.chats.get(item.chat_id);

@@ -146,3 +146,13 @@ def test_an_outage_during_an_upgrade_is_named():
 def test_no_module_uses_the_dialogs_of_the_browser():
     native = re.compile(rb"(?<![\w.])(confirm|prompt|alert)\(")
     assert [name for name, asset in assets().items() if native.search(asset.content)] == []
+
+
+def test_a_new_display_name_is_shown_without_a_reload():
+    node = FakeNode({**listed(1), "user_id": "8"})
+    node.users[1] = {**node.users[1], "name": "Robert"}
+    node.do("all.draw()")
+    assert node.text("all.list") == "bob"
+    node.page.run(360_000)
+    node.do("all.draw()")
+    assert node.text("all.list") == "Robert (bob)"

@@ -1,0 +1,63 @@
+// The names by which users are shown, looked up in batches. No event announces a new name, so they expire.
+
+import { coalesced, sleep } from "./cluster.js";
+import { isolate } from "./dom.js";
+
+const BATCH_DELAY_MS = 20; // collects the ids of one redraw
+const MAX_BATCH_IDS = 250;
+const MAX_AGE_MS = 5 * 60_000;
+
+export class UserNames {
+  /** ``changed`` is called when names have arrived. */
+  constructor(cluster, signal, changed) {
+    this.cluster = cluster;
+    this.signal = signal;
+    this.changed = changed;
+    this.known = new Map(); // {name, expires_ms} by user id
+    this.pending = new Set(); // user ids
+    this.lookUp = coalesced(() => this.readPending());
+  }
+
+  /** Return a name at once. If it is missing or has expired, it is also looked up. */
+  get(id) {
+    if (!this.isFresh(id) && !this.pending.has(id)) this.load([id]);
+    return this.known.get(id)?.name ?? "…";
+  }
+
+  /** Wait until ``get`` has current names for these users. */
+  async load(ids) {
+    const wanted = ids.filter((id) => !this.isFresh(id));
+    for (const id of wanted) this.pending.add(id);
+    if (wanted.length) await this.lookUp();
+  }
+
+  /** Store a user as the API describes it, and return its name. */
+  remember({ user_id: id, name, username }) {
+    this.set(id, name ? `${isolate(name)} (${username})` : username);
+    return this.get(id);
+  }
+
+  set(id, name) {
+    this.known.set(id, { name, expires_ms: Date.now() + MAX_AGE_MS });
+  }
+
+  delete(id) {
+    this.known.delete(id);
+  }
+
+  isFresh(id) {
+    return this.known.get(id)?.expires_ms > Date.now();
+  }
+
+  async readPending() {
+    await sleep(BATCH_DELAY_MS);
+    while (this.pending.size) {
+      const ids = [...this.pending].slice(0, MAX_BATCH_IDS);
+      const { items } = await this.cluster.request("GET", `/v1/users?ids=${ids.join(",")}`, { timeout_ms: Infinity, signal: this.signal });
+      for (const id of ids) this.set(id, "a closed account");
+      for (const user of items) this.remember(user);
+      for (const id of ids) this.pending.delete(id);
+      this.changed();
+    }
+  }
+}
