@@ -166,6 +166,7 @@ export class Chat {
     if (this.log.entries.size) {
       if (items[0].seq > this.log.last + 1) return this.loadNewer();
       if (items.some((item) => ROLES.has(item.kind))) this.loadRoles();
+      for (const { kind, author } of items) if (kind === "leave") this.checkForErasure(author);
       for (const item of items) this.history?.recordChange(item);
       const changed = this.log.add(items);
       this.redraw(items.some(({ kind }) => kind === "edit" || kind === "delete") ? null : changed); // these also affect quotations and reactions
@@ -195,6 +196,17 @@ export class Chat {
   async loadRoles() {
     this.roles = await this.request("GET", "/roles");
     this.redraw();
+  }
+
+  /** No entry records that all of a user's texts were erased, but those who then close their account leave. */
+  async checkForErasure(author) {
+    const logs = [this.log, this.history].filter(Boolean);
+    const sample = logs.flatMap((log) => log.shown()).findLast((one) => one.author === author && isText(one) && !one.isDeleted);
+    if (!sample || author === this.chats.me.user_id) return;
+    const { items } = await this.request("GET", `/messages?after=${sample.seq - 1}&limit=1`);
+    if (items[0]?.text !== "") return;
+    await this.load();
+    this.showEnd();
   }
 
   /** Load the missing messages at the end. */
