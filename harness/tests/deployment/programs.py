@@ -10,8 +10,10 @@ DEPLOY = Path(__file__).parents[3] / "deploy"
 
 SOURCES = {
     "chromium": "apt install chromium",
+    "curl": "apt install curl",
     "docker-compose": "micromamba install -c conda-forge docker-compose",
     "ip": "apt install iproute2",
+    "jq": "apt install jq",
     "nginx": "apt install nginx-light",
     "prometheus": "apt install prometheus",
     "promtool": "apt install prometheus",
