@@ -15,6 +15,8 @@ option ``state_machine`` (``PROGRAM``), and the data directories of the run.
 ``format_3`` was written by commit e270315c, in the same way. It adds deletions that took several steps, and two chats
 that were made private with more members than one step handles, which gives them rows in ``implicit_guests``.
 
+``format_4`` is the cluster into which commit 334882a4 restored the backup of ``format_3``, and a backup of that.
+
 Each release gets a folder of its own, and every test here runs on each.
 """
 
@@ -44,7 +46,7 @@ from impl.chat.commands import (
 )
 from impl.chat.node.node import ChatNode
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.database import FORMAT_3_VERSION, Origin, open_read_only
+from impl.chat.store.database import FORMAT_3_VERSION, FORMAT_4_VERSION, Origin, open_read_only
 from impl.chat.store.migration import FORMAT_3_SCHEMA, FORMAT_5_SCHEMA
 from impl.chat.store.tests.test_database import copy_of
 from impl.cli.app import build
@@ -159,8 +161,9 @@ async def test_the_log_replays_to_the_stored_state(released: Path, tmp_path: Pat
         assert len(set(group.digests().values())) == 1
 
 
-def test_format_3_opens_with_all_rows_and_stays_in_its_format(tmp_path: Path):
-    unpack(Path(__file__).parent / "released" / "format_3" / "group.tar.xz", tmp_path)
+@pytest.mark.parametrize(("name", "version"), [("format_3", FORMAT_3_VERSION), ("format_4", FORMAT_4_VERSION)])
+def test_a_database_opens_with_all_rows_and_stays_in_its_format(name: str, version: int, tmp_path: Path):
+    unpack(Path(__file__).parent / "released" / name / "group.tar.xz", tmp_path)
     path = tmp_path / "group" / "node-1" / "data" / "chat.db"
     with open_read_only(path) as connection:
         origin = Origin(*connection.execute("SELECT cluster, group_number, incarnation FROM origin").fetchone())
@@ -168,7 +171,10 @@ def test_format_3_opens_with_all_rows_and_stays_in_its_format(tmp_path: Path):
         stored = {row for row in connection.iterdump() if not row.startswith('INSERT INTO "follows"')}  # is rebuilt
     with capture_logs() as events, closing(ChatStateMachine.open(path, origin)) as machine:
         assert set(machine.database.conn.iterdump()) >= stored
-        assert machine.database.conn.execute("PRAGMA user_version").fetchone() == (FORMAT_3_VERSION,)
+        is_open = "SELECT chat_id FROM chats EXCEPT SELECT chat_id FROM private_chats"
+        listed = machine.database.conn.execute("SELECT chat_id FROM open_chats").fetchall()
+        assert listed == machine.database.conn.execute(is_open).fetchall() != []
+        assert machine.database.conn.execute("PRAGMA user_version").fetchone() == (version,)
     assert [event.get("creating") for event in events] == [*FORMAT_5_SCHEMA, None]
 
 

@@ -119,6 +119,9 @@ async def fill(node, size, hashed):
     await write(commands.MoveMarker(user, big, 1) for user in crowd)
     await write(commands.SetMuted(ann, chat, True) for chat in chats)
     await write(commands.SetMuted(user, big, True) for user in crowd)
+    await write(commands.Invite(ann, chat, "invite", dan) for chat in chats)
+    await write(commands.Manage(ann, quiet, f"ban{user}", "ban", user) for user in crowd)
+    await write(commands.SendAbout(ann, chat, "react", "react", 3, "+") for chat in chats)
     *_, last = await write(commands.Send(dan, quiet, f"last{n}", "tea") for n in range(3))
 
     await write(commands.SetPassword(user, "", hashed) for user in ids)
@@ -205,6 +208,8 @@ def chat_cases(data, config):
         case("GET /v1/directory/chats", f"after={data.chats[-2]}"),  # only direct chats follow the last open one
         case("GET /v1/administrators", PAGE),
         case("GET /v1/registration"),
+        case("GET /v1/users/me/invitations", PAGE, caller="dan"),
+        case("GET /v1/chats/{chat}/bans", PAGE, caller="dan", chat=data.quiet),
         case("GET /v1/users/me/export", is_large=True),
         case("GET /v1/chats/{chat}/export", is_large=True, **big),
         case("GET /v1/users/me/chats", is_large=True),
@@ -272,6 +277,9 @@ def chat_cases(data, config):
         case("PUT /v1/chats/{chat}/private", **big),
         case("PUT /v1/chats/{chat}/invitations/{user}", user=data.eve, **big),
         case("DELETE /v1/chats/{chat}/invitations/{user}", user=data.eve, **big),
+        case("DELETE /v1/users/me/invitations/{chat}", caller="dan", chat=data.chats[0]),
+        case("PUT /v1/chats/{chat}/bans/{user}", user=data.crowd[-3], **big),
+        case("DELETE /v1/chats/{chat}/bans/{user}", user=data.crowd[-3], **big),
         case("DELETE /v1/chats/{chat}/members/me", caller="cid", **big),
         case("PUT /v1/chats/{chat}/members/me", caller="cid", **big),
         case("DELETE /v1/chats/{chat}/members/{user}", user=other, **big),
