@@ -31,7 +31,7 @@ TEXTS = {path.relative_to(ROOT).as_posix(): path.read_text(encoding="utf-8") for
 OF_CLIENTS = {TOKEN_VARIABLE, URL_VARIABLE, CA_VARIABLE, CERTIFICATE_VARIABLE}
 
 OTHER_PROGRAMS = re.compile(
-    r"\b(python|pytest|make|chrome|chromium|curl|java|elle-cli|dask|docker|kubectl|systemctl|useradd)\b.*"
+    r"\b(python|pytest|make|chrome|chromium|curl|jq|java|elle-cli|dask|docker|kubectl|systemctl|useradd)\b.*"
 )
 """What stands behind one of them in a line are flags of that program."""
 
@@ -134,7 +134,7 @@ async def test_metrics_exist(tmp_path: Path, virtual_clock: trio.abc.Clock) -> N
         network = NetworkStatistics({}, {}, 0)
         shown = metrics_of(node.statistics, lambda: network, node.status, HttpCounters().statistics)().decode()
     names = set(re.findall(r"^(?:# TYPE )?(telegraft_\w+)", shown, re.MULTILINE))
-    not_a_volume = r"\btelegraft_(?!node\d)\w+"  # Compose names its volumes after the project
+    not_a_volume = r"(?<!@)\btelegraft_(?!node\d)\w+"  # of Compose, nor a named location of nginx
     named = {metric for text in TEXTS.values() for metric in re.findall(not_a_volume, text)}
     assert len(named) > 10
     assert named - names == set()

@@ -95,7 +95,8 @@ def all_probes() -> Sequence[tuple[Probe, list[Operation]]]:
             for value in _values(schema):
                 if not conforms(value, schema):
                     is_id = where == "path" and not conforms("a", schema)
-                    probes.append((where, name, value, 404 if is_id else 422))
+                    is_too_large = where == "body" and len(json.dumps(value)) > operation.body_max_bytes
+                    probes.append((where, name, value, 404 if is_id else 413 if is_too_large else 422))
                 elif not (operation.admin_only or operation.endpoint in ("events", "socket") or name == "username"):
                     is_coupled = operation.endpoint == "send" and where == "body" and len(value) > 1
                     probes += [] if is_coupled else [(where, name, value, 0)]

@@ -26,8 +26,9 @@ from impl.api.tests.subscription_server import Events
 from impl.api.tests.work_meter import Meter
 from impl.chat import commands
 from impl.chat.node import large_queries
-from impl.chat.rules import dispatch, erasure
+from impl.chat.rules import dispatch, erasure, user_views
 from impl.chat.secrets import digest_of
+from impl.chat.store.unread import MAX_SEGMENTS, SELECT_UNREAD
 from impl.chat.subscriptions import presence
 from impl.cli.init import format_node
 from impl.cli.node_process import NodeServer
@@ -118,10 +119,8 @@ async def fill(node, size, hashed):
     await write(commands.MoveMarker(ann, chat, 1) for chat in chats)
     await write(commands.MoveMarker(user, big, 1) for user in crowd)
     await write(commands.SetMuted(ann, chat, True) for chat in chats)
-    await write(commands.SetMuted(user, big, True) for user in crowd)
     await write(commands.Invite(ann, chat, "invite", dan) for chat in chats)
     await write(commands.Manage(ann, quiet, f"ban{user}", "ban", user) for user in crowd)
-    await write(commands.SendAbout(ann, chat, "react", "react", 3, "+") for chat in chats)
     *_, last = await write(commands.Send(dan, quiet, f"last{n}", "tea") for n in range(3))
 
     await write(commands.SetPassword(user, "", hashed) for user in ids)
@@ -134,8 +133,8 @@ async def fill(node, size, hashed):
         subscriber = node.subscriptions.subscribe(user, position=ID_MAX, only_chat=big)
         await subscriber.read()
     await write([commands.SetAdministrator(eve, eve, True)])
-    session = read_token(tokens["eve"])[0]
-    await write(commands.WriteInSession(session, commands.IssueResetCode(eve, one, digest_of("code"))) for one in crowd)
+    issue = commands.IssueResetCode(eve, crowd[0], digest_of("code"))
+    await write([commands.WriteInSession(read_token(tokens["eve"])[0], issue)])
     places = {"big": big, "quiet": quiet, "chats": chats, "edited": edited.seq, "recent": last.message_id - 1}
     return SimpleNamespace(**users, **places, crowd=crowd, tokens=tokens, session=spare.session_id)
 
@@ -210,8 +209,6 @@ def chat_cases(data, config):
         case("GET /v1/registration"),
         case("GET /v1/users/me/invitations", PAGE, caller="dan"),
         case("GET /v1/chats/{chat}/bans", PAGE, caller="dan", chat=data.quiet),
-        case("GET /v1/users/me/export", is_large=True),
-        case("GET /v1/chats/{chat}/export", is_large=True, **big),
         case("GET /v1/users/me/chats", is_large=True),
         case("GET /v1/users/me/chats", PAGE),
         case("GET /v1/users/me/mentions", PAGE),
@@ -239,6 +236,8 @@ def chat_cases(data, config):
         case("GET /v1/socket", "since=0&people=true", use=use_socket(credit, "items"), is_large=True),
         case("GET /v1/socket", f"chat={data.big}", use=use_socket(batch("socket"), "outcomes")),
         case("PUT /v1/chats/{chat}/typing", **big),
+        case("GET /v1/users/me/export", is_large=True),
+        case("GET /v1/chats/{chat}/export", is_large=True, **big),
         case("GET /v1/cluster", caller="eve"),
         case("GET /v1/cluster/health"),
         case("GET /v1/cluster/snapshot", "fresh=true", caller="eve"),
@@ -381,6 +380,7 @@ def growth(tmp_path, monkeypatch):
     monkeypatch.setattr(disk_io, "HANGS_AFTER_S", math.inf)  # a slow sync would move work from turns to holds
     monkeypatch.setattr(presence, "ROUND_S", 0.05)
     monkeypatch.setattr(erasure, "MAX_FORGOTTEN_MEMBERSHIPS", 50)  # a step size that ``Limits`` does not have
+    monkeypatch.setattr(user_views, "SELECT_UNREAD", SELECT_UNREAD.replace(f"+ {MAX_SEGMENTS}", "+ 4"))  # and another
 
     def run(fill, cases_of, **options):
         folders = {size: tmp_path / f"{cases_of.__name__}-{size}" for size in SIZES}
