@@ -12,7 +12,16 @@ from model_checks.profiles import PROFILES
 
 ALL_PROFILES = (*PROFILES, "two-phase-5")
 
-DEFAULT_PROFILES = ("election", "replication", "prevote", "membership", "transfer", "sessions", "liveness")
+DEFAULT_PROFILES = (
+    "election",
+    "replication",
+    "prevote",
+    "membership",
+    "transfer",
+    "sessions",
+    "liveness",
+    "chat-permissions",
+)
 """Profiles that take seconds each."""
 
 

@@ -11,6 +11,7 @@ from typing import Any, Literal
 from model_checks.explorer.transition_system import ExplorerError
 from model_checks.profiles import two_phase
 from spec import raft, raft_tla
+from spec.chat import permissions
 from spec.raft.constants import Constants, Features
 
 Size = Literal["ci", "deep"]
@@ -291,6 +292,14 @@ PROFILES: dict[str, Profile] = {
             CHANGE,
             CHANGE._replace(max_messages=6),
             "1,477 states in less than a second",
+        ),
+        Profile(
+            "chat-permissions",
+            "three users invite, join, leave, remove, ban, change roles and close accounts, across an upgrade",
+            permissions,
+            permissions.Constants(users=3),
+            permissions.Constants(users=3),
+            "same as the ci size",
         ),
     )
 }

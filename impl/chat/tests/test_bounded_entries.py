@@ -69,7 +69,8 @@ def run(machine: ChatStateMachine, command, limit: int = LIMIT) -> list[int]:
     machine.database.conn.set_progress_handler(count, 1)
     while isinstance(reply, DoneInPart):
         counts.append(0)
-        entry = Entry(machine.applied_index + 1, machine.applied_term, encode_command(with_step_limit(command, limit)))
+        payload = encode_command(with_step_limit(command, limit, commands.RULES_V6))
+        entry = Entry(machine.applied_index + 1, machine.applied_term, payload)
         (reply,) = machine.apply([entry])
     machine.database.conn.set_progress_handler(None, 1)
     assert not isinstance(reply, Rejected)
@@ -94,6 +95,8 @@ SMALL_JOBS = {
     "make private": [PRIVATE, commands.Leave(BOB, TEA, "leave"), commands.Join(BOB, TEA, "join")],
     "transfer a chat": [commands.Manage(ANN, TEA, "x", "owner", BOB), commands.Describe(BOB, TEA, "x", "name", "x")],
     "remove": [commands.Manage(ANN, TEA, "x", "remove", BOB), commands.Invite(ANN, TEA, "y", BOB)],
+    "ban": [commands.Manage(ANN, TEA, kind, kind, BOB) for kind in ("ban", "unban")],
+    "decline": [commands.Invite(ANN, TEA, "x", QUIET), commands.Decline(QUIET, TEA, "x")],
     "write": [commands.SendAbout(ANN, TEA, "x", "edit", 2, "x"), commands.MoveMarker(BOB, TEA, 3)],
 }
 
@@ -107,6 +110,17 @@ def test_the_work_of_an_entry_does_not_grow(name, monkeypatch):
             work[size] = [count for command in (JOBS | SMALL_JOBS)[name] for count in run(machine, command)]
     assert max(work[LARGE]) <= 1.1 * max(work[SMALL])
     assert (len(work[LARGE]) == len(work[SMALL])) == (name in SMALL_JOBS)
+
+
+def test_deleting_a_chat_with_many_invitations_and_bans_takes_steps():
+    work = []
+    for size in (SMALL, LARGE):
+        with closing(loaded(SMALL)) as machine:
+            for user in range(1000, 1000 + size):
+                run(machine, commands.Invite(QUIET, EMPTY, f"i{user}", 2 * user))
+                run(machine, commands.Manage(QUIET, EMPTY, f"b{user}", "ban", 2 * user + 1))
+            work.append(max(run(machine, commands.DeleteChat(QUIET, EMPTY))))
+    assert work[1] <= 1.1 * work[0]
 
 
 def test_closing_an_account_skips_the_expired_responses_for_its_name():

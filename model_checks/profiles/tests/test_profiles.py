@@ -1,4 +1,4 @@
-"""Every model of spec.raft is explored to its end, in its small size, and everything holds."""
+"""Every model is explored to its end, in its small size, and everything holds."""
 
 from __future__ import annotations
 

@@ -1,0 +1,107 @@
+"""The actions of ``spec.chat.permissions`` in lockstep, under both versions of the rules, with their queries."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+
+from model_checks.conformance.tests.lockstep_program import BothSides
+from spec import chat as spec
+from spec.chat import permissions, user_views
+from spec.chat.account_types import CloseAccount, DeleteChat, DoneInPart
+from spec.chat.permissions import Action
+
+USERS, CHAT = (1, 2, 3, 4), 5
+ALL = spec.Page(0, 9)
+NAMES = (*permissions.OWN_ACTIONS, *permissions.MANAGE_ACTIONS, "Join", "Join", "Leave", "Invite", "Invite", "Invite")
+
+
+class Team(BothSides):
+    """Four users, the first of whom has created a chat."""
+
+    def __init__(self, *, private=False):
+        super().__init__()
+        self.lockstep.apply([spec.CreateUser("t", f"u{user}") for user in USERS])
+        self.lockstep.apply([spec.CreateChat(1, "t", "tea", private=private)])
+
+    @property
+    def txn(self):
+        return f"t{self.lockstep.last_index}"
+
+    def do(self, command):
+        (reply,) = self.lockstep.apply([command])
+        self.note(command, reply)
+        self.lockstep.compare_states()
+        return reply
+
+    def act(self, *action):
+        return self.do(permissions.command_of(Action(*action), CHAT, self.txn))
+
+    def look(self, user):
+        for query in (user_views.ListRoles(user, CHAT), user_views.ListBans(user, CHAT, ALL)):
+            self.lockstep.ask(query)
+        self.lockstep.ask(user_views.ListInvitations(user, ALL))
+
+
+def walk(seed):
+    draw, team = random.Random(seed), Team(private=seed % 3 == 0)
+    team.lockstep.step_limit = draw.choice((0, 1, 2))
+    for number in range(60):
+        team.lockstep.rules_version = spec.RULES_V6 * (number > seed % 20 and draw.random() < 0.9)
+        name, subject = draw.choice(NAMES), spec.chat_of(team.lockstep.state.chat, CHAT)
+        actor = draw.choice(USERS if name in permissions.OWN_ACTIONS else (subject.owner, *sorted(subject.members)))
+        team.act(name, actor, draw.choice((*USERS * 4, 0, 2**63)))
+        if draw.random() < 0.04:
+            team.do(CloseAccount(subject.owner, subject.owner, ""))
+        if number > 50:
+            team.do(DeleteChat(actor, CHAT))
+        team.look(draw.choice(USERS))
+    team.move_to_another_replica()
+    team.end()
+
+
+@pytest.mark.parametrize("seeds", [range(20), pytest.param(range(20, 1000), marks=pytest.mark.slow)])
+def test_random_walks(seeds):
+    for seed in seeds:
+        walk(seed)
+    assert Team.reached >= {"Decline: Posted", "Join: banned", "Invite: banned", "DeleteChat: DoneInPart"}
+
+
+@pytest.fixture
+def team():
+    both = Team()
+    yield both
+    both.end()
+
+
+@pytest.mark.parametrize("closed_under", [0, spec.RULES_V6])
+def test_the_moderator_succeeds_an_absent_owner_and_stays_the_owner(team, closed_under):
+    team.lockstep.rules_version = closed_under
+    for action in (("Join", 3), ("Join", 4), ("Promote", 1, 4), ("Leave", 1), ("CloseAccount", 1)):
+        team.act(*action)
+    assert team.lockstep.ask(user_views.ListRoles(3, CHAT))[:2] == (4, ())
+    team.lockstep.rules_version = 0
+    assert team.act("Promote", 4, 3).reason == "not-allowed"  # as it was for old entries
+    team.lockstep.rules_version = spec.RULES_V6
+    for action in (("Leave", 4), ("Join", 2), ("Join", 4), ("Promote", 4, 3)):
+        assert type(team.act(*action)) is spec.Posted
+
+
+def test_deleting_a_chat_ends_its_invitations_and_bans_in_steps(team):
+    team.lockstep.step_limit = 1
+    for action in (("Invite", 1, 2), ("Ban", 1, 3), ("Invite", 1, 4)):
+        team.act(*action)
+    team.lockstep.machine.changes.is_enabled = True
+    while isinstance(team.do(DeleteChat(1, CHAT)), DoneInPart):
+        team.look(4)
+    assert [change.invited for change in team.lockstep.machine.changes.take() if change.invited] == [[2], [4]]
+    for table in ("bans", "invitations"):
+        assert not team.lockstep.machine.database.conn.execute(f"SELECT * FROM {table}").fetchall()
+
+
+def test_a_user_who_declined_does_not_learn_how_the_chat_grows(team):
+    team.act("Invite", 1, 2)
+    declined = team.act("Decline", 2)
+    team.do(spec.Send(1, CHAT, team.txn, "later"))
+    assert team.lockstep.ask(spec.ReadMessages(2, CHAT, 0, 9)) == spec.Rejected("not-a-member", declined.seq)

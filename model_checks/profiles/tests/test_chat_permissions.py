@@ -1,0 +1,90 @@
+"""The properties of ``spec.chat.permissions`` fail on the rules of earlier releases, and with injected bugs.
+
+``telegraft verify`` checks that they hold on the current rules.
+"""
+
+from __future__ import annotations
+
+import pytest
+
+from model_checks.counterexamples.notation import action_text
+from model_checks.explorer.explore import explore
+from model_checks.explorer.result import Verdict
+from spec import chat
+from spec.chat import permissions
+from spec.chat.permissions import Action, Constants
+from spec.language import Always, EachStep
+
+OLD, CURRENT = Constants(upgrade=False), Constants()
+PROPERTIES = {one.name: one for one in permissions.properties(CURRENT) if isinstance(one, Always | EachStep)}
+
+
+def counterexample(constants, name):
+    result = explore(permissions, constants, properties=[PROPERTIES[name]])
+    assert (result.verdict, result.violated) == (Verdict.INVALID, name)
+    return ", ".join(action_text(action) for action in result.path.actions)
+
+
+@pytest.mark.parametrize(
+    ("name", "shortest"),
+    [
+        ("RemovedStaysOut", "MakePrivate(1), Invite(1, 3), Remove(1, 3)"),
+        ("InvitationCanBeAccepted", "Invite(1, 3), MakePrivate(1)"),
+        ("InvitationIsListed", "Invite(1, 3)"),
+        ("ChatCanBeAdministered", "CloseAccount(1), Join(2)"),
+    ],
+)
+def test_the_old_rules_violate(name, shortest):
+    assert counterexample(OLD, name) == shortest
+
+
+LEFT_BEFORE_REMOVAL = (("Join", 2), ("MakePrivate", 1), ("Leave", 2), ("Remove", 1, 2))
+OWNER_LEFT_THEN_CLOSED = (("Join", 2), ("Join", 3), ("Promote", 1, 3), ("Leave", 1), ("CloseAccount", 1))
+
+
+def holds_after(constants, name, *steps):
+    (state,) = permissions.initial(constants)
+    for step in steps:
+        state = permissions.step(constants, state, Action(*step))
+    return PROPERTIES[name].holds(constants, state)
+
+
+@pytest.mark.parametrize(
+    ("name", "steps"), [("RemovedStaysOut", LEFT_BEFORE_REMOVAL), ("ChatCanBeAdministered", OWNER_LEFT_THEN_CLOSED)]
+)
+def test_a_race_violates_only_the_old_rules(name, steps):
+    assert not holds_after(OLD, name, *steps)
+    assert holds_after(CURRENT, name, ("Upgrade",), *steps)
+
+
+def test_the_upgrade_repairs_what_old_entries_left():
+    assert holds_after(CURRENT, "ChatCanBeAdministered", *OWNER_LEFT_THEN_CLOSED, ("Upgrade",))
+    assert holds_after(CURRENT, "RemovedStaysOut", *LEFT_BEFORE_REMOVAL, ("Upgrade",), ("Remove", 1, 2))
+
+
+def posting(kind, change):
+    """Return a ``chat.post`` that changes the chat and its members when it appends a message of this kind."""
+    post = chat.post
+
+    def wrong(state, subject, new_id, posted, command, text, members):
+        subject = subject._replace(members=members)
+        subject = change(subject, command) if posted == kind else subject
+        return post(state, subject, new_id, posted, command, text, subject.members)
+
+    return wrong
+
+
+BUGS = {
+    "BannedStaysOut": ("ban", lambda subject, _: subject._replace(banned=frozenset())),
+    "FormerMemberCanReturn": ("leave", lambda subject, command: chat.without_admission(subject, command.actor)),
+    "OwnerIsStable": ("join", lambda subject, command: subject._replace(owner=command.actor)),
+    "JoiningIsVoluntary": ("invite", lambda subject, command: subject._replace(members=frozenset({command.user_id}))),
+}
+
+
+@pytest.mark.parametrize("name", BUGS)
+def test_an_injected_bug_violates(name, monkeypatch, request):
+    monkeypatch.setattr(chat, "post", posting(*BUGS[name]))
+    permissions._execute.cache_clear()
+    request.addfinalizer(permissions._execute.cache_clear)
+    assert counterexample(Constants(users=2), name)

@@ -1,0 +1,295 @@
+"""What users rely on in a chat's membership rules, as properties, and a model of one chat on which to check them.
+
+The actions are the commands of ``spec.chat`` that decide who may read, join and administer a chat. A state
+leaves out the messages, on which these decisions do not depend. The model is therefore finite without any bounds, and a
+search covers every order of these commands, of any length.
+
+A property does not inspect the rules' own bookkeeping. It compares what users were *told* by earlier responses with the
+responses that they would get now.
+
+A behavior may begin under the rules of earlier releases and then upgrade, so the properties also cover every state that
+old log entries can leave behind.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from functools import cache, lru_cache
+from itertools import product
+from typing import NamedTuple
+
+from spec import chat
+from spec.chat import RULES_V6, accounts, user_views
+from spec.chat.account_types import CloseAccount, Command, Reply
+from spec.chat.account_types import State as Service
+from spec.language import Always, Disabled, EachStep, Property, Sometimes
+
+CHAT_ID = 100
+CACHED_STEPS = 4096
+
+# What a user who is not a member was last told. For anything else, a user's entry in ``State.told`` is empty.
+INVITED = "invited"
+LEFT = "left"  # a private chat, which members may rejoin
+REMOVED = "removed"  # also after an invitation was revoked or declined, or a ban lifted
+BANNED = "banned"
+
+OWN_ACTIONS: dict[str, Callable[[int, int, str], chat.WriteOnChat]] = {
+    "Join": chat.Join,
+    "Leave": chat.Leave,
+    "Decline": chat.Decline,
+    "MakePrivate": chat.MakePrivate,
+}
+MANAGE_ACTIONS = {
+    "Uninvite": "uninvite",
+    "Remove": "remove",
+    "Ban": "ban",
+    "Unban": "unban",
+    "Promote": "moderator",
+    "Demote": "member",
+    "Transfer": "owner",
+}
+NEW_IN_V6 = ("Decline", "Ban", "Unban")
+
+
+class Constants(NamedTuple):
+    users: int = 3
+    upgrade: bool = True  # False: the rules of earlier releases apply throughout, and the properties apply to them
+
+
+class State(NamedTuple):
+    rules_version: int
+    accounts: frozenset[int]  # the open ones
+    told: tuple[str, ...]  # of user 1 first
+    members: frozenset[int] = frozenset({1})
+    guests: frozenset[int] | None = None
+    owner: int = 1
+    moderators: frozenset[int] = frozenset()
+    banned: frozenset[int] = frozenset()
+    invited: frozenset[int] = frozenset()
+
+
+class Action(NamedTuple):
+    name: str
+    actor: int = 0
+    user: int = 0
+
+
+def initial(c: Constants) -> Iterator[State]:
+    """User 1 has created an open chat. Creating a private one is the same as making it private at once."""
+    yield State(0, frozenset(range(1, c.users + 1)), ("",) * c.users)
+
+
+def actions(c: Constants, state: State) -> Iterator[Action]:
+    for action in _possible(c):
+        try:
+            if step(c, state, action) != state:
+                yield action
+        except Disabled:
+            continue
+
+
+@cache
+def _possible(c: Constants) -> Sequence[Action]:
+    own = [Action(name, actor) for actor in _users(c) for name in (*OWN_ACTIONS, "CloseAccount")]
+    pairs = list(product(_users(c), repeat=2))
+    return (Action("Upgrade"), *own, *(Action(name, *pair) for name in ("Invite", *MANAGE_ACTIONS) for pair in pairs))
+
+
+def step(c: Constants, state: State, action: Action) -> State:
+    if action.name == "Upgrade":
+        if not c.upgrade or state.rules_version:
+            raise Disabled("the cluster is upgraded at most once")
+        return state._replace(rules_version=RULES_V6)
+    if action.name in NEW_IN_V6 and not state.rules_version:
+        raise Disabled("earlier releases lack this command")
+    if action.actor not in state.accounts:
+        raise Disabled("the actor's account is closed")
+    after, reply = _execute(state, action)
+    if isinstance(reply, chat.Rejected):
+        if after == state:
+            raise Disabled(f"the command is rejected with {reply.reason}")
+        return after  # it has stored the successor
+    if not _is_checked(c, state):
+        return after
+    return after._replace(told=tuple(_told(state, action, reply, after, user) for user in _users(c)))
+
+
+def _told(before: State, action: Action, reply: Reply, after: State, user: int) -> str:
+    """Return what a user was last told, once a command has been accepted."""
+    told, name = before.told[user - 1], action.name
+    if user not in after.accounts:
+        return ""
+    if user != (action.user or action.actor):
+        return told
+    if name == "Ban" or told == BANNED:
+        return REMOVED if name == "Unban" else BANNED
+    if name == "Invite" and user not in before.members:
+        return INVITED
+    if name == "Remove" or (name == "Uninvite" and user not in before.members):
+        return REMOVED
+    if name == "Decline" and told == INVITED:
+        return "" if user == after.owner else REMOVED
+    if name == "Leave" and isinstance(reply, chat.Posted) and before.guests is not None:
+        return LEFT
+    return "" if name == "Join" else told
+
+
+@lru_cache(CACHED_STEPS)
+def _execute(state: State, action: Action) -> tuple[State, Reply]:
+    """Apply an action's command with the specification. The result keeps ``told`` as it is."""
+    service, command = _service(state), command_of(action)
+    reply: Reply
+    if isinstance(command, CloseAccount):
+        closed, reply = accounts.apply(service, command, 0, state.rules_version)
+        after = closed.chat
+    else:
+        after, reply = chat.write(service.chat, command, CHAT_ID + 1, state.rules_version)
+    if after is service.chat:
+        return state, reply
+    (one,) = after.chats
+    users = frozenset(user.user_id for user in after.users)
+    fields = one.members, one.guests, one.owner, one.moderators, one.banned, one.invited
+    return State(state.rules_version, users, state.told, *fields), reply
+
+
+def command_of(action: Action, chat_id: int = CHAT_ID, txn_id: str = "") -> chat.WriteOnChat | CloseAccount:
+    """Return the command of any action but ``Upgrade``."""
+    name, actor, user = action
+    if name == "CloseAccount":
+        return CloseAccount(actor, actor, "")
+    if name == "Invite":
+        return chat.Invite(actor, chat_id, txn_id, user)
+    if name in MANAGE_ACTIONS:
+        return chat.Manage(actor, chat_id, txn_id, MANAGE_ACTIONS[name], user)
+    return OWN_ACTIONS[name](actor, chat_id, txn_id)
+
+
+@lru_cache(CACHED_STEPS)
+def _service(state: State) -> Service:
+    """Return a state of the whole service that has this chat, with only its first message."""
+    log = (chat.Message(1, CHAT_ID, "create", 1, "", ""),)
+    invitations = frozenset((user, 1) for user in state.invited)
+    one = chat.Chat(CHAT_ID, "", log, state.members, state.guests, state.owner, state.moderators, "", state.banned)
+    users = tuple(chat.User(user, f"user{user}") for user in sorted(state.accounts))
+    return Service(chat.State(users, (one._replace(invitations=invitations),), last_id=CHAT_ID))
+
+
+def within(c: Constants, state: State) -> str | None:
+    return None
+
+
+def action_names(c: Constants) -> Sequence[str]:
+    return ("Upgrade", *OWN_ACTIONS, "CloseAccount", "Invite", *MANAGE_ACTIONS)
+
+
+# --- what users can observe ------------------------------------------------------------------------------------
+
+
+def _users(c: Constants) -> range:
+    return range(1, c.users + 1)
+
+
+def _is_checked(c: Constants, state: State) -> bool:
+    return bool(state.rules_version) or not c.upgrade
+
+
+def _users_told(state: State, *what: str) -> list[int]:
+    return [user for user, told in enumerate(state.told, 1) if told in what]
+
+
+def _ask(state: State, query: Command) -> Reply:
+    return accounts.apply(_service(state), query)[1]
+
+
+def _succeeds(state: State, action: Action) -> bool:
+    return not isinstance(_execute(state, action)[1], chat.Rejected)
+
+
+def _joined(state: State, user: int) -> State:
+    return _execute(state, Action("Join", user))[0]
+
+
+def _can_read(state: State, user: int) -> bool:
+    """Return whether the user can read the chat, after joining it if that is necessary."""
+    return isinstance(_ask(_joined(state, user), chat.ReadMessages(user, CHAT_ID, 0, 1)), chat.Messages)
+
+
+def _shown_owner(state: State) -> int:
+    """Return the owner that members see; without members, the stored owner."""
+    if not state.members:
+        return state.owner
+    roles = _ask(state, user_views.ListRoles(min(state.members), CHAT_ID))
+    assert isinstance(roles, user_views.Roles)
+    return roles.owner
+
+
+# --- properties ------------------------------------------------------------------------------------------------
+
+
+def removed_users_stay_out(c: Constants, state: State) -> bool:
+    return state.guests is None or not any(_can_read(state, user) for user in _users_told(state, REMOVED))
+
+
+def banned_users_stay_out(c: Constants, state: State) -> bool:
+    return not any(
+        _can_read(state, user) or any(_succeeds(state, Action("Invite", member, user)) for member in state.members)
+        for user in _users_told(state, BANNED)
+    )
+
+
+def invitations_can_be_accepted(c: Constants, state: State) -> bool:
+    return all(_can_read(state, user) for user in _users_told(state, INVITED))
+
+
+def invitations_are_listed(c: Constants, state: State) -> bool:
+    lists = {user: _ask(state, user_views.ListInvitations(user, chat.Page(0, 1))) for user in sorted(state.accounts)}
+    listed = [user for user, reply in lists.items() if isinstance(reply, user_views.Invitations) and reply.items]
+    return listed == _users_told(state, INVITED)
+
+
+def former_members_can_return(c: Constants, state: State) -> bool:
+    return all(_can_read(state, user) for user in _users_told(state, LEFT))
+
+
+def chat_can_be_administered(c: Constants, state: State) -> bool:
+    if not state.members or not _is_checked(c, state):
+        return True
+    owner = _shown_owner(state)
+    present = _joined(state, owner)
+    orders = [Action(name, owner, user) for name in ("Promote", "Remove") for user in state.members - {owner}]
+    return all(_succeeds(present, action) for action in (Action("MakePrivate", owner), *orders))
+
+
+def only_the_owner_gives_up_the_chat(c: Constants, before: State, action: Action, after: State) -> bool:
+    if not _is_checked(c, before) or (
+        action.name in ("Transfer", "CloseAccount") and action.actor == _shown_owner(before)
+    ):
+        return True
+    return _shown_owner(before) not in before.accounts or _shown_owner(before) == _shown_owner(after)
+
+
+def only_joining_makes_a_member(c: Constants, before: State, action: Action, after: State) -> bool:
+    return after.members - before.members <= ({action.actor} if action.name == "Join" else set())
+
+
+def properties(c: Constants) -> Sequence[Property]:
+    return (
+        Always("RemovedStaysOut", "a removed user cannot read a private chat until invited", removed_users_stay_out),
+        Always("BannedStaysOut", "a banned user can neither read, join nor be invited", banned_users_stay_out),
+        Always("InvitationCanBeAccepted", "an invitation is valid until it is ended", invitations_can_be_accepted),
+        Always("InvitationIsListed", "users see exactly their pending invitations", invitations_are_listed),
+        Always("FormerMemberCanReturn", "a user who left a private chat may rejoin", former_members_can_return),
+        Always("ChatCanBeAdministered", "a chat with members has an owner who can act", chat_can_be_administered),
+        EachStep("OwnerIsStable", "only the owner's own command changes the owner", only_the_owner_gives_up_the_chat),
+        EachStep("JoiningIsVoluntary", "nobody is made a member by someone else", only_joining_makes_a_member),
+        *(Sometimes(f"told {told}", "coverage", _is_told(told)) for told in (INVITED, LEFT, REMOVED, BANNED)),
+        Sometimes("old entries leave members without an owner", "coverage", _is_orphaned_by_old_rules),
+    )
+
+
+def _is_told(what: str) -> Callable[[Constants, State], bool]:
+    return lambda c, state: state.guests is not None and what in state.told
+
+
+def _is_orphaned_by_old_rules(c: Constants, state: State) -> bool:
+    return not state.rules_version and bool(state.members) and state.owner not in state.accounts
