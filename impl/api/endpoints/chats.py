@@ -22,6 +22,7 @@ from impl.api.parameters import (
     ChatId,
     ConsistencyParameter,
     HeaderTxnId,
+    IdPage,
     ListPage,
     MessageSeq,
     Page,
@@ -34,14 +35,12 @@ from impl.api.routing import Operation
 from impl.chat import commands
 from impl.chat.service import Outcome, execute_many
 from impl.http import header_formats, problems
-from impl.http.limits import BATCH_MAX_BYTES, PAGE_DEFAULT_ITEMS
+from impl.http.limits import BATCH_MAX_BYTES
 from impl.http.problems import Problem
 from impl.node.service import EARLIER_RELEASE, Consistency, NotDone, OutcomeUnknown
 from impl.runtime.event_loop import current_time
 
 ChatChange = schemas.MembershipChanged | schemas.MembershipUnchanged
-
-FIRST_PAGE = commands.Page(0, PAGE_DEFAULT_ITEMS)
 
 
 class ChatEndpoints(EndpointGroup):
@@ -64,7 +63,7 @@ class ChatEndpoints(EndpointGroup):
         return schemas.UserList(items=tuple(map(schemas.user_item, reply.items)), as_of=reply.as_of)
 
     @Operation("GET", "/v1/users/me")
-    async def me(self, actor: Caller, consistency: ConsistencyParameter) -> schemas.Caller:
+    async def me(self, actor: Caller, consistency: ConsistencyParameter) -> schemas.User:
         """Look up the caller."""
         return schemas.Caller(**dict(await self.user(actor, actor, consistency)))
 
@@ -155,19 +154,13 @@ class ChatEndpoints(EndpointGroup):
 
     @Operation("GET", "/v1/users/me/invitations", cost=costs.LIST)
     async def invitations(
-        self, actor: Caller, page: ListPage, consistency: ConsistencyParameter
+        self, actor: Caller, page: IdPage, consistency: ConsistencyParameter
     ) -> schemas.InvitationPage:
         """List a page of the caller's pending invitations. To accept one, join its chat."""
-        page = page or FIRST_PAGE
         query = commands.ListInvitations(actor, commands.Page(page.after, page.limit + 1))
         reply = await self._execute(query, commands.Invitations, consistency)
         shown, cursor = cut(reply.items, page, attrgetter("chat_id"))
-        items = tuple(
-            schemas.Invitation(
-                chat_id=str(one.chat_id), name=one.name, private=one.private, invited_by=str(one.invited_by)
-            )
-            for one in shown
-        )
+        items = tuple(map(schemas.invitation, shown))
         return schemas.InvitationPage(items=items, as_of=reply.as_of, next=str(cursor) if cursor else None)
 
     @Operation("DELETE", "/v1/users/me/invitations/{chat}")
@@ -187,10 +180,9 @@ class ChatEndpoints(EndpointGroup):
 
     @Operation("GET", "/v1/chats/{chat}/bans", problems=(problems.NOT_A_MEMBER,), cost=costs.LIST)
     async def bans(
-        self, actor: Caller, chat: ChatId, page: ListPage, consistency: ConsistencyParameter
+        self, actor: Caller, chat: ChatId, page: IdPage, consistency: ConsistencyParameter
     ) -> schemas.MemberPage:
         """List a page of the users who are banned from a chat."""
-        page = page or FIRST_PAGE
         query = commands.ListBans(actor, chat, commands.Page(page.after, page.limit + 1))
         reply = await self._execute(query, commands.Members, consistency)
         shown, cursor = cut(reply.user_ids, page, int)

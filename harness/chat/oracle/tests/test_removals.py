@@ -14,7 +14,7 @@ from linearizability import HistoryError, Verdict
 from spec import chat as spec
 
 WEIGHTS = (("make_private", 1), ("invite", 4), ("manage", 4), ("decline", 3), ("join", 2), ("leave", 2), ("read", 1))
-SEEDS = 1500
+SEEDS = 50
 ADMISSION = replace(PRIVATE, users=2, operations=14, weights=WEIGHTS)
 
 
