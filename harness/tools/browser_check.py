@@ -12,6 +12,7 @@ import shutil
 import sys
 import tempfile
 from collections.abc import Callable
+from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
@@ -21,13 +22,12 @@ import trio
 
 from harness.chat.demo.web_access import FaultFeed
 from harness.chat.system import prepare
+from harness.tools.browser_user import SIZES, WAIT_MS, User, inspect_layout
 from impl.cli.dev_cluster import node_command
 
 Screenshot = Callable[[Any, str], None]
 Kill = Callable[[int], None]
 
-SIZES = {"phone": (390, 800), "desk": (1400, 900)}
-WAIT_MS = 60_000
 ADD_POLICY = """(content) => {
   const policy = { httpEquiv: "Content-Security-Policy", content };
   document.head.append(Object.assign(document.createElement("meta"), policy));
@@ -36,40 +36,12 @@ FAULT = "kill -9 of <b>node 1</b>"
 TEXT = "a <b>bold</b> one & https://example.org/?a=1"
 
 
-class User:
-    """A registered user with a browser window."""
-
-    def __init__(self, browser: Any, url: str, name: str, size: str) -> None:
-        width, height = SIZES[size]
-        self.name = name
-        context = browser.new_context(viewport={"width": width, "height": height})
-        context.set_default_timeout(WAIT_MS)
-        self.page = context.new_page()
-        self.errors: list[str] = []
-        self.page.on("dialog", lambda dialog: dialog.accept())
-        self.page.on("pageerror", lambda error: self.errors.append(str(error)))
-        self.page.goto(url)
-        self.page.route("**/page/*", lambda route: route.abort())  # as if that node were down from here on
-        self.page.fill("input[name=username]", name)
-        self.page.fill("input[name=password]", f"the password of {name}")
-        self.page.click("text=Create an account")
-        self.page.wait_for_selector("aside")
-        self.page.unroute("**/page/*")
-
-    def send(self, text: str) -> None:
-        self.page.fill("textarea", text)
-        self.page.keyboard.press("Enter")
-
-    def wait_for_message(self, text: str) -> None:
-        self.page.wait_for_selector(f".messages > div:not(.waiting) >> text={text}")
-
-    def hidden_px(self) -> Any:
-        """Return the height in pixels of the messages below the visible area."""
-        log = "document.querySelector('.messages')"
-        return self.page.evaluate(f"{log}.scrollHeight - {log}.scrollTop - {log}.clientHeight")
-
-    def token(self) -> Any:
-        return self.page.evaluate("JSON.parse(localStorage.getItem('telegraft.session')).token")
+def register(browser: Any, url: str, name: str, size: str) -> User:
+    user = User(browser, url, name, size)
+    user.page.route("**/page/*", lambda route: route.abort())  # as if that node were down from here on
+    user.register()
+    user.page.unroute("**/page/*")
+    return user
 
 
 def check_failed_script(browser: Any, url: str) -> None:
@@ -83,8 +55,7 @@ def check_failed_script(browser: Any, url: str) -> None:
 
 def check_reload_for_new_node(browser: Any, urls: dict[int, str], screenshot: Screenshot) -> None:
     """Check that the web UI offers a reload if its content security policy blocks a node, and then shows that node."""
-    width, height = SIZES["phone"]
-    page = browser.new_page(viewport={"width": width, "height": height})
+    page = browser.new_page(viewport=SIZES["phone"])
     page.set_default_timeout(WAIT_MS)
     page.goto(urls[1])
     page.evaluate(ADD_POLICY, f"connect-src 'self' {urls[2]}")
@@ -104,13 +75,10 @@ def run_scenario(browser: Any, urls: dict[int, str], kill: Kill, screenshot: Scr
     """Have two users chat in the browser while a node is killed. Return the texts sent and the texts stored."""
     check_failed_script(browser, urls[1])
     check_reload_for_new_node(browser, urls, screenshot)
-    ann = User(browser, urls[1], "ann", "desk")
-    ann.page.click("[aria-label='New chat']")
-    ann.page.fill("dialog input", "tea & biscuits")
-    ann.page.click("dialog button[value=yes]")
-    ann.page.wait_for_selector("textarea")
-    bob = User(browser, urls[2], "bob", "phone")
-    bob.page.goto(f"{urls[2]}/{ann.page.url[ann.page.url.index('#') :]}")
+    ann = register(browser, urls[1], "ann", "desk")
+    chat = ann.create_chat("tea & biscuits")
+    bob = register(browser, urls[2], "bob", "phone")
+    bob.page.goto(f"{urls[2]}/#{chat}")
     bob.page.wait_for_selector("textarea")
 
     ann.page.wait_for_selector(".present >> text=with bob")
@@ -131,7 +99,7 @@ def run_scenario(browser: Any, urls: dict[int, str], kill: Kill, screenshot: Scr
     ):
         raise AssertionError("the empty input field scrolls")
     ann.page.focus("article:has-text('three')")
-    ann.page.press("article:has-text('three') button[title^=React]", "Enter")
+    ann.page.press("article:has-text('three') button[title^=React] >> nth=0", "Enter")
     ann.page.wait_for_selector("article:has-text('three') .reactions")
     if not ann.page.evaluate("document.activeElement.title").startswith("React"):
         raise AssertionError("the button lost the focus when its message was redrawn")
@@ -148,21 +116,16 @@ def run_scenario(browser: Any, urls: dict[int, str], kill: Kill, screenshot: Scr
     while bob.hidden_px() > 5:
         bob.page.wait_for_timeout(50)
     bob.page.set_viewport_size({"width": 390, "height": 800})
-    for person, name in ((ann, "desk"), (bob, "phone")):
-        screenshot(person.page, name)
-        if person.errors:
-            raise AssertionError(f"{person.name}'s page: {person.errors}")
+    screenshot(ann.page, "chat")
     ann.page.click("header >> text=Members")
     screenshot(ann.page, "people")
     ann.page.select_option("[aria-label='Role of bob']", "moderator")
     ann.page.wait_for_selector("text=ann made bob a moderator")
     bob.page.wait_for_selector("article:has-text('three') button[title=Delete]", state="attached")
     bob.page.click("header >> text=Members")
-    bob.page.wait_for_selector("dialog")
-    screenshot(bob.page, "people_phone")
-    bob.page.click("dialog >> text=Close")
-    ann.page.click("header >> text=Members")
-    ann.page.click("dialog >> text=Message")
+    bob.sees("moderator", "dialog")
+    bob.press("Close")
+    ann.press("Message bob")
     ann.page.wait_for_selector("h2 >> text=bob")
     ann.send("between us")
     bob.page.click("a.back")
@@ -179,37 +142,43 @@ def run_scenario(browser: Any, urls: dict[int, str], kill: Kill, screenshot: Scr
     ann.page.wait_for_selector("tr.gone")
     ann.page.wait_for_selector(f".faults >> text={FAULT}")  # although the node that served her page is down
     screenshot(ann.page, "nodes")
-    ann.page.set_viewport_size({"width": 390, "height": 800})
+    ann.page.set_viewport_size(SIZES["phone"])
     if ann.page.evaluate("[...document.querySelectorAll('.nodes *')].some((one) => one.scrollWidth > innerWidth)"):
         raise AssertionError("the view of the nodes is wider than a phone")
-    screenshot(ann.page, "nodes_phone")
-    width, height = SIZES["desk"]
-    ann.page.set_viewport_size({"width": width, "height": height})
-    chat = bob.page.url.partition("#")[2]
+    ann.page.set_viewport_size(SIZES["desk"])
     with httpx2.Client(trust_env=False, headers={"Authorization": f"Bearer {bob.token()}"}) as client:
         items = client.get(f"{urls[2]}/v1/chats/{chat}/messages").raise_for_status().json()["items"]
     delete_all(ann, bob, screenshot)
+    if ann.errors or bob.errors:
+        raise AssertionError(f"errors on the pages: {ann.errors + bob.errors}")
     return [*texts, "I read you", "so do I"], [item["text"] for item in items if item["kind"] in ("text", "reply")]
 
 
 def delete_all(ann: User, bob: User, screenshot: Screenshot) -> None:
-    """Make the user ``ann`` delete the chat that ``bob`` is viewing, then make ``bob`` close his account."""
+    """Make the user ``ann`` delete the chat that ``bob`` is viewing, ``bob`` close his account, and ``ann`` log out."""
     ann.page.click("a.back")
     ann.page.click("nav >> text=tea")
-    ann.page.click("header >> text=Members")
-    ann.page.click("dialog >> text=Delete")
+    ann.press("More")
+    ann.press("Delete chat")
+    ann.confirm()
     ann.page.wait_for_selector("text=tea & biscuits was deleted")
     bob.page.wait_for_selector("text=tea & biscuits was deleted")
     screenshot(bob.page, "deleted")
-    bob.page.click("button.me")
+    bob.open_settings("Your data")
+    bob.press("Close account")
     bob.page.fill("dialog [type=password]", "not the password")
     bob.page.check("dialog [type=checkbox]")
-    bob.page.click("text=Close account")
+    bob.press("Close account")
     bob.page.wait_for_selector("dialog .problem:not(:empty)")
     screenshot(bob.page, "account")
-    bob.page.fill("dialog [type=password]", "the password of bob")
-    bob.page.click("text=Close account")
+    bob.page.fill("dialog [type=password]", bob.password)
+    bob.press("Close account")
     bob.page.wait_for_selector("text=Create an account")
+    ann.open_settings("Administration")  # a development cluster needs no claim secret
+    ann.press("Become administrator")
+    ann.confirm()
+    ann.sees("You are the first administrator.")
+    ann.press("Close")
     ann.page.click("text=Log out")  # the node that served her page is down
     ann.page.wait_for_selector("text=Create an account")
 
@@ -217,16 +186,10 @@ def delete_all(ann: User, bob: User, screenshot: Screenshot) -> None:
 def in_browser(urls: dict[int, str], kill: Kill, folder: Path | None) -> tuple[list[str], list[str]]:
     from playwright.sync_api import sync_playwright
 
-    def screenshot(page: Any, name: str) -> None:
-        if folder is not None:
-            for scheme in ("light", "dark"):
-                page.emulate_media(color_scheme=scheme)
-                page.screenshot(path=folder / f"{name}-{scheme}.png")
-
     with sync_playwright() as playwright:
         # Chromium's sandbox does not work as root, and this browser loads only our pages.
         browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"])
-        return run_scenario(browser, urls, kill, screenshot)
+        return run_scenario(browser, urls, kill, partial(inspect_layout, folder=folder))
 
 
 async def main(folder: Path | None) -> int:

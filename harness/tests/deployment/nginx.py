@@ -36,7 +36,7 @@ def is_listening(port, host="127.0.0.1"):
 
 @contextmanager
 def running(command, log):
-    with log.open("w") as output, subprocess.Popen(command, stdout=output, stderr=output) as process:
+    with log.open("a") as output, subprocess.Popen(command, stdout=output, stderr=output) as process:
         try:
             yield process
         finally:
@@ -120,16 +120,23 @@ class Nodes:
 
     @contextmanager
     def run(self):
-        with ExitStack() as stack:
+        with ExitStack() as self._stack:
             for number in "123":
-                config, log = self._folder / f"{number}.toml", self._folder / f"{number}.log"
+                config = self._folder / f"{number}.toml"
                 subprocess.run([*TELEGRAFT, "init", "--config", config], check=True, capture_output=True)
-                self.processes.append(stack.enter_context(running([*TELEGRAFT, "node", "--config", config], log)))
+                self.processes.append(self._start(number))
             for address in self.addresses:
                 host, _, port = address.rpartition(":")
                 wait_until(lambda host=host, port=port: is_listening(int(port), host.strip("[]")))
             wait_until(lambda: any(self._folder.glob("data*/first-administrator")))
             yield self
+
+    def _start(self, number):
+        command = [*TELEGRAFT, "node", "--config", self._folder / f"{number}.toml"]
+        return self._stack.enter_context(running(command, self._folder / f"{number}.log"))
+
+    def restart(self, index):
+        self.processes[index] = self._start(index + 1)
 
     def kill(self, index):
         self.processes[index].kill()

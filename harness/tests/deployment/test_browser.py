@@ -36,7 +36,7 @@ def register_and_create_chat(page):
     page.fill("input[name=password]", "kq7 zebra wolke 91")
     page.click("text=Create an account")
     page.click("[aria-label='New chat']")
-    page.fill("dialog input", "tea")
+    page.fill("dialog input >> nth=0", "tea")
     page.click("dialog button[value=yes]")
     page.wait_for_selector("textarea")
 

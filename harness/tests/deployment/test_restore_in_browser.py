@@ -71,7 +71,7 @@ def test_an_open_page_shows_the_messages_of_the_recovered_cluster(tmp_path):
         page, errors = browser.new_page(), []
         page.on("pageerror", lambda error: errors.append(error))
         page.goto(f"{urls[1]}/#{chat}")
-        page.get_by_label("Name").fill(LOGIN["username"])
+        page.get_by_label("Username").fill(LOGIN["username"])
         page.get_by_label("Password").fill(LOGIN["password"])
         page.keyboard.press("Enter")
         shows("kept")
