@@ -93,7 +93,7 @@ def test_full_runs_all_profiles_and_every_command_exists(tmp_path):
     assert {check.command for check in default} < {check.command for check in full}
     assert sum("model check --profile" in check.command for check in full) == 20
     assert len({check.name for check in full}) == len(full)
-    assert [mistake_in(check.command) for check in full if check.command.startswith("telegraft")] == [""] * 25
+    assert [mistake_in(check.command) for check in full if check.command.startswith("telegraft")] == [""] * 26
 
 
 BUGS = {

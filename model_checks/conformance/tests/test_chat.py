@@ -428,7 +428,7 @@ def test_equal_fields_in_another_type_are_not_the_same() -> None:
         spec.Messages((spec.Message(1, 5, "create", 4, "t", "name"),), 1),
         spec.Members((4, 5), 3),
         spec.Chats((spec.ChatSummary(5, "name", 3, "topic"),), 2),
-        user_views.Users((user_views.User(5, "ann", "Ann", ""),), 2),
+        user_views.Users((user_views.User(5, "ann", "Ann", "", False),), 2),
         spec.Rejected("unknown-chat", 0),
     ],
 )
