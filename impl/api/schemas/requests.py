@@ -10,7 +10,6 @@ from impl.api.schemas.fields import (
     CLEAN_LINE,
     CLEAN_PARAGRAPH,
     TXN_PATTERN,
-    UNAMBIGUOUS,
     VISIBLE,
     Address,
     Body,
@@ -32,11 +31,7 @@ About = Annotated[str, Field(max_length=limits.ABOUT_MAX_CHARACTERS, pattern=lim
 
 
 class NewUser(Body):
-    username: Annotated[
-        str,
-        Field(min_length=1, max_length=limits.USERNAME_MAX_CHARACTERS, pattern=limits.USERNAME_PATTERN),
-        UNAMBIGUOUS,
-    ]
+    username: str = Field(min_length=1, max_length=limits.USERNAME_MAX_CHARACTERS, pattern=limits.USERNAME_PATTERN)
     password: Password | None = Field(None, description="Required for the user to log in.")
 
 
