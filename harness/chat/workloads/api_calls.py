@@ -130,6 +130,7 @@ CALLS: Final[dict[str, Call]] = {
     "poll": Call(f"GET {CHAT}/messages", lambda c, a: a.get(c, f"/v1/chats/{a.chat}/messages?limit={a.limit}")),
     "export_chat": Call(f"GET {CHAT}/export", lambda c, a: c.export_chat(a.chat, BytesIO())),
     "export_account": Call("GET /v1/users/me/export", lambda c, _: c.export_account(BytesIO())),
+    "parse_markdown": Call("POST /v1/markdown", lambda c, a: c.parse_markdown([a.text, f"*{a.word}*"])),
     "status": Call("GET /v1/status", lambda c, _: c.status()),
     "metrics": Call("GET /metrics", lambda c, a: a.get(c, "/metrics")),
     "livez": Call("GET /livez", lambda c, a: a.get(c, "/livez")),
