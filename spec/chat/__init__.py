@@ -27,7 +27,7 @@ did. Before ``RULES_V6``, invitations were not kept pending, a removal affected 
 remain an owner.
 
 *Deletion* erases the text of a message and its edits from the state, and so from everything derived from it afterward.
-A deleted message cannot be edited.
+A deleted message cannot be edited. Since ``RULES_V6``, reactions can be deleted too.
 
 *Direct chats* are between two users, or a user and themselves. There is one per pair, whichever user opens it. Nobody
 can join or leave it, and it has no owner, so its settings cannot change.
@@ -153,7 +153,8 @@ def write(state: State, command: Write, new_id: int, rules_version: int = RULES_
         if not is_member:
             return state, Rejected("not-a-member", chat.as_of)
         about = chat.messages[max(command.seq - 1, 0) : max(command.seq, 0)]
-        if not about or about[0].kind not in ("text", "reply"):
+        deletes_any = command.kind == "delete" and rules_version >= RULES_V6
+        if not about or about[0].kind not in (("text", "reply", "react") if deletes_any else ("text", "reply")):
             return state, Rejected("no-such-message", chat.as_of)
         if command.kind == "edit" and about[0].author != command.actor:
             return state, Rejected("not-the-author", chat.as_of)

@@ -248,7 +248,7 @@ def write(
     if isinstance(command, DeleteChat):
         return delete_chat(state, command, step_limit, rules_version)
     if isinstance(command, ForgetTexts):
-        return forget_texts(state, command, step_limit)
+        return forget_texts(state, command, step_limit, rules_version)
     if isinstance(command, EndSession):
         return remove_session(state, command.actor, command.session_id), Done()
     if isinstance(command, EndOtherSessions):

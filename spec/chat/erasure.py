@@ -130,10 +130,20 @@ def delete_chat(
     return with_chat(state, subject), DoneInPart(0) if subject.messages else Done()
 
 
-def forget_texts(state: State, command: ForgetTexts, limit: int) -> tuple[State, Reply]:
-    """Erase the user's oldest texts after the id ``command.after``. The messages keep their positions."""
+def forget_texts(
+    state: State, command: ForgetTexts, limit: int, rules_version: int = chat.RULES_V6
+) -> tuple[State, Reply]:
+    """Erase the user's reactions, then the oldest texts after the id ``command.after``. They keep their positions."""
     if command.actor != command.user_id and command.actor not in state.administrators:
         return state, Rejected("not-an-administrator", 0)
+    if rules_version >= chat.RULES_V6:
+        own = (one for each in state.chat.chats for one in each.messages if one.author == command.user_id)
+        reactions = [one for one in own if one.kind == "react" and not chat.is_deleted(one)]
+        reactions.sort(key=lambda one: one.message_id)
+        step = first_step(reactions, limit) if limit else reactions
+        state = without_texts(state, step)
+        if step != reactions:
+            return state, DoneInPart(command.after)
     later = (message for each in state.chat.chats for message in each.messages if message.message_id > command.after)
     following = sorted(later, key=lambda message: message.message_id)
 

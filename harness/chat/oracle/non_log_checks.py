@@ -18,7 +18,8 @@ release 0.1, go to the later stages.
 get the history as if those texts had always been empty, in replies and in requests. Requests that were rejected for
 reusing the transaction with another text are removed. An empty message cannot be edited, so edits become reactions. The
 checks that this loses are made here: a text must not be shown after its deletion or be missing before the deletion was
-requested, and a deleted message must not be edited.
+requested, and a deleted message must not be edited. Nobody can delete an edit, and earlier releases could not delete a
+reaction, so a rejected deletion of either becomes one of a message that does not exist.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain
-from operator import is_not
+from operator import is_not, itemgetter
 from typing import Any, TypeAlias
 
 from harness.chat.oracle.commands import COMMANDS, Target
@@ -283,23 +284,50 @@ def _is_repeated(op: Operation, uses: Counter[str | None]) -> bool:
 MessageKey: TypeAlias = tuple[Any, int | None]
 """A chat id and a sequence number, undecoded."""
 
-DELETABLE = ("text", "reply")
+DELETABLE = ("text", "reply", "react")
 """Kinds of messages that can be deleted."""
 
 UNRESTRICTED_KIND = "react"
 """The kind of message that any member may send about any message, even a deleted one."""
 
+BEYOND_ANY_CHAT = 2**62
+"""No message has a sequence number this large."""
+
 
 def _without_deleted_texts(operations: Sequence[Operation]) -> tuple[list[Contradiction], Sequence[Operation]]:
     """Return the contradictions about deleted texts, and the history with those texts emptied."""
-    deletions = _deletions(operations)
-    if not deletions:
-        return [], operations
     try:
+        operations = _without_undeletable_targets(operations)
+        deletions = _deletions(operations)
+        if not deletions:
+            return [], operations
         texts = _DeletedTexts(operations, deletions)
         return list(texts.contradictions()), list(texts.emptied())
     except DECODE_ERRORS:
         return [], operations  # the decoder reports the error
+
+
+def _without_undeletable_targets(operations: Sequence[Operation]) -> Sequence[Operation]:
+    """Redirect the deletions of edits and reactions that got ``no-such-message``, and their retries."""
+    targets, rejected = set[MessageKey](), []
+    for op in operations:
+        f, request = op.input if type(op.input) is tuple else ("", None)
+        if f == "send_about" and _reply_type(op) == "posted" and request["kind"] in ("edit", "react"):
+            targets.add((request["chat"], op.output["seq"]))
+        elif f == "send_about" and _reply_type(op) == "rejected" and op.output["reason"] == "no-such-message":
+            rejected += [request] if request["kind"] == "delete" else []
+    if not rejected:
+        return operations
+    for op in operations:
+        targets.update((op.input[1]["chat"], m["seq"]) for m in _messages_shown(op) if m["kind"] in ("edit", "react"))
+    identify = itemgetter("chat", "seq", "kind", "actor", "txn_id")
+    moved = {identify(request) for request in rejected if (request["chat"], request["seq"]) in targets}
+    return [
+        replace(op, input=("send_about", op.input[1] | {"seq": BEYOND_ANY_CHAT + op.input[1]["seq"]}))
+        if op.input[0] == "send_about" and identify(op.input[1]) in moved
+        else op
+        for op in operations
+    ]
 
 
 def _deletions(operations: Sequence[Operation]) -> Mapping[MessageKey, list[Operation]]:
@@ -324,7 +352,7 @@ class _DeletedTexts:
     def _writers(self) -> Iterator[tuple[Any, int, tuple[Any, Any]]]:
         for op in self._operations:
             f, request = op.input
-            if _reply_type(op) == "posted" and (f == "send" or request.get("kind") == "reply"):
+            if _reply_type(op) == "posted" and (f == "send" or request.get("kind") in DELETABLE):
                 yield request["chat"], op.output["seq"], (request["actor"], request["txn_id"])
             for item in _messages_shown(op):
                 if item["kind"] in DELETABLE:

@@ -60,8 +60,8 @@ W = TypeVar("W", bound=Write)
 RULES_V6 = 6
 """The schema version that changed the rules of membership; see ``spec.chat``, *Rules versions*."""
 
-_CHANGED_IN_V6 = frozenset({Join, Leave, MakePrivate, Invite, Decline, Manage, Describe, DeleteChat})
-"""The commands that depend on a chat's owner or change its members. So does the deletion of a message."""
+_CHANGED_IN_V6 = frozenset({Join, Leave, MakePrivate, Invite, Decline, Manage, Describe, DeleteChat, ForgetTexts})
+"""The commands that depend on a chat's owner, change its members or erase reactions. So does a message's deletion."""
 
 _WRITES = frozenset({*get_args(Write), WriteInSteps})  # a set lookup is ten times as fast as ``isinstance``
 

@@ -88,8 +88,10 @@ def send_about(
     state: State, progress: Progress, command: commands.SendAbout, new_id: int, membership: Membership
 ) -> Reply:
     state.cache.flush()
+    deletes_any = command.kind == "delete" and state.rules_version >= commands.RULES_V6
+    kinds = "('text', 'reply', 'react')" if deletes_any else "('text', 'reply')"
     about = state.database.conn.execute(
-        f"SELECT author, {IS_EMPTY} FROM messages WHERE chat_id = ? AND seq = ? AND kind IN ('text', 'reply')",
+        f"SELECT author, {IS_EMPTY} FROM messages WHERE chat_id = ? AND seq = ? AND kind IN {kinds}",
         (command.chat_id, storable(command.seq)),
     ).fetchone()
     if about is None:

@@ -20,7 +20,7 @@ from impl.chat.snowflake import ID_MAX
 from impl.chat.store import mentions
 from impl.chat.store.database import mark_format_2
 from impl.chat.store.logical_state import Progress, storable
-from impl.chat.store.migration import HAS_TEXT, IS_REGISTRATION, PERIOD_SHIFT
+from impl.chat.store.migration import HAS_TEXT, IS_REACTION, IS_REGISTRATION, PERIOD_SHIFT
 
 DELETE_LIMIT: Final = 1000
 """The number of messages that one ``DeleteChat`` without a step limit deletes."""
@@ -198,6 +198,13 @@ def forget_texts(state: State, progress: Progress, command: commands.ForgetTexts
         return Rejected("not-an-administrator", 0)
     state.cache.flush()
     user_id, after = storable(command.user_id), min(max(command.after, 0), ID_MAX)
+    if state.rules_version >= commands.RULES_V6:
+        reactions = f"INDEXED BY reactions_by_author WHERE {IS_REACTION} AND author = ?"
+        last_id = steps.last_of_step(state, "message_id", f"{reactions} ORDER BY message_id", user_id)
+        if state.cache.erase_texts(f"{reactions} AND message_id <= ?", user_id, last_id or ID_MAX):
+            steps.record_erasure(state, progress)
+        if last_id:
+            return commands.DoneInPart(command.after)
     if state.step_limit:
         own = f"INDEXED BY texts_by_author WHERE {HAS_TEXT} AND author = ? AND message_id > ?"
         last_id = steps.last_of_step(state, "message_id", f"{own} ORDER BY message_id", user_id, after)

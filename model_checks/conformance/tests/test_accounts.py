@@ -404,7 +404,7 @@ def what_is_to_be_forgotten(both: Program) -> None:
     texts = {
         message.text for chat in both.lockstep.state.chat.chats for message in chat.messages if message.author == bob
     }
-    assert texts == {"", "another", "2 ", "2 !"}
+    assert texts == {"", "another", "2 "}
 
     first, direct, _ = (both.chat(which) for which in range(3))
     both.write(account_types.DeleteChat(bob, first, both.stamp))

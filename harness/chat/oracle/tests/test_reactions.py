@@ -1,0 +1,24 @@
+"""Histories in which a reaction is deleted, or in which an earlier release refuses that."""
+
+import pytest
+
+from harness.chat.oracle.tests.test_non_log_checks import ANN, BEN, TEA, judged, sequential_history
+from spec import chat as spec
+
+DELETED = spec.Posted(5, TEA + 4, 5)
+REFUSED = spec.Rejected("no-such-message", 4)
+
+
+@pytest.mark.parametrize(
+    ("reply", "shown", "verdict"),
+    [(DELETED, "3 ", "valid"), (DELETED, "3 +1", "invalid"), (REFUSED, "3 +1", "valid"), (REFUSED, "3 ", "invalid")],
+)
+def test_a_reaction_loses_its_text_if_and_only_if_it_is_deleted(reply, shown, verdict):
+    page = spec.Messages((spec.Message(4, TEA + 3, "react", BEN, "r", shown),), reply.as_of)
+    operations = sequential_history(
+        (spec.Send(ANN, TEA, "s", "hello"), spec.Posted(3, TEA + 2, 3)),
+        (spec.SendAbout(BEN, TEA, "r", "react", 3, "+1"), spec.Posted(4, TEA + 3, 4)),
+        (spec.SendAbout(ANN, TEA, "d", "delete", 4, ""), reply),
+        (spec.ReadMessages(ANN, TEA, 3, 1), page),
+    )
+    assert judged(operations).verdict.value == verdict
