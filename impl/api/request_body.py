@@ -171,8 +171,6 @@ def _field_error(type_: str, loc: tuple[int | str, ...], msg: str, ctx: dict[str
         return field, f"at most {ctx['max_length']:,} are allowed, this has {len(value):,}"
     if type_ == "string_pattern_mismatch":
         return field, PATTERN_ERRORS[ctx["pattern"]]
-    if type_ == "value_error":
-        return field, str(ctx["error"])
     if type_ == "missing":
         return field, "missing"
     if type_ == "extra_forbidden":

@@ -125,8 +125,8 @@ _INLINE = re.compile(
 
 
 def names_in(text: str) -> list[str]:
-    """Return the distinct usernames that a Markdown text mentions. Trailing dots and dashes are punctuation, but an
-    account of an earlier release may end in them, so such a name counts both with and without them."""
+    """Return the distinct usernames that a Markdown text mentions. Trailing dots and dashes may be punctuation
+    or part of the username, so such a name counts both with and without them."""
     prose = _CODE_BLOCK.sub("\\g<before>\n\n", text.replace("\r\n", "\n"))
     written = dict.fromkeys(name.lower() for _, name in _INLINE.findall(prose) if name)
     return list(dict.fromkeys(form for name in islice(written, MAX_MENTIONS) for form in (name.rstrip(".-"), name)))

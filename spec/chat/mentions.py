@@ -31,8 +31,8 @@ TOKEN = re.compile("|".join((ESCAPE, CODE_SPAN, LINK_TARGET, URL, MENTION)))
 
 
 def names_in(text: str) -> tuple[str, ...]:
-    """Return the names that a text mentions. Trailing dots and dashes are punctuation, but an account of an earlier
-    release may end in them, so such a name counts both with and without them."""
+    """Return the names that a text mentions. Trailing dots and dashes may be punctuation
+    or part of the username, so such a name counts both with and without them."""
     tokens = TOKEN.finditer(without_code_blocks(text))
     written = tuple(dict.fromkeys(token["name"].lower() for token in tokens if token["name"]))[:MAX_MENTIONS]
     return tuple(dict.fromkeys(form for name in written for form in (name.rstrip(".-"), name)))

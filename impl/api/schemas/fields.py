@@ -36,19 +36,12 @@ _ID = re.compile(ID_PATTERN)
 
 
 def _visible(text: str) -> str:
-    if not text:
-        raise ValueError("at least one visible character is needed")
-    return text
-
-
-def _unambiguous(username: str) -> str:
-    if username.endswith((".", "-")):
-        raise ValueError("the last character must not be '.' or '-', which a mention treats as punctuation")
-    return username
+    """An empty chat name would mean a direct chat, and an empty reaction a deleted one."""
+    return text or "\N{REPLACEMENT CHARACTER}"
 
 
 def checked_reaction(text: str) -> str:
-    """Return a normalized reaction. Raises ``ValueError`` if it is too long or invisible."""
+    """Return a normalized reaction. Raises ``ValueError`` if it is too long."""
     text = normalize_reaction(text)
     if len(text) > REACTION_MAX_CHARACTERS:
         raise ValueError(f"a reaction has at most {REACTION_MAX_CHARACTERS} characters, this has {len(text):,}")
@@ -58,7 +51,6 @@ def checked_reaction(text: str) -> str:
 # These come last in ``Annotated``, so that limits apply first.
 CLEAN_LINE = AfterValidator(clean_line)
 CLEAN_PARAGRAPH = AfterValidator(clean_paragraph)
-UNAMBIGUOUS = AfterValidator(_unambiguous)
 VISIBLE = AfterValidator(_visible)
 
 # For responses, because earlier releases stored names as they were sent.

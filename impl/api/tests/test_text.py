@@ -76,17 +76,20 @@ async def test_stored_names_are_cleaned_in_responses(ann):
 @pytest.mark.parametrize(
     ("request_line", "body", "error"),
     [
-        ("POST /v1/chats", {"name": "\u200b\u202e"}, "visible character"),
-        ("POST /v1/users", {"username": "ann."}, "last character"),
-        ("POST /v1/users", {"username": "ann-"}, "last character"),
         ("POST /v1/users", {"username": "bob", "password": "\uff50\uff41\uff53\uff53word12"}, "easy to guess"),
         ("PUT {}/messages/r", {"kind": "react", "about": 2, "text": "x" * 33}, "at most 32 characters, this has 33"),
-        ("PUT {}/messages/r", {"kind": "react", "about": 2, "text": " \u200d"}, "visible character"),
     ],
 )
 async def test_refusals(ann, request_line, body, error):
     answer = await ann.ask(*request_line.format(ann.chat).split(), **body)
     assert (answer.status, error in answer.body.decode()) == (422, True), answer
+
+
+async def test_what_earlier_releases_accepted_is_accepted(ann):
+    assert (await ann.ask("POST", "/v1/users", username="ann-")).status == 201
+    await ann.ask("PUT", f"{ann.chat}/name", name="\u200b\u202e")
+    await ann.ask("PUT", f"{ann.chat}/messages/r", kind="react", about=2, text=" \u200d")
+    assert (await ann.texts())[2:] == ["\ufffd", "\ufffd"]
 
 
 async def test_an_overlong_reaction_of_an_earlier_release_can_be_deleted(ann):
