@@ -293,6 +293,8 @@ UNRESTRICTED_KIND = "react"
 BEYOND_ANY_CHAT = 2**62
 """No message has a sequence number this large."""
 
+_identify = itemgetter("chat", "seq", "kind", "actor", "txn_id")
+
 
 def _without_deleted_texts(operations: Sequence[Operation]) -> tuple[list[Contradiction], Sequence[Operation]]:
     """Return the contradictions about deleted texts, and the history with those texts emptied."""
@@ -320,11 +322,10 @@ def _without_undeletable_targets(operations: Sequence[Operation]) -> Sequence[Op
         return operations
     for op in operations:
         targets.update((op.input[1]["chat"], m["seq"]) for m in _messages_shown(op) if m["kind"] in ("edit", "react"))
-    identify = itemgetter("chat", "seq", "kind", "actor", "txn_id")
-    moved = {identify(request) for request in rejected if (request["chat"], request["seq"]) in targets}
+    moved = {_identify(request) for request in rejected if (request["chat"], request["seq"]) in targets}
     return [
         replace(op, input=("send_about", op.input[1] | {"seq": BEYOND_ANY_CHAT + op.input[1]["seq"]}))
-        if op.input[0] == "send_about" and identify(op.input[1]) in moved
+        if op.input[0] == "send_about" and _identify(op.input[1]) in moved
         else op
         for op in operations
     ]
@@ -360,6 +361,13 @@ class _DeletedTexts:
 
     def emptied(self) -> Iterator[Operation]:
         """Yield the operations as if the deleted texts had always been empty."""
+        # An attempt of unknown outcome must stay the same request as its rejected retry.
+        rejected = {
+            _identify(op.input[1])
+            for op in self._operations
+            if op.input[0] == "send_about" and _reply_type(op) == "rejected"
+            if op.output["reason"] != "transaction-reused"
+        }
         for op in self._operations:
             f, request = op.input
             if f in ("send", "send_about"):
@@ -368,7 +376,7 @@ class _DeletedTexts:
                     if _reply_type(op) == "rejected" and op.output["reason"] == "transaction-reused":
                         continue
                     without = {"text" if f == "send" else "remark": ""}
-                    if is_edit and _reply_type(op) != "rejected":
+                    if is_edit and (_reply_type(op) == "posted" or _identify(request) not in rejected):
                         without["kind"] = UNRESTRICTED_KIND
                     yield replace(op, input=(f, request | without))
                     continue

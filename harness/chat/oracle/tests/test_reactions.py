@@ -1,8 +1,11 @@
 """Histories in which a reaction is deleted, or in which an earlier release refuses that."""
 
+from dataclasses import replace
+
 import pytest
 
 from harness.chat.oracle.tests.test_non_log_checks import ANN, BEN, TEA, judged, sequential_history
+from linearizability import UNKNOWN, Outcome
 from spec import chat as spec
 
 DELETED = spec.Posted(5, TEA + 4, 5)
@@ -22,3 +25,15 @@ def test_a_reaction_loses_its_text_if_and_only_if_it_is_deleted(reply, shown, ve
         (spec.ReadMessages(ANN, TEA, 3, 1), page),
     )
     assert judged(operations).verdict.value == verdict
+
+
+def test_an_edit_whose_retry_is_rejected_does_not_become_a_reaction():
+    edit = (spec.SendAbout(ANN, TEA, "e", "edit", 3, "early"), spec.Rejected("no-such-message", 2))
+    operations = sequential_history(
+        edit,
+        (spec.Send(ANN, TEA, "s", "hello"), spec.Posted(3, TEA + 2, 3)),
+        edit,
+        (spec.SendAbout(ANN, TEA, "d", "delete", 3, ""), spec.Posted(4, TEA + 3, 4)),
+    )
+    operations[4] = replace(operations[4], ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN)
+    assert judged(operations).verdict.value == "valid"
