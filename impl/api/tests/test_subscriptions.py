@@ -315,3 +315,15 @@ async def test_other_requests_and_pages_of_other_sites_open_no_web_socket(autoju
         assert (answer.status, answer.headers["upgrade"]) == (426, "websocket")
         foreign = {"Origin": "https://elsewhere.example", "Sec_Fetch_Site": "cross-site"}
         assert (await PlainClient(connect()).ask(request_bytes("GET", "/v1/socket", **ask, **foreign))).status == 403
+
+
+async def test_a_banned_subscriber_gets_its_removal_and_nothing_after_it(virtual_clock):
+    async with subscription_server() as (service, connect):
+        ann, bob = Events(connect()), Events(connect())
+        for events, user in ((ann, service.ann), (bob, service.bob)):
+            await events.listen("/v1/events", user)
+            await events.next()
+        await service.do(commands.Manage(service.ann, service.chat, "b", "ban", service.bob))
+        await service.do(commands.CreateChat(service.bob, "c", "elsewhere"))
+        assert [(await ann.next())[2]["kind"] for _ in range(2)] == ["remove", "ban"]
+        assert [(await bob.next())[2]["kind"] for _ in range(2)] == ["remove", "create"]

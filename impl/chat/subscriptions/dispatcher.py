@@ -249,16 +249,19 @@ class Dispatcher:
         self, chat_id: int, events: Iterable[Event], left: set[tuple[int, int]]
     ) -> Iterator[Subscriber | None]:
         """Append consecutive messages of one chat to the queues of its subscribers that have caught up. A user who has
-        ``left`` the chat gets only the last, which says so."""
+        ``left`` the chat gets only the message that says so, which a ban follows with another."""
         audience = self._by_chat.get(chat_id)
         if audience:
             live = [SharedMessage(chat_id, event.message) for event in events]
+            departures = (
+                [one for one in live if one.message and one.message.kind in ("leave", "remove")] if left else []
+            )
             for event in live:
                 self._retain(event)
             for subscriber in [*audience]:
                 if subscriber.is_live and chat_id in subscriber.chats:
                     self._delivered += len(live)
-                    if not subscriber.put(live[-1:] if (chat_id, subscriber.user_id) in left else live):
+                    if not subscriber.put((departures or live)[-1:] if (chat_id, subscriber.user_id) in left else live):
                         self.fall_behind(subscriber)
                 yield subscriber
 
