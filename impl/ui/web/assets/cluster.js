@@ -58,6 +58,14 @@ export class Cluster {
     this.blocked = new Set(); // URLs that the content security policy blocks until a reload
     this.at = 0; // index of the current node
     this.token = null;
+    this.session = new AbortController(); // cancels the requests that were made with the token
+  }
+
+  /** Forget the token. Its pending requests must not finish, or be rejected, in front of the next user. */
+  endSession() {
+    this.token = null;
+    this.session.abort();
+    this.session = new AbortController();
   }
 
   get url() {
@@ -105,6 +113,7 @@ export class Cluster {
    */
   async request(method, path, { body, transaction, timeout_ms = 20_000, signal, onRetry } = {}) {
     const writes = method !== "GET";
+    const cancels = [this.session.signal, ...(signal ? [signal] : [])];
     const headers = this.headers({
       ...(body && { "Content-Type": "application/json" }),
       ...(writes && { "Idempotency-Key": transaction ?? newTransactionId() }),
@@ -112,7 +121,7 @@ export class Cluster {
     const deadline = Date.now() + timeout_ms;
     let reason = null; // of the last problem that led to a retry
     for (let attempt = 0; ; attempt++) {
-      const limits = [AbortSignal.timeout(REQUEST_TIMEOUT_MS), ...(signal ? [signal] : [])];
+      const limits = [AbortSignal.timeout(REQUEST_TIMEOUT_MS), ...cancels];
       try {
         const response = await fetch(this.url + path, {
           method,
@@ -130,7 +139,7 @@ export class Cluster {
         this.next(); // this node may be partitioned
       } catch (error) {
         if (error instanceof RequestRejected) error.isAfterRetry = attempt > 0; // an earlier attempt may have taken effect
-        if (error instanceof RequestRejected || signal?.aborted) throw error;
+        if (error instanceof RequestRejected || cancels.some((one) => one.aborted)) throw error;
         this.next();
       }
       if (Date.now() > deadline) throw new NoResponse(describeOutage(reason));

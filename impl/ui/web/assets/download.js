@@ -15,12 +15,13 @@ export async function downloadExport(cluster, path, filename) {
 }
 
 async function fetchExport(cluster, path) {
+  const { signal } = cluster.session;
   for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
     try {
-      const file = await fetchOnce(cluster, path);
+      const file = await fetchOnce(cluster, path, signal);
       if (await isComplete(file)) return file;
     } catch (error) {
-      if (error instanceof RequestRejected) throw error;
+      if (error instanceof RequestRejected || signal.aborted) throw error;
     }
     cluster.next();
     await sleep(RETRY_DELAY_MS);
@@ -28,11 +29,11 @@ async function fetchExport(cluster, path) {
   throw new NoResponse("The export was interrupted, and nothing was saved. Try again later.");
 }
 
-async function fetchOnce(cluster, path) {
+async function fetchOnce(cluster, path, signal) {
   const silence = new AbortController();
   let timer = setTimeout(() => silence.abort(), IDLE_TIMEOUT_MS);
   try {
-    const response = await fetch(cluster.url + path, { headers: cluster.headers(), credentials: "omit", signal: silence.signal });
+    const response = await fetch(cluster.url + path, { headers: cluster.headers(), credentials: "omit", signal: AbortSignal.any([signal, silence.signal]) });
     if (response.status >= 400 && response.status < 500 && response.status !== 429) throw new RequestRejected(response.status, await response.json());
     const chunks = [];
     for (const reader = response.body.getReader(); ; ) {

@@ -7,12 +7,12 @@ import { loginPage } from "./login.js";
 import { showActionToast, showToast } from "./dom.js";
 
 const SESSION = "telegraft.session";
-const FAREWELL = "telegraft.farewell"; // why the login page is shown; it outlasts the reload
 const DISCOVERY_TIMEOUT_MS = 3000; // timeout for discovering the other nodes
 const PROBE_TIMEOUT_MS = 2000; // timeout for checking whether a reload would succeed
 const cluster = new Cluster(location.origin);
 let session = null; // null until login
 let view = null;
+let farewell = null; // why the last session ended, unless the user logged out
 
 async function start() {
   const others = cluster.request("GET", "/v1/status", { timeout_ms: Infinity }).then((status) => cluster.updateMembers(status));
@@ -31,7 +31,7 @@ function route({ drafts } = {}) {
   if (!session && location.hash !== "#nodes") {
     view?.stop();
     view = null;
-    return show(loginPage(cluster, logIn, sessionStorage.getItem(FAREWELL)));
+    return show(loginPage(cluster, logIn, farewell));
   }
   const wanted = location.hash === "#nodes" ? ClusterView : ChatList;
   if (view instanceof wanted) return view.route?.();
@@ -62,17 +62,21 @@ function show(element) {
   element.querySelector("[autofocus]")?.focus();
 }
 
+/** Return to the login page. No page reload: the origin node may be down, or fail in the middle of it. */
 async function logOut({ endedBecause } = {}) {
-  if (endedBecause) sessionStorage.setItem(FAREWELL, endedBecause);
+  if (!session || session.isEnding) return;
+  session.isEnding = true;
   view?.stop();
   closeDialogs();
-  const { session_id } = JSON.parse(localStorage.getItem(SESSION) ?? "{}");
-  localStorage.removeItem(SESSION);
-  if (!endedBecause && session_id) {
-    await cluster.request("DELETE", `/v1/sessions/${session_id}`, { timeout_ms: 5000 }).catch(() => {});
+  const stored = JSON.parse(localStorage.getItem(SESSION) ?? "{}");
+  if (stored.session_id === session.session_id) localStorage.removeItem(SESSION); // or another tab has logged in since
+  if (!endedBecause) {
+    await cluster.request("DELETE", `/v1/sessions/${session.session_id}`, { timeout_ms: 5000 }).catch(() => {});
+    history.replaceState(null, "", "#"); // the next user would join the open chat
   }
-  if (await isOriginUp()) location.reload(); // also cancels the session's pending requests
-  else setSession(null);
+  cluster.endSession();
+  farewell = endedBecause;
+  setSession(null);
 }
 
 /** Whether the node that served this page responds. */
@@ -87,7 +91,6 @@ async function reload() {
 
 function logIn(created) {
   localStorage.setItem(SESSION, JSON.stringify(created));
-  sessionStorage.removeItem(FAREWELL);
   setSession(created); // no reload: the origin node may be down
 }
 

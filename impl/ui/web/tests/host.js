@@ -92,10 +92,4 @@ globalThis.localStorage = {
   setItem: (key, value) => void storageSet(key, value),
   removeItem: (key) => void storageRemove(key),
 };
-const tabStorage = new Map();
-globalThis.sessionStorage = {
-  getItem: (key) => tabStorage.get(key) ?? null,
-  setItem: (key, value) => void tabStorage.set(key, value),
-  removeItem: (key) => void tabStorage.delete(key),
-};
 globalThis.crypto = { getRandomValues: (values) => values.map(() => Math.floor(random() * 2 ** 32)) };

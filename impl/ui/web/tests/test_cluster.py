@@ -38,3 +38,21 @@ def test_a_page_from_a_proxy_retries_only_there(origin):
 @pytest.mark.parametrize("origin", [PEERS[1], "http://localhost:8101", "https://node_2"])
 def test_a_page_from_a_node_fails_over(origin):
     assert f"{PEERS[3]}/v1/sessions" in {request["url"] for request in requests_of_login(origin)}
+
+
+def test_the_requests_of_a_session_end_with_it():
+    tokens = []
+
+    def answer(request):
+        tokens.append(request["headers"].get("Authorization"))
+        return {"isCut": True}
+
+    page = Engine("cluster.js", answer=answer)
+    request = "nodes.request('GET', '/v1/users/me', { timeout_ms: Infinity }).catch(() => {})"
+    page.call(f"() => {{ globalThis.nodes = new cluster.Cluster('http://a'); nodes.token = 'old'; {request}; }}")
+    page.run(1000)
+    assert set(tokens) == {"Bearer old"}
+    tokens.clear()
+    page.call(f"() => {{ nodes.endSession(); nodes.token = 'new'; {request}; }}")
+    page.run(10_000)
+    assert set(tokens) == {"Bearer new"}
