@@ -21,7 +21,7 @@ ADMITTING = ("invite", "make_private")
 
 
 def with_explicit_removals(operations: Sequence[Operation]) -> Sequence[Operation]:
-    """Return the rewritten history. Raise ``HistoryError`` if it bans a user who also joins that chat."""
+    """Return the rewritten history. Raise ``HistoryError`` if it bans a user who also joins or owns that chat."""
     try:
         managing = [op for op in operations if op.input[0] == "manage"]
         _check_bans([op for op in managing if op.input[1]["kind"] == "ban"], operations)
@@ -56,11 +56,15 @@ def _explicit(op: Operation, shown: dict[tuple[Any, ...], str]) -> Operation:
 
 
 def _check_bans(bans: Sequence[Operation], operations: Sequence[Operation]) -> None:
-    joins = {(op.input[1]["chat"], op.input[1]["actor"]) for op in operations if op.input[0] == "join"} if bans else ()
+    members = {
+        (request["chat"], request["actor"])
+        for name, request in (op.input for op in (operations if bans else ()))
+        if name == "join" or (name == "manage" and request["kind"] == "owner")  # a creator can be banned after that
+    }
     for op in bans:
-        if (op.input[1]["chat"], op.input[1]["user_id"]) in joins:
+        if (op.input[1]["chat"], op.input[1]["user_id"]) in members:
             raise HistoryError(
-                f"operation {op.index} of process {op.process} bans a user who also joins that chat",
+                f"operation {op.index} of process {op.process} bans a user who also joins or owns that chat",
                 advice="The chat model checks only bans of non-members; for others run `telegraft harness simulate`",
             )
 

@@ -54,9 +54,14 @@ def test_a_removal_that_leaves_the_right_to_rejoin_is_invalid():
     assert judged([*before, ignored]).verdict is Verdict.INVALID
 
 
-def test_the_ban_of_a_member_is_refused_rather_than_misjudged():
+@pytest.mark.parametrize(
+    "steps",
+    [[(spec.Manage, 0, "ban", 1)], [(spec.Manage, 0, "owner", 1), (spec.Manage, 1, "ban", 0)]],
+    ids=["joined", "creator"],
+)
+def test_the_ban_of_a_member_is_refused_rather_than_misjudged(steps):
     with pytest.raises(HistoryError, match="bans a user who also joins"):
-        logged(scripted((spec.Invite, 0, 1), (spec.Join, 1), (spec.Manage, 0, "ban", 1)))
+        judged(scripted((spec.Invite, 0, 1), (spec.Join, 1), *steps))
 
 
 @pytest.mark.parametrize("hides_lengths", [True, False])
