@@ -11,6 +11,12 @@ from impl.runtime.limits import DEFAULT_LIMITS, Limits
 BYTES_PER_UNIT = 1024
 """The bytes of a request or a response that cost one unit."""
 
+SCANNED_PER_UNIT = 250
+"""The characters that cost one unit to scan for mentions, in the worst case. Only texts with "@" are scanned."""
+
+SCANNED_CODE_PER_UNIT = 100
+"""The same for a text with backticks, in which each unclosed code span takes another pass."""
+
 MAX_SURCHARGED_UNITS = 10_000
 """The most to which ``Cost.per_kib`` raises the cost of a response. The next read can wait until such a debt is paid,
 so a client that reads one list at a time gets no 429."""
@@ -74,7 +80,11 @@ def response_cost(body: bytes, cost: Cost) -> int:
 
 def text_cost(text: str) -> int:
     """Return the cost of sending a message with this text."""
-    return 1 + len(text) // BYTES_PER_UNIT + (min(text.count("@"), MAX_MENTIONS) // 2 if "@" in text else 0)
+    units = 1 + len(text) // BYTES_PER_UNIT
+    if "@" not in text:
+        return units
+    scanned = len(text) // SCANNED_CODE_PER_UNIT if "`" in text else len(text) // SCANNED_PER_UNIT
+    return units + scanned + min(text.count("@"), MAX_MENTIONS) // 2
 
 
 def batch_cost(texts: Sequence[str]) -> int:

@@ -8,6 +8,7 @@ import pytest
 
 from impl.api.app import create_app
 from impl.api.auth import passwords
+from impl.api.costs import batch_cost, text_cost
 from impl.api.tests.asgi import call
 from impl.api.tests.in_memory_service import InMemoryService
 from impl.chat import commands
@@ -109,3 +110,9 @@ async def test_a_password_is_accepted_in_any_form(ann, chosen, is_upgraded):
     assert passwords._hasher(COST).verify(hashed, PASSWORD if is_upgraded else chosen)  # an earlier release checks so
     for typed, status in ((PASSWORD, 201), (DECOMPOSED, 201), ("grune Mowe am Kafig", 401)):
         assert (await ann.ask("POST", "/v1/sessions", username="bob", password=typed)).status == status
+
+
+@pytest.mark.parametrize(("start", "units"), [("", 4), ("@a ", 20), ("@a ` `` ``` x````", 44)])
+def test_scanning_a_text_for_mentions_is_charged(start, units):
+    text = (start + "a\n" * 2000)[:4000]
+    assert text_cost(text) == batch_cost([text]) == units
