@@ -66,6 +66,20 @@ def close_account(state: State, command: CloseAccount, limit: int) -> tuple[Stat
     if 0 < limit < len(markers):
         return state, DoneInPart(0)
 
+    inviting = [each for each in now.chats if user_id in each.invited]
+    for each in inviting[: limit or None]:
+        state = with_chat(state, chat.without_invitation(each, user_id))
+    if 0 < limit < len(inviting):
+        return state, DoneInPart(0)
+
+    direct = {each.chat_id for each in now.chats if not each.owner}  # other mutes end with the membership
+    mutes = sorted(mute for mute in state.personal.mutes if mute[0] == user_id and mute[1] in direct)
+    kept = state.personal.mutes.difference(mutes[: limit or None])
+    state = state._replace(personal=state.personal._replace(mutes=kept))
+    if 0 < limit < len(mutes):
+        return state, DoneInPart(0)
+
+    now = state.chat
     (name,) = (user.username for user in now.users if user.user_id == user_id)
     answers = [answer for answer in now.responses if answer.scope[:2] == ("user", name)]
     answers.sort(key=lambda one: (one.time_ms // PERIOD_MS, len(str(one.scope[2]).encode()), one.scope[2]))

@@ -121,6 +121,14 @@ class ListBans(NamedTuple):
     page: Page
 
 
+class ListInvited(NamedTuple):
+    """Query for the users with a pending invitation to a chat of which the actor is a member."""
+
+    actor: int
+    chat_id: int
+    page: Page
+
+
 class ListInvitations(NamedTuple):
     """Query for the actor's pending invitations."""
 
@@ -166,6 +174,7 @@ PersonalQuery: TypeAlias = (
     | ListMentions
     | ListRoles
     | ListBans
+    | ListInvited
     | ListInvitations
     | ReadAround
 )
@@ -315,10 +324,11 @@ def query(
         subject = chat.chat_of(chat.with_succession(service, command.chat_id), command.chat_id)
         roles = Roles(subject.owner, chat.page_of(subject.moderators, command.page), subject.as_of)
         return reject_non_member(service, command.actor, subject, command.chat_id) or roles
-    if isinstance(command, ListBans):
+    if isinstance(command, ListBans | ListInvited):
         subject = chat.chat_of(service, command.chat_id)
-        banned = chat.Members(chat.page_of(subject.banned, command.page), subject.as_of)
-        return reject_non_member(service, command.actor, subject, command.chat_id) or banned
+        users = subject.banned if isinstance(command, ListBans) else subject.invited
+        listed = chat.Members(chat.page_of(users, command.page), subject.as_of)
+        return reject_non_member(service, command.actor, subject, command.chat_id) or listed
     if not chat.user_exists(service, command.actor):
         return Rejected("unknown-user", len(service.users))
     if isinstance(command, MaySearch):

@@ -318,6 +318,10 @@ def _bans(q: Question, state: State) -> Json:
     return _paged(q, ask(q, state, views.ListBans(q.actor, q.chat, Page(q.after, q.limit + 1))), always=True)
 
 
+def _invited(q: Question, state: State) -> Json:
+    return _paged(q, ask(q, state, views.ListInvited(q.actor, q.chat, Page(q.after, q.limit + 1))), always=True)
+
+
 def _invitations(q: Question, state: State) -> Json:
     query = views.ListInvitations(q.actor, Page(q.after, q.limit + 1))
     return _paged(q, ask(q, state, query), id_key="chat_id", always=True)
@@ -422,6 +426,7 @@ QUERIES: dict[str, Callable[[Question, State], Json]] = {
     "chats": _chats,
     "sessions": _sessions,
     "bans": _bans,
+    "invited": _invited,
     "invitations": _invitations,
     "members": lambda q, state: _paged(q, ask(q, state, chat.ListMembers(q.actor, q.chat, q.page))),
     "roles": lambda q, state: _paged(q, ask(q, state, views.ListRoles(q.actor, q.chat, q.page)), "moderators"),

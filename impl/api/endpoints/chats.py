@@ -183,7 +183,24 @@ class ChatEndpoints(EndpointGroup):
         self, actor: Caller, chat: ChatId, page: IdPage, consistency: ConsistencyParameter
     ) -> schemas.MemberPage:
         """List a page of the users who are banned from a chat."""
-        query = commands.ListBans(actor, chat, commands.Page(page.after, page.limit + 1))
+        return await self._user_page(commands.ListBans, actor, chat, page, consistency)
+
+    @Operation("GET", "/v1/chats/{chat}/invitations", problems=(problems.NOT_A_MEMBER,), cost=costs.LIST)
+    async def invited(
+        self, actor: Caller, chat: ChatId, page: IdPage, consistency: ConsistencyParameter
+    ) -> schemas.MemberPage:
+        """List a page of the users with a pending invitation to a chat."""
+        return await self._user_page(commands.ListInvited, actor, chat, page, consistency)
+
+    async def _user_page(
+        self,
+        kind: type[commands.ListBans | commands.ListInvited],
+        actor: int,
+        chat: int,
+        page: commands.Page,
+        consistency: Consistency,
+    ) -> schemas.MemberPage:
+        query = kind(actor, chat, commands.Page(page.after, page.limit + 1))
         reply = await self._execute(query, commands.Members, consistency)
         shown, cursor = cut(reply.user_ids, page, int)
         return schemas.MemberPage(items=tuple(map(str, shown)), as_of=reply.as_of, next=str(cursor) if cursor else None)

@@ -67,7 +67,7 @@ def default_reply(command):
             return commands.OpenChats((commands.OpenChat(9, "a chat", "", True),), 2)
         case commands.ListInvitations():
             return commands.Invitations((), 2)
-        case commands.ListAdministrators() | commands.ListBans():
+        case commands.ListAdministrators() | commands.ListBans() | commands.ListInvited():
             return commands.Members((7,), 2)
         case commands.FindRegistration():
             return commands.Registration(True)

@@ -209,6 +209,7 @@ def chat_cases(data, config):
         case("GET /v1/registration"),
         case("GET /v1/users/me/invitations", PAGE, caller="dan"),
         case("GET /v1/chats/{chat}/bans", PAGE, caller="dan", chat=data.quiet),
+        case("GET /v1/chats/{chat}/invitations", PAGE, caller="dan", chat=data.quiet),
         case("GET /v1/users/me/chats", is_large=True),
         case("GET /v1/users/me/chats", PAGE),
         case("GET /v1/users/me/mentions", PAGE),

@@ -25,6 +25,7 @@ COMPARED = {
     "GET /v1/registration": "/v1/registration",
     "GET /v1/users/me/invitations": "/v1/users/me/invitations",
     "GET /v1/chats/{chat}/bans": "/v1/chats/9/bans",
+    "GET /v1/chats/{chat}/invitations": "/v1/chats/9/invitations",
     "GET /v1/users/me": "/v1/users/me",
     "GET /v1/users/{user}": "/v1/users/8",
     "GET /v1/users/me/chats": "/v1/users/me/chats?limit=5",

@@ -638,6 +638,15 @@ class ListBans(msgspec.Struct, frozen=True, array_like=True, tag=64):
     page: Page
 
 
+@_declare(6, replies.Members, Route("GET /v1/chats/{chat_id}/invitations{page}{options}"))
+class ListInvited(msgspec.Struct, frozen=True, array_like=True, tag=66):
+    """List the users with a pending invitation to one of the calling user's chats."""
+
+    actor: int
+    chat_id: int
+    page: Page
+
+
 @_declare(6, replies.Invitations, Route("GET /v1/users/me/invitations{page}{options}"))
 class ListInvitations(msgspec.Struct, frozen=True, array_like=True, tag=65):
     """List the calling user's pending invitations."""
@@ -684,6 +693,7 @@ PersonalQuery: TypeAlias = (
     | ListMentions
     | ListRoles
     | ListBans
+    | ListInvited
     | ListInvitations
     | ReadAround
 )

@@ -69,9 +69,12 @@ def announce(state: State, user_ids: Iterable[int]) -> None:
         state.changes.current.invited.extend(user_ids)
 
 
-def list_bans(state: State, query: commands.ListBans, membership: Membership) -> commands.Members:
+def list_users(
+    state: State, query: commands.ListBans | commands.ListInvited, membership: Membership
+) -> commands.Members:
+    table = "bans" if isinstance(query, commands.ListBans) else "invitations"
     rows = state.database.conn.execute(
-        "SELECT user_id FROM bans WHERE chat_id = ? AND user_id > ? ORDER BY user_id LIMIT ?",
+        f"SELECT user_id FROM {table} WHERE chat_id = ? AND user_id > ? ORDER BY user_id LIMIT ?",
         (query.chat_id, *bounds_of(query.page)),
     )
     return commands.Members(tuple(user_id for (user_id,) in rows), membership.as_of)
@@ -90,4 +93,8 @@ def list_invitations(state: State, query: commands.ListInvitations) -> commands.
     return commands.Invitations(tuple(items), state.progress.users)
 
 
-HANDLERS: Final[Handlers] = {commands.ListBans: list_bans, commands.ListInvitations: list_invitations}
+HANDLERS: Final[Handlers] = {
+    commands.ListBans: list_users,
+    commands.ListInvited: list_users,
+    commands.ListInvitations: list_invitations,
+}

@@ -191,7 +191,7 @@ def is_short(query: commands.Query | WithinBudget, limits: Limits = DEFAULT_LIMI
             return limit <= limits.max_items_in_place
         case commands.ListMembers(page=page) | commands.ListChats(page=page) | commands.ListRoles(page=page):
             return page is not None and page.limit <= limits.max_items_in_place
-        case commands.ListBans(page=page) | commands.ListInvitations(page=page):
+        case commands.ListBans(page=page) | commands.ListInvited(page=page) | commands.ListInvitations(page=page):
             return page.limit <= limits.max_items_in_place
         case commands.ListOwnChats(page=page):
             return page.limit * user_views.UNREAD_WINDOW <= limits.max_scanned_in_place

@@ -54,6 +54,8 @@ def close_account(state: State, progress: Progress, command: commands.CloseAccou
     if not (
         _leave_chats(state, progress, user_id, command.proposed_id)
         and steps.delete_rows(state, "markers WHERE user_id = ?", "user_id, chat_id", user_id)
+        and steps.delete_rows(state, "invitations WHERE user_id = ?", "chat_id, user_id", user_id)
+        and steps.delete_rows(state, "mutes WHERE user_id = ?", "user_id, chat_id", user_id)  # of direct chats
         and delete_user(state, progress, user_id)
     ):
         return commands.DoneInPart(0)

@@ -42,6 +42,7 @@ class Team(BothSides):
         for query in (user_views.ListRoles(user, CHAT), user_views.ListBans(user, CHAT, ALL)):
             self.lockstep.ask(query)
         self.lockstep.ask(user_views.ListInvitations(user, ALL))
+        self.lockstep.ask(user_views.ListInvited(user, CHAT, ALL))
 
 
 def walk(seed):
@@ -98,6 +99,22 @@ def test_deleting_a_chat_ends_its_invitations_and_bans_in_steps(team):
     assert [change.invited for change in team.lockstep.machine.changes.take() if change.invited] == [[2], [4]]
     for table in ("bans", "invitations"):
         assert not team.lockstep.machine.database.conn.execute(f"SELECT * FROM {table}").fetchall()
+
+
+def test_closing_an_account_ends_its_invitations_and_mutes_in_steps(team):
+    team.lockstep.step_limit = 1
+    for chat_id in (CHAT, team.do(spec.CreateChat(1, team.txn, "coffee")).chat_id):
+        for user in (2, 3):
+            team.do(spec.Invite(1, chat_id, team.txn, user))
+    for user in (1, 3):
+        team.do(user_views.SetMuted(2, team.do(spec.OpenDirect(2, team.txn, user)).chat_id, True))
+    steps = 1
+    while isinstance(team.act("CloseAccount", 2), DoneInPart):
+        steps += 1
+    assert team.lockstep.ask(user_views.ListInvited(1, CHAT, ALL)).user_ids == (3,)
+    for table in ("invitations", "mutes"):
+        assert not team.lockstep.machine.database.conn.execute(f"SELECT * FROM {table} WHERE user_id = 2").fetchall()
+    assert steps == 3
 
 
 def test_a_user_who_declined_does_not_learn_how_the_chat_grows(team):

@@ -1,4 +1,4 @@
-// The dialog that lists and manages a chat's members and bans. The server enforces permissions.
+// The dialog that lists and manages a chat's members, invitations and bans. The server enforces permissions.
 
 import { pickPeople } from "./directories.js";
 import { h, isolate, showToast } from "./dom.js";
@@ -35,6 +35,7 @@ class MembersDialog {
     this.chats = chat.chats;
     this.name = isolate(chat.name);
     this.members = this.listOf("/members", (id) => this.memberRow(id), "");
+    this.invited = this.listOf("/invitations", (id) => this.invitedRow(id), "No invitations are pending.");
     this.bans = this.listOf("/bans", (id) => this.banRow(id), "Nobody is banned.");
     const banSomeone = actionButton("Ban someone", () => this.pickToBan(), { className: "plain danger" });
     this.banSection = h("section", { "aria-label": "Banned", hidden: true }, h("header", null, h("h3", null, "Banned"), banSomeone), this.bans.element);
@@ -44,6 +45,7 @@ class MembersDialog {
       h("p", { className: "note" }, chat.item.private ? "This chat is private. Only people who are invited can join." : "This chat is open. Anyone can find and join it."),
       h("div", { className: "actions" }, actionButton("Invite", () => this.pickToInvite(), { className: null }), actionButton("Copy link", () => copyLink(chat))),
       this.members.element,
+      h("section", { "aria-label": "Invited" }, h("header", null, h("h3", null, "Invited")), this.invited.element),
       this.banSection,
     );
   }
@@ -61,7 +63,7 @@ class MembersDialog {
     this.roles = this.chat.roles = await this.chat.request("GET", "/roles"); // an owner may be replaced without a message
     this.myRank = RANKS[roleIn(this.roles, this.chats.me.user_id)];
     this.banSection.hidden = !this.myRank;
-    await Promise.all([this.members.reload(), this.myRank && this.bans.reload()]);
+    await Promise.all([this.members.reload(), this.invited.reload(), this.myRank && this.bans.reload()]);
   }
 
   /** Make a request about the chat, and show the lists as they are afterward. */
@@ -113,6 +115,12 @@ class MembersDialog {
     return actionButton("Ban", ask, { className: "plain danger", value: "ban", "aria-label": `Ban ${name}` });
   }
 
+  invitedRow(id) {
+    const name = this.chats.nameOf(id);
+    const revoke = () => this.change("DELETE", `/invitations/${id}`);
+    return listRow(name, null, this.outranks(id) && actionButton("Revoke", revoke, { "aria-label": `Revoke the invitation of ${name}` }));
+  }
+
   banRow(id) {
     const name = this.chats.nameOf(id);
     return listRow(name, null, actionButton("Lift ban", () => this.change("DELETE", `/bans/${id}`), { "aria-label": `Lift the ban on ${name}` }));
@@ -124,13 +132,13 @@ class MembersDialog {
 
   async pickToInvite() {
     const states = new Map(); // of the people who cannot be invited, by id
-    for (const [list, state] of [["members", "member"], ["bans", "banned"]]) {
+    for (const [list, state] of [["members", "member"], ["invitations", "invited"], ["bans", "banned"]]) {
       for (const id of await this.chats.stream.readAll(`/v1/chats/${this.chat.id}/${list}`)) states.set(id, state);
     }
     pickPeople(this.chats, `Invite to ${this.name}`, (id, name) => {
       const state = () => h("small", { role: "status" }, states.get(id));
       const invite = async () => {
-        await this.chat.request("PUT", `/invitations/${id}`);
+        await this.change("PUT", `/invitations/${id}`);
         states.set(id, "invited");
         button.replaceWith(state());
       };

@@ -15,11 +15,12 @@ SUBMIT = "document.body.all.findLast((one) => one.tag === 'form')['on submit']({
 TOPMOST = "document.body.lastChild"
 
 
-def opened(dialog, *, owner="7", moderators=()):
+def opened(dialog, *, owner="7", moderators=(), invited=()):
     node = FakeNode(listed(1), setup=DIALOGS)
     node.routes["GET /v1/chats/5/roles"] = lambda _: {"owner": owner, "moderators": moderators}
     node.routes["GET /v1/chats/5/members"] = lambda _: page_of(["7", "8"])
     node.routes["GET /v1/chats/5/bans"] = lambda _: page_of(["9"])
+    node.routes["GET /v1/chats/5/invitations"] = lambda _: page_of(list(invited))
     node.do(dialog)
     return node
 
@@ -66,6 +67,18 @@ def test_only_people_who_are_neither_members_nor_banned_can_be_invited():
     node.click("Invite")
     node.click("Invite di")
     assert node.text(TOPMOST).endswith("annyoubobmembercybanneddiinvited")
+
+
+def test_members_see_a_pending_invitation_and_a_higher_role_can_revoke_it():
+    shown = opened(MEMBERS, owner="8", invited=["9"]).text(TOPMOST)
+    assert "Invitedcy" in shown
+    assert "Revoke" not in shown
+    node = opened(MEMBERS, invited=["9"])
+    node.routes["DELETE /v1/chats/5/invitations/9"] = lambda _: {}
+    node.routes["GET /v1/chats/5/invitations"] = lambda _: page_of([])
+    node.click("Revoke the invitation of cy")
+    assert writes(node) == ["DELETE /v1/chats/5/invitations/9"]
+    assert "No invitations are pending" in node.text(TOPMOST)
 
 
 def test_a_member_is_offered_no_administration():
