@@ -267,7 +267,7 @@ def test_operating_a_cluster(shell):
 
 
 @pytest.mark.smoke("auth register", "auth log-in", "auth claim", "auth require", "auth demote", "auth password")
-@pytest.mark.smoke("auth close-registration", "auth open-registration", "auth close")
+@pytest.mark.smoke("auth close-registration", "auth open-registration", "auth close", "auth reset-code", "auth redeem")
 @pytest.mark.smoke("auth token", "auth sessions", "auth end", "auth log-out")
 def test_accounts(shell):
     url = shell.environment["TELEGRAFT_URL"] = shell.configure("node", 1, proxies=["127.0.0.2"])
@@ -284,7 +284,9 @@ def test_accounts(shell):
     shell.run("auth require bob")
     shell.run("auth demote bob")
     shell.run("auth password bob", stdin=f"{PASSWORD}another {PASSWORD}")
-    shell.run("auth close bob", stdin=f"another {PASSWORD}")
+    code = shell.run("auth reset-code bob")
+    shell.run("auth redeem bob", stdin=f"{code}a third {PASSWORD}")
+    shell.run("auth close bob", stdin=f"a third {PASSWORD}")
     shell.run("auth token bot")
     (session,) = [line.split()[0] for line in shell.run("auth sessions").splitlines() if line.endswith("bot")]
     shell.run(f"auth end {session}")

@@ -125,4 +125,4 @@ def test_no_word_is_lost_and_every_link_is_safe(text):
 
 def test_a_node_starts_without_importing_the_parser():
     program = "import sys, impl.api.app, impl.client.client; sys.exit('markdown_it' in sys.modules)"
-    assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0
+    assert subprocess.run([sys.executable, "-P", "-c", program], check=False).returncode == 0

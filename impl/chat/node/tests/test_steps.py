@@ -57,17 +57,17 @@ async def test_entries_have_a_step_limit_once_all_members_know_it(tmp_path, virt
 
     def as_before(node, peer):
         hello = introduce(node, peer)
-        return hello if node.config.node_id != earlier else msgspec.structs.replace(hello, schema=STEPS_SINCE - 1)
+        return hello if node.config.node_id != other else msgspec.structs.replace(hello, schema=schema)
 
     monkeypatch.setattr(Node, "introduce", as_before)
-    earlier = 0
+    other = schema = 0
     async with chatting(tmp_path, limits=LIMITS) as chat:
         other, app = chat.followers[0], create_app(chat.leader)
-        for earlier, wanted in ((other, [2]), (0, [STEPS_SINCE] * 3)):
+        for schema, wanted in ((STEPS_SINCE - 1, [2]), (STEPS_SINCE, [STEPS_SINCE] * 3), (6, [6] * 3)):
             await chat.cluster.stop(other)
             await chat.cluster.start(other)
             await chat.cluster.settled()
-            await chat.send_many(chat.leader, f"text {earlier} ", 3)
+            await chat.send_many(chat.leader, f"text {schema} ", 3)
             begin = chat.leader.status().last_index
             assert (await call(app, "DELETE", "/v1/users/me/messages", user=str(chat.user))).status == 200
             assert entries_after(chat.leader, begin) == wanted
