@@ -81,7 +81,7 @@ def run_scenario(browser: Any, urls: dict[int, str], kill: Kill, screenshot: Scr
     bob.page.goto(f"{urls[2]}/#{chat}")
     bob.page.wait_for_selector("textarea")
 
-    ann.page.wait_for_selector(".present >> text=with bob")
+    ann.page.wait_for_selector(".present >> text=Online: bob")
     ann.page.type("textarea", "a")
     bob.page.wait_for_selector(".writing >> text=ann is typing")
     screenshot(bob.page, "typing")

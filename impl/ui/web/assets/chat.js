@@ -9,6 +9,7 @@ import { ChatMembers } from "./chat_members.js";
 import { MarkdownCache } from "./markdown_cache.js";
 import { MentionCompletion } from "./mention_completion.js";
 import { directionOf, previewOf, textOf } from "./message_text.js";
+import { draftOf, saveDraft } from "./drafts.js";
 import { rowOf } from "./message_row.js";
 import { limitLength } from "./text_limit.js";
 import { h, reuseIfEqual, setChildren } from "./dom.js";
@@ -20,7 +21,7 @@ const ROLES = new Set(["owner", "moderator", "member", "leave", "remove"]); // k
 const MEMBERSHIPS = new Set(["join", "leave", "remove"]);
 
 export class Chat {
-  constructor(chats, item, draft = "") {
+  constructor(chats, item) {
     this.chats = chats;
     this.id = item.chat_id;
     this.log = new MessageLog(); // the end of the chat
@@ -36,7 +37,7 @@ export class Chat {
     this.members = new ChatMembers(this, () => (this.completion.update(), redraw()));
     this.update(item);
     this.build();
-    this.text.value = draft;
+    this.text.value = draftOf(this);
   }
 
   update(item) {
@@ -89,11 +90,11 @@ export class Chat {
       rows: 1,
       placeholder: "Write a message",
       "aria-label": "Message",
-      oninput: () => (this.resizeInput(), this.reportTyping()),
+      oninput: () => (this.inputChanged(), this.reportTyping()),
       onkeydown: (event) => this.key(event),
     });
     this.counter = limitLength(this.text, MAX_CHARACTERS);
-    this.completion = new MentionCompletion(this.text, this.members, () => this.resizeInput());
+    this.completion = new MentionCompletion(this.text, this.members, () => this.inputChanged());
     this.header = new ChatHeader(this);
     this.header.draw();
     this.element = h(
@@ -110,7 +111,7 @@ export class Chat {
 
   async show() {
     this.firstNew = this.read && this.unread ? this.read + 1 : 0; // a user who has just joined starts at the end
-    this.resizeInput(); // for a draft
+    this.inputChanged(); // for a draft
     if (!this.log.entries.size) await this.load();
     else this.redraw();
     if (this.jumpTarget) return this.goTo(this.jumpTarget);
@@ -172,7 +173,11 @@ export class Chat {
       this.redraw(items.some(({ kind }) => kind === "edit" || kind === "delete") ? null : changed); // these also affect quotations and reactions
     }
     const presence = this.chats.presence.get(this.id);
-    if (presence) presence.typing = presence.typing.filter((id) => !items.some((item) => item.author === id));
+    if (presence) {
+      const gone = items.map(({ kind, author, text }) => (kind === "leave" ? author : kind === "remove" && text));
+      presence.here = presence.here.filter((id) => !gone.includes(id));
+      presence.typing = presence.typing.filter((id) => !gone.includes(id) && !items.some((item) => item.author === id));
+    }
     this.drawPresence();
     if (this.isShown) this.markRead();
     this.chats.draw();
@@ -341,6 +346,7 @@ export class Chat {
   }
 
   compose(kind, message) {
+    this.cancelSubject();
     this.subject = { kind, message };
     this.about.replaceChildren(
       h("p", { className: "preview" }, kind === "edit" ? "Editing" : [h("b", null, "Replying to "), ...previewOf(this, message)]),
@@ -348,15 +354,15 @@ export class Chat {
     );
     this.about.hidden = false;
     if (kind === "edit") this.text.value = message.text;
-    this.resizeInput();
+    this.inputChanged();
     this.text.focus();
   }
 
   cancelSubject() {
-    if (this.subject?.kind === "edit") this.text.value = "";
+    if (this.subject?.kind === "edit") this.text.value = draftOf(this);
     this.subject = null;
     this.about.hidden = true;
-    this.resizeInput();
+    this.inputChanged();
   }
 
   /** Report that the user is typing. */
@@ -391,7 +397,8 @@ export class Chat {
     }
   }
 
-  resizeInput() {
+  inputChanged() {
+    if (this.subject?.kind !== "edit") saveDraft(this, this.text.value);
     this.counter.update();
     this.text.dir = directionOf(this.text.value);
     this.text.style.height = "auto";

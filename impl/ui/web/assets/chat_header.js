@@ -25,7 +25,7 @@ export class ChatHeader {
     const { chat } = this;
     this.title.replaceChildren(...[...nameOf(chat), chat.topic && h("small", { title: chat.topic }, isolate(chat.topic))].filter(Boolean));
     const here = chat.othersWho("here").map((id) => chat.chats.nameOf(id));
-    const others = here.length > 1 ? `with ${here.length} others` : `with ${here[0]}`;
+    const others = here.length > 1 ? `${here.length} others online` : `Online: ${here[0]}`;
     this.present.textContent = !here.length ? "" : chat.other ? "online" : others;
     this.present.title = here.join(", ");
     const action = chat.item.muted ? "Unmute" : "Mute";

@@ -18,8 +18,7 @@ import { showAccount } from "./account_dialog.js";
 import { showNewChat } from "./new_chat_dialog.js";
 
 export class ChatList {
-  constructor(cluster, session, { logOut, restored, drafts }) {
-    this.drafts = drafts; // input that was typed before a restore, by chat id
+  constructor(cluster, session, { logOut, restored }) {
     this.cluster = cluster;
     this.me = session;
     this.chats = new Map(); // by id
@@ -83,7 +82,7 @@ export class ChatList {
         h(
           "footer",
           null,
-          h("button", { className: "plain me", title: "Your account", onclick: () => showAccount(this, logOut) }, this.me.username),
+          h("button", { className: "plain me", title: "Settings", onclick: () => showAccount(this, logOut) }, icon("settings", "Settings"), " ", this.me.username),
           h("a", { href: "#nodes" }, "Nodes"),
           h("button", { className: "plain", onclick: () => logOut() }, "Log out"),
         ),
@@ -107,7 +106,7 @@ export class ChatList {
     for (const item of items) {
       const chat = this.chats.get(item.chat_id);
       if (chat) chat.update(item);
-      else this.chats.set(item.chat_id, new Chat(this, item, this.drafts?.get(item.chat_id)));
+      else this.chats.set(item.chat_id, new Chat(this, item));
       if (chat?.unread && item.as_of < chat.length) this.refresher.soon(); // its counts were too old to use
     }
     for (const chat of this.chats.values()) if (!ids.has(chat.id)) this.removeIfLost(chat);

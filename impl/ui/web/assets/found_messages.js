@@ -7,6 +7,7 @@ import { previewOf } from "./message_text.js";
 import { PagedList } from "./paged_list.js";
 
 const PAGE = 50;
+const NOT_SEARCHABLE = "Search for a few words or numbers. Emoji and punctuation cannot be searched for.";
 
 export function searchResults(chats, text) {
   async function read(cursor, signal) {
@@ -15,6 +16,7 @@ export function searchResults(chats, text) {
     try {
       return await readPage(chats, `/v1/search?text=${encodeURIComponent(text)}&`, cursor, { signal, onRetry });
     } catch (error) {
+      if (error.status === 422) error.message = NOT_SEARCHABLE;
       throw progress && error instanceof NoResponse ? new Error(progress) : error;
     }
   }

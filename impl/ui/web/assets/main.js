@@ -3,6 +3,7 @@
 import { Cluster, NoResponse, RequestRejected, isChatLost, sleep } from "./cluster.js";
 import { ChatList } from "./chat_list.js";
 import { ClusterView } from "./cluster_view.js";
+import { discardDrafts } from "./drafts.js";
 import { loginPage } from "./login.js";
 import { showActionToast, showToast } from "./dom.js";
 
@@ -27,7 +28,8 @@ function setSession(stored) {
   route();
 }
 
-function route({ drafts } = {}) {
+function route() {
+  closeDialogs(); // they belong to the page that is being left
   if (!session && location.hash !== "#nodes") {
     view?.stop();
     view = null;
@@ -36,18 +38,16 @@ function route({ drafts } = {}) {
   const wanted = location.hash === "#nodes" ? ClusterView : ChatList;
   if (view instanceof wanted) return view.route?.();
   view?.stop();
-  closeDialogs();
-  view = new wanted(cluster, session, { logOut, restored, drafts });
+  view = new wanted(cluster, session, { logOut, restored });
   show(view.element);
 }
 
 /** Discard everything that was read before the cluster was restored. No page reload: the origin node may be gone. */
 function restored() {
-  const drafts = new Map([...view.chats.values()].map((chat) => [chat.id, chat.text.value]));
   view.stop();
   view = null;
   cluster.configuration = -1; // log indexes have started over
-  route({ drafts });
+  route();
   showToast("The cluster was restored from a backup. Recent messages may be lost.");
 }
 
@@ -71,6 +71,7 @@ async function logOut({ endedBecause } = {}) {
   const stored = JSON.parse(localStorage.getItem(SESSION) ?? "{}");
   if (stored.session_id === session.session_id) localStorage.removeItem(SESSION); // or another tab has logged in since
   if (!endedBecause) {
+    discardDrafts();
     await cluster.request("DELETE", `/v1/sessions/${session.session_id}`, { timeout_ms: 5000 }).catch(() => {});
     history.replaceState(null, "", "#"); // the next user would join the open chat
   }

@@ -136,11 +136,13 @@ class MembersDialog {
       for (const id of await this.chats.stream.readAll(`/v1/chats/${this.chat.id}/${list}`)) states.set(id, state);
     }
     pickPeople(this.chats, `Invite to ${this.name}`, (id, name) => {
-      const state = () => h("small", { role: "status" }, states.get(id));
+      const state = () => h("small", { role: "status", tabIndex: -1 }, states.get(id));
       const invite = async () => {
         await this.change("PUT", `/invitations/${id}`);
         states.set(id, "invited");
-        button.replaceWith(state());
+        const [label, hadFocus] = [state(), document.activeElement === button];
+        button.replaceWith(label);
+        if (hadFocus) label.focus(); // Tab continues with the next person
       };
       const button = actionButton("Invite", invite, { "aria-label": `Invite ${name}` });
       return states.has(id) ? state() : button;

@@ -8,6 +8,7 @@ const TAGS = new Set(["p", "blockquote", "ul", "ol", "li", "em", "strong", "s"])
 const SAFE_URL = /^(https?:\/\/|mailto:)/i;
 // A bare URL ends before closing punctuation, but may contain pairs of parentheses.
 const BARE_URL = /(\bhttps?:\/\/(?:[^\s<>"()]|\([^\s<>"()]*\))+(?<!['.,;:!?\]]))/;
+const SITE = /(?:https?:\/\/(?:www\.)?|\bwww\.)([^\s/?#]+)/i;
 const AT_NAME = /@([a-z0-9](?:[a-z0-9._-]*[a-z0-9_])?)/gi; // ``namesIn`` decides whether it is a mention
 const PREVIEW_CHARACTERS = 200;
 
@@ -19,8 +20,10 @@ export function textOf(chat, text) {
     if (typeof one === "string") return one.split(BARE_URL).flatMap((part, at) => (at % 2 ? link(part, "ltr", isolate(part)) : withMentions(part)));
     if (one.tag === "code") return h("code", { dir: "ltr" }, one.children);
     if (one.tag === "pre") return h("pre", { dir: "ltr" }, one.language && h("small", null, one.language), h("code", null, one.children));
-    if (one.tag === "a" && SAFE_URL.test(one.href)) return link(one.href, "auto", one.children.map(label));
-    return h(TAGS.has(one.tag) ? one.tag : "span", { dir, start: one.start }, one.children.flatMap((child) => node(child)));
+    if (one.tag === "a" && SAFE_URL.test(one.href)) return link(one.href, "auto", [...one.children.map(label), isDisguised(one) && ` (${isolate(one.href)})`]);
+    const element = h(TAGS.has(one.tag) ? one.tag : "span", { dir, start: one.start }, one.children.flatMap((child) => node(child)));
+    if (one.tag === "ol") element.style.paddingInlineStart = `${String((one.start ?? 1) + one.children.length - 1).length + 2}ch`; // fits the last number
+    return element;
   }
 
   /** Render part of a link's label, which has no links of its own. */
@@ -48,11 +51,25 @@ function link(href, dir, label) {
   return h("a", { href, dir, title: href, target: "_blank", rel: "noopener noreferrer" }, label);
 }
 
-/** Return the author and the start of a message, without markup, for a quotation. */
+/** Whether a link's label reads like the address of another site. A touch screen has no tooltip to reveal that. */
+function isDisguised(anchor) {
+  const [shown, real] = [wordsOf(anchor), anchor.href].map((text) => SITE.exec(text)?.[1].toLowerCase());
+  return shown !== undefined && shown !== real;
+}
+
+function wordsOf(one) {
+  return typeof one === "string" ? one : one.children.map(wordsOf).join("") + (["p", "pre"].includes(one.tag) ? " " : "");
+}
+
+/** Return the start of a text, without markup. */
+export function startOf(chat, text) {
+  const characters = [...chat.markdown.get(text).map(wordsOf).join("").trim()];
+  return characters.slice(0, PREVIEW_CHARACTERS).join("") + (characters.length > PREVIEW_CHARACTERS ? "…" : "");
+}
+
+/** Return the author and the start of a message, for a quotation. */
 export function previewOf(chat, message) {
-  const words = (one) => (typeof one === "string" ? one : one.children.map(words).join("") + (["p", "pre"].includes(one.tag) ? " " : ""));
-  const characters = [...chat.markdown.get(message.text).map(words).join("").trim()];
-  const start = characters.slice(0, PREVIEW_CHARACTERS).join("") + (characters.length > PREVIEW_CHARACTERS ? "…" : "");
+  const start = startOf(chat, message.text);
   const dir = directionOf(start);
   const shown = dir === "rtl" ? start.replace(AT_NAME, "\u2066$&\u2069") : start; // keeps "@" left of the name
   return [h("b", null, chat.chats.nameOf(message.author), ": "), h("span", { dir }, shown)];

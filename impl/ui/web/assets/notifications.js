@@ -6,10 +6,10 @@
 import { h, isolate, setChildren } from "./dom.js";
 import { namesIn } from "./mentions.js";
 import { isText } from "./message_log.js";
+import { startOf } from "./message_text.js";
 
 const DELAY_MS = 1500; // lets a device on which the user is reading move the read marker first
 const MAX_PENDING = 200; // messages; older ones are dropped
-const MAX_BODY_CHARACTERS = 200;
 const OFFER_DISMISSED = "telegraft.notifications.dismissed";
 
 const STATES = {
@@ -86,6 +86,7 @@ export class Notifications {
     if (permission() !== "granted") return;
     if (!isText(item) || !item.text || item.author === this.chats.me.user_id) return;
     if (chat && (!this.isAddressed(chat, item) || (chat.isShown && document.hasFocus()))) return;
+    chat?.markdown.get(item.text); // parsed during the delay
     if (!this.pending.length) this.timer = setTimeout(() => this.flush(), DELAY_MS);
     this.pending = [...this.pending, item].slice(-MAX_PENDING);
   }
@@ -112,8 +113,7 @@ export class Notifications {
 
   show(chat, item) {
     const author = this.chats.nameOf(item.author);
-    const characters = [...item.text];
-    const body = characters.length > MAX_BODY_CHARACTERS ? `${characters.slice(0, MAX_BODY_CHARACTERS).join("")} …` : item.text;
+    const body = startOf(chat, item.text);
     let notification;
     try {
       notification = new Notification(chat.other ? author : `${author} in ${isolate(chat.name)}`, { body, tag: chat.id, renotify: true });

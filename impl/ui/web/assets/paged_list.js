@@ -48,7 +48,7 @@ export class PagedList {
     } catch (error) {
       if (signal.aborted) return;
       setChildren(this.list, this.rows);
-      this.show(error.message, "Try again");
+      this.show(error.message, error.status === 422 ? "" : "Try again"); // invalid input would fail again
       if (error.kind === "unauthenticated") throw error; // leads to the login form
     }
   }

@@ -163,6 +163,7 @@ globalThis.document = {
   createElementNS: (_, tag) => new Element(tag),
   getElementById: (id) => body.all.find((one) => one.id === id) ?? null,
   querySelector: () => null,
+  querySelectorAll: (selector) => body.querySelectorAll(selector.replace("[open]", "")),
   addEventListener: Element.prototype.addEventListener,
 };
 globalThis.addEventListener = () => {};

@@ -92,4 +92,11 @@ globalThis.localStorage = {
   setItem: (key, value) => void storageSet(key, value),
   removeItem: (key) => void storageRemove(key),
 };
+const tabItems = new Map();
+globalThis.sessionStorage = {
+  getItem: (key) => tabItems.get(key) ?? null,
+  setItem: (key, value) => void tabItems.set(key, value),
+  removeItem: (key) => void tabItems.delete(key),
+  clear: () => tabItems.clear(),
+};
 globalThis.crypto = { getRandomValues: (values) => values.map(() => Math.floor(random() * 2 ** 32)) };

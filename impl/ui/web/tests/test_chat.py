@@ -137,3 +137,12 @@ def test_erased_texts_disappear_when_their_author_leaves(stored):
     page.call(RECEIVE, log[2])
     page.run(1000)
     assert page.call("() => tea.log.shown().map((one) => one.isDeleted)") == [not stored, not stored, False]
+
+
+@pytest.mark.parametrize("departure", [entry(2, "", kind="leave"), entry(2, "8", kind="remove", author="7")])
+def test_a_member_who_departs_is_no_longer_online(page, departure):
+    present = "() => tea.header.present.textContent + tea.writing.textContent"
+    page.call("() => (chats.presence.set('5', { here: ['7', '8'], typing: ['8'] }), tea.drawPresence())")
+    assert page.call(present).startswith("Online: user 8")
+    page.call(RECEIVE, departure)
+    assert page.call(present) == ""

@@ -65,8 +65,10 @@ def test_only_people_who_are_neither_members_nor_banned_can_be_invited():
     node.routes["GET /v1/directory/users"] = lambda _: page_of(users)
     node.routes["PUT /v1/chats/5/invitations/10"] = lambda _: {}
     node.click("Invite")
+    node.do("document.body.all.findLast((one) => one.textContent === 'Invite').focus()")
     node.click("Invite di")
     assert node.text(TOPMOST).endswith("annyoubobmembercybanneddiinvited")
+    assert node.text("document.activeElement") == "invited"
 
 
 def test_members_see_a_pending_invitation_and_a_higher_role_can_revoke_it():

@@ -155,7 +155,7 @@ def test_a_message_is_sent_whole_or_stays_in_the_field(excess):
       const sent = [];
       chats.outbox.add = (_, message) => sent.push(message.text);
       tea.text.value = text;
-      tea.resizeInput();
+      tea.inputChanged();
       tea.send();
       return [sent, tea.text.value, tea.counter.textContent];
     }""",
@@ -166,3 +166,26 @@ def test_a_message_is_sent_whole_or_stays_in_the_field(excess):
 
 def test_no_field_cuts_what_is_pasted():
     assert [name for name, asset in assets().items() if b"maxLength" in asset.content] == []
+
+
+@pytest.mark.parametrize(
+    ("label", "is_revealed"),
+    [
+        ("https://bank.example", True),
+        ("see **www.bank**.example/login", True),
+        ("https://www.EXAMPLE.org/", False),
+        ("README.md", False),
+    ],
+)
+def test_a_link_that_is_labeled_as_another_site_shows_its_address(label, is_revealed):
+    page = showing(Node(), f"[{label}](https://example.org/a)")
+    page.run(1000)
+    [(text, _)] = page.call(FIND, "a")
+    assert text.endswith(" (https://example.org/a)") == is_revealed
+
+
+@pytest.mark.parametrize(("text", "room"), [("1. a", "3ch"), ("99. a\n100. b", "5ch"), ("2024. What a year", "6ch")])
+def test_a_list_has_room_for_its_longest_number(text, room):
+    page = showing(Node(), text)
+    page.run(1000)
+    assert page.call("() => tea.messages.querySelectorAll('ol')[0].style.paddingInlineStart") == room

@@ -156,3 +156,21 @@ def test_a_new_display_name_is_shown_without_a_reload():
     node.page.run(360_000)
     node.do("all.draw()")
     assert node.text("all.list") == "Robert (bob)"
+
+
+def test_the_back_button_closes_the_dialogs_of_the_page_that_it_leaves():
+    page = Engine("main.js", answer=lambda request: {}, storage={"telegraft.session": '{"user_id": "7"}'})
+    page.call("""() => {
+      globalThis.addEventListener = (name, listener) => (globalThis[`on ${name}`] = listener);
+      Element.prototype.showModal = () => {};
+      Element.prototype.close = function () { this["on close"](); };
+    }""")
+    page.run(5000)
+    assert page.call("() => dom.showModal({}).isConnected")
+    page.call("() => void globalThis['on hashchange']({})")
+    assert page.call("() => document.querySelectorAll('dialog').length") == 0
+
+
+def test_the_button_with_the_username_is_marked_as_the_settings():
+    label = "() => all.element.querySelectorAll('footer')[0].querySelectorAll('svg')[0].getAttribute('aria-label')"
+    assert FakeNode().page.call(label) == "Settings"

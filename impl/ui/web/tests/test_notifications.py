@@ -91,3 +91,11 @@ def test_logging_out_clears_the_title_and_notifies_no_more():
     node = opened(listed(1))
     node.do("all.onMessage(values[0]); all.stop()", entry(2, "@ann"))
     assert (notified(node), node.title) == ([], "Telegraft")
+
+
+def test_a_notification_has_no_markup():
+    node = opened(listed(1) | DIRECT)
+    tree = [{"tag": "p", "children": [{"tag": "strong", "children": ["hi"]}]}]
+    node.routes["POST /v1/markdown"] = lambda _: {"items": [tree]}
+    node.receive(entry(2, "**hi**"))
+    assert notified(node) == ["bob: hi"]

@@ -101,3 +101,10 @@ def test_the_title_is_updated_while_results_are_shown():
     node = searched([[]])
     node.receive(entry(2, "@ann"))
     assert (node.title, node.text("all.list")) == ("(1) Telegraft", "No results.")
+
+
+def test_a_search_without_words_is_explained_and_offers_no_retry(node, page):
+    node.response = {"status": 422, "content": {"errors": [{"field": "text", "detail": "send 1 to 32 words"}]}}
+    page.run(5000)
+    assert page.call(NOTE).startswith("Search for a few words")
+    assert page.call("() => shown.results.more.hidden")
