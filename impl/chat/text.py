@@ -190,6 +190,8 @@ def indexed_text(text: str) -> str:
     if text.isascii():
         return text.replace("\0", " ")
     folded = _folded(text)
+    if "\u200c" in text:  # the half space of Persian, which writers often omit
+        folded += " " + _folded(text.replace("\u200c", ""))
     stems = {
         word[:end] for word in _KOREAN_WORD.findall(folded) for end in range(1, min(len(word), MAX_KOREAN_STEM + 1))
     }

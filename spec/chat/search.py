@@ -84,8 +84,9 @@ def words_in(text: str) -> frozenset[str]:
 
 
 def terms_in(text: str) -> frozenset[str]:
-    """Return the query words that find a text."""
-    return frozenset(term for word in words_in(text) for term in (word, *stems_of(word)))
+    """Return the query words that find a text. They may omit the half spaces of Persian."""
+    words = words_in(text) | words_in(text.replace("\u200c", ""))
+    return frozenset(term for word in words for term in (word, *stems_of(word)))
 
 
 def stems_of(word: str) -> list[str]:

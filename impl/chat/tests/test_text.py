@@ -63,6 +63,7 @@ def test_every_username_can_be_mentioned_and_no_shorter_one_is(name, rest):
         ("Łódź", "lodz"),
         ("cooperate", "co\u00adoper\u200fate"),
         ("서울 api 좋아", "서울에서 API를 좋아ㅋㅋ"),
+        ("میخواهم خواهم", "می\u200cخواهم"),
         ("東京", "東京で"),
         ("人", "\u2f08"),
         ("كتاب احمد 12", "وَالْكِتَابُ لأحمد \u0661\u0662"),
@@ -153,4 +154,4 @@ def test_every_python_gives_the_same_results():
         normalize_reaction(text),
         " ".join(str(len(names_in(f"@a{c}"))) for c in sample[::7]),
     ]
-    assert hashlib.sha256("".join(results).encode()).hexdigest()[:16] == "1666053d87c4d292"
+    assert hashlib.sha256("".join(results).encode()).hexdigest()[:16] == "cef94be315a03c89"
