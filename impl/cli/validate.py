@@ -75,7 +75,7 @@ CHECKS: tuple[Callable[[NodeConfig], object], ...] = (
 def main(config_path: Path | None, *, join: bool = False) -> int:
     """Run ``telegraft validate`` and return the exit status."""
     try:
-        config = load_config(config_path)
+        config = load_config(config_path, is_strict=True)
     except ConfigError as error:
         return print_error(error)
     status = 0

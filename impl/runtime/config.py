@@ -307,10 +307,13 @@ def is_configured_by_environment() -> bool:
     return all(PREFIX + name.upper() in given for name, field in NodeConfig.model_fields.items() if field.is_required())
 
 
-def load_config(path: Path | None = None) -> NodeConfig:
-    """Read a node's configuration from the environment and the file, if there is one. Raises ``ConfigError``."""
+def load_config(path: Path | None = None, *, is_strict: bool = False) -> NodeConfig:
+    """Read a node's configuration from the environment and the file, if there is one. Raises ``ConfigError``.
+
+    With a file, variables that are only fragments of an option's name are rejected only if ``is_strict``: earlier
+    releases start with them, and a script may use ``TELEGRAFT_DATA`` for its own purposes."""
     values = {} if path is None else _read_file(path)
-    if misspelled := _misspelled_variables():
+    if misspelled := _misspelled_variables(with_fragments=is_strict or path is None):
         raise ConfigError("\n".join(misspelled))
     try:
         return NodeConfig(**values)
@@ -350,7 +353,7 @@ def _offending_line(text: str, error: tomllib.TOMLDecodeError) -> str:
     return f": {line[:120]!a}{advice}" if line else ""
 
 
-def _misspelled_variables() -> list[str]:
+def _misspelled_variables(*, with_fragments: bool) -> list[str]:
     """Return an error message for each environment variable that looks like a misspelled option. Other variables with
     the prefix are accepted."""
     known = NodeConfig.model_fields.keys() | CLIENT_VARIABLES
@@ -359,18 +362,19 @@ def _misspelled_variables() -> list[str]:
         name = variable.lower().removeprefix(PREFIX.lower())
         if name == variable.lower() or name in known or not text.strip() or SERVICE_LINK.match(text):
             continue
-        if near := " or ".join(PREFIX + option.upper() for option in _similar_options(name)):
+        similar = _similar_options(name, with_fragments=with_fragments)
+        if near := " or ".join(PREFIX + option.upper() for option in similar):
             messages.append(
                 f"environment variable {variable}: unknown option: did you mean {near}? Correct it, or unset it"
             )
     return messages
 
 
-def _similar_options(name: str) -> list[str]:
+def _similar_options(name: str, *, with_fragments: bool) -> list[str]:
     """Return the options that contain every word of the name, or else the one that is spelled almost like it."""
     options = sorted(NodeConfig.model_fields.keys() - COMMON_NAMES)
     words = _stems(re.sub(r"_(file|path)$", "", name).replace("directory", "dir"))
-    containing = [option for option in options if all(_is_word_of(word, option) for word in words)]
+    containing = [option for option in options if with_fragments and all(_is_word_of(word, option) for word in words)]
     return containing or difflib.get_close_matches(name, options, n=1, cutoff=TYPO_SIMILARITY)
 
 

@@ -237,6 +237,16 @@ def test_a_fragment_of_an_option_is_refused_unless_it_is_empty(variables, name, 
     assert load_config().http == REQUIRED["HTTP"]
 
 
+@pytest.mark.parametrize("name", ["DATA", "NODE", "HTTP_CERT"])
+def test_with_a_file_only_validation_refuses_a_fragment(variables, name, tmp_path):
+    """Commit e270315c starts with these variables."""
+    variables(**{name: "x"})
+    (path := tmp_path / "node.toml").write_text("")
+    assert load_config(path).http == REQUIRED["HTTP"]
+    with pytest.raises(ConfigError, match=f"TELEGRAFT_{name}: unknown option"):
+        load_config(path, is_strict=True)
+
+
 def test_variables_of_clients_and_bots_are_ignored(variables):
     names = ("URL", "CA", "TOKEN", "CLIENT_CERTIFICATE", "USER", "PASSWORD", "CHAT", "CHAT_ID", "VERSION", "S3", "")
     variables(**dict.fromkeys(names, "x"), DATABASE="x", PERMISSIONS="x", TICKET="x")
