@@ -35,6 +35,9 @@ from impl.transport.framing import BadFrame, Forward, ForwardReply, WireMessage
 LEADER_WAIT_S = 1.5
 """The longest time that a request waits for a known leader: about two election timeouts with the default ticks."""
 
+JOIN_WAIT_S = 0.1
+"""How long a node that is not a member retries a request: briefly, because a proxy may keep sending it requests."""
+
 RETRIED = frozenset({"no-leader", "not-leader", "lost-leadership", "transferring", "read-timeout", "not-ready"})
 """Reasons in ``NotDone`` after which another attempt may succeed, at the next leader or at the same one."""
 
@@ -148,6 +151,7 @@ class RequestRouter:
             raise self._overloaded()
         self.open += count
         maybe_done = False  # an interrupted attempt may have succeeded
+        join_deadline = deadline
         try:
             while True:
                 try:
@@ -169,8 +173,9 @@ class RequestRouter:
                             "an earlier attempt may have succeeded; the retry's response does not show whether it did"
                         )
                     return answer
-                is_final = problem.reason not in RETRIED or self._is_outside()
-                if is_final or current_time() + self._limits.retry_pause_s >= deadline:
+                join_deadline = min(join_deadline, current_time() + JOIN_WAIT_S)
+                end = join_deadline if self._is_outside() else deadline
+                if problem.reason not in RETRIED or current_time() + self._limits.retry_pause_s >= end:
                     if maybe_done:
                         raise OutcomeUnknown(f"an earlier attempt may have succeeded; the last: {problem.detail}")
                     raise problem

@@ -418,7 +418,7 @@ async def test_a_node_votes_once_in_a_term_unless_it_forgets_its_vote_at_a_resta
     assert votes == [(voter, chat.leader_id), (voter, other)][:times]
 
 
-async def test_a_node_that_waits_to_be_added_refuses_requests_at_once(tmp_path, virtual_clock):
+async def test_a_node_that_waits_to_be_added_refuses_requests_quickly(tmp_path, virtual_clock):
     """A proxy may send it a share of all requests, and no election will give it a leader."""
     async with chatting(tmp_path) as chat:
         chat.cluster.format(4)
@@ -426,4 +426,7 @@ async def test_a_node_that_waits_to_be_added_refuses_requests_at_once(tmp_path, 
         started = trio.current_time()
         with pytest.raises(NotDone, match="node 4 is not a member") as caught:
             await chat.send(outsider, "x")
-        assert (caught.value.reason, trio.current_time() - started) == ("no-leader", 0)
+        assert caught.value.reason == "no-leader"
+        with pytest.raises(NotDone):
+            await chat.texts(outsider)
+        assert trio.current_time() - started <= 0.2 + 1e-6

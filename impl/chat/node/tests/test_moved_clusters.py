@@ -125,8 +125,14 @@ async def test_a_node_that_joins_learns_that_its_cluster_has_accounts(tmp_path, 
         assert read_identity_file(cluster.machines[2].disk, node.config.data_dir).has_accounts
 
 
+@pytest.fixture
+def long_wait(monkeypatch):
+    """Keep a request waiting until the node has joined, as happens if it arrives just before."""
+    monkeypatch.setattr("impl.node.request_routing.JOIN_WAIT_S", 10.0)
+
+
 @pytest.mark.parametrize("path", ["/v1/users/me", BACKUP])
-async def test_a_request_that_arrives_before_a_node_has_joined_is_not_served(tmp_path, virtual_clock, path):
+async def test_a_request_that_arrives_before_a_node_has_joined_is_not_served(tmp_path, virtual_clock, long_wait, path):
     async with Moving(tmp_path, 1, seed=1).running() as cluster, trio.open_nursery() as nursery:
         ann = (await ask(await cluster.leader(), CreateUser("t", "ann"))).user_id
         cluster.place = OPEN_ADDRESS
@@ -156,7 +162,7 @@ async def test_a_node_that_has_lost_its_database_serves_nobody(tmp_path, virtual
         assert answers == [None]
 
 
-async def test_a_token_does_not_get_the_state_from_a_node_that_is_joining(tmp_path, virtual_clock):
+async def test_a_token_does_not_get_the_state_from_a_node_that_is_joining(tmp_path, virtual_clock, long_wait):
     async with Moving(tmp_path, 1, seed=1).running() as cluster, trio.open_nursery() as nursery:
         leader = await cluster.leader()
         ann = (await ask(leader, Register("t", "ann", "hash"))).user_id
