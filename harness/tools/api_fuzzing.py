@@ -57,10 +57,11 @@ NEVER_SUCCEED = {
     "close_own_account",
     "custom_command",
     "custom_query",
+    "redeem_reset_code",
 }
 """Operations that cannot succeed here. Schemathesis skips the path of the description. Loopback-only nodes have no
 secret for claiming administration. Closing its own account would lock the caller out, so the password is withheld. The
-nodes have no plug-in state machine."""
+nodes have no plug-in state machine, and a reset code cannot be guessed."""
 
 PASSWORD = "correct horse"
 FRIENDS = 6

@@ -208,9 +208,9 @@ def test_a_repeated_write_is_shown_with_its_first_attempt(tmp_path):
     assert story(run(tmp_path, *BUGS["no-dedupe"].replaces)) == [
         "PUT /v1/chats/ID/messages/twice as ID -> 201 seq 5 as_of 5",
         "PUT /v1/chats/ID/messages/twice as ID -> pending",
-        "node 1 applies entry 9",
-        "node 1 answers Send twice (entry 9) with seq = 6, but the specification requires 5, "
-        "because entry 8 has the same transaction id",
+        "node 1 applies entry 8",
+        "node 1 answers Send twice (entry 8) with seq = 6, but the specification requires 5, "
+        "because entry 7 has the same transaction id",
     ]
 
 
@@ -228,7 +228,7 @@ def test_a_wrong_page_is_shown_with_the_write_that_it_lacks(tmp_path):
     assert write == "PUT /v1/chats/ID/messages/ID as ID -> 201 seq 6 as_of 6"
     assert query.startswith("GET /v1/search?text=word")
     assert detail.startswith("node 1 answers with items.0 = absent, but the specification requires {")
-    assert detail.endswith("after SendAbout ID (entry 10)")
+    assert detail.endswith("after SendAbout ID (entry 9)")
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ from harness.simulation.cluster.draw import draw_plan
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.run import run_plan
 from impl.api.openapi import OPERATIONS, template
-from impl.chat.rules import accounts
+from impl.chat.rules import dispatch
 from model_checks.mutants import Bug, injected, wrap
 
 
@@ -60,6 +60,6 @@ def test_each_enabled_call_is_made_even_in_a_short_run(auth, monkeypatch):
 @pytest.mark.long
 def test_a_tour_finds_that_registration_never_closes():
     tours = (plan for plan in map(draw_plan, range(40)) if plan.tour_rounds and plan.auth == "required")
-    with injected(Bug("test", "a bug of this test", (wrap(accounts, "is_registration_closed", lambda *_: False),))):
+    with injected(Bug("test", "a bug of this test", (wrap(dispatch, "_rejects_registration", lambda *_: False),))):
         failure = next(filter(None, (run_plan(plan).failure for plan in tours)))
     assert failure.property == "specified-reply"
