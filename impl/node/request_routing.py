@@ -174,7 +174,9 @@ class RequestRouter:
                         )
                     return answer
                 join_deadline = min(join_deadline, current_time() + JOIN_WAIT_S)
-                end = join_deadline if self._is_outside() else deadline
+                end = deadline
+                if problem.reason in RETRIED and (detail := self._non_member_detail()):
+                    problem, end = NotDone(problem.reason, detail), join_deadline
                 if problem.reason not in RETRIED or current_time() + self._limits.retry_pause_s >= end:
                     if maybe_done:
                         raise OutcomeUnknown(f"an earlier attempt may have succeeded; the last: {problem.detail}")
@@ -199,14 +201,16 @@ class RequestRouter:
         self._counters.failed += count
         return self._overloaded()
 
-    def _is_outside(self) -> bool:
-        """Return whether this node has no leader and is not a member, so that no election will give it one."""
-        return self._driver.core.leader_id == NOBODY and not self._is_member()
+    def _non_member_detail(self) -> str:
+        """Return an error message if this node has no leader and is not a member: no election will give it one."""
+        if self._driver.core.leader_id != NOBODY or self._is_member():
+            return ""
+        return f"node {self._node_id} is not a member of the cluster: use another node"
 
     async def leader(self, deadline: float) -> NodeId:
         """Return the leader's id, waiting up to ``LEADER_WAIT_S`` for one. Raises ``NotDone``."""
-        if self._is_outside():
-            raise NotDone("no-leader", f"node {self._node_id} is not a member of the cluster: use another node")
+        if detail := self._non_member_detail():
+            raise NotDone("no-leader", detail)
         if not self._driver.leader_known.is_set():
             with trio.move_on_at(min(deadline, current_time() + LEADER_WAIT_S)):
                 await self._driver.leader_known.wait()

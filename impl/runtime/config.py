@@ -371,11 +371,13 @@ def _misspelled_variables(*, with_fragments: bool) -> list[str]:
 
 
 def _similar_options(name: str, *, with_fragments: bool) -> list[str]:
-    """Return the options that contain every word of the name, or else the one that is spelled almost like it."""
+    """Return the option that is spelled almost like the name. ``with_fragments`` prefers those with all its words."""
     options = sorted(NodeConfig.model_fields.keys() - COMMON_NAMES)
-    words = _stems(re.sub(r"_(file|path)$", "", name).replace("directory", "dir"))
-    containing = [option for option in options if with_fragments and all(_is_word_of(word, option) for word in words)]
-    return containing or difflib.get_close_matches(name, options, n=1, cutoff=TYPO_SIMILARITY)
+    if with_fragments:
+        words = _stems(re.sub(r"_(file|path)$", "", name).replace("directory", "dir"))
+        if containing := [option for option in options if all(_is_word_of(word, option) for word in words)]:
+            return containing
+    return difflib.get_close_matches(name, options, n=1, cutoff=TYPO_SIMILARITY)
 
 
 def _is_word_of(word: str, option: str) -> bool:

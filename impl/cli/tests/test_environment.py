@@ -45,6 +45,13 @@ def test_validation_changes_nothing(telegraft, tmp_path):
     assert sorted(tmp_path.rglob("*")) == before
 
 
+def test_with_a_file_only_validation_rejects_a_fragment_of_an_option(telegraft, tmp_path):
+    (tmp_path / "node.toml").write_text("")
+    code, output = telegraft("validate --config node.toml", http_cert="x")
+    assert (code, "did you mean TELEGRAFT_HTTP_CERTIFICATE" in output) == (2, True)
+    assert telegraft("init --config node.toml", http_cert="x")[0] == 0
+
+
 def test_validation_reports_every_problem(telegraft, tmp_path):
     assert telegraft("init", node_id=3)[0] == 0
     expired = files_of_node(tmp_path, 1, expires=YESTERDAY)

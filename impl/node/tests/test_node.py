@@ -427,6 +427,6 @@ async def test_a_node_that_waits_to_be_added_refuses_requests_quickly(tmp_path, 
         with pytest.raises(NotDone, match="node 4 is not a member") as caught:
             await chat.send(outsider, "x")
         assert caught.value.reason == "no-leader"
-        with pytest.raises(NotDone):
+        with pytest.raises(NotDone, match="node 4 is not a member"):
             await chat.texts(outsider)
         assert trio.current_time() - started <= 0.2 + 1e-6
