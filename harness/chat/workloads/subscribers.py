@@ -46,7 +46,7 @@ POLL_PAUSE_S: Final = 0.1
 REWIND_EVENTS: Final = 40
 """How far back a subscriber may resume."""
 
-DELETABLE_KINDS: Final = ("text", "reply", "edit")
+DELETABLE_KINDS: Final = ("text", "reply", "edit", "react")
 """Kinds of messages whose text may be gone when the log is read."""
 
 CATCH_UP_S: Final = 20.0

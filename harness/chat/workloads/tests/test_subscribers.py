@@ -76,6 +76,16 @@ def test_a_message_that_was_never_posted_is_found():
     assert "does not match the log" in delivery_error([Event(8, LOG[1])], 2, {9: LOG})
 
 
+@pytest.mark.parametrize(
+    ("kind", "text", "erased"),
+    [("text", "a", ""), ("reply", "2 a", "2 "), ("edit", "2 a", "2 "), ("react", "2 👍", "2 ")],
+)
+def test_a_text_may_be_deleted_after_its_delivery_but_not_before(kind, text, erased):
+    whole, deleted = (Message(3, 12, kind, 1, "t1", one) for one in (text, erased))
+    assert not delivery_error([Event(9, LOG[1]), Event(9, whole)], 2, {9: [*LOG[:2], deleted]})
+    assert "does not match the log" in delivery_error([Event(9, LOG[1]), Event(9, deleted)], 2, {9: [*LOG[:2], whole]})
+
+
 def test_a_subscriber_must_catch_up():
     assert missing_delivery([Event(9, LOG[6])], 2, {9: LOG}) == "user 2 did not receive message 8 of chat 9"
     assert not missing_delivery([Event(9, LOG[7])], 2, {9: LOG})
