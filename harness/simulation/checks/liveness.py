@@ -7,6 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from typing import Any
 
 import msgspec
 import trio
@@ -106,6 +107,12 @@ async def check_latency(cluster: SimulatedCluster, journal: Journal) -> None:
             journal.fail("latency", f"{detail}, although networks and disks take only {FAST_S * 1000:g} ms")
 
 
+def _ended_with_session(record: dict[str, Any]) -> bool:
+    """Whether a node closed the operation's WebSocket because the session ended. The outcome then stays unknown,
+    since the retry is rejected for the same reason."""
+    return record["type"] == "info" and "ReadError: session-ended" in record["value"]["detail"]
+
+
 class CalmChecks:
     """Checks a run in which only planned operations happen."""
 
@@ -123,8 +130,8 @@ class CalmChecks:
             self._journal.fail("needless-election", detail)
 
     def check_history(self, history: bytes) -> None:
-        """Check that every client operation got a response."""
+        """Check that every client operation got a response, unless its session ended while it waited."""
         for record in map(msgspec.json.decode, history.splitlines()):
-            if record["type"] in ("fail", "info") and "error" in record["value"]:
+            if record["type"] in ("fail", "info") and "error" in record["value"] and not _ended_with_session(record):
                 detail = f"a {record['f']} fails although there is no fault: {record['value']['detail']}"
                 self._journal.fail("calm-request-failed", detail)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.simulation.checks import attempts
+from harness.simulation.checks import attempts, liveness
 from harness.simulation.cluster import nemesis, probes
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.search.replay import load_plan
@@ -23,6 +23,12 @@ PLANS = Path(__file__).with_name("plans")
 
 # The name of a plan: the function that had the bug, its correct and its wrong text, and the property that then fails.
 BUGS = {
+    "checker_blamed_websocket_that_ended_with_its_session": (
+        liveness._ended_with_session,
+        'record["type"] == "info"',
+        "False",
+        "calm-request-failed",
+    ),
     "checker_confused_two_copies_of_a_message": (
         attempts._conclusions,
         "send in answered",
