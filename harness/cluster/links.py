@@ -3,6 +3,8 @@
 Only node i connects to node j through the link (i, j). A system may use one connection for both directions or one per
 direction, so messages from i to j travel either forward on (i, j) or backward on (j, i). Blocking traffic from i to j
 closes both paths, so a one-way partition is a single ordered pair. Faults between nodes leave client links alone.
+
+A fault affects all ports, or only those named in its ``ports``.
 """
 
 from __future__ import annotations
@@ -45,9 +47,28 @@ class Links:
         """The address at which clients reach each node."""
         return {target: address for (source, target, _), address in self.addresses.items() if source == CLIENTS}
 
-    def between_nodes(self) -> list[tuple[tuple[int, int], Link]]:
+    @property
+    def port_names(self) -> set[str]:
+        return {port for _, _, port in self.routes}
+
+    def _to_ports(self, ports: Collection[str]) -> list[tuple[tuple[int, int], Link]]:
+        """Return the links to these ports (empty: to all), each with its source and target."""
+        if unknown := set(ports) - self.port_names:
+            raise ValueError(f"unknown port {min(unknown)!r}; expected one of {', '.join(sorted(self.port_names))}")
+        return [((i, j), link) for (i, j, port), link in self.routes.items() if not ports or port in ports]
+
+    def between_nodes(self, ports: Collection[str] = ()) -> list[tuple[tuple[int, int], Link]]:
         """Return the links from one node to another, each with its source and target."""
-        return [((i, j), link) for (i, j, _), link in self.routes.items() if i not in (CLIENTS, j)]
+        return [((i, j), link) for (i, j), link in self._to_ports(ports) if i not in (CLIENTS, j)]
+
+    def from_clients(self, ports: Collection[str] = ()) -> list[tuple[int, Link]]:
+        """Return the links from the clients, each with its target."""
+        return [(j, link) for (i, j), link in self._to_ports(ports) if i == CLIENTS]
+
+    def has_carried(self, ports: Collection[str] = (), *, clients: bool = False) -> bool:
+        """Whether another node, or with ``clients`` a client, has sent anything to these ports of a node."""
+        links = self.from_clients(ports) if clients else self.between_nodes(ports)
+        return any(link.statistics().forward_bytes for _, link in links)
 
     async def open(self) -> None:
         """Bind each link to a free port."""
@@ -65,24 +86,36 @@ class Links:
         for link in self.client.values():
             link.interceptor = answer_to
 
-    def cut(self, holder: Hashable, pairs: Iterable[tuple[int, int]]) -> None:
+    def cut(self, holder: Hashable, pairs: Iterable[tuple[int, int]], ports: Collection[str] = ()) -> None:
         """Block traffic from node i to j, for each pair (i, j), until ``heal`` is called with the key ``holder``."""
         blocked = set(pairs)
-        for (i, j), link in self.between_nodes():
+        for (i, j), link in self.between_nodes(ports):
             if (i, j) in blocked:
                 link.close(holder, (Direction.FORWARD,))
             if (j, i) in blocked:
                 link.close(holder, (Direction.BACKWARD,))
 
-    def cut_clients(self, holder: Hashable, nodes: Collection[int], directions: tuple[Direction, ...] = BOTH) -> None:
+    def cut_clients(
+        self,
+        holder: Hashable,
+        nodes: Collection[int],
+        directions: tuple[Direction, ...] = BOTH,
+        ports: Collection[str] = (),
+    ) -> None:
         """Block these nodes' client traffic in ``directions`` until ``heal`` is called with the key ``holder``."""
-        for (source, target, _), link in self.routes.items():
-            if source == CLIENTS and target in nodes:
+        for target, link in self.from_clients(ports):
+            if target in nodes:
                 link.close(holder, directions)
 
-    def delay(self, nodes: Collection[int], delay_s: float) -> None:
+    def reset_clients(self, nodes: Collection[int], ports: Collection[str] = ()) -> None:
+        """Reset the clients' connections to these ports (default: the first) of these nodes."""
+        for target, link in self.from_clients(ports) if ports else self.client.items():
+            if target in nodes:
+                link.reset_connections()
+
+    def delay(self, nodes: Collection[int], delay_s: float, ports: Collection[str] = ()) -> None:
         """Delay all traffic between these nodes and any other node; 0 removes the delay."""
-        for (i, j), link in self.between_nodes():
+        for (i, j), link in self.between_nodes(ports):
             if i in nodes or j in nodes:
                 link.delay_s = delay_s
 

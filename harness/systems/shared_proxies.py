@@ -60,7 +60,7 @@ class SharedProxies(Links):
     @property
     def has_client_traffic(self) -> bool:
         """Whether any client has sent anything through a proxy."""
-        return any(link.statistics().forward_bytes for (source, *_), link in self.routes.items() if source == CLIENTS)
+        return self.has_carried(clients=True)
 
     async def open(self) -> None:
         """Listen on a separate loopback address for each link between two nodes; see ``Site.host_of``."""

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from harness.cluster.links import Links, dedicated_routes
+import pytest
+
+from harness.cluster.links import CLIENTS, Links, dedicated_routes
 from harness.cluster.proxy import Direction
 
 F, B = Direction.FORWARD, Direction.BACKWARD
@@ -43,3 +45,16 @@ def test_healing_undoes_the_cuts_of_one_holder_only() -> None:
     assert closed(links) == {("1->2", F), ("2->1", B), ("2->3", F), ("3->2", B)}
     links.heal("other", reset=True)
     assert closed(links) == set()
+
+
+def test_faults_can_be_restricted_to_named_ports() -> None:
+    routes = [(i, j, port) for i in (CLIENTS, 1, 2) for j in (1, 2) for port in ("raft", "gossip")]
+    links = Links(dict.fromkeys(routes, ("127.0.0.1", 1)))
+    links.cut("fault", [(1, 2)], ports=["gossip"])
+    links.cut_clients("fault", [1], ports=["raft"])
+    links.delay([1], 0.5, ports=["raft"])
+    blocked = {route for route, link in links.routes.items() if any(valve.holders for valve in link.valves.values())}
+    assert blocked == {(1, 2, "gossip"), (2, 1, "gossip"), (CLIENTS, 1, "raft")}
+    assert {route for route, link in links.routes.items() if link.delay_s} == {(1, 2, "raft"), (2, 1, "raft")}
+    with pytest.raises(ValueError, match="unknown port 'serf'; expected one of gossip, raft"):
+        links.cut("fault", [(1, 2)], ports=["serf"])
