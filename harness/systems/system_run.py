@@ -92,6 +92,11 @@ def _describe_call(function: str, answer: Any, error: Exception | None) -> str:
     return f"`{function}` of the adapter {ended}"
 
 
+def _log_tails(cluster: SystemCluster) -> str:
+    tails = "\n".join(f"node {number}:\n{node.log_tail()}" for number, node in cluster.nodes.items())
+    return f"the nodes' logs end:\n{tails}"
+
+
 def _copy_data(directory: Path) -> None:
     """Copy a node's directory to a sibling with the suffix ``.before-set-up``, for later inspection."""
     with suppress(OSError):  # sockets and files that vanish are left out; the rest is copied
@@ -120,10 +125,12 @@ class SystemRun(Run[SystemCluster]):
 
     async def run_clients(self, cluster: SystemCluster, params: RunParams) -> None:
         self.enter("waiting for a healthy cluster")
+        if self.system.set_up_first:
+            await self._set_up(cluster, retry=True)
         if why := await self._wait_until_healthy(cluster, at_start=True):
-            tails = "\n".join(f"node {number}:\n{node.log_tail()}" for number, node in cluster.nodes.items())
-            raise SetUpFailed(f"the cluster did not become healthy{why}; the nodes' logs end:\n{tails}")
-        await self._set_up(cluster)
+            raise SetUpFailed(f"the cluster did not become healthy{why}; {_log_tails(cluster)}")
+        if not self.system.set_up_first:
+            await self._set_up(cluster)
         callers = [SystemCaller(self.system, cluster.sites, lane) for lane in range(params.clients)]
         mix = MIXES[self.params.model]
         workload = KeyedWorkload(params, self.recorder, callers.__getitem__, mix, self.machine.move_on_after)
@@ -137,15 +144,17 @@ class SystemRun(Run[SystemCluster]):
                 for caller in callers:
                     await caller.aclose()
 
-    async def _set_up(self, cluster: SystemCluster) -> None:
-        """Call the adapter's ``set_up``. Raises ``SetUpFailed``."""
-        with self.machine.move_on_after(self.system.patience_s) as setting_up:
-            try:
-                await call_adapter(self.system.set_up, cluster.sites)
-            except Exception as error:
-                raise SetUpFailed(f"`set_up` of the adapter failed: {describe_error(error)}") from error
-        if setting_up.cancelled_caught:
-            raise SetUpFailed(f"`set_up` of the adapter did not finish within {self.system.patience_s:g} s")
+    async def _set_up(self, cluster: SystemCluster, *, retry: bool = False) -> None:
+        """Call the adapter's ``set_up``; with ``retry``, until it succeeds or a node exits. Raises ``SetUpFailed``."""
+        last = ""
+        with self.machine.move_on_after(self.system.patience_s):
+            while error := (await _query(self.system.set_up, cluster))[1]:
+                if not retry or any(node.crashed for node in cluster.nodes.values()):
+                    raise SetUpFailed(_describe_call("set_up", None, error)) from error
+                last = f". Its last attempt failed: {describe_error(error)}; {_log_tails(cluster)}"
+                await trio.sleep(POLL_S)
+            return
+        raise SetUpFailed(f"`set_up` of the adapter did not finish within {self.system.patience_s:g} s{last}")
 
     async def _check_recovery(self, workload: KeyedWorkload, cluster: SystemCluster) -> None:
         """Wait for the cluster to serve clients again and read every key. If it does not, look for lost data."""
@@ -243,8 +252,8 @@ class SystemRun(Run[SystemCluster]):
             more = f" and {len(named) - BYPASSES_SHOWN} more" if len(named) > BYPASSES_SHOWN else ""
             yield (
                 f"traffic bypassed the proxies, so partitions did not affect it: "
-                f"{', '.join(named[:BYPASSES_SHOWN])}{more}. Only TCP to the ports in `ports` can be cut. {advice}. "
-                "List a port that carries no data in `ports` and in `uncut`"
+                f"{', '.join(named[:BYPASSES_SHOWN])}{more}. Only TCP to the ports in `ports` and UDP to those in "
+                f"`udp_ports` can be cut. {advice}. List a port that carries no data in `ports` and in `uncut`"
             )
         elif found.faults.get("partition") and self.params.nodes > 1 and not links.has_blocked_peer_traffic:
             yield f"no partition blocked any traffic, so the nodes bypass the proxies. {advice}"
