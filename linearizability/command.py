@@ -35,6 +35,7 @@ from linearizability.online.follow import StopReason, follow
 from linearizability.output import OutputLost, writing_to
 from linearizability.report import contradiction_text, write_report
 from linearizability.report.formatting import NS_PER_S, clock_of
+from linearizability.report.headline import counts_sentence
 from linearizability.verdict import EXIT_CODES, ExitCode, Result, Verdict, describe_check, reason_lines
 
 DEADLINE_S = 60.0
@@ -69,10 +70,11 @@ class Option(NamedTuple):
     help: str
 
 
-_MODELS, _FORMATS, _MEANINGS = (", ".join(names) for names in (models.BUILT_IN, formats.FORMATS, MEANINGS))
+_MODELS = ", ".join([*models.BUILT_IN, *models.OTHER_GUARANTEES])
+_FORMATS, _MEANINGS = ", ".join(formats.FORMATS), ", ".join(MEANINGS)
 
 OPTIONS = (
-    Option("--model", "model", str, "NAME", f"The model to check against: {_MODELS}, or one from a plug-in."),
+    Option("--model", "model", str, "NAME", f"The model: {_MODELS}, one from a plug-in, or FILE.py:CLASS."),
     Option("--format", "format", str, "NAME", f"The file format, detected by default: {_FORMATS}."),
     Option("--partition", "partition", str, "KEY", "Check each KEY separately: a field name, or a position from 0."),
     Option("--deadline", "deadline_s", float, "SECONDS", "Give up with the verdict unknown after this time."),
@@ -187,8 +189,9 @@ def _run(arguments: Arguments) -> _Outcome:
                 on_wait=_print_stderr,
             )
         else:
-            # If every operation failed, check the failed ones: the result then says why there is nothing to check.
-            operations = recorded.operations or recorded.failed
+            # Linearizability ignores failed operations, except to say why there is nothing to check.
+            needs_failed = model.guarantee or not recorded.operations
+            operations = recorded.operations + recorded.failed if needs_failed else recorded.operations
             result = check(model, operations, deadline_s=arguments.deadline_s, initial=initial)
         if before := initial_operations(model, initial, recorded.operations):  # a contradiction may name them
             recorded = replace(recorded, operations=(*before, *recorded.operations))
@@ -275,6 +278,9 @@ def _json_report(
         "reason": result.reason,
         "progress": result.progress,
     }
+    if result.guarantee:
+        reported["guarantee"] = result.guarantee
+        reported["anomalies"] = dict(result.anomalies)
     if result.warnings:
         reported["warnings"] = list(result.warnings)
     if end is not None:
@@ -309,6 +315,11 @@ def _find_model(arguments: Arguments) -> Model[Any]:
         known = ", ".join(models.names())
         raise CheckError(f"no model was given. Select one with --model; known models: {known}")
     model = models.find(arguments.model, replies=arguments.replies)
+    if model.guarantee and arguments.follow:
+        raise CheckError(
+            f"--follow checks only linearizability, and the model {arguments.model} checks {model.guarantee}. "
+            "Check the file without --follow; calls that are still open count as unknown"
+        )
     return Keyed(model, arguments.partition) if arguments.partition else model
 
 
@@ -329,6 +340,8 @@ def _text_report(
         reason if is_named else f"in {where}: {reason}",
         *more,
     ]
+    if result.anomalies:
+        text.append(counts_sentence(result.anomalies))
     if result.verdict is Verdict.INVALID and (first := _likely_initial_value(model, recorded)):
         text.append(f"if the register held {first} before the first call, add --initial {shlex.quote(first)}")
     if result.clock_error is not None:

@@ -2,15 +2,15 @@
 
 ``valid``: an order that explains every reply was found and replayed against the model. ``invalid``: no order exists.
 ``unknown``: the check did not finish, or there was nothing to check. A history is invalid if one partition is, and
-valid only if all are.
+valid only if all are. A model with another ``guarantee`` than linearizability says in its reason what ``valid`` proves.
 """
 
 from __future__ import annotations
 
 import enum
 from collections.abc import Hashable, Mapping
-from dataclasses import dataclass
-from typing import Any
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
 
 from linearizability.history import Operation
 
@@ -36,6 +36,35 @@ class ExitCode(enum.IntEnum):
 
 EXIT_CODES: Mapping[str, ExitCode] = {verdict: ExitCode[verdict.name] for verdict in Verdict}
 """The exit code of each verdict. A verdict's string value works as a key too."""
+
+
+class Dependency(NamedTuple):
+    """An edge of a cycle: the transaction with the index ``source`` must precede ``target``, as ``sentence`` explains.
+    ``kind`` is "ww", "wr", "rw", "process" or "realtime"."""
+
+    source: int
+    target: int
+    kind: str
+    sentence: str
+
+
+@dataclass(frozen=True, slots=True)
+class Decision:
+    """The answer of ``Model.decide``. ``counts`` becomes ``Result.anomalies``, and ``order`` the witness of a valid
+    history. The other fields are those of ``Result``."""
+
+    verdict: Verdict
+    reason: str
+    core: tuple[Operation, ...] = ()
+    anomaly: str | None = None
+    offending: Operation | None = None
+    counts: Mapping[str, int] = field(default_factory=dict)
+    warnings: tuple[str, ...] = ()
+    core_is_minimal: bool = True
+    order: tuple[Operation, ...] | None = None
+    allowed_anomalies: tuple[str, ...] = ()
+    weakest_violated: str | None = None
+    cycle: tuple[Dependency, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +106,13 @@ class Result:
     * ``anomaly``: the class of violation, if the model names it.
     * ``clock_error``: the error in the recorded instants, in clock units and in each direction, that would excuse the
       violation. None if there is none or it is not known.
+
+    ``guarantee`` is the model's. Only if it is not empty:
+
+    * ``anomalies``: a lower bound on the count of each class of violation found, starting with ``anomaly``.
+    * ``allowed_anomalies``: the classes that were found but that the guarantee allows.
+    * ``weakest_violated``: the weakest isolation level that the transactions violate.
+    * ``cycle``: the dependencies among the transactions of ``core``, if the violation is a cycle.
     """
 
     verdict: Verdict
@@ -94,6 +130,11 @@ class Result:
     states: tuple[Any, ...] = ()
     core_is_of_state: bool = False
     warnings: tuple[str, ...] = ()
+    guarantee: str = ""
+    anomalies: Mapping[str, int] = field(default_factory=dict, hash=False)
+    allowed_anomalies: tuple[str, ...] = ()
+    weakest_violated: str | None = None
+    cycle: tuple[Dependency, ...] = ()
 
     @property
     def offending(self) -> Operation | None:

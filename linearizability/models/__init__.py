@@ -1,9 +1,14 @@
-"""Looks up models by name: the built-in ones, then those in the entry-point group ``linearizability.models``."""
+"""Looks up models by name: the built-in ones, then those in the entry-point group ``linearizability.models``.
+
+A name of the form ``FILE.py:NAME`` or ``MODULE:NAME`` selects a model that is not installed as an entry point.
+"""
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from importlib.metadata import EntryPoint, entry_points
+from importlib.util import module_from_spec, spec_from_file_location
 from typing import Any
 
 from linearizability.model import Model, ModelError
@@ -50,11 +55,15 @@ BUILT_IN: dict[str, Callable[[], Model[Any]]] = {
     "logs": Logs,
     "sparse-log": SparseLog,
 }
+"""The built-in models that are checked for linearizability."""
+
+OTHER_GUARANTEES: dict[str, Callable[[], Model[Any]]] = {}
+"""The built-in models that have a ``Model.guarantee``."""
 
 
 def names() -> list[str]:
     """Return the names of all available models, sorted."""
-    return sorted({*BUILT_IN, *_external()})
+    return sorted({*BUILT_IN, *OTHER_GUARANTEES, *_external()})
 
 
 def find(name: str, *, replies: str = "") -> Model[Any]:
@@ -65,13 +74,13 @@ def find(name: str, *, replies: str = "") -> Model[Any]:
     """
     if replies:
         return WithReplies(find(name), replies)
-    if name in BUILT_IN:
-        return BUILT_IN[name]()
-    external = _external().get(name)
+    if built_in := BUILT_IN.get(name) or OTHER_GUARANTEES.get(name):
+        return built_in()
+    external = EntryPoint(name, name, GROUP) if ":" in name else _external().get(name)
     if external is None:
         raise ModelError(f"unknown model {name!r}. Known models: {', '.join(names())}")
     try:
-        model = external.load()()
+        model = _load(external)()
     except Exception as error:
         raise ModelError(
             f"model {name!r} could not be loaded from {external.value}: {type(error).__name__}: {error}. "
@@ -80,6 +89,17 @@ def find(name: str, *, replies: str = "") -> Model[Any]:
     if not isinstance(model, Model):
         raise ModelError(f"model {name!r}: {external.value} returned {type(model).__name__}, which is not a Model")
     return model
+
+
+def _load(point: EntryPoint) -> Any:
+    """Return the object of an entry point, whose module may also be the path of a Python file."""
+    file, _, name = point.value.rpartition(":")
+    spec = spec_from_file_location(f"_model_file_{file.encode().hex()}", file) if file.endswith(".py") else None
+    if spec is None or spec.loader is None:
+        return point.load()
+    module = sys.modules[spec.name] = module_from_spec(spec)  # dataclasses look their module up by name
+    spec.loader.exec_module(module)
+    return getattr(module, name)
 
 
 def _external() -> dict[str, EntryPoint]:

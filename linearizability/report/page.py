@@ -46,9 +46,11 @@ def render(model: Model[Any], history: History, result: Result, command: str = "
     """Return the report as an HTML document. ``command`` is the check command shown for reproducing a violation."""
     view = _view(model, history, result)
     logs, has_core = _logs(model, history, result), bool(result.core)
-    is_invalid = result.verdict is Verdict.INVALID
+    violations = result.anomalies
+    if result.verdict is Verdict.INVALID and not result.guarantee:
+        violations = count_by_class(model, history.operations, result)
     main = [
-        banner(view, result, count_by_class(model, history.operations, result) if is_invalid else {}),
+        banner(view, result, violations),
         contradiction(model, view, result, command),
         partitions(model, result),
         section("operations", "Operations", sections.operations_table(view)),
@@ -57,7 +59,8 @@ def render(model: Model[Any], history: History, result: Result, command: str = "
         section("reading", "Legend", sections.legend(view, logs, has_core)),
     ]
     name, data = view.name, pack(view, [op.index for op in result.core], logs)
-    page_title, brand = f"{result.verdict} – {name} – {result.model}", f"Linearizability, {name} as {result.model}"
+    page_title = f"{result.verdict} – {name} – {result.model}"
+    brand = f"{(result.guarantee or 'linearizability').capitalize()}, {name} as {result.model}"
     footer = f"Generated from {escaped(name)} and its verdict."
     return sections.page(page_title, brand, f"format {history.format}", main, footer, data)
 
@@ -108,6 +111,10 @@ def rows_of(model: Model[Any], result: Result, origin: int = 0) -> list[Row]:
 def headline(result: Result, anomaly: str) -> str:
     """Return the verdict in one sentence. ``anomaly`` is the class of the violation."""
     match result.verdict:
+        case Verdict.VALID if result.guarantee:
+            return f"Valid: no violation of {result.guarantee} was found."
+        case Verdict.INVALID if result.guarantee:
+            return f"Violation of {result.guarantee}: {title(anomaly)}."
         case Verdict.VALID:
             return f"Valid: {'every partition' if len(result.partitions) > 1 else 'the history'} is linearizable."
         case Verdict.INVALID:
