@@ -24,6 +24,7 @@ RESET_INTERVAL_S = 0.07
 class ClientLink(LinkFamily):
     name = "client-link"
     by_default = True
+    variants = KINDS
     # Shorter than a client's timeout: most retries succeed, and only some outcomes stay unknown.
     track = Track("clients", window_s=6.0, fault_s=(0.2, 1.2))
 

@@ -15,13 +15,20 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import ClassVar, Literal, TypeAlias
+from typing import Any, ClassVar, Literal, TypeAlias
 
 import msgspec
 
 from harness.cluster.fault_interface import FaultableCluster
 
 Aim: TypeAlias = Literal["leader", "follower", "anyone"]
+
+TARGETS = ("leader", "follower", "minority", "majority", "all")
+"""The choices of ``--targets``."""
+
+
+class FaultMissed(Exception):
+    """A fault did not take effect. The message says why."""
 
 
 class FaultPlan(msgspec.Struct, frozen=True):
@@ -46,12 +53,19 @@ class FaultPlan(msgspec.Struct, frozen=True):
         return strengths[self.index % len(strengths)]
 
 
+async def _no_adapter(method: str, node: int, poll: bool) -> Any:
+    raise FaultMissed("the run has no adapter")
+
+
 @dataclass(frozen=True)
 class Target:
     """The cluster into which faults are injected. ``leader`` returns the node last seen to lead, or None."""
 
     cluster: FaultableCluster
     leader: Callable[[], int | None]
+    ports: tuple[str, ...] = ()  # those that link faults affect; empty for all
+    call_adapter: Callable[[str, int, bool], Awaitable[Any]] = _no_adapter
+    """Calls the named method of the adapter for a node; with True, until it returns true. Raises ``FaultMissed``."""
 
 
 @dataclass(frozen=True)
@@ -104,15 +118,19 @@ class Track:
 class Family(ABC):
     """Base class of fault families. A family is one type of fault, such as killing nodes or partitioning them."""
 
-    name: ClassVar[str]
+    name: str
     by_default: ClassVar[bool] = False
     """Whether ``--faults all`` includes the family. Adding a default family changes the schedule of every seed."""
-    track: ClassVar[Track | None] = None
+    track: Track | None = None
     """When its faults occur. None: they take nodes out of the quorum, and share a track with all faults that do."""
     requires: ClassVar[Literal["", "disk", "clock"]] = ""
     """``disk``: a system with ``Capabilities.disk_faults``. ``clock``: nodes that are started with a stepped clock."""
     min_nodes: ClassVar[int] = 1
     """The smallest cluster in which the family has an effect. A single node has no peer links."""
+    exclusive: bool = False
+    """Whether its faults must not overlap other faults that take nodes out of the quorum."""
+    variants: ClassVar[tuple[str, ...]] = ()
+    """The values of ``FaultPlan.kind``, if the kind selects what the fault does."""
 
     @property
     def removes_nodes(self) -> bool:
@@ -130,6 +148,12 @@ class Family(ABC):
     def on_leader(self) -> Draw:
         """Return the parameters of a fault of this type that disables or isolates only the leader."""
         return Draw("one", "leader", 1)
+
+    def aimed(self, kind: str, target: str, nodes: int) -> Draw:
+        """Return the parameters of a fault of this kind on ``target``, one of ``TARGETS``."""
+        aims: dict[str, Aim] = {"leader": "leader", "follower": "follower", "all": "leader"}
+        size = "one" if target in ("leader", "follower") else target
+        return Draw(kind if self.variants else size, aims.get(target, "anyone"), group_sizes(nodes)[size])
 
     @abstractmethod
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
@@ -175,11 +199,10 @@ class LinkFamily(Family):
 def draw_size(rng: random.Random, nodes: int, kinds: tuple[str, ...]) -> tuple[str, int]:
     """Randomly pick a group size from ``kinds``, such as ``minority`` or ``all``; return its name and node count."""
     kind = rng.choice(kinds)
-    sizes = {
-        "one": 1,
-        "minority": max(1, (nodes - 1) // 2),
-        "majority": nodes // 2 + 1,
-        "some": rng.randint(1, max(1, nodes - 1)),
-        "all": nodes,
-    }
-    return kind, min(sizes[kind], nodes)
+    sizes = group_sizes(nodes) | {"some": rng.randint(1, max(1, nodes - 1))}
+    return kind, sizes[kind]
+
+
+def group_sizes(nodes: int) -> dict[str, int]:
+    """Return the number of nodes in each named group, for a cluster of ``nodes`` nodes."""
+    return {"one": 1, "minority": max(1, (nodes - 1) // 2), "majority": nodes // 2 + 1, "all": nodes}

@@ -24,6 +24,7 @@ class Partition(LinkFamily):
     name = "partition"
     by_default = True
     min_nodes = 2
+    variants = KINDS
 
     def draw(self, rng: random.Random, nodes: int) -> Draw:
         kind = rng.choice(KINDS)

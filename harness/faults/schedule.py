@@ -13,13 +13,13 @@ from __future__ import annotations
 
 import itertools
 import random
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import asdict, dataclass
 from typing import Protocol
 
 import msgspec
 
-from harness.faults.family import Draw, FaultPlan, Track
+from harness.faults.family import Draw, Family, FaultPlan, Track
 from harness.faults.registry import FAMILIES
 from harness.randomness import substream
 
@@ -49,6 +49,12 @@ class ScheduleParams(Protocol):
     duration_s: float
     nodes: int
     faults: tuple[str, ...]
+    targets: tuple[str, ...]
+    fault_duration_s: tuple[float, float] | None
+    schedule: tuple[FaultPlan, ...] | None
+
+    @property
+    def families(self) -> Mapping[str, Family]: ...
 
     @property
     def quorum_fault_s(self) -> tuple[float, float]: ...
@@ -86,6 +92,8 @@ class Placed:
 
 def draw_schedule(params: ScheduleParams) -> Schedule:
     """Generate the fault schedule from the seed. The same parameters always give the same schedule."""
+    if params.schedule is not None:
+        return Schedule(params.seed, params.duration_s, params.schedule)
     slot_rng = substream(params.seed, "schedule", "nodes")
     order_rng = substream(params.seed, "schedule", "order")
     removing = [name for name in params.faults if FAMILIES[name].removes_nodes]
@@ -118,9 +126,20 @@ def draw_schedule(params: ScheduleParams) -> Schedule:
     return Schedule(params.seed, params.duration_s, faults)
 
 
+def fault_length_s(family: Family, params: ScheduleParams) -> tuple[float, float]:
+    """Return the minimum and maximum duration of the family's faults."""
+    return params.fault_duration_s or (params.quorum_fault_s if family.track is None else family.track.fault_s)
+
+
 def fault_interval(duration_s: float) -> tuple[float, float]:
     """Return the start and the end of the interval in which faults may be active, in seconds."""
     return min(LEAD_IN_S, duration_s / 10), duration_s - min(LEAD_OUT_S, duration_s / 20)
+
+
+def fault_room_s(duration_s: float) -> float:
+    """Return the length of ``fault_interval``."""
+    begin_s, end_s = fault_interval(duration_s)
+    return end_s - begin_s
 
 
 def draw_slots(rng: random.Random, duration_s: float, fault_s: tuple[float, float], wanted: int) -> list[Slot]:

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import re
 import shlex
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import ClassVar, Literal
+from typing import Annotated, ClassVar, Literal, Self
 
-from pydantic import BaseModel, ConfigDict, Field, model_validator
+import msgspec
+from pydantic import BaseModel, ConfigDict, Field, PlainSerializer, PlainValidator, model_validator
 
+from harness.faults.adapter_fault import AdapterFamily, AdapterFault
+from harness.faults.family import TARGETS, Family, FaultPlan
 from harness.faults.registry import FAMILIES
-from harness.faults.schedule import FAULT_S
+from harness.faults.schedule import FAULT_S, fault_room_s
 
 DEFAULT_FAULTS = tuple(name for name, family in FAMILIES.items() if family.by_default)
 """The default fault families of a run with Telegraft's own workloads."""
@@ -43,6 +48,25 @@ MIN_LEADER_CHANGE_S = 20.0
 """Minimum duration at which a chat run has enough faults on the leader to require a leader change. Other systems need
 one in every run, as the only evidence that their faults last long enough."""
 
+MIN_FAULT_S = 0.01
+"""The shortest ``--fault-duration``."""
+
+StoredPlan = Annotated[
+    FaultPlan,
+    PlainValidator(lambda value: msgspec.convert(value, FaultPlan)),
+    PlainSerializer(lambda plan: msgspec.to_builtins(plan)),
+]
+
+
+class Checker(BaseModel):
+    """The arguments of ``telegraft check`` for a run's history."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+    model: str
+    partition_by: str = ""
+    options: dict[str, str] = Field(default_factory=dict)
+
 
 class RunParams(BaseModel):
     """The parameters of a run. Durations are in seconds, rates in operations per second per client."""
@@ -62,6 +86,11 @@ class RunParams(BaseModel):
     faults: tuple[str, ...] = DEFAULT_FAULTS
     named_faults: tuple[str, ...] = ()  # those that --faults spelled out; see ``required_faults``
     lose_unsynced: bool = False  # a killed node loses the writes that it has not synced
+    unsynced_loss: Literal["all", "random"] = "all"  # which of those writes it loses
+    targets: tuple[str, ...] = ()  # of ``TARGETS``; empty lets each family choose
+    fault_duration_s: tuple[float, float] | None = None  # the shortest and the longest fault of every family
+    fault_ports: tuple[str, ...] = ()  # the adapter's ports that link faults affect; empty for all
+    schedule: tuple[StoredPlan, ...] | None = None  # replaces the generated schedule; see ``with_schedule``
     trace: bool = False  # nodes record their steps in traces/ of the run folder
     sessions: bool = False  # clients log in and revoke sessions
     secured: bool = False  # nodes use TLS and require tokens; needs ``sessions``
@@ -71,11 +100,38 @@ class RunParams(BaseModel):
 
     @model_validator(mode="after")
     def _consistent(self) -> RunParams:
-        if unknown := [name for name in (*self.faults, *self.named_faults) if name not in FAMILIES]:
-            raise ValueError(f"unknown fault family {unknown[0]!r}; expected one of {', '.join(FAMILIES)}")
+        self._check_families([*self.faults, *self.named_faults, *(plan.family for plan in self.schedule or ())])
+        if unknown := [target for target in self.targets if target not in TARGETS]:
+            raise ValueError(f"invalid target {unknown[0]!r}; expected any of {', '.join(TARGETS)}")
+        shortest_s, longest_s = self.fault_duration_s or FAULT_S
+        if not MIN_FAULT_S <= shortest_s <= longest_s <= MAX_DURATION_S:
+            raise ValueError(f"invalid fault duration A..B; expected {MIN_FAULT_S} <= A <= B <= {MAX_DURATION_S:g}")
+        if self.fault_duration_s and shortest_s > (room_s := fault_room_s(self.duration_s)):
+            raise ValueError(f"this run has room for faults of at most {room_s:g} s; use a longer --duration")
         if self.secured and not self.sessions:
             raise ValueError("secured requires sessions, because the nodes reject requests without a token")
         return self
+
+    def _check_families(self, names: Iterable[str]) -> None:
+        families = self.families
+        if unknown := [name for name in names if name not in families]:
+            raise ValueError(f"unknown fault family {unknown[0]!r}; expected one of {', '.join(families)}")
+
+    def with_schedule(self, plans: Iterable[FaultPlan]) -> Self:
+        """Return the parameters of a run that injects exactly these faults, and requires each of their families."""
+        schedule = tuple(plans)
+        names = tuple(name for name in self.families if any(plan.family == name for plan in schedule))
+        return self.model_copy(update={"schedule": schedule, "faults": names, "named_faults": names})
+
+    @property
+    def families(self) -> Mapping[str, Family]:
+        """The fault families that the run can name."""
+        return FAMILIES
+
+    @property
+    def default_faults(self) -> tuple[str, ...]:
+        """The families that ``--faults all`` selects."""
+        return tuple(type(self).model_fields["faults"].default)
 
     @property
     def system_name(self) -> str:
@@ -90,7 +146,7 @@ class RunParams(BaseModel):
     @property
     def required_faults(self) -> tuple[str, ...]:
         """The fault types that must take effect for a valid verdict: those requested by name, not through ``all``."""
-        default = type(self).model_fields["faults"].default
+        default = self.default_faults
         implied = default if set(self.faults).issuperset(default) else ()
         return tuple(name for name in self.faults if name in self.named_faults or name not in implied)
 
@@ -115,6 +171,11 @@ class RunParams(BaseModel):
         return ""
 
     @property
+    def check_options(self) -> dict[str, str]:
+        """Further options of ``telegraft check`` for the model, such as ``level``."""
+        return {}
+
+    @property
     def quorum_fault_s(self) -> tuple[float, float]:
         """The minimum and maximum duration of a fault that takes nodes out of the quorum."""
         return FAULT_S
@@ -135,9 +196,13 @@ class RunParams(BaseModel):
         return False
 
     def replay_command(self, out: Path) -> str:
-        """Return the shell command that repeats this run with the same schedule."""
+        """Return the shell command that repeats this run with the same schedule, unless that was supplied."""
         defaults = RunParams(seed=self.seed)
-        as_demo = self.is_demo and self.faults == defaults.faults and not (self.required_faults or self.lose_unsynced)
+        shaping = ["--targets", ",".join(self.targets)] if self.targets else []
+        shaping += ["--fault-duration", "{:g}..{:g}".format(*self.fault_duration_s)] if self.fault_duration_s else []
+        shaping += ["--fault-ports", ",".join(self.fault_ports)] if self.fault_ports else []
+        has_default_faults = self.faults == defaults.faults and not (self.required_faults or shaping)
+        as_demo = self.is_demo and has_default_faults and not self.lose_unsynced
         faults = self.faults if self.required_faults == self.faults else (ALL_FAULTS, *self.required_faults)
         parts = ["telegraft", "demo"] if as_demo else ["telegraft", "harness", "run", "--name", self.name]
         parts += ["--seed", str(self.seed), "--duration", f"{self.duration_s:g}"]
@@ -146,9 +211,9 @@ class RunParams(BaseModel):
         if not as_demo:
             parts += ["--clients", str(self.clients)]
             parts += [] if self.kinds else ["--chats", str(self.chats)]
-            parts += ["--rate", f"{self.rate_per_client:g}", "--faults", ",".join(faults) or "none"]
+            parts += ["--rate", f"{self.rate_per_client:g}", "--faults", ",".join(faults) or "none", *shaping]
         if self.lose_unsynced:
-            parts += ["--lose-unsynced"]
+            parts += ["--lose-unsynced"] if self.unsynced_loss == "all" else ["--unsynced-loss", self.unsynced_loss]
         if self.trace:
             parts += ["--trace"]
         if self.secured:
@@ -190,10 +255,47 @@ class SystemParams(RunParams):
     adapter: str  # a name in ``harness.systems.registry``, or the path of a file
     model: str
     options: dict[str, str] = Field(default_factory=dict)
+    drawn_options: dict[str, str] = Field(default_factory=dict)  # drawn from the seed; ``options`` take precedence
+    checker: Checker | None = None  # how to check the history; None in folders of earlier releases
+    adapter_faults: tuple[AdapterFault, ...] = ()  # all that the adapter declares; ``faults`` has the selected ones
     operations: tuple[str, ...]  # the operation types that clients use
     fault_s: tuple[float, float] = FAULT_S
     has_leader: bool = True
     faults: tuple[str, ...] = SYSTEM_FAULTS
+
+    def with_adapter_faults(self, adapter: type, declared: Sequence[AdapterFault], named: Sequence[str]) -> Self:
+        """Add the faults that ``adapter`` declares, and select the ``named`` ones. Raises ``ValueError``.
+
+        ``ALL_FAULTS`` among the names selects the adapter's default faults.
+        """
+        taken = {*FAMILIES, ALL_FAULTS, "none"}
+        for fault in declared:
+            if not isinstance(fault, AdapterFault):
+                raise ValueError(f"`faults` of the adapter must list AdapterFault objects, but has {fault!r}")
+            if not re.fullmatch("[a-z][a-z0-9-]*", str(fault.name)) or fault.name in taken:
+                raise ValueError(f"the adapter's fault {fault.name!r} needs an unused name of a-z, 0-9 and dashes")
+            taken.add(fault.name)
+            for method in (fault.start, *filter(None, (fault.heal, fault.recovered))):
+                if not callable(getattr(adapter, str(method), None)):
+                    raise ValueError(f"the fault {fault.name} must name a method of the adapter, not {method!r}")
+        params = self.model_copy(update={"adapter_faults": tuple(declared)})
+        params._check_families(name for name in named if name != ALL_FAULTS)
+        chosen = [fault.name for fault in declared if fault.name in named or (fault.by_default and ALL_FAULTS in named)]
+        spelled_out = (*self.named_faults, *(name for name in chosen if name in named))
+        return params.model_copy(update={"faults": (*self.faults, *chosen), "named_faults": spelled_out})
+
+    @property
+    def families(self) -> Mapping[str, Family]:
+        return FAMILIES | {fault.name: AdapterFamily(fault) for fault in self.adapter_faults}
+
+    @property
+    def default_faults(self) -> tuple[str, ...]:
+        return (*SYSTEM_FAULTS, *(fault.name for fault in self.adapter_faults if fault.by_default))
+
+    @property
+    def all_options(self) -> dict[str, str]:
+        """The adapter's options in this run, drawn or given."""
+        return self.drawn_options | self.options
 
     @property
     def system_name(self) -> str:
@@ -205,11 +307,17 @@ class SystemParams(RunParams):
 
     @property
     def model_name(self) -> str:
-        return self.model
+        return self.checker.model if self.checker else self.model
 
     @property
     def partition_by(self) -> str:
+        if self.checker:
+            return self.checker.partition_by
         return "" if self.model == "kv" else "key"
+
+    @property
+    def check_options(self) -> dict[str, str]:
+        return self.checker.options if self.checker else {}
 
     @property
     def quorum_fault_s(self) -> tuple[float, float]:
@@ -225,10 +333,10 @@ class SystemParams(RunParams):
 
     @property
     def is_smoke_test(self) -> bool:
-        return not self.faults
+        return not self.faults and self.schedule is None
 
     def replay_command(self, out: Path) -> str:
         more = ["--system", self.adapter, "--model", self.model]
-        for name, value in self.options.items():
+        for name, value in self.all_options.items():
             more += ["--option", f"{name}={value}"]
         return f"{super().replay_command(out)} {shlex.join(more)}"

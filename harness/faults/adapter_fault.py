@@ -1,0 +1,60 @@
+"""Lets an adapter declare faults of its own, such as a membership change or a compaction, and runs them as families."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+import trio
+
+from harness.faults.family import FaultMissed, FaultPlan, NodeFamily, Target, Track, format_nodes
+
+TRACK = Track("adapter", window_s=6.0, fault_s=(1.0, 3.0))
+"""Shared by all of an adapter's faults that leave the quorum alone, so that they never overlap each other."""
+
+
+@dataclass(frozen=True)
+class AdapterFault:
+    """A fault that an adapter lists in ``System.faults``.
+
+    ``start``, ``heal`` and ``recovered`` name methods of the adapter, blocking or async, that take the ``Site`` of the
+    affected node. Each has ``System.patience_s`` to finish.
+    """
+
+    name: str
+    """The name in ``--faults``: lower-case letters, digits and dashes."""
+    start: str
+    """Injects the fault. If it raises or returns False, the fault counts as missed."""
+    heal: str = ""
+    """Undoes the fault. It is called even if ``start`` failed. If it raises, the verdict cannot be ``valid``."""
+    recovered: str = ""
+    """Polled after healing, even after errors, until it returns true."""
+    removes_node: bool = False
+    """Whether the fault takes the node out of the quorum. It then never overlaps another fault that does."""
+    restarts_node: bool = False
+    """Whether the node may exit during ``start``, is killed after it, and is restarted after ``heal``. Implies
+    ``removes_node``."""
+    by_default: bool = False
+    """Whether ``--faults all`` includes the fault."""
+
+
+class AdapterFamily(NodeFamily):
+    """The family of one ``AdapterFault``, which calls the adapter for one affected node after the other."""
+
+    kinds = ("one",)
+
+    def __init__(self, declared: AdapterFault) -> None:
+        self._declared = declared
+        self.name = declared.name
+        self.exclusive = declared.removes_node or declared.restarts_node
+        self.track = None if self.exclusive else TRACK
+
+    def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
+        return f"{self.name} on {format_nodes(hit, target)}"
+
+    async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
+        for number in hit:
+            if await target.call_adapter(self._declared.start, number, False) is False:
+                raise FaultMissed(f"`{self._declared.start}` of the adapter returned False")
+
+    async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
+        await trio.lowlevel.checkpoint()
