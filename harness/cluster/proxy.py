@@ -114,6 +114,7 @@ class LinkStatistics:
     backward_bytes: int = 0
     chunks_held: int = 0  # chunks that had to wait at a closed valve
     connections_held: int = 0  # connections that waited at a closed valve before dialing
+    datagrams_dropped: int = 0  # at a closed valve
 
 
 class Connection:
@@ -137,6 +138,7 @@ class Link:
     def __init__(self, name: str, target: Address) -> None:
         self.name = name
         self.target = target
+        self.source_host: str | None = None  # the address from which the target is dialed
         self.delay_s = 0.0
         self.interceptor: Interceptor | None = None  # answers some requests in place of the target
         self.valves = {direction: Valve() for direction in BOTH}
@@ -173,6 +175,21 @@ class Link:
 
     def statistics(self) -> LinkStatistics:
         return replace(self._counts, connections_open=len(self._connections))
+
+    def admit_datagram(self, direction: Direction, size: int) -> bool:
+        """Count a datagram (see ``datagram_proxy``), and return whether it may pass."""
+        is_open = self.valves[direction].is_open
+        if is_open:
+            self._count_bytes(direction, size)
+        else:
+            self._counts.datagrams_dropped += 1
+        return is_open
+
+    def _count_bytes(self, direction: Direction, size: int) -> None:
+        if direction is Direction.FORWARD:
+            self._counts.forward_bytes += size
+        else:
+            self._counts.backward_bytes += size
 
     async def handle_connection(self, near: trio.abc.HalfCloseableStream) -> None:
         """Forward a connection until both directions end. Peer errors are not raised."""
@@ -218,7 +235,7 @@ class Link:
 
     async def dial(self) -> trio.abc.HalfCloseableStream:
         """Connect to the target. Raises OSError."""
-        return await trio.open_tcp_stream(*self.target)
+        return await trio.open_tcp_stream(*self.target, local_address=self.source_host)
 
     async def _pump(
         self,
@@ -241,10 +258,7 @@ class Link:
                     await sink.send_eof()
                     return
                 await sink.send_all(chunk)
-                if direction is Direction.FORWARD:
-                    self._counts.forward_bytes += len(chunk)
-                else:
-                    self._counts.backward_bytes += len(chunk)
+                self._count_bytes(direction, len(chunk))
         except (trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError):
             connection.abort()  # busy: a pipelining client caused two concurrent sends
 

@@ -5,8 +5,8 @@ The sockets of each node's process tree are polled. A bypass is one of:
 * a TCP connection from a node to any local listener other than a proxy, a DNS server or its own;
 * a closed connection (TIME_WAIT) to a node's undeclared listener, which catches connections shorter than a poll. Its
   origin is unknown, so ports used by the adapter, its tools or the node itself are ignored;
-* a UDP socket that is connected to another node, or that is unconnected, has received a datagram and lasts for two
-  polls (unlike that of a DNS lookup);
+* a UDP socket that is connected to another node, or that is unconnected, lasts for two polls (unlike that of a DNS
+  lookup) and has received a datagram later than the proxy last sent it one;
 * a Unix socket whose peer is in another node.
 
 An unused listener is not a bypass.
@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import re
 import sys
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cache
 from ipaddress import ip_address
@@ -25,15 +26,16 @@ import trio
 
 from harness.cluster.proxy import Address
 from harness.systems import socket_owners
-from harness.systems.system import HOST, Site
+from harness.systems.system import Site
 from impl.runtime.supervisor import with_descendants
 
 UNKNOWN = 0
 """Node id for a process that is unknown or belongs to no node."""
 
-WILDCARDS = ("0.0.0.0", "::")
-
 DNS_PORT = 53
+
+ARRIVAL_LAG_S = 0.01
+"""Allowance for the time between sending a datagram over loopback and its timestamp."""
 
 
 class Bypass(NamedTuple):
@@ -52,15 +54,24 @@ def udp_socket(port: int) -> str:
 
 
 class BypassDetector:
-    """Finds traffic between nodes that avoids the proxies, by polling sockets. ``processes`` returns a node's PIDs."""
+    """Finds traffic between nodes that avoids the proxies, by polling sockets. ``processes`` returns a node's PIDs, and
+    ``delivered_s`` is that of the ``DatagramProxy``."""
 
-    def __init__(self, sites: Mapping[int, Site], processes: Callable[[int], Iterable[int]]) -> None:
+    def __init__(
+        self,
+        sites: Mapping[int, Site],
+        processes: Callable[[int], Iterable[int]],
+        delivered_s: Mapping[tuple[int, int], float] | None = None,
+    ) -> None:
         self._sites = sites
         self._processes = processes
-        self._declared = {port: (node, name) for node, site in sites.items() for name, port in site.bind.items()}
-        self._proxies = {(HOST, port) for site in sites.values() for port in site.advertise.values()}
+        self._delivered_s = {} if delivered_s is None else delivered_s
+        self._declared = {port: name for site in sites.values() for name, port in site.bind.items()}
+        self._nodes = {(site.bind_host, port): node for node, site in sites.items() for port in site.bind.values()}
+        self._proxies = {(site.advertise_host, port) for site in sites.values() for port in site.advertise.values()}
         for site in sites.values():
-            self._proxies |= {(site.host_of(n), port) for port, (n, _) in self._declared.items() if n != site.node}
+            self._proxies |= {(site.host_of(n), port) for (_, port), n in self._nodes.items() if n != site.node}
+        self._arrivals_s: dict[int, float | None] = {}  # of the nodes' UDP sockets at the last poll, by inode
         self._dialed_by_adapter = _dialed_ports()
         self._dialed_by_adapter.clear()  # drop ports from earlier runs in this process
         self._polled: set[int] = set()  # the nodes' sockets at the last poll
@@ -78,7 +89,7 @@ class BypassDetector:
         owners = {inode: node for node, inodes in held.items() for inode in inodes}
         listeners = _by_address(listening, owners)
         found = {*self._open_tcp(listeners, owners), *self._closed_tcp(listeners)}
-        found |= {*_udp(held, owners, self._polled), *_unix(owners)}
+        found |= {*self._udp(held, owners), *_unix(owners)}
         self._polled = set(owners)
         return found
 
@@ -93,11 +104,11 @@ class BypassDetector:
             listener = _peer(listeners, end)
             if listener is None or _bound(listening, end.host, end.port):  # remote, or the accepted end
                 continue
-            target, name = self._declared.get(end.far_port, (listeners[listener], f"TCP port {end.far_port}"))
+            target = self._nodes.get((end.far_host, end.far_port), listeners[listener])
             if target == source:
                 self._dialed_by_owner.add(listener)
             else:
-                yield Bypass(source, target, name)
+                yield Bypass(source, target, self._declared.get(end.far_port, f"TCP port {end.far_port}"))
 
     def _closed_tcp(self, listeners: Mapping[Address, int]) -> Iterator[Bypass]:
         undeclared = [
@@ -115,19 +126,23 @@ class BypassDetector:
             if ends - self._closed_before.setdefault(listener, ends) and port not in self._dialed_by_adapter:
                 yield Bypass(UNKNOWN, listeners[listener], f"TCP port {port}")
 
-
-def _udp(
-    held: Mapping[int, Mapping[int, tuple[int, int]]], owners: Mapping[int, int], polled_before: set[int]
-) -> Iterator[Bypass]:
-    ends = [end for end in socket_owners.udp_sockets() if end.inode in owners]
-    bound = _by_address(ends, owners)
-    for end in ends:
-        node = owners[end.inode]
-        if not end.far_port:
-            if end.inode in polled_before and socket_owners.may_have_received(*held[node][end.inode]):
-                yield Bypass(UNKNOWN, node, udp_socket(end.port))
-        elif (far := _peer(bound, end)) and bound[far] != node:
-            yield Bypass(node, bound[far], udp_socket(end.far_port))
+    def _udp(self, held: Mapping[int, Mapping[int, tuple[int, int]]], owners: Mapping[int, int]) -> Iterator[Bypass]:
+        ends = [end for end in socket_owners.udp_sockets() if end.inode in owners]
+        bound = _by_address(ends, owners)
+        before, self._arrivals_s = self._arrivals_s, {}
+        for end in ends:
+            node = owners[end.inode]
+            if end.far_port:
+                if (far := _peer(bound, end)) and bound[far] != node:
+                    yield Bypass(node, bound[far], udp_socket(end.far_port))
+            elif end.inode in self._polled:
+                asked_s = time.time()
+                arrival_s = self._arrivals_s[end.inode] = socket_owners.last_arrival_s(*held[node][end.inode])
+                if arrival_s is None or arrival_s == before.get(end.inode):
+                    continue
+                delivered_s = self._delivered_s.get((node, end.port))
+                if delivered_s is None or delivered_s + ARRIVAL_LAG_S < arrival_s < asked_s:  # later: not recorded
+                    yield Bypass(UNKNOWN, node, udp_socket(end.port))
 
 
 def _unix(owners: Mapping[int, int]) -> Iterator[Bypass]:
@@ -145,7 +160,7 @@ def _by_address(ends: Iterable[socket_owners.Endpoint], owners: Mapping[int, int
 
 def _bound(addresses: Mapping[Address, int], host: str, port: int) -> Address | None:
     """Return the entry of ``addresses`` that receives traffic for this host and port, including wildcards."""
-    return next(((one, port) for one in (host, *WILDCARDS) if (one, port) in addresses), None)
+    return next(((one, port) for one in (host, *socket_owners.WILDCARDS) if (one, port) in addresses), None)
 
 
 def _peer(addresses: Mapping[Address, int], end: socket_owners.Endpoint) -> Address | None:

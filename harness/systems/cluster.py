@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
+from itertools import cycle
 from pathlib import Path
 
 import trio
@@ -13,7 +14,7 @@ from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.ld_preload import SteppedClock
 from harness.cluster.links import Links, dedicated_routes
 from harness.cluster.node import HOST, SupervisedCluster, SupervisedNode
-from harness.cluster.ports import free_ports
+from harness.cluster.ports import free_ports, own_hosts
 from harness.systems.adapter_calls import describe_error
 from harness.systems.shared_proxies import SharedProxies
 from harness.systems.system import Site, System
@@ -49,17 +50,14 @@ async def prepare(
     home.mkdir(parents=True, exist_ok=True)
     for_writes = await trio.to_thread.run_sync(unsynced_writes.compile_library, home) if lose_unsynced else None
     for_clocks = await trio.to_thread.run_sync(SteppedClock.compile_library, home) if step_clocks else None
-    ports = iter(free_ports(2 * nodes * len(system.ports)))
-    sites: dict[int, Site] = {}
-    for number in range(1, nodes + 1):
-        bind, advertise = ({name: next(ports) for name in system.ports} for _ in range(2))
-        trace = traces and (traces / f"node-{number}.jsonl").resolve()
-        sites[number] = Site(number, home / str(number), bind, advertise, sites, trace=trace)
+    sites = _create_sites(system, home, nodes, traces)
     made: dict[int, SupervisedNode] = {}
     if dedicated_proxies:
         links = await _open_dedicated_proxies(sites, *system.ports)
     else:
-        links = SharedProxies(sites, lambda number: [process.pid for process in made[number].processes])
+        links = SharedProxies(
+            sites, lambda number: [process.pid for process in made[number].processes], system.udp_ports
+        )
         await links.open()
     for number, site in sites.items():
         made[number] = node = system.supervised_node(site)
@@ -67,6 +65,25 @@ async def prepare(
         node.journal = None if for_writes is None else unsynced_writes.Journal(site.directory, for_writes)
         node.clock = None if for_clocks is None else SteppedClock(home / f"{number}.clock", for_clocks)
     return SystemCluster(made, links, sites)
+
+
+def _create_sites(system: System, home: Path, nodes: int, traces: Path | None) -> dict[int, Site]:
+    """Choose the addresses and ports of each node. Raises ``NodeFailed`` if the adapter's ports are inconsistent."""
+    if not set(system.udp_ports) <= set(system.ports):
+        raise NodeFailed(
+            f"`udp_ports` of the adapter is {system.udp_ports!r}; expected a tuple of names from `ports` "
+            f"({', '.join(system.ports)})"
+        )
+    reserved = free_ports(len(system.ports) * (1 if system.own_addresses else 2 * nodes))
+    ports = cycle(reserved)  # with own addresses, all nodes and proxies get the same ports
+    sites: dict[int, Site] = {}
+    for number in range(1, nodes + 1):
+        bind, advertise = ({name: next(ports) for name in system.ports} for _ in range(2))
+        trace = traces and (traces / f"node-{number}.jsonl").resolve()
+        sites[number] = site = Site(number, home / str(number), bind, advertise, sites, trace=trace)
+        if system.own_addresses:
+            site.bind_host, site.advertise_host = own_hosts(reserved[0], number)
+    return sites
 
 
 async def _open_dedicated_proxies(sites: dict[int, Site], client_port: str, peer_port: str) -> Links:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import ctypes
 import errno
 import fcntl
+import math
 import os
 import re
 import socket
@@ -25,6 +26,8 @@ PROC = Path("/proc")
 
 ESTABLISHED, TIME_WAIT, UNCONNECTED, LISTENING = 1, 6, 7, 10
 
+WILDCARDS = ("0.0.0.0", "::")
+
 NETLINK_SOCK_DIAG = 4
 SOCK_DIAG_BY_FAMILY = 20
 REQUEST, DUMP = 0x001, 0x300
@@ -36,6 +39,7 @@ _ENDS = struct.Struct("!HH16s16s")  # ports and addresses of both ends
 _ANY_DEVICE_AND_COOKIE = bytes(4) + b"\xff" * 8
 _ANSWER = struct.Struct("!4xHH16s16s28x")  # the ports and the addresses; the inode follows
 _INODE = struct.Struct("=I")
+_TIMEVAL = struct.Struct("ll")  # seconds, microseconds
 _UNIX_REQUEST = struct.Struct("=BxxxI4xI8x")  # family, states, attributes to show
 _UNIX_ANSWER = struct.Struct("=4xI8x")  # the inode; attributes follow
 _ATTRIBUTE = struct.Struct("=HH")  # length, type
@@ -77,7 +81,7 @@ def inode_of(near: Address, far: Address) -> int:
         return 0
     except OSError:
         found = _read(ESTABLISHED)
-    return next((end.inode for end in found if (end.port, end.far_port) == (near[1], far[1])), 0)
+    return next((end.inode for end in found if end[:4] == (*near, *far)), 0)
 
 
 def _query_tcp(family: int, flags: int, states: int, ends: bytes = bytes(_ENDS.size)) -> list[Endpoint]:
@@ -140,6 +144,12 @@ def udp_sockets() -> list[Endpoint]:
     return [end for state in (ESTABLISHED, UNCONNECTED) for end in _read(state, protocol="udp")]
 
 
+def udp_inode(address: Address) -> int:
+    """Return the inode of the UDP socket that sends from ``address``, or 0 if it is closed."""
+    inodes = {end.host: end.inode for end in udp_sockets() if end.port == address[1]}
+    return next((inodes[host] for host in (address[0], *WILDCARDS) if host in inodes), 0)
+
+
 def unix_peers() -> dict[int, tuple[str, int]]:
     """Map the inode of each Unix socket to its name (or "") and its peer's inode (or 0)."""
     found = {}
@@ -157,10 +167,11 @@ def unix_peers() -> dict[int, tuple[str, int]]:
     return found
 
 
-def may_have_received(pid: int, descriptor: int) -> bool:
-    """Whether a datagram has ever been read from this UDP socket of a child process; True if the kernel does not say.
+def last_arrival_s(pid: int, descriptor: int) -> float | None:
+    """Return the wall-clock time at which the datagram arrived that a child process last read from this UDP socket;
+    None if it has read none, and infinity if the kernel does not say.
 
-    UDP has no counters per socket, but a socket has a timestamp only after its first datagram."""
+    The kernel records arrivals only once it has been asked. For an earlier datagram, it takes the time of the call."""
     try:
         with ExitStack() as closing:
             closing.callback(os.close, process := os.pidfd_open(pid))
@@ -168,12 +179,12 @@ def may_have_received(pid: int, descriptor: int) -> bool:
             if copy < 0:
                 raise OSError(ctypes.get_errno(), "pidfd_getfd")
             closing.callback(os.close, copy)
-            fcntl.ioctl(copy, SIOCGSTAMP, bytes(16))
+            seconds, microseconds = _TIMEVAL.unpack(fcntl.ioctl(copy, SIOCGSTAMP, bytes(_TIMEVAL.size)))
     except OSError as error:  # ENOENT: no timestamp. The others: the process or the socket is gone
-        return error.errno not in (errno.ENOENT, errno.ESRCH, errno.EBADF, errno.ENOTTY)
+        return None if error.errno in (errno.ENOENT, errno.ESRCH, errno.EBADF, errno.ENOTTY) else math.inf
     except AttributeError:  # this Python was built without pidfd_open
-        pass
-    return True
+        return math.inf
+    return float(seconds + microseconds / 1e6)
 
 
 def descriptors(processes: Iterable[int]) -> dict[int, tuple[int, int]]:
