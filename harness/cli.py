@@ -334,9 +334,10 @@ def simulate_command(
 
     if scheduler is None:
         FORK_SERVER.start()  # it warms up during the imports below
+    from harness.campaign.cli import choose_seeds
     from harness.simulation.cluster.plugin_clients import program_problem
     from harness.simulation.search.campaign import Campaign
-    from harness.simulation.search.cli import choose_seeds, simulate
+    from harness.simulation.search.cli import DEFAULT_BUDGET_S, DEFAULT_SEEDS, simulate
     from model_checks.mutants.node import BUGS
 
     validate_bug(bug, {name: each.effect for name, each in BUGS.items()})
@@ -344,9 +345,10 @@ def simulate_command(
     with redirect_stdout(sys.stderr):  # a failing program is logged
         if program and (problem := program_problem(Path(program))):
             raise typer.BadParameter(problem, param_hint="--state-machine")
-    is_default = seeds is None and minutes is None and not bug
+    is_default = seeds is None and minutes is None
+    chosen = (DEFAULT_SEEDS, DEFAULT_BUDGET_S) if is_default else choose_seeds(seeds, minutes)
     status = simulate(
-        Campaign(*choose_seeds(seeds, minutes), bug, program, keep_going, until_covered=is_default),
+        Campaign(*chosen, bug, program, keep_going, until_covered=is_default and not bug),
         jobs=jobs,
         scheduler=scheduler,
         out=out,

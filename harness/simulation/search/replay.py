@@ -18,6 +18,7 @@ from pathlib import Path
 
 import msgspec
 
+from harness.campaign.versions import differences, versions
 from harness.run.run_folder import NotARunFolder, RunFolder
 from harness.simulation.cluster.outcome import Outcome
 from harness.simulation.cluster.plan import Plan
@@ -35,7 +36,6 @@ from harness.simulation.search.campaign import (
 from harness.simulation.search.counterexample import Counterexample, as_text, counterexample_of
 from harness.simulation.search.processes import Sandbox, run_plans
 from harness.simulation.search.shrink import Shrinker
-from harness.simulation.search.versions import differences, versions
 from linearizability.report.formatting import plural
 
 MAX_PLAN_BYTES = 1024 * 1024

@@ -1,34 +1,23 @@
 """Minimizes a failing plan while the same property still fails.
 
-Each *pass* proposes simpler plans, the largest simplification first: a shorter run, fewer faults, default values, fewer
-clients and nodes. A candidate that still fails replaces the plan. Any change shifts all later timing, so a candidate
-may pass by luck; later rounds therefore try each with several timing seeds. A candidate that could not be loaded from a
-file, for example because it lacks one of two options that depend on each other, is skipped.
-
-Candidates run in parallel but are accepted in order, so the result depends on neither the number of jobs nor their
-speed, unless the time runs out.
+The passes propose a shorter run, fewer faults, default values, and fewer clients and nodes. Any change shifts all later
+timing, so the attempts at a candidate differ in their timing seeds. A candidate that could not be loaded from a file,
+for example because it lacks one of two options that depend on each other, is skipped.
 """
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import closing
-from itertools import islice
-from typing import Any, TypeVar
+from collections.abc import Iterator
+from typing import Any
 
 from msgspec import NODEFAULT
 from msgspec.structs import fields, replace
 
+from harness.campaign.processes import Runner
+from harness.campaign.shrink import BaseShrinker, without_chunks
 from harness.simulation.cluster.outcome import Outcome
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.validation import check_plan
-from harness.simulation.search.processes import Results
-
-T = TypeVar("T")
-
-TIMING_SEEDS = (1, 2, 4)
-"""How many timing seeds each candidate gets, by round."""
 
 MIN_DURATION_S = 0.2
 
@@ -53,7 +42,7 @@ def _shorter_runs(plan: Plan) -> Iterator[Plan]:
 
 
 def _fewer_faults(plan: Plan) -> Iterator[Plan]:
-    return (replace(plan, faults=faults) for faults in _without_chunks(plan.faults))
+    return (replace(plan, faults=faults) for faults in without_chunks(plan.faults))
 
 
 def _simpler_fields(plan: Plan) -> Iterator[Plan]:
@@ -71,9 +60,9 @@ def _simpler_fields(plan: Plan) -> Iterator[Plan]:
 def _simpler_values(value: Any, default: Any) -> Iterator[Any]:
     """Yield values between ``default`` and ``value``, the simplest first."""
     if isinstance(value, dict):
-        yield from map(dict, _without_chunks(tuple(value.items())))
+        yield from map(dict, without_chunks(tuple(value.items())))
     elif isinstance(value, tuple) and not default:
-        yield from _without_chunks(value)
+        yield from without_chunks(value)
     elif value != default:
         yield default
 
@@ -84,15 +73,6 @@ def _simpler_faults(plan: Plan) -> Iterator[Plan]:
         if fault.duration_s > MIN_DURATION_S:
             shorter: Fault = replace(fault, duration_s=round(fault.duration_s / 4, 3))
             yield replace(plan, faults=(*plan.faults[:position], shorter, *plan.faults[position + 1 :]))
-
-
-def _without_chunks(items: Sequence[T]) -> Iterator[tuple[T, ...]]:
-    """Yield ``items`` without all of them, then without each half, each quarter and so on, as in delta debugging."""
-    size = len(items)
-    while size:
-        for start in reversed(range(0, len(items), size)):
-            yield (*items[:start], *items[start + size :])
-        size = (size + 1) // 2 if size > 1 else 0
 
 
 def _is_valid(plan: Plan) -> bool:
@@ -106,50 +86,15 @@ def _is_valid(plan: Plan) -> bool:
 PASSES = (_shorter_runs, _fewer_faults, _simpler_fields, _shorter_runs, _simpler_faults)
 
 
-class Shrinker:
-    """Holds the smallest failing plan so far in ``plan``, and its result in ``outcome``."""
-
-    def __init__(self, plan: Plan, outcome: Outcome, runner: Callable[[Iterable[Plan]], Results]) -> None:
+class Shrinker(BaseShrinker[Plan, Outcome]):
+    def __init__(self, plan: Plan, outcome: Outcome, runner: Runner[Plan, Outcome]) -> None:
         assert outcome.failure is not None
-        self.plan, self.outcome = plan, outcome
-        self.trials = 0
-        self.is_done = False
-        """Whether every candidate was tried."""
+        super().__init__(plan, outcome, runner, PASSES)
         self._property = outcome.failure.property
-        self._runner = runner
-        self._tried: set[str] = set()
 
-    def run(self, budget_s: float, on_trial: Callable[[], None] = lambda: None) -> None:
-        """Shrink until no candidate fails or ``budget_s`` has passed."""
-        self._deadline, self._on_trial = time.monotonic() + budget_s, on_trial
-        for timing_seeds in TIMING_SEEDS:
-            for simplify in PASSES:
-                position = 0  # after a success, skip the candidates that correspond to those already rejected
-                while (found := self._accept_first(islice(simplify(self.plan), position, None), timing_seeds)) >= 0:
-                    position += found
-        self.is_done = time.monotonic() < self._deadline
+    def attempts(self, candidate: Plan, count: int) -> Iterator[Plan]:
+        for offset in range(count if _is_valid(candidate) else 0):
+            yield replace(candidate, timing_seed=candidate.timing_seed + offset)
 
-    def _accept_first(self, candidates: Iterable[Plan], timing_seeds: int) -> int:
-        """Adopt the first candidate that fails with any of its timing seeds. Return its position, or -1."""
-        positions: dict[str, int] = {}
-
-        def untried() -> Iterator[Plan]:
-            for position, candidate in enumerate(candidates):
-                if not _is_valid(candidate):
-                    continue
-                for offset in range(timing_seeds):
-                    plan = replace(candidate, timing_seed=candidate.timing_seed + offset)
-                    key = repr(plan)
-                    if key not in self._tried and key not in positions and time.monotonic() < self._deadline:
-                        positions[key] = position
-                        yield plan
-
-        with closing(self._runner(untried())) as results:
-            for plan, result in results:
-                self._tried.add(repr(plan))
-                self.trials += 1
-                self._on_trial()
-                if isinstance(result, Outcome) and result.failure and result.failure.property == self._property:
-                    self.plan, self.outcome = plan, result
-                    return positions[repr(plan)]
-        return -1
+    def accepts(self, plan: Plan, outcome: Outcome) -> bool:
+        return outcome.failure is not None and outcome.failure.property == self._property

@@ -11,11 +11,14 @@ import pytest
 import typer
 from typer.testing import CliRunner
 
+from harness.campaign import cli as shared_cli
+from harness.campaign import seeds
+from harness.campaign.processes import NoResult, RunnerError
 from harness.cli import register
 from harness.simulation.cluster.draw import draw_plan
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.search import campaign, cli, replay
-from harness.simulation.search.processes import FORK_SERVER, NoResult, RunnerError
+from harness.simulation.search.processes import FORK_SERVER
 from harness.simulation.search.tests.stand_ins import outcome_of
 from harness.verify import checks
 
@@ -88,7 +91,7 @@ def test_the_first_failure_ends_the_campaign_and_its_plan_is_saved(simulate):
 
 
 def test_a_common_failure_is_bounded_and_does_not_hide_a_rare_one(simulate, monkeypatch, tmp_path):
-    monkeypatch.setattr(campaign, "MAX_FAILURES_PER_PROPERTY", 2)
+    monkeypatch.setattr(seeds, "MAX_FAILURES_PER_PROPERTY", 2)
     record = simulate("--seeds 1..12 --keep-going", failing_if_even).record
     assert [failure["seed"] for failure in record["failures"]] == [2, 4, 10]
     assert record["failures_by_property"] == {"linearizability": 5, "liveness": 1}
@@ -105,7 +108,7 @@ def test_a_seed_without_a_result_is_unknown(simulate):
     result = simulate("--seeds 1..4", lambda plan: NoResult("it died") if plan.seed == 2 else passing(plan))
     assert (result.exit_code, result.record["seeds"]) == (3, 4)
     assert result.record["reason"].startswith("no result for seed 2: it died")
-    assert simulate("--minutes 5", lambda _: NoResult("it died")).record["seeds"] == campaign.MAX_WITHOUT_RESULT
+    assert simulate("--minutes 5", lambda _: NoResult("it died")).record["seeds"] == seeds.MAX_WITHOUT_RESULT
 
 
 def test_a_runner_that_gives_up_is_unknown(simulate):
@@ -146,7 +149,7 @@ def test_a_default_campaign_that_runs_out_of_time_names_the_seeds_of_verify(simu
 
 
 def test_progress_is_plain_lines_without_a_terminal(simulate, monkeypatch):
-    monkeypatch.setattr(cli, "PLAIN_LINE_EVERY_S", 0.0)
+    monkeypatch.setattr(shared_cli, "PLAIN_LINE_EVERY_S", 0.0)
     assert "] 2 seeds, 0 failed, 4 faults, 1 of 2 required events\n" in simulate("--seeds 1..3").stderr
 
 
@@ -180,6 +183,6 @@ def test_a_state_machine_is_tried_before_the_first_seed(simulate, tmp_path):
 
 
 def test_a_scheduler_without_dask_says_how_to_install_it(simulate, monkeypatch):
-    monkeypatch.setattr(cli, "find_spec", lambda _: None)
+    monkeypatch.setattr(shared_cli, "find_spec", lambda _: None)
     result = simulate("--scheduler 127.0.0.1:1")
     assert (result.exit_code, "pip install distributed" in result.stderr) == (2, True)

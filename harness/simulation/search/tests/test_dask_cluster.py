@@ -11,12 +11,13 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from harness.campaign.processes import NoResult, RunnerError
 from harness.cluster.ports import free_ports
 from harness.run.run_folder import new_folder
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.search import campaign
 from harness.simulation.search.campaign import Campaign, run_campaign
-from harness.simulation.search.processes import WARM_UP, NoResult, RunnerError, Sandbox, run_plans
+from harness.simulation.search.processes import DEFAULT_SANDBOX, WARM_UP, Sandbox, run_plans
 from harness.simulation.search.tests.stand_ins import act
 from harness.simulation.search.tests.test_processes import wait_until
 
@@ -51,7 +52,7 @@ class DaskCluster:
 
 def test_a_cluster_from_its_start_to_its_loss(tmp_path, monkeypatch):
     """One test, because each process takes seconds to start."""
-    from harness.simulation.search import dask_cluster, versions  # slow to import, so not during collection
+    from harness.campaign import dask_cluster, versions  # slow to import, so not during collection
 
     def assert_gives_up(message, results):
         with monkeypatch.context() as patch:
@@ -63,6 +64,10 @@ def test_a_cluster_from_its_start_to_its_loss(tmp_path, monkeypatch):
         monkeypatch.setattr(campaign, "draw_plan", lambda seed, **_: replace(WARM_UP, seed=seed))
         return run_campaign(Campaign(range(1, 3), keep_going=True), runner, new_folder(tmp_path, "simulate", 1))
 
+    def on_cluster(plans, sandbox=DEFAULT_SANDBOX, state_machine=""):
+        local = partial(run_plans, jobs=1, sandbox=sandbox)
+        return dask_cluster.run_plans_on_cluster(plans, cluster.address, local, state_machine)
+
     def endless():
         results = on_cluster((Plan(seed=seed, duration_s=0.05) for seed in range(100_000)), sandbox=Sandbox(act))
         next(results)
@@ -70,7 +75,6 @@ def test_a_cluster_from_its_start_to_its_loss(tmp_path, monkeypatch):
 
     with ExitStack() as exit_stack:
         cluster = DaskCluster(tmp_path, exit_stack)
-        on_cluster = partial(dask_cluster.run_plans_on_cluster, address=cluster.address)
         assert_gives_up("no workers", on_cluster([]))
         first, second = cluster.start_worker("first"), cluster.start_worker("second")
         cluster.wait_for_log("Register worker", 2)

@@ -11,9 +11,10 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from harness.campaign.processes import LOOKAHEAD, NoResult
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.cluster.run import run_plan
-from harness.simulation.search.processes import LOOKAHEAD, WARM_UP, NoResult, Sandbox, run_plans
+from harness.simulation.search.processes import WARM_UP, Sandbox, run_plans
 from harness.simulation.search.tests.stand_ins import act
 
 pytestmark = pytest.mark.long

@@ -3,10 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
+from harness.campaign.processes import NoResult
 from harness.simulation.cluster.draw import draw_plan
 from harness.simulation.cluster.plan import Fault, Plan
 from harness.simulation.cluster.validation import check_plan
-from harness.simulation.search.processes import NoResult
 from harness.simulation.search.shrink import COUNTS, Shrinker
 from harness.simulation.search.tests.stand_ins import outcome_of
 

@@ -19,18 +19,8 @@ from typing import Any
 
 import distributed
 
-from harness.simulation.cluster.outcome import Outcome
-from harness.simulation.cluster.plan import Plan
-from harness.simulation.search.processes import (
-    DEFAULT_SANDBOX,
-    LOOKAHEAD,
-    NoResult,
-    Results,
-    RunnerError,
-    Sandbox,
-    run_plans,
-)
-from harness.simulation.search.versions import differences, versions
+from harness.campaign.processes import LOOKAHEAD, NoResult, P, R, Results, Runner, RunnerError
+from harness.campaign.versions import differences, versions
 
 TIMEOUT_S = 10.0
 """How long to wait for a reply from the scheduler."""
@@ -45,12 +35,15 @@ TASKS_PER_THREAD = 2
 
 
 def run_plans_on_cluster(
-    plans: Iterable[Plan], address: str, state_machine: str = "", sandbox: Sandbox = DEFAULT_SANDBOX
-) -> Results:
-    """Like ``run_plans``, on the workers of the scheduler at ``address``. Raises ``RunnerError``."""
-    expected, remaining = versions(state_machine), iter(plans)
-    started: deque[tuple[Plan, Any]] = deque()
-    results: dict[Any, Outcome | NoResult] = {}
+    plans: Iterable[P], address: str, local: Runner[P, R], program: str = "", tasks_per_thread: int = TASKS_PER_THREAD
+) -> Results[P, R]:
+    """Run each plan with ``local`` on a worker of the scheduler at ``address``. Raises ``RunnerError``.
+
+    ``program`` is the path of a file that must be the same on all workers: a state machine or an adapter.
+    """
+    expected, remaining = versions(program), iter(plans)
+    started: deque[tuple[P, Any]] = deque()
+    results: dict[Any, R | NoResult] = {}
     try:
         client = distributed.Client(address, timeout=TIMEOUT_S / 2, set_as_default=False)
     except (OSError, ValueError, TypeError, RuntimeError) as error:
@@ -58,20 +51,20 @@ def run_plans_on_cluster(
         raise RunnerError(f"cannot connect to a Dask scheduler at {address}: {error}. {advice}") from None
     try:
         _wait_for_threads(client, address)
-        _check_workers(client, expected, state_machine)
+        _check_workers(client, expected, program)
         while True:
             threads, running = _wait_for_threads(client, address), len(started) - len(results)
-            room = min(TASKS_PER_THREAD * threads - running, LOOKAHEAD * threads - len(started))
+            room = min(tasks_per_thread * threads - running, LOOKAHEAD * threads - len(started))
             for plan in islice(remaining, max(room, 0)):
                 # Pickled here, so that a worker compares the versions before it decodes anything.
-                task = pickle.dumps((plan, sandbox))
-                started.append((plan, client.submit(_run_task, task, expected, state_machine, pure=False)))
+                task = pickle.dumps((plan, local))
+                started.append((plan, client.submit(_run_task, task, expected, program, pure=False)))
             if not started:
                 return
             unfinished = [future for _, future in started if future not in results]
             with suppress(TimeoutError), client.as_current():
                 for future in distributed.wait(unfinished, POLL_S, "FIRST_COMPLETED").done:
-                    results[future] = _fetch(client, future, expected, state_machine)
+                    results[future] = _fetch(client, future, expected, program)
             while started and started[0][1] in results:
                 plan, future = started.popleft()
                 yield plan, results.pop(future)
@@ -92,8 +85,8 @@ def _wait_for_threads(client: Any, address: str) -> int:
     return int(threads)
 
 
-def _check_workers(client: Any, expected: dict[str, str], state_machine: str) -> None:
-    replies = client.run(versions, state_machine, on_error="return", callback_timeout=6 * TIMEOUT_S)
+def _check_workers(client: Any, expected: dict[str, str], program: str) -> None:
+    replies = client.run(versions, program, on_error="return", callback_timeout=6 * TIMEOUT_S)
     for worker, reply in sorted(replies.items()):
         if isinstance(reply, dict):
             _compare(worker, reply, expected)
@@ -101,22 +94,21 @@ def _check_workers(client: Any, expected: dict[str, str], state_machine: str) ->
             raise RunnerError(f"worker {worker} cannot load Telegraft ({reply!r}). Install the same version there")
 
 
-def _fetch(client: Any, future: Any, expected: dict[str, str], state_machine: str) -> Outcome | NoResult:
+def _fetch(client: Any, future: Any, expected: dict[str, str], program: str) -> Any:
     """Return the result of a finished task. Raise ``TimeoutError`` if it was lost with its worker and is run again."""
     if future.status != "error":
-        result: Outcome | NoResult = future.result(TIMEOUT_S)
-        return result
+        return future.result(TIMEOUT_S)
     error = future.exception(TIMEOUT_S)
     if isinstance(error, RunnerError):
         raise error
-    _check_workers(client, expected, state_machine)  # a worker without Telegraft cannot even start the task
+    _check_workers(client, expected, program)  # a worker without Telegraft cannot even start the task
     return NoResult(f"its Dask task failed with {type(error).__name__}: {error}")
 
 
-def _run_task(task: bytes, expected: dict[str, str], state_machine: str) -> Outcome | NoResult:
-    _compare(distributed.get_worker().address, versions(state_machine), expected)
-    plan, sandbox = pickle.loads(task)
-    [(_, result)] = run_plans([plan], 1, sandbox)
+def _run_task(task: bytes, expected: dict[str, str], program: str) -> Any:
+    _compare(distributed.get_worker().address, versions(program), expected)
+    plan, local = pickle.loads(task)
+    [(_, result)] = local([plan])
     return result
 
 

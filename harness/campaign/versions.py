@@ -21,11 +21,11 @@ def differences(there: Mapping[str, str], here: Mapping[str, str]) -> list[str]:
     ]
 
 
-def versions(state_machine: str) -> dict[str, str]:
-    """Return the versions of everything that determines a run besides its plan."""
-    if not state_machine:
+def versions(program: str) -> dict[str, str]:
+    """Return the versions of everything that determines a run besides its plan, including the file ``program``."""
+    if not program:
         return _loaded_versions()
-    file = Path(state_machine)
+    file = Path(program)
     return _loaded_versions() | {f"the file {file}": _digest([file]) if file.is_file() else "missing"}
 
 

@@ -1,0 +1,132 @@
+"""The options, progress display and output that the commands for simulated and real campaigns share."""
+
+from __future__ import annotations
+
+import math
+import os
+import random
+import re
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from importlib.util import find_spec
+from pathlib import Path
+
+import msgspec
+import typer
+
+from harness.campaign.processes import P, R, Results, Runner
+from harness.campaign.seeds import BaseSummary
+from impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error, print_result
+from linearizability.ci_report import CheckResult, write_ci_reports
+from linearizability.report.formatting import plural
+from linearizability.verdict import EXIT_CODES
+from model_checks.cli.common import status_line
+
+SEED_LIMIT = 1 << 32
+MAX_SEEDS = 100_000_000
+MAX_MINUTES = 30 * 24 * 60
+
+PLAIN_LINE_EVERY_S = 5.0
+"""Interval between progress lines when standard error is not a terminal."""
+
+
+def choose_seeds(seeds: str | None, minutes: float | None) -> tuple[range, float]:
+    """Return the seeds and the time budget in seconds for ``--seeds`` and ``--minutes``. Raises ``BadParameter``."""
+    if seeds is not None and minutes is not None:
+        raise typer.BadParameter("--seeds and --minutes cannot be combined; give one of them", param_hint="--minutes")
+    if minutes is not None:
+        if not 0 < minutes <= MAX_MINUTES:
+            raise typer.BadParameter(f"expected more than 0 and at most {MAX_MINUTES}", param_hint="--minutes")
+        return range(random.SystemRandom().randrange(SEED_LIMIT // 2), SEED_LIMIT), minutes * 60
+    if not (match := re.fullmatch(r"([0-9]{1,99})(?:\.\.([0-9]{1,99}))?", seeds or "")):
+        raise typer.BadParameter(f"expected a seed or a range such as 1..100, not {seeds!r}", param_hint="--seeds")
+    first, last = int(match[1]), int(match[2] or match[1])
+    if last < first:
+        raise typer.BadParameter(f"{seeds} is reversed; did you mean {last}..{first}?", param_hint="--seeds")
+    if last >= SEED_LIMIT:
+        raise typer.BadParameter(f"the largest seed is {SEED_LIMIT - 1}", param_hint="--seeds")
+    if last - first >= MAX_SEEDS:
+        message = f"{seeds} has more than {MAX_SEEDS:,} seeds; use --minutes for a long campaign"
+        raise typer.BadParameter(message, param_hint="--seeds")
+    return range(first, last + 1), math.inf
+
+
+def usable_cores() -> int:
+    """Return the number of cores on which this process may run."""
+    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+
+
+def choose_runner(
+    local: Callable[..., Results[P, R]], jobs: int, scheduler: str | None, program: str, **options: int
+) -> Runner[P, R]:
+    """Return the function that runs plans with ``local``, here or on a Dask cluster. Raises ``BadParameter``."""
+    if scheduler is None:
+        return partial(local, jobs=jobs)
+    if not re.fullmatch(r"(\w+://)?[^\s/]+:[0-9]{1,5}", scheduler):
+        message = f"expected an address such as tcp://127.0.0.1:8786, not {scheduler!r}"
+        raise typer.BadParameter(message, param_hint="--scheduler")
+    if find_spec("distributed") is None:
+        message = "this needs Dask, an optional package, here and on every worker: pip install distributed"
+        raise typer.BadParameter(message, param_hint="--scheduler")
+    from harness.campaign.dask_cluster import run_plans_on_cluster
+
+    return partial(run_plans_on_cluster, address=scheduler, local=partial(local, jobs=1), program=program, **options)
+
+
+def describe_seeds(seeds: range, budget_s: float, jobs: int, scheduler: str | None) -> str:
+    which = f"from {seeds[0]}" if len(seeds) > MAX_SEEDS else f"{seeds[0]}..{seeds[-1]}"
+    limit = f" for up to {budget_s:g} s" if budget_s < math.inf else ""
+    return f"seeds {which}{limit}, on {scheduler or plural(jobs, 'job')}"
+
+
+@contextmanager
+def progress_display() -> Iterator[Callable[[str], None]]:
+    """Yield a function that rewrites one line on a terminal, and elsewhere prints a line every few seconds."""
+    started = time.monotonic()
+    next_line_s = PLAIN_LINE_EVERY_S
+
+    def show(text: str) -> None:
+        nonlocal next_line_s
+        elapsed_s = time.monotonic() - started
+        minutes, seconds = divmod(int(elapsed_s), 60)
+        rewrite(line := f"[{minutes}:{seconds:02}] {text}")
+        if not sys.stderr.isatty() and elapsed_s >= next_line_s:
+            next_line_s = elapsed_s + PLAIN_LINE_EVERY_S
+            ERROR.write_line(line)
+
+    with status_line() as rewrite:
+        yield show
+
+
+def progress(summary: BaseSummary, more: str) -> str:
+    counts = (plural(summary.seeds, "seed"), f"{summary.failed} failed", plural(summary.faults, "fault"), more)
+    return ", ".join(filter(None, counts))
+
+
+def failure_lines(summary: BaseSummary) -> Iterator[str]:
+    """Describe the first failure of each property, unless the counterexample shows the only one."""
+    is_explained = summary.counterexample and len(summary.failures) == 1
+    for name, count in () if is_explained else summary.failures_by_property.items():
+        first = next(failure for failure in summary.failures if failure.property == name)
+        yield f"{name}: {plural(count, 'seed')}, first {first.seed}"
+        yield from (f"  {line}" for line in f"{first.detail}\n{first.traceback}".splitlines())
+        yield f"  replay: {first.replay}\n"
+
+
+def conclude(
+    command: str, summary: BaseSummary, details: str, *, json: bool, junit: Path | None, markdown: Path | None
+) -> int:
+    """Write the CI reports of ``telegraft harness COMMAND``, print the verdict, and return the exit code."""
+    result = CheckResult(command, summary.verdict, summary.duration_s, summary.replay, summary.reason, details)
+    errors = write_ci_reports(f"telegraft harness {command}", [result], junit=junit, markdown=markdown)
+    for message in errors:
+        print_error(message)
+    text = f"{summary.verdict.upper()}: {summary.headline()}\n\n{details}"
+    if json:
+        ERROR.write_line(text)
+        text = msgspec.json.encode(summary).decode()
+    status = EXIT_INTERRUPTED if summary.interrupted else EXIT_CODES[summary.verdict]
+    return print_result(text, EXIT_USAGE if errors else status)

@@ -1,0 +1,208 @@
+"""Runs plans in parallel, each in a process of its own.
+
+Nothing leaks from one plan into the next, and a busy loop or a crash ends only one plan. Forking is unsafe in a process
+that has threads, as a Dask worker does, so the first call starts a *fork server*: a new interpreter that imports and
+warms up everything once, and serves all later calls. For each plan it receives a socket and forks a *supervisor*, which
+forks the child that runs the plan. When the socket closes, even because the caller was killed, the supervisor ends the
+child and cleans up.
+"""
+
+from __future__ import annotations
+
+import atexit
+import gc
+import os
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import traceback
+from collections import deque
+from collections.abc import Callable, Generator, Iterable, Sequence
+from contextlib import suppress
+from functools import partial
+from itertools import islice
+from multiprocessing.connection import Connection, Pipe, wait
+from pkgutil import resolve_name
+from typing import Any, TypeVar
+
+import msgspec
+
+from impl.runtime.shutdown import end_with_parent
+
+P = TypeVar("P")  # a plan: what to run
+R = TypeVar("R")  # the result of a plan
+
+LOOKAHEAD = 16
+"""Plans per job that may start before an earlier one is yielded, so that one slow plan does not idle the other jobs."""
+
+
+class NoResult(msgspec.Struct, frozen=True):
+    """Stands in for the outcome of a plan whose process died or hung."""
+
+    reason: str
+
+
+class RunnerError(Exception):
+    """No further plans can be run. The message says why, and what to do."""
+
+
+Results = Generator[tuple[P, R | NoResult], None, None]
+"""Plans, each with its result, in the order in which they were given. Closing cancels the running ones."""
+
+Runner = Callable[[Iterable[P]], Results[P, R]]
+
+
+def run_in_processes(
+    plans: Iterable[P], jobs: int, server: ForkServer, supervise: Callable[[P, Connection], R | NoResult]
+) -> Results[P, R]:
+    """Run up to ``jobs`` plans at a time, each by a call of ``supervise`` in its supervisor.
+
+    That function must be picklable, and must cancel the plan if the connection that it is given closes.
+    """
+    remaining = iter(plans)
+    started: deque[tuple[P, Connection]] = deque()
+    results: dict[Connection, R | NoResult] = {}
+    try:
+        while True:
+            running = len(started) - len(results)
+            for plan in islice(remaining, min(jobs - running, LOOKAHEAD * jobs - len(started))):
+                started.append((plan, server.submit(partial(supervise, plan))))
+            if not started:
+                return
+            for connection in wait([each for _, each in started if each not in results]):
+                assert isinstance(connection, Connection)
+                with connection:
+                    results[connection] = _receive(connection) or NoResult("the process that supervised it died")
+            while started and started[0][1] in results:
+                plan, connection = started.popleft()
+                yield plan, results.pop(connection)
+    finally:
+        for _, connection in started:
+            connection.close()
+
+
+def _receive(connection: Connection) -> Any:
+    with suppress(EOFError, OSError):
+        return connection.recv()
+    return None
+
+
+class ForkServer:
+    """The caller's handle on its fork server, which runs until the caller exits. Thread-safe."""
+
+    def __init__(self, warm_up: Callable[[], None]) -> None:
+        self._warm_up = f"{warm_up.__module__}:{warm_up.__name__}"
+        self._lock = threading.RLock()
+        self._process: subprocess.Popen[bytes] | None = None
+        atexit.register(self.stop)
+
+    def start(self) -> None:
+        """Start the server unless it is running, without waiting for it to warm up."""
+        with self._lock:
+            if self._process is not None and self._process.poll() is None:
+                return
+            self.stop()
+            self._requests, theirs = socket.socketpair()
+            program = f"import {__name__} as server; server.serve({theirs.fileno()}, {self._warm_up!r})"
+            with theirs:
+                self._process = subprocess.Popen(
+                    [sys.executable, "-P", "-c", program],
+                    env=os.environ | {"PYTHONPATH": os.pathsep.join(map(os.path.abspath, sys.path))},
+                    stdin=subprocess.PIPE,  # never written to: its end tells every supervisor to stop
+                    stdout=subprocess.DEVNULL,
+                    pass_fds=[theirs.fileno()],
+                    start_new_session=True,  # Ctrl-C must not interrupt the cleanup
+                )
+
+    def submit(self, supervise: Callable[[Connection], object]) -> Connection:
+        """Start a plan. Return the connection on which its result arrives; closing it cancels the plan."""
+        ours, theirs = Pipe()
+        with suppress(ConnectionError):  # the server has died, which the reader of ``ours`` finds out
+            with self._lock, theirs:
+                self.start()
+                socket.send_fds(self._requests, [b"."], [theirs.fileno()])
+            ours.send(supervise)
+        return ours
+
+    def stop(self) -> None:
+        """Cancel all plans, and wait until their processes and files are gone."""
+        process, self._process = self._process, None
+        if process is not None:
+            self._requests.close()
+            process.communicate()
+
+
+def serve(descriptor: int, warm_up: str) -> None:
+    """Be the fork server: warm up, then fork a supervisor for each socket that arrives on the socket ``descriptor``."""
+    resolve_name(warm_up)()
+    gc.collect()
+    gc.freeze()  # otherwise the first collection in each child would copy every page
+    requests = socket.socket(fileno=descriptor)
+    while descriptors := socket.recv_fds(requests, 1, 1)[1]:
+        with Connection(descriptors[0]) as caller:
+            _fork(_supervise, caller, requests)
+        _reap_children(os.WNOHANG)
+    _reap_children(0)
+    os._exit(0)  # finalizing the interpreter would only keep the caller waiting
+
+
+def _reap_children(options: int) -> None:
+    with suppress(ChildProcessError):
+        while os.waitpid(-1, options)[0]:
+            pass
+
+
+def _fork(function: Callable[..., None], *arguments: object) -> int:
+    """Call ``function`` in a forked process, and return the id of that process."""
+    if child := os.fork():
+        return child
+    try:
+        function(*arguments)
+        os._exit(0)
+    except BaseException:
+        traceback.print_exc()
+    finally:
+        os._exit(1)
+
+
+def _supervise(caller: Connection, requests: socket.socket) -> None:
+    requests.close()
+    with suppress(EOFError, ConnectionError):  # the caller has canceled the plan
+        supervise = caller.recv()
+        caller.send(supervise(caller))
+
+
+def call_in_child(
+    function: Callable[[], R], name: str, timeout_s: float, callers: Sequence[Connection], grace_s: float = 0.0
+) -> tuple[R | NoResult, int, float]:
+    """Call ``function`` in a forked process. Return its result, and the exit code and CPU time of that process.
+
+    It is killed early if standard input or one of ``callers`` closes, ``grace_s`` after a SIGTERM if that is given.
+    """
+    reader, writer = Pipe(duplex=False)
+    supervisor = os.getpid()
+
+    def run() -> None:
+        end_with_parent(supervisor)
+        try:
+            writer.send(function())
+        except Exception as error:
+            writer.send(NoResult(f"{name} raised {traceback.format_exception_only(error)[-1].strip()}"))
+            raise
+
+    with reader:
+        with writer:
+            child = _fork(run)
+        has_ended = reader in wait([reader, sys.stdin.fileno(), *callers], timeout_s)
+        result = _receive(reader) if has_ended else NoResult(f"it did not end within {timeout_s:g} s")
+        if not has_ended:
+            if grace_s:
+                os.kill(child, signal.SIGTERM)
+                reader.poll(grace_s)
+            os.kill(child, signal.SIGKILL)
+    _, status, usage = os.wait4(child, 0)
+    code = os.waitstatus_to_exitcode(status)
+    ending = f"was killed by signal {-code} ({signal.strsignal(-code)})" if code < 0 else f"exited with code {code}"
+    return result or NoResult(f"its process {ending}"), code, usage.ru_utime + usage.ru_stime

@@ -1,0 +1,88 @@
+"""Renders the report of a campaign: its verdict, counterexample, failures by property, coverage and faults."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from harness.campaign.seeds import BaseSummary
+from linearizability.report import sections
+from linearizability.report.formatting import count, duration, escaped, plural
+from linearizability.report.html_document import (
+    Column,
+    asset,
+    document,
+    note,
+    section,
+    stylesheet,
+    table,
+)
+
+FAILURES_SHOWN = 10
+"""Per property; verdict.json lists more."""
+
+
+def render(summary: BaseSummary, kind: str, brand: str, time: tuple[str, float], sections_html: str) -> str:
+    """Return the report as one HTML document. ``time`` is a label and seconds; ``sections_html`` follows the banner."""
+    parts = [
+        _banner(summary, time),
+        sections_html,
+        _failures(summary),
+        _coverage(summary),
+        section("faults", "Faults", _counts("kind", summary.faults_by_kind) or note("No fault was injected.")),
+    ]
+    return document(
+        f"{summary.verdict} – {kind} – Telegraft",
+        f"Telegraft, {brand}",
+        "\n".join(filter(None, parts)),
+        footer="Generated from the run’s verdict.json.",
+        style=stylesheet("report.css"),
+        script=asset("copy.js"),
+    )
+
+
+def _banner(summary: BaseSummary, time: tuple[str, float]) -> str:
+    headline = {
+        "valid": f"Valid: {plural(summary.seeds, 'seed')} passed, despite {plural(summary.faults, 'fault')}.",
+        "invalid": f"Violation: {', '.join(summary.failures_by_property)}.",
+        "unknown": "Unknown: the campaign was inconclusive.",
+    }[summary.verdict]
+    facts = [
+        ("seeds", count(summary.seeds)),
+        ("failed", count(summary.failed)),
+        ("faults", count(summary.faults)),
+        ("operations", count(summary.operations)),
+        (time[0], duration(time[1] * 1e9)),
+        ("CPU time", duration(summary.cpu_s * 1e9)),
+        *([("injected bug", summary.bug)] if summary.bug else []),
+    ]
+    repeat = sections.copyable("repeat", "repeat", summary.replay)
+    return sections.banner(summary.verdict, headline, [summary.headline()], facts, repeat)
+
+
+def _failures(summary: BaseSummary) -> str:
+    html = ""
+    for name, total in summary.failures_by_property.items():
+        shown = [failure for failure in summary.failures if failure.property == name][:FAILURES_SHOWN]
+        html += f"<h3>{escaped(name)}: {plural(total, 'seed')}</h3>"
+        html += "".join(f'<p class="reason"><b>Seed {one.seed}:</b> {escaped(one.detail)}</p>' for one in shown)
+        html += f'<p class="note">Replay the first: <code>{escaped(shown[0].replay)}</code></p>'
+    return html and section("failures", "Failures by property", html)
+
+
+def _coverage(summary: BaseSummary) -> str:
+    missing = [event for event, times in summary.coverage.items() if not times]
+    html = ""
+    if summary.coverage:
+        heading = f"{len(summary.coverage) - len(missing)} of {len(summary.coverage)} required events occurred"
+        state = " open" if missing and not summary.failures else ""  # a failure ends a campaign early
+        html = f"<details{state}><summary>{heading}</summary>{_counts('rarest first', summary.coverage)}</details>"
+    if summary.other_events:
+        html += f"<details><summary>Other events</summary>{_counts('event', summary.other_events)}</details>"
+    return html and section("coverage", "Coverage", html)
+
+
+def _counts(heading: str, counts: Mapping[str, int]) -> str:
+    """Return a table of counts in ascending order, or "" if there are none."""
+    ascending = sorted(counts.items(), key=lambda item: (item[1], item[0]))
+    rows = [[name, count(times) if times else "✗ never"] for name, times in ascending]
+    return table([Column(heading, "words"), Column("count", "n nowrap")], rows) if rows else ""

@@ -1,0 +1,141 @@
+"""Adds up the results of a campaign's seeds, and decides the verdict.
+
+Results are added in seed order, so the summary does not depend on how many processes or machines ran them. A failure
+makes a campaign ``invalid``. It is ``valid`` only if every seed has a result.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import Callable, Mapping
+from contextlib import closing
+from typing import Any
+
+import msgspec
+
+from harness.campaign.processes import NoResult, P, R, Results, RunnerError
+from harness.run.run_folder import RunFolder
+from linearizability.report.formatting import plural
+from linearizability.verdict import Verdict
+
+MAX_FAILURES_PER_PROPERTY = 100
+"""Further failures are only counted. The bound is per property, so that a common failure cannot hide a rare one."""
+
+MAX_WITHOUT_RESULT = 20
+"""A campaign gives up after this many seeds without a result."""
+
+
+class FailedSeed(msgspec.Struct, frozen=True):
+    """A seed that violated a property. ``folder`` holds its files, and the command ``replay`` repeats it."""
+
+    seed: int
+    property: str
+    detail: str
+    traceback: str
+    digest: str
+    folder: str
+    replay: str
+
+
+class SeedWithoutResult(msgspec.Struct, frozen=True):
+    seed: int
+    reason: str
+    replay: str
+
+
+class BaseSummary(msgspec.Struct, kw_only=True):
+    """The result of a campaign: the content of verdict.json, which ``--json`` also prints.
+
+    Only simulations have simulated time, events and digests.
+    """
+
+    verdict: Verdict = Verdict.UNKNOWN
+    reason: str = "the campaign did not finish"
+    first_seed: int
+    seeds: int = 0
+    """How many consecutive seeds ran."""
+    bug: str = ""
+    state_machine: str = ""
+    failures: list[FailedSeed] = []
+    failures_by_property: dict[str, int] = msgspec.field(default_factory=Counter)
+    """Counts all failures, including those that ``failures`` omits."""
+    without_result: list[SeedWithoutResult] = []
+    interrupted: bool = False
+    faults: int = 0
+    faults_by_kind: dict[str, int] = msgspec.field(default_factory=Counter)
+    operations: int = 0
+    simulated_s: float = 0.0
+    cpu_s: float = 0.0
+    duration_s: float = 0.0
+    coverage: dict[str, int] = {}
+    """How often each required event occurred."""
+    other_events: dict[str, int] = msgspec.field(default_factory=Counter)
+    """How often each event occurred that is counted but not required."""
+    digest: str = ""
+    """Covers the digests of all seeds, in order."""
+    run_dir: str = ""
+    replay: str = ""
+    """The command that runs the same seeds again."""
+    counterexample: Any = None
+    """The first failure, shrunk unless that was turned off."""
+
+    @property
+    def failed(self) -> int:
+        return sum(self.failures_by_property.values())
+
+    def headline(self) -> str:
+        return self.reason
+
+    def count_work(self, faults: Mapping[str, int], operations: int, cpu_s: float) -> None:
+        self.faults += sum(faults.values())
+        self.operations += operations
+        self.cpu_s += cpu_s
+        for kind, count in faults.items():
+            self.faults_by_kind[kind] += count
+
+    def count_failure(self, name: str) -> bool:
+        """Count a violation of the property ``name``. Return whether ``failures`` has room for it."""
+        self.failures_by_property[name] += 1
+        return self.failures_by_property[name] <= MAX_FAILURES_PER_PROPERTY
+
+
+def run_seeds(
+    summary: BaseSummary,
+    results: Results[P, R],
+    add: Callable[[P, R | NoResult], bool | None],
+    folder: RunFolder,
+    *,
+    keep_going: bool,
+) -> None:
+    """Pass each result to ``add``, which returns True to end the campaign early, as Ctrl-C does. Set the verdict."""
+    folder.write_json(folder.verdict, summary)  # stays if this process is killed
+    started, problem = time.monotonic(), ""
+    try:
+        with closing(results):
+            for plan, result in results:
+                summary.seeds += 1
+                is_enough = add(plan, result) or len(summary.without_result) >= MAX_WITHOUT_RESULT
+                if is_enough or (summary.failures and not keep_going):
+                    break
+    except KeyboardInterrupt:
+        summary.interrupted, problem = True, f"the campaign was interrupted after {plural(summary.seeds, 'seed')}"
+    except RunnerError as error:
+        problem = str(error)
+    summary.duration_s = time.monotonic() - started
+    summary.verdict, summary.reason = _decide(summary, problem)
+
+
+def _decide(summary: BaseSummary, problem: str) -> tuple[Verdict, str]:
+    """Return the verdict and its reason. ``problem`` says why the campaign ended early, if it did."""
+    seeds = plural(summary.seeds, "seed")
+    if summary.failures:
+        first, failed = summary.failures[0], summary.failed
+        others = f" ({failed:,} of {seeds} failed)" if failed > 1 else ""
+        return Verdict.INVALID, f"seed {first.seed} failed ({first.property}): {first.detail}{others}"
+    if problem:
+        return Verdict.UNKNOWN, problem
+    if lost := summary.without_result:
+        others = f", nor {plural(len(lost) - 1, 'other seed')}" if len(lost) > 1 else ""
+        return Verdict.UNKNOWN, f"no result for seed {lost[0].seed}{others}: {lost[0].reason}. Try: {lost[0].replay}"
+    return Verdict.VALID, f"{seeds} passed"
