@@ -15,13 +15,12 @@ from collections.abc import Mapping
 from contextlib import redirect_stdout, suppress
 from importlib.util import find_spec
 from pathlib import Path
-from pkgutil import resolve_name
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Literal
 
 import msgspec
 import typer
 
-from harness.faults.registry import FAMILIES
+from harness.faults.family import TARGETS
 from harness.run.params import (
     ALL_FAULTS,
     DEFAULT_FAULTS,
@@ -34,6 +33,14 @@ from harness.run.params import (
     CustomParams,
     RunParams,
 )
+from harness.run_options import (
+    parse_fault_duration,
+    parse_faults,
+    run_class,
+    split_names,
+    validated_params,
+    with_schedule_file,
+)
 from impl.cli.options import JsonOption, PlainGroup
 from impl.runtime.output import EXIT_INTERRUPTED, EXIT_USAGE
 from linearizability.ci_report import JUNIT_HELP, MARKDOWN_HELP, CheckResult, write_ci_reports
@@ -42,7 +49,6 @@ from model_checks.mutants.demo_bug_names import DEMONSTRATED, FALSE_FAILURE, IN_
 
 if TYPE_CHECKING:
     from harness.faults.schedule import Schedule
-    from harness.run.runner import Run
 
 SEEDS = 1_000_000
 """Upper bound of randomly chosen seeds, which keeps them easy to type."""
@@ -212,10 +218,20 @@ def run_command(
         typer.Option(
             "--faults",
             help=f"Comma-separated fault families, or none. `all` is {', '.join(DEFAULT_FAULTS)}; with --system, "
-            f"without disk faults. Optional: {', '.join(OPTIONAL_FAULTS)}. If a named family does not fire, the "
-            "verdict is unknown.",
+            f"without disk faults. Optional: {', '.join(OPTIONAL_FAULTS)}, and the adapter's own. If a named family "
+            "does not fire, the verdict is unknown.",
         ),
     ] = ALL_FAULTS,
+    targets: Annotated[str, typer.Option("--targets", help=f"Whom faults hit; any of {','.join(TARGETS)}.")] = "",
+    fault_duration: Annotated[
+        str, typer.Option("--fault-duration", metavar="A..B", help="The shortest and longest fault, in seconds.")
+    ] = "",
+    fault_ports: Annotated[
+        str, typer.Option("--fault-ports", metavar="NAME,...", help="The adapter's ports that link faults affect.")
+    ] = "",
+    schedule: Annotated[
+        Path | None, typer.Option("--schedule", metavar="FILE", help="Inject exactly the faults in this JSON file.")
+    ] = None,
     state_machine: StateMachine = None,
     model: Annotated[
         str, typer.Option("--model", help="With --state-machine or --system: the model to generate and check.")
@@ -230,6 +246,10 @@ def run_command(
         bool,
         typer.Option("--lose-unsynced", help="A killed node also loses its unsynced writes."),
     ] = False,
+    unsynced_loss: Annotated[
+        Literal["all", "random"] | None,
+        typer.Option("--unsynced-loss", help="Which unsynced writes are lost; implies --lose-unsynced."),
+    ] = None,
     list_systems: Annotated[
         bool, typer.Option("--list-systems", help="List the available systems and their missing dependencies.")
     ] = False,
@@ -259,35 +279,33 @@ def run_command(
     if secured and find_spec("cryptography") is None:
         message = "generating certificates requires an optional package: pip install cryptography"
         raise typer.BadParameter(message, param_hint="--secured")
-    if not system and option:
-        raise typer.BadParameter("--option requires --system", param_hint="--option")
-    wanted = parse_faults(faults)
-    if lose_unsynced and wanted and "kill" not in wanted:
-        raise typer.BadParameter(
-            f"--lose-unsynced requires the kill fault, but --faults has only {', '.join(wanted)}",
-            param_hint="--lose-unsynced",
-        )
-    try:
-        params = RunParams(
-            name=name,
-            seed=choose_seed(seed),
-            bug=validate_bug(bug),
-            duration_s=duration,
-            nodes=nodes,
-            clients=clients,
-            chats=chats,
-            rate_per_client=rate,
-            faults=wanted,
-            named_faults=tuple(name for name in wanted if name in map(str.strip, faults.split(","))),
-            lose_unsynced=lose_unsynced,
-            trace=trace,
-            sessions=sessions or secured or bug in IN_SESSIONS,
-            secured=secured,
-        )
-    except ValueError:
-        raise typer.BadParameter(
-            f"invalid name {name!r}; use letters, digits, dots, dashes and underscores", param_hint="--name"
-        ) from None
+    if not system and (option or fault_ports):
+        flag = "--option" if option else "--fault-ports"
+        raise typer.BadParameter(f"{flag} requires --system", param_hint=flag)
+    if schedule and (faults != ALL_FAULTS or targets or fault_duration):
+        message = "the file determines the faults; remove --faults, --targets and --fault-duration"
+        raise typer.BadParameter(message, param_hint="--schedule")
+    wanted, _ = parse_faults(split_names(faults), has_adapter=False)
+    params = validated_params(
+        name=name,
+        seed=choose_seed(seed),
+        bug=validate_bug(bug),
+        duration_s=duration,
+        nodes=nodes,
+        clients=clients,
+        chats=chats,
+        rate_per_client=rate,
+        faults=wanted,
+        named_faults=tuple(name for name in wanted if name in split_names(faults)),
+        targets=split_names(targets),
+        fault_duration_s=parse_fault_duration(fault_duration),
+        fault_ports=split_names(fault_ports),
+        lose_unsynced=lose_unsynced or unsynced_loss is not None,
+        unsynced_loss=unsynced_loss or "all",
+        trace=trace,
+        sessions=sessions or secured or bug in IN_SESSIONS,
+        secured=secured,
+    )
     if state_machine is not None:
         params = CustomParams(**params.model_dump(), state_machine=str(state_machine.resolve()), model="kv")
     if system:
@@ -303,6 +321,7 @@ def run_command(
             params = params_for(params, system, model, option or [], chose_faults=chose_faults)
         except SystemUnusable as error:
             raise typer.BadParameter(str(error), param_hint=error.option) from None
+    params = with_schedule_file(params, schedule)
     raise typer.Exit(execute_run(params, out, json=json, report=not no_report, junit=junit, markdown=markdown))
 
 
@@ -458,15 +477,6 @@ def day_command(
     raise typer.Exit(execute_run(params, out, json=json, report=not no_report))
 
 
-def run_class(params: RunParams) -> type[Run[Any]]:
-    """Return the ``Run`` subclass for these parameters: the tested system's own if it has one, else ``SystemRun``."""
-    from harness.systems import registry
-
-    runs = registry.load(params.system_name).capabilities.runs
-    run: type[Run[Any]] = resolve_name(runs.get(params.kind, "harness.systems.system_run:SystemRun"))
-    return run
-
-
 def execute_run(
     params: RunParams,
     out: Path,
@@ -536,14 +546,3 @@ def validate_bug(bug: str, known: Mapping[str, str] = DEMONSTRATED) -> str:
         listed = "".join(f"\n  {name}: {what}" for name, what in known.items())
         raise typer.BadParameter(f"unknown bug {bug!r}; {hint}expected one of:{listed}", param_hint="--bug")
     return bug
-
-
-def parse_faults(text: str) -> tuple[str, ...]:
-    """Parse a comma-separated list of fault families. Raise ``BadParameter`` for an unknown one."""
-    names = [name.strip() for name in text.split(",") if name.strip() not in {"", "none"}]
-    if ALL_FAULTS in names:
-        names = [*DEFAULT_FAULTS, *(name for name in names if name != ALL_FAULTS)]
-    if unknown := [name for name in names if name not in FAMILIES]:
-        message = f"unknown fault family {unknown[0]!r}; expected one of {', '.join(FAMILIES)}, all, none"
-        raise typer.BadParameter(message, param_hint="--faults")
-    return tuple(name for name in FAMILIES if name in names)

@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
+from typing import Any
 
 import msgspec
 import typer
@@ -60,7 +61,7 @@ def usable_cores() -> int:
 
 
 def choose_runner(
-    local: Callable[..., Results[P, R]], jobs: int, scheduler: str | None, program: str, **options: int
+    local: Callable[..., Results[P, R]], jobs: int, scheduler: str | None, program: str, **options: Any
 ) -> Runner[P, R]:
     """Return the function that runs plans with ``local``, here or on a Dask cluster. Raises ``BadParameter``."""
     if scheduler is None:

@@ -79,11 +79,12 @@ def create(out: Path, params: RunParams, schedule: Schedule, now: datetime | Non
     (path / "nodes").mkdir()
     replay = replay_command(folder, params, schedule)
     partition = f" --partition {shlex.quote(params.partition_by)}" if params.partition_by else ""
+    options = "".join(f" --{name} {shlex.quote(value)}" for name, value in params.check_options.items())
     (path / "replay.txt").write_text(
         f"{replay}\n\n"
         f"This command repeats the run with the same fault schedule and client choices; process\n"
         f"timing differs. To check the recorded history again: telegraft check {shlex.quote(str(folder.history))} "
-        f"--model {shlex.quote(params.model_name)}{partition}\n"
+        f"--model {shlex.quote(params.model_name)}{partition}{options}\n"
     )
     environment = {
         "telegraft": metadata.version("telegraft"),
@@ -113,7 +114,7 @@ def mark_latest(folder: RunFolder, *, everywhere: bool = True) -> None:
 
 def replay_command(folder: RunFolder, params: RunParams, schedule: Schedule) -> str:
     """Return the command that repeats the run, naming its seed if that reproduces ``schedule``, else its folder."""
-    if schedule == draw_schedule(params):
+    if params.schedule is None and schedule == draw_schedule(params):
         return params.replay_command(folder.root)
     return shlex.join(["telegraft", "harness", "replay", str(folder.path), "--out", str(folder.root)])
 

@@ -149,3 +149,41 @@ def test_a_replay_runs_the_recorded_schedule(tmp_path: Path, monkeypatch: pytest
     recorded = create(tmp_path / "old", params, Schedule(7, 12.0, draw_schedule(params).faults[:1]))
     runner.invoke(app, ["harness", "replay", str(recorded.path), "--out", str(tmp_path)])
     assert (tmp_path / "latest" / "schedule.json").read_bytes() == recorded.schedule.read_bytes()
+
+
+def test_the_options_that_shape_faults_reach_the_run_and_its_replay_command(tmp_path, monkeypatch):
+    seen = []
+    monkeypatch.setattr(cli, "execute_run", lambda params, *_, **__: seen.append(params) or 0)
+    options = "--targets leader,all --fault-duration 0.5..4 --unsynced-loss random"
+    assert runner.invoke(app, ["harness", "run", *options.split()]).exit_code == 0
+    assert runner.invoke(app, seen[0].replay_command(tmp_path).split()[1:]).exit_code == 0
+    first, second = seen
+    assert (first.targets, first.fault_duration_s) == (("leader", "all"), (0.5, 4))
+    assert (first.lose_unsynced, first.unsynced_loss) == (True, "random")
+    assert second == first
+
+    (tmp_path / "faults.json").write_text('[{"family": "pause"}]')
+    assert runner.invoke(app, ["harness", "run", "--schedule", str(tmp_path / "faults.json")]).exit_code == 0
+    assert [fault.family for fault in draw_schedule(seen[2]).faults] == ["pause"]
+    folder = create(tmp_path, seen[2], draw_schedule(seen[2]))
+    assert (folder.path / "replay.txt").read_text().startswith(f"telegraft harness replay {folder.path} ")
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("--targets boss", "invalid target 'boss'; expected any of leader"),
+        ("--fault-duration 1-2", "such as 0.5..4"),
+        ("--fault-duration 1..", "such as 0.5..4"),
+        ("--fault-duration 4..2", "invalid fault duration"),
+        ("--fault-duration nan", "invalid fault duration"),
+        ("--fault-ports peer", "--fault-ports requires --system"),
+        ("--unsynced-loss some", "random"),
+        ("--unsynced-loss all --faults pause", "requires the kill fault"),
+        ("--schedule missing.json", "missing.json cannot be read"),
+        ("--schedule missing.json --faults kill", "remove --faults"),
+    ],
+)
+def test_a_mistake_in_the_options_of_a_run_is_named(line, message):
+    result = runner.invoke(app, ["harness", "run", *line.split()])
+    assert (result.exit_code, message in result.output) == (2, True), result.output

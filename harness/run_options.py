@@ -1,0 +1,77 @@
+"""Turns the options of ``telegraft harness run`` into a run's parameters. Every function raises ``BadParameter``."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from pkgutil import resolve_name
+from typing import TYPE_CHECKING, Any
+
+import pydantic
+import typer
+
+from harness.faults.registry import FAMILIES
+from harness.faults.schedule_file import InvalidSchedule, read_schedule
+from harness.run.params import ALL_FAULTS, DEFAULT_FAULTS, RunParams
+
+if TYPE_CHECKING:
+    from harness.run.runner import Run
+
+KILLING_FAULTS = frozenset({"kill", "rolling-restart", "corrupt-file"})
+
+
+def split_names(text: str) -> tuple[str, ...]:
+    return tuple(filter(None, map(str.strip, text.split(","))))
+
+
+def parse_faults(names: Sequence[str], *, has_adapter: bool) -> tuple[tuple[str, ...], list[str]]:
+    """Return the built-in families among ``names``, and the names that are left for the adapter, including ``all``."""
+    others = [name for name in names if name not in (*FAMILIES, "none")]
+    if not has_adapter and (unknown := [name for name in others if name != ALL_FAULTS]):
+        message = f"unknown fault family {unknown[0]!r}; expected one of {', '.join(FAMILIES)}, all, none"
+        raise typer.BadParameter(message, param_hint="--faults")
+    return tuple(name for name in FAMILIES if name in names or (ALL_FAULTS in names and name in DEFAULT_FAULTS)), others
+
+
+def parse_fault_duration(text: str) -> tuple[float, float] | None:
+    shortest, dots, longest = text.partition("..")
+    try:
+        return (float(shortest), float(longest if dots else shortest)) if text else None
+    except ValueError:
+        message = f"expected seconds, or a range such as 0.5..4, not {text!r}"
+        raise typer.BadParameter(message, param_hint="--fault-duration") from None
+
+
+def validated_params(**fields: Any) -> RunParams:
+    try:
+        return RunParams(**fields)
+    except pydantic.ValidationError as invalid:
+        error = invalid.errors()[0]
+        if error["loc"] == ("name",):
+            message = f"invalid name {fields['name']!r}; use letters, digits, dots, dashes and underscores"
+            raise typer.BadParameter(message, param_hint="--name") from None
+        raise typer.BadParameter(
+            ": ".join([*map(str, error["loc"]), error["msg"].removeprefix("Value error, ")])
+        ) from None
+
+
+def with_schedule_file(params: RunParams, schedule: Path | None) -> RunParams:
+    """Apply ``--schedule``, if given, and check that the faults suit the other options."""
+    try:
+        params = params.with_schedule(read_schedule(schedule, params)) if schedule else params
+    except InvalidSchedule as error:
+        raise typer.BadParameter(str(error), param_hint="--schedule") from None
+    if params.lose_unsynced and params.faults and KILLING_FAULTS.isdisjoint(params.faults):
+        source = "--schedule" if schedule else "--faults"
+        message = f"--lose-unsynced requires the kill fault, but {source} has only {', '.join(params.faults)}"
+        raise typer.BadParameter(message, param_hint="--lose-unsynced")
+    return params
+
+
+def run_class(params: RunParams) -> type[Run[Any]]:
+    """Return the ``Run`` subclass for these parameters: the tested system's own if it has one, else ``SystemRun``."""
+    from harness.systems import registry
+
+    runs = registry.load(params.system_name).capabilities.runs
+    run: type[Run[Any]] = resolve_name(runs.get(params.kind, "harness.systems.system_run:SystemRun"))
+    return run
