@@ -26,6 +26,7 @@ from pathlib import Path
 from typing import IO, Any, Final, NamedTuple, cast
 
 from linearizability.history import UNKNOWN, History, HistoryError, Operation, Outcome, Process, Record, by_call
+from linearizability.limits import gc_paused
 from linearizability.values import Keyword, equal
 
 NEMESIS, CLUSTER = "nemesis", "cluster"
@@ -115,7 +116,9 @@ class RecordReader(ABC):
         if self.is_over:
             advice = "The mark must be last: two recordings were joined, or the recorder wrote it too early"
             raise self.error(line, "a record comes after the end-of-run mark", advice)
-        process, kind, f = self._parse_required(line, found)
+        process, kind, f = found.get("process"), found.get("type"), found.get("f")
+        if type(process) is not int or type(f) is not str or not f or kind not in TYPES:
+            process, kind, f = self._parse_required(line, found)
         is_client = type(process) is int
         index = self._parse_number(line, found, "index", is_client)
         time = self._parse_number(line, found, "time", is_client)
@@ -260,6 +263,7 @@ def read_with(new_reader: Callable[[str], RecordReader], path: str | Path) -> Hi
         return read_stream(new_reader, file, str(path))
 
 
+@gc_paused()
 def read_stream(new_reader: Callable[[str], RecordReader], file: IO[bytes], source: str) -> History:
     """Read the rest of an open file as a history. Raise ``HistoryError`` if it is malformed, or ``OSError``."""
     reader = new_reader(source)

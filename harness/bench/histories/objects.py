@@ -28,6 +28,9 @@ RECENT = 50
 VALUES = 20
 """Distinct values that are written repeatedly."""
 
+ACTIVE_LISTS, MAX_LIST_LENGTH = 10, 64
+"""The lists that transactions use at a time, and the appends after which one is retired."""
+
 KEYS = ("a", "b", "c", "d", "e")
 
 QUEUE_CAPACITY = 3
@@ -267,6 +270,37 @@ class MultiRegister(Subject):
             if f == "w":
                 self.values[key] = value
             results.append([f, key, self.values.get(key)])
+        return results
+
+
+class ListAppend(Subject):
+    """Lists that are read and appended to in transactions of four steps. A full list is replaced by a new key."""
+
+    def __init__(self) -> None:
+        self.lists: defaultdict[int, list[int]] = defaultdict(list)
+        self.keys = list(range(ACTIVE_LISTS))
+        self.appends: defaultdict[int, int] = defaultdict(int)
+        self.elements = 0
+
+    def next_request(self, client: int, rng: Random) -> Request:
+        return "txn", [self._next_step(rng) for _ in range(4)]
+
+    def _next_step(self, rng: Random) -> list[Any]:
+        key = self.keys[slot := rng.randrange(ACTIVE_LISTS)]
+        if rng.random() < 0.5:
+            return ["r", key, None]
+        self.elements += 1
+        self.appends[key] += 1
+        if self.appends[key] == MAX_LIST_LENGTH:
+            self.keys[slot] = max(self.keys) + 1
+        return ["append", key, self.elements]
+
+    def apply(self, client: int, request: Request) -> Any:
+        results: list[list[Any]] = []
+        for f, key, element in request[1]:
+            if f == "append":
+                self.lists[key].append(element)
+            results.append([f, key, element if f == "append" else list(self.lists[key])])
         return results
 
 
