@@ -17,7 +17,7 @@ from math import inf
 from time import monotonic
 from typing import Any, Protocol, TypeAlias, runtime_checkable
 
-from linearizability.history import OK, UNKNOWN, Operation, validated
+from linearizability.history import OK, UNKNOWN, Operation, by_call, validated
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
 from linearizability.models.keyed import Keyed
@@ -50,6 +50,8 @@ def count_by_class(
 
     At the deadline or the memory limit, return the counts so far.
     """
+    if result.anomalies:
+        return dict(result.anomalies)
     counts: Counter[str] = Counter()
     first, core = result.anomaly, {op.index for op in result.core}
     with suppress(Exhausted):
@@ -127,24 +129,45 @@ def _register(initial: str | None, operations: Sequence[Operation]) -> Violation
 
 
 def _set(operations: Sequence[Operation]) -> Violations:
-    """Find acknowledged adds missing from the last read, and other reads that miss an earlier acknowledged add."""
+    """Find adds that are missing for good, and reads and lookups that miss an element that is found again later."""
     reads = [op for op in operations if op.input[0] == "read" and _is_answered(op)]
-    if not reads or any(op.input[0] == "remove" for op in operations):
-        return
-    last = max(reads, key=lambda op: op.call)
-    kept = set(last.output)
-    added_at: dict[Hashable, float] = {}
+    lookups = [op for op in operations if op.input[0] not in ("add", "remove", "read") and _is_answered(op)]
+    last_lookup = {op.input[1]: op for op in lookups}
+    kept: dict[Hashable, float] = {}
+    lost: dict[Hashable, float] = {}
+    for element, (since, add) in _present_since(operations).items():
+        last = max(filter(None, (last_lookup.get(element), *reads[-1:])), key=by_call, default=None)
+        if last is None or last.call <= since or (element in last.output if last.input[0] == "read" else last.output):
+            kept[element] = since
+        else:
+            lost[element] = since
+            yield "lost-write", add
+    for anomaly, present in (("stale-read", kept), (SAME_LOSS, lost)):
+        instants = sorted(present.values())
+        for op in reads:
+            if sum(present[each] < op.call for each in present.keys() & op.output) < bisect_left(instants, op.call):
+                yield anomaly, op
+        yield from ((anomaly, op) for op in lookups if not op.output and present.get(op.input[1], inf) < op.call)
+
+
+def _present_since(operations: Sequence[Operation]) -> dict[Hashable, tuple[float, Operation]]:
+    """Map each element that was certainly added and stays in the set to the instant from which it does, and its add."""
+    removed_until: dict[Hashable, float] = {}
     for op in operations:
+        if op.input[0] == "remove":
+            removed_until[op.input[1]] = max(removed_until.get(op.input[1], -inf), _acknowledged_at(op))
+    adds = {op.input[1]: op for op in operations if op.input[0] == "add"}
+    present: dict[Hashable, tuple[float, Operation]] = {}
+    for op in sorted((op for op in operations if op.outcome is OK), key=_acknowledged_at):
         f, element = op.input
-        if f == "add" and _acknowledged_at(op) < last.call:
-            if element in kept:
-                added_at.setdefault(element, _acknowledged_at(op))
-            else:
-                yield "lost-write", op
-    returns = sorted(added_at.values())
-    for op in reads:
-        if sum(added_at.get(element, inf) < op.call for element in op.output) < bisect_left(returns, op.call):
-            yield "stale-read", op
+        if f == "read":
+            shown = op.output.difference(present) if _is_answered(op) else ()
+        else:
+            shown = (element,) if f == "add" or (f != "remove" and op.output is True) else ()
+        for each in shown:
+            if each in adds and op.call > removed_until.get(each, -inf):
+                present.setdefault(each, (_acknowledged_at(op), op if f == "add" else adds[each]))
+    return present
 
 
 def _queue(operations: Sequence[Operation]) -> Violations:

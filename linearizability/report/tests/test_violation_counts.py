@@ -39,6 +39,11 @@ def in_sequence(calls: list[Call]) -> list[Operation]:
         ("cas-register", [*OVERWRITTEN, ("cas", (1, 3), True)], {"lost-update": 1}),
         ("kv", [("put", ("k", "a"), None), ("get", "k", ""), ("get", "other", "")], {"stale-read": 1}),
         ("set", [*ADDED, ("read", None, [0, 1])], {"lost-write": 2}),
+        ("set", [*ADDED, ("contains", 1, False), ("contains", 1, False), ("contains", 2, False)], {"lost-write": 2}),
+        ("set", [*ADDED, ("contains", 1, False), ("contains", 1, True)], {"stale-read": 1}),
+        ("set", [*ADDED, ("remove", 0, None), ("read", None, [1, 2])], {"lost-write": 1}),
+        ("set", [("remove", 0, None), *ADDED, ("read", None, [1, 2, 3])], {"lost-write": 1}),
+        ("eventual-set", [*ADDED, ("read", None, []), ("read", None, [0, 1])], {"lost-write": 2}),
         ("set", [*ADDED, ("read", None, [0, 1]), ("read", None, [0, 1, 2, 3])], {"stale-read": 1}),
         (
             "unordered-queue",
@@ -65,6 +70,11 @@ def test_a_read_is_stale_once_another_read_has_seen_a_newer_value() -> None:
     assert count_by_class(find("register"), operations, check(find("register"), operations)) == {"stale-read": 1}
 
 
+def test_an_unacknowledged_add_that_was_read_and_then_disappeared_is_a_lost_write() -> None:
+    operations = [lost(9, 1, 0, "add", 1), *in_sequence([("read", None, [1]), ("read", None, [])])]
+    assert count_by_class(find("set"), operations, check(find("set"), operations)) == {"lost-write": 1}
+
+
 def test_violations_are_named_and_counted_if_replies_have_a_meaning() -> None:
     model = WithReplies(find("register"), "old-value")
     operations = in_sequence([("write", 1, None), ("write", 2, 1), ("read", None, 1), ("read", None, 1)])
@@ -75,7 +85,12 @@ def drawn(name: str, rng: random.Random) -> Call:
     value, other = rng.randrange(3), rng.randrange(3)
     choices: dict[str, list[Call]] = {
         "cas-register": [("write", value, None), ("read", None, value or None), ("cas", (value, other), other > 0)],
-        "set": [("add", value, None), ("read", None, rng.sample(range(3), other))],
+        "set": [
+            *[("add", value, None)] * 3,
+            *[("read", None, rng.sample(range(3), other))] * 2,
+            ("contains", value, other > 1),
+            (rng.choice(("add", "remove")), value, other > 0),
+        ],
         "queue": [("enqueue", value, None), ("dequeue", None, value or None)],
     }
     return rng.choice(choices[name])
