@@ -13,7 +13,7 @@ from typing import Any
 
 from linearizability.history import FAIL, OK, UNKNOWN, HistoryError, Operation
 from linearizability.model import INITIAL, Model
-from linearizability.models import BUILT_IN, kv
+from linearizability.models import BUILT_IN, OTHER_GUARANTEES, kv
 from linearizability.models.keyed import Keyed
 from linearizability.models.operation_parsing import SUCCESS_WORDS, is_word, key_and_value, reject_misread_keys
 from linearizability.models.queue import Collection
@@ -29,7 +29,7 @@ KEYED_MODELS = (*KEY_VALUE_MODELS, "logs", "joined-logs")
 ELEMENT_OPERATIONS = {"set": ("add", ("contains", "remove")), "log": ("append", ("contains",))}
 """By model: the operation that adds an element, and those that look one up."""
 
-WITHOUT_ARGUMENT = ("read", "dequeue", "pop", "peek", "acquire", "generate", "size")
+WITHOUT_ARGUMENT = ("read", "final-read", "dequeue", "pop", "peek", "acquire", "generate", "size")
 
 
 def add_warnings(model: Model[Any], operations: Sequence[Operation], result: Result) -> Result:
@@ -66,7 +66,7 @@ def _warnings(model: Model[Any], operations: Sequence[Operation], verdict: Verdi
 
 def missing_partition(model: Model[Any], operations: Sequence[Operation]) -> HistoryError | None:
     """Return an error if every request seems to have a key but the model is a single object; else None."""
-    if model.name not in BUILT_IN or model.name in KEYED_MODELS or isinstance(model, Keyed):
+    if model.name not in BUILT_IN | OTHER_GUARANTEES or model.name in KEYED_MODELS or isinstance(model, Keyed):
         return None
     fields, evidence = set(), None
     for op in operations:

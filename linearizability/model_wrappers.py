@@ -22,7 +22,7 @@ from linearizability.subclass_overrides import (
     online_of,
 )
 from linearizability.values import ByContent
-from linearizability.verdict import Verdict
+from linearizability.verdict import Decision, Verdict
 
 
 @built_in_wrapper
@@ -32,6 +32,7 @@ class ModelWrapper(Model[Any]):
     def __init__(self, model: Model[Any]) -> None:
         self.model = model
         self.name = name_of(model)
+        self.guarantee = model.guarantee
         self._no_lookahead = not is_valid_for_step(model, type(model).leads_to)
 
     def init(self) -> Any:
@@ -39,6 +40,9 @@ class ModelWrapper(Model[Any]):
 
     def step(self, state: Any, input: Any, output: Any) -> Iterable[Any]:
         return self.model.step(state, input, output)
+
+    def decide(self, operations: Sequence[Operation], tick: Callable[[], None]) -> Decision:
+        return self.model.decide(operations, tick)
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
         return self.model.partition(operations)

@@ -15,6 +15,8 @@ from linearizability.model import Model, ModelError
 from linearizability.models.bank import Bank
 from linearizability.models.bounded_queue import BoundedQueue
 from linearizability.models.counter import Counter
+from linearizability.models.eventual_counter import CounterBounds, EventualCounter
+from linearizability.models.eventual_set import EventualSet
 from linearizability.models.group_log import GroupLog
 from linearizability.models.joined_logs import JoinedLogs
 from linearizability.models.kv import KeyValue, Map, WholeKeyValue
@@ -57,7 +59,11 @@ BUILT_IN: dict[str, Callable[[], Model[Any]]] = {
 }
 """The built-in models that are checked for linearizability."""
 
-OTHER_GUARANTEES: dict[str, Callable[[], Model[Any]]] = {}
+OTHER_GUARANTEES: dict[str, Callable[[], Model[Any]]] = {
+    "eventual-set": EventualSet,
+    "eventual-counter": EventualCounter,
+    "counter-bounds": CounterBounds,
+}
 """The built-in models that have a ``Model.guarantee``."""
 
 

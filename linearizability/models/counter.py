@@ -36,7 +36,7 @@ class Counter(Model[int]):
         return [(("add", initial), UNKNOWN)]
 
     def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
-        return {WHOLE: [_normalize(op) for op in operations]}
+        return {WHOLE: [normalize(op) for op in operations]}
 
     projections = project_by_partition
 
@@ -82,7 +82,7 @@ def _effect(op: Operation) -> Effect:
     return Effect(found={} if op.output is UNKNOWN else {SUM: (op.output, op.output)})
 
 
-def _normalize(op: Operation) -> Operation:
+def normalize(op: Operation) -> Operation:
     """Convert amounts and outputs to integers. Raise ``HistoryError`` if they are invalid."""
     f, value = parse_request(op.input, OPERATIONS, op.index)
     output = as_integer(op.output)

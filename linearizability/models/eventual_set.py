@@ -1,0 +1,136 @@
+"""Checks an eventually consistent grow-only set, like Jepsen's ``set-full``.
+
+Inputs are ``("add", element)``, and ``("read", anything)`` or ``("final-read", anything)``, which return all elements
+(see ``final_reads``). An element is *known* once an add of it is acknowledged or a read has returned it. It is
+
+* **lost** if a final read that was called after that lacks it;
+* otherwise **stable** if a read returned it, and also **stale** if another read, called after it was known, lacked it;
+* otherwise **never read**, such as after an add of unknown outcome that had no effect.
+
+A read must not return an element twice, nor an **unexpected** one: one without an add that was called in time and did
+not fail. Stale elements are allowed.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from linearizability.history import FAIL, OK, Operation, by_call
+from linearizability.model import WHOLE
+from linearizability.models.final_reads import (
+    EVENTUAL_CONSISTENCY,
+    NO_FINAL_READ,
+    AddsAndReads,
+    adds_and_reads,
+    as_plain_read,
+    returned_at,
+)
+from linearizability.models.set import Repeated, Set, normalize
+from linearizability.values import literal, shorten, sorted_for_display
+from linearizability.verdict import Decision, Verdict
+
+LOST, UNEXPECTED, DUPLICATE = "lost-write", "phantom", "duplicate-element"
+
+
+class _Violation(NamedTuple):
+    """A ``read`` that is wrong about ``element``. ``evidence`` is the other operation that shows it, if any."""
+
+    anomaly: str
+    element: Hashable
+    read: Operation
+    evidence: Operation | None = None
+
+
+class EventualSet(Set):
+    name = "eventual-set"
+    guarantee = EVENTUAL_CONSISTENCY
+
+    def partition(self, operations: Sequence[Operation]) -> Mapping[Hashable, Sequence[Operation]]:
+        return {WHOLE: [_normalize(as_plain_read(op)) for op in operations]}
+
+    def decide(self, operations: Sequence[Operation], tick: Callable[[], None]) -> Decision:
+        history = adds_and_reads(operations, _normalize, tick)
+        found = list(_impossible_elements(history, tick))
+        missed: set[Hashable] = set()
+        lost: dict[Hashable, _Violation] = {}
+        for read, absent, known in _absences(history, tick):
+            missed |= absent
+            if read.index in history.final:
+                lost |= {each: _Violation(LOST, each, read, known[each]) for each in absent - lost.keys()}
+        found += lost.values()
+
+        added = {op.input[1] for op in history.adds if op.outcome is not FAIL}
+        stable = added.intersection(set().union(*(op.output for op in history.reads))) - lost.keys()
+        stale = len(stable & missed)
+        summary = (
+            f"Elements: {len(stable):,} stable ({stale:,} of them stale at times), {len(lost):,} lost, "
+            f"{len(added - stable - lost.keys()):,} never read"
+        )
+        allowed = ("stale-read",) if stale else ()
+        if not found and not history.is_complete:
+            return Decision(Verdict.UNKNOWN, f"{NO_FINAL_READ}. {summary}")
+        if not found:
+            reason = f"{self.guarantee} holds: the final reads have every acknowledged element. {summary}"
+            return Decision(Verdict.VALID, reason, allowed_anomalies=allowed)
+        first = min(found, key=lambda each: (by_call(each.read), by_call(each.evidence or each.read), repr(each[:2])))
+        counts = {first.anomaly: 0} | dict(sorted(Counter(each.anomaly for each in found).items()))
+        core = tuple(sorted(filter(None, (first.evidence, first.read)), key=by_call))
+        reason = f"{self.guarantee} is violated: {_sentence(first)}. {summary}"
+        if len(lost) > 1:
+            reason += f". Lost: {shorten(literal(sorted_for_display(lost)))}"
+        return Decision(Verdict.INVALID, reason, core, first.anomaly, first.read, counts, allowed_anomalies=allowed)
+
+
+def _normalize(op: Operation) -> Operation:
+    """Normalize an add or a read. An add that returned false found its element present, so it acknowledges it too."""
+    return normalize(replace(op, output=None) if op.output is False and op.input[0] == "add" else op)
+
+
+def _impossible_elements(history: AddsAndReads, tick: Callable[[], None]) -> Iterator[_Violation]:
+    """Yield each unexpected or duplicate element once, with the first read that returned it."""
+    first_add: dict[Hashable, Operation] = {}
+    for op in sorted(history.adds, key=lambda op: op.outcome is FAIL):
+        first_add.setdefault(op.input[1], op)
+    seen: set[Hashable] = set()
+    for read in sorted(history.reads, key=returned_at):
+        tick()
+        for element in read.output - seen:
+            seen.add(element)
+            add = first_add.get(element)
+            if isinstance(element, Repeated):
+                yield _Violation(DUPLICATE, element.element, read)
+            elif add is None or add.outcome is FAIL or read.precedes(add):
+                yield _Violation(UNEXPECTED, element, read, add)
+
+
+def _absences(
+    history: AddsAndReads, tick: Callable[[], None]
+) -> Iterator[tuple[Operation, set[Hashable], Mapping[Hashable, Operation]]]:
+    """Yield each read, the known elements that it lacks, and the operation by which each element became known."""
+    added = {op.input[1] for op in history.adds if op.outcome is not FAIL}
+    returns = sorted([op for op in history.adds if op.outcome is OK] + history.reads, key=returned_at)
+    known: dict[Hashable, Operation] = {}
+    position = 0
+    for read in history.reads:
+        while (op := returns[position]).precedes(read):  # ends at the read's own return, if not before
+            elements = {op.input[1]} if op.input[0] == "add" else op.output.difference(known) & added
+            known |= {element: op for element in elements if element not in known}
+            position += 1
+        tick()
+        yield read, known.keys() - read.output, known
+
+
+def _sentence(found: _Violation) -> str:
+    element, other = shorten(literal(found.element)), found.evidence
+    read = f"operation {found.read.index} of process {found.read.process}"
+    if found.anomaly == DUPLICATE:
+        return f"{read} read {element} twice"
+    if other is None:
+        return f"{read} read {element}, which was never added"
+    name = f"operation {other.index} of process {other.process}"
+    if found.anomaly == UNEXPECTED:
+        return f"{read} read {element}, but its add ({name}) {'failed' if other.outcome is FAIL else 'began later'}"
+    return f"{name} {'added' if other.input[0] == 'add' else 'read'} {element}, but a final read ({read}) lacks it"

@@ -1,0 +1,214 @@
+"""The eventually consistent set and counter: examples, agreement with direct definitions, and the command."""
+
+from __future__ import annotations
+
+import json
+import random
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from itertools import combinations, count
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from linearizability import UNKNOWN, HistoryError, Operation, Outcome, Verdict, check
+from linearizability.__main__ import main
+from linearizability.models import find
+from linearizability.models.keyed import Keyed
+
+OK, FAIL, INFO = Outcome.OK, Outcome.FAIL, Outcome.UNKNOWN
+
+Call = tuple[str, Any, Any, Outcome]
+
+
+def add(value: Any, outcome: Outcome = OK) -> Call:
+    return "add", value, None if outcome is OK else UNKNOWN, outcome
+
+
+def read(output: Any) -> Call:
+    return "read", None, output, OK
+
+
+def final(output: Any, outcome: Outcome = OK) -> Call:
+    return "final-read", None, output, outcome
+
+
+def in_sequence(calls: Sequence[Call]) -> list[Operation]:
+    return [
+        Operation(n, n, 10 * n, None if outcome is INFO else 10 * n + 5, (f, value), output, outcome)
+        for n, (f, value, output, outcome) in enumerate(calls)
+    ]
+
+
+@pytest.mark.parametrize(
+    ("calls", "verdict", "anomalies", "words"),
+    [
+        ([add(1), read([]), read([1])], "valid", {}, "1 stable (1 of them stale at times), 0 lost, 0 never read"),
+        ([add(1), add(2, INFO), add(3, FAIL), read([1])], "valid", {}, "0 of them stale at times), 0 lost, 1 never"),
+        ([("add", 1, False, OK), read([])], "invalid", {"lost-write": 1}, "added 1, but a final read"),
+        ([add(1), add(2), add(3), read([2])], "invalid", {"lost-write": 2}, "Lost: [1, 3]"),
+        ([add(1, INFO), read([1]), read([])], "invalid", {"lost-write": 1}, "operation 1 of process 1 read 1, but"),
+        ([add(1), final([]), final([1])], "invalid", {"lost-write": 1}, "a final read (operation 1 of process 1)"),
+        ([add(1, FAIL), read([1])], "invalid", {"phantom": 1}, "failed"),
+        ([read([1]), add(1)], "invalid", {"phantom": 1}, "began later"),
+        ([add(1), read([True])], "invalid", {"lost-write": 1, "phantom": 1}, "added 1"),
+        ([add([1]), read([[1], [1.0]])], "invalid", {"duplicate-element": 1}, "read [1] twice"),
+        ([add(1)], "unknown", {}, "no final read"),
+        ([add(1), read([]), add(2)], "unknown", {}, "2 never read"),
+        ([add(1), read([]), final(UNKNOWN, FAIL), final(UNKNOWN, INFO)], "unknown", {}, "no final read"),
+    ],
+)
+def test_set_examples(calls: list[Call], verdict: str, anomalies: dict[str, int], words: str) -> None:
+    result = check(find("eventual-set"), in_sequence(calls))
+    assert (result.verdict, result.anomalies) == (verdict, anomalies)
+    assert words in result.reason
+
+
+@pytest.mark.parametrize(
+    ("calls", "eventual", "bounded"),
+    [
+        ([add(2), read(0), read(2)], "valid", "undercount"),
+        ([add(2), final(0), final(2)], "undercount", "undercount"),
+        ([add(2), add(-5), read(-5), read(2), read(-3)], "valid", "undercount"),
+        ([add(2), add(-5), read(2)], "overcount", "overcount"),
+        ([add(2), add(-5, INFO), final(-3), final(2)], "valid", "valid"),
+        ([add(2), add(1, FAIL), read(3), read(2)], "overcount", "overcount"),
+        ([add(None), read(1), add(1)], "unknown", "unknown"),
+    ],
+)
+def test_counter_examples(calls: list[Call], eventual: str, bounded: str) -> None:
+    results = [check(find(name), in_sequence(calls)) for name in ("eventual-counter", "counter-bounds")]
+    assert [result.anomaly or result.verdict for result in results] == [eventual, bounded]
+
+
+def test_initial_values_count() -> None:
+    assert check(find("eventual-set"), in_sequence([read([7])]), initial=[7]).verdict is Verdict.VALID
+    assert check(find("eventual-set"), in_sequence([read([])]), initial=[7]).anomaly == "lost-write"
+    counter = find("eventual-counter")
+    assert check(counter, in_sequence([add(1), read(7), read(8)]), initial=7).verdict is Verdict.VALID
+    assert check(counter, in_sequence([add(1), read(0), read(8)]), initial=7).anomaly == "undercount"
+
+
+@pytest.mark.parametrize(
+    ("name", "call"),
+    [("eventual-set", ("remove", 1, None, OK)), ("eventual-set", read(3)), ("eventual-counter", add("x"))],
+)
+def test_malformed_operations_are_rejected(name: str, call: Call) -> None:
+    with pytest.raises(HistoryError, match="operation 0"):
+        check(find(name), in_sequence([call]))
+
+
+def test_the_deadline_gives_unknown() -> None:
+    result = check(find("eventual-set"), in_sequence([add(1), read([1])]), deadline_s=1, clock=count().__next__)
+    assert result.verdict is Verdict.UNKNOWN
+
+
+def keyed(key: str, *calls: Call) -> list[Call]:
+    return [(f, {"key": key, "value": value}, output, outcome) for f, value, output, outcome in calls]
+
+
+def test_each_key_is_judged_separately() -> None:
+    model = Keyed(find("eventual-set"), "key")
+    good = keyed("a", add(1), read([]), read([1])) + keyed("b", add(2), read([2])) + keyed("c", add(1, FAIL))
+    result = check(model, in_sequence(good))
+    assert (result.verdict, result.allowed_anomalies) == (Verdict.VALID, ("stale-read",))
+    unread = good + keyed("d", add(1))
+    assert "in key 'd': no final read" in check(model, in_sequence(unread)).reason
+    result = check(model, in_sequence(unread + keyed("e", add(1), read([])) + keyed("f", add(1), read([2]))))
+    assert result.anomalies == {"lost-write": 2, "phantom": 1}
+    assert result.reason.startswith("in key 'e': eventual consistency is violated")
+
+
+def drawn(rng: random.Random, value: Callable[[], Any], output: Callable[[], Any]) -> list[Operation]:
+    """Return a few overlapping adds and reads, with arbitrary replies and many shared instants."""
+    operations, reads = [], rng.choice((["read"], ["read", "final-read"]))
+    for n in range(rng.randint(2, 6)):
+        outcome = rng.choice((OK, OK, OK, FAIL, INFO)) if n else OK
+        is_add = rng.random() < 0.55
+        call = rng.randrange(6) + (0 if is_add else 3)
+        request, reply = (("add", value()), None) if is_add else ((rng.choice(reads), None), output())
+        op = Operation(n, n, call, call + rng.randrange(3), request, reply if outcome is OK else UNKNOWN, outcome)
+        operations.append(replace(op, ret=None) if outcome is INFO else op)
+    return operations
+
+
+def parts(operations: list[Operation]) -> tuple[list[Operation], list[Operation], list[Operation], bool]:
+    """Return the adds that may have happened, the reads, the final reads, and whether one follows all adds."""
+    adds = [op for op in operations if op.input[0] == "add" and op.outcome is not FAIL]
+    reads = sorted((op for op in operations if op.input[0] != "add" and op.outcome is OK), key=lambda op: op.call)
+    late = [op for op in reads if all(each.precedes(op) for each in adds if each.outcome is OK)]
+    is_marked = any(op.input[0] == "final-read" for op in operations)
+    finals = [op for op in reads if op.input[0] == "final-read"] if is_marked else late[-1:]
+    return adds, reads, finals, any(op in late for op in finals)
+
+
+def test_the_set_agrees_with_its_definition() -> None:
+    rng, seen = random.Random(1), Counter[str]()
+    for _ in range(2_000):
+        operations = drawn(rng, lambda: rng.randrange(2), lambda: rng.choices(range(2), k=rng.choice((0, 1, 1, 2))))
+        adds, reads, finals, is_complete = parts(operations)
+        expected = Counter[str]()
+        for element in range(2):
+            own = [op for op in adds if op.input[1] == element]
+            showing = [op for op in reads if element in op.output]
+            proofs = [op for op in own if op.outcome is OK] + (showing if own else [])
+            expected["lost-write"] += any(op.precedes(last) for op in proofs for last in finals if last not in showing)
+            expected["phantom"] += any(all(op.precedes(each) for each in own) for op in showing)
+            expected["duplicate-element"] += any(op.output.count(element) > 1 for op in reads)
+        result = check(find("eventual-set"), operations)
+        verdict = "invalid" if +expected else "valid" if is_complete else "unknown"
+        assert (result.verdict, result.anomalies) == (verdict, +expected), operations
+        seen[result.anomaly or verdict] += 1
+    assert len(seen) == 5
+    assert min(seen.values()) > 50
+
+
+@pytest.mark.parametrize("name", ["eventual-counter", "counter-bounds"])
+def test_the_counter_agrees_with_the_sums_of_all_subsets(name: str) -> None:
+    rng, seen = random.Random(2), Counter[str]()
+    for _ in range(2_000):
+        operations = drawn(rng, lambda: rng.randint(-2, 3), lambda: rng.randint(-1, 3))
+        adds, reads, finals, is_complete = parts(operations)
+        expected = Counter[str]()
+        for op in reads:
+            is_fresh = name == "counter-bounds" or op in finals
+            must = [each for each in adds if is_fresh and each.outcome is OK and each.precedes(op)]
+            may = [each for each in adds if each not in must and not op.precedes(each)]
+            subsets = (subset for size in range(len(may) + 1) for subset in combinations(may, size))
+            sums = [sum(each.input[1] for each in (*must, *subset)) for subset in subsets]
+            expected["undercount"] += op.output < min(sums)
+            expected["overcount"] += op.output > max(sums)
+        result = check(find(name), operations)
+        verdict = "invalid" if +expected else "valid" if is_complete else "unknown"
+        assert (result.verdict, result.anomalies) == (verdict, +expected), operations
+        seen[result.anomaly or verdict] += 1
+    assert len(seen) == 4
+    assert min(seen.values()) > 50
+
+
+@pytest.mark.parametrize(
+    ("name", "calls", "code", "words"),
+    [
+        ("eventual-set", [add(1), read([]), final([1])], 0, "consistency holds"),
+        ("eventual-set", [add(1), add(2), read([1, 2]), final([2])], 1, "1 lost write"),
+        ("eventual-set", [add(1, FAIL), final([1])], 1, "1 phantom value"),
+        ("eventual-counter", [add(1), add(2), final(2)], 1, "read 2, but the adds allow only 3"),
+        ("eventual-counter", [add(1)], 3, "no final read"),
+    ],
+)
+def test_the_command_and_the_report_name_the_guarantee(
+    name: str, calls: list[Call], code: int, words: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    file, page = tmp_path / "history.jsonl", tmp_path / "report.html"
+    records = [
+        {"process": 0, "type": type, "f": f, "value": shown}
+        for f, value, output, outcome in calls
+        for type, shown in (("invoke", value), (str(outcome), output if outcome is OK else None))
+    ]
+    file.write_text("".join(json.dumps(record) + "\n" for record in records))
+    assert main([str(file), "--model", name, "--explain", "--out", str(page)]) == code
+    for text in (capsys.readouterr().out, page.read_text()):
+        assert words in text
+        assert "linearizable" not in text
