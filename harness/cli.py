@@ -285,7 +285,7 @@ def run_command(
     if schedule and (faults != ALL_FAULTS or targets or fault_duration):
         message = "the file determines the faults; remove --faults, --targets and --fault-duration"
         raise typer.BadParameter(message, param_hint="--schedule")
-    wanted, _ = parse_faults(split_names(faults), has_adapter=False)
+    wanted, adapter_faults = parse_faults(split_names(faults), has_adapter=bool(system))
     params = validated_params(
         name=name,
         seed=choose_seed(seed),
@@ -318,7 +318,9 @@ def run_command(
             )
         try:
             chose_faults = not set(wanted).issuperset(DEFAULT_FAULTS)
-            params = params_for(params, system, model, option or [], chose_faults=chose_faults)
+            params = params_for(
+                params, system, model, option or [], chose_faults=chose_faults, adapter_faults=adapter_faults
+            )
         except SystemUnusable as error:
             raise typer.BadParameter(str(error), param_hint=error.option) from None
     params = with_schedule_file(params, schedule)

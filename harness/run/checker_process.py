@@ -1,19 +1,25 @@
 """Checks a recorded history in a separate process, so that a checker that crashes or hangs yields ``unknown``.
 
-``python -m harness.run.checker_process HISTORY DEADLINE_S MODEL FIELD`` prints the result as one JSON object.
+``python -m harness.run.checker_process HISTORY DEADLINE_S MODEL FIELD OPTIONS`` prints the result as one JSON object.
 """
 
 from __future__ import annotations
 
+import json
 import subprocess
 import sys
+from collections.abc import Mapping, Sequence
+from contextlib import redirect_stdout
 from pathlib import Path
-from typing import Literal
+from typing import TYPE_CHECKING, Any, Literal
 
 import msgspec
 import trio
 
 from impl.runtime.supervisor import TimeLimit
+
+if TYPE_CHECKING:
+    from linearizability import Model, Operation
 
 GRACE_S = 30.0
 """Time allowed beyond the check's deadline for startup, reading the history and minimizing a violation."""
@@ -23,12 +29,15 @@ COUNT_DEADLINE_S = 10.0
 
 MAX_ERROR_CHARS = 400
 
+CHECK_OPTIONS = ("level", "replies", "initial")
+
 
 class HistoryCheck(msgspec.Struct):
     """The result of a linearizability check. ``core`` holds the indices of the operations that prove a violation.
 
     ``violations`` maps each type of violation to a lower bound on its count, starting with the type that ``core``
     proves. ``active_faults`` lists the faults during those operations, and ``fault_context`` says so in a sentence.
+    ``guarantee`` and ``cycle`` are those of ``linearizability.Result``.
     """
 
     verdict: Literal["valid", "invalid", "unknown"]
@@ -41,6 +50,8 @@ class HistoryCheck(msgspec.Struct):
     violations: dict[str, int] = {}
     active_faults: list[str] = []
     fault_context: str = ""
+    guarantee: str = ""
+    cycle: list[tuple[int, int, str, str]] = []
 
 
 async def check_in_subprocess(
@@ -49,13 +60,15 @@ async def check_in_subprocess(
     model: str,
     partition_by: str = "",
     move_on_after: TimeLimit = trio.move_on_after,
+    options: Mapping[str, str] | None = None,
 ) -> HistoryCheck:
     """Check the history in a separate process; never raises, whatever happens to that process.
 
     ``partition_by``: the field of requests that names independent objects; empty if the model needs none.
     ``move_on_after`` applies the time limit of the process, which is longer than the deadline of the check.
+    ``options``: see ``Workload.check_options``.
     """
-    arguments = [str(history), str(deadline_s), model, partition_by]
+    arguments = [str(history), str(deadline_s), model, partition_by, json.dumps(dict(options or {}))]
     command = [sys.executable, "-P", "-m", "harness.run.checker_process", *arguments]
     started = trio.current_time()
     with move_on_after(deadline_s + GRACE_S):
@@ -76,18 +89,34 @@ def parse_checker_output(done: subprocess.CompletedProcess[bytes], seconds: floa
         return HistoryCheck("unknown", f"the checker crashed (exit code {done.returncode}): {message}", check_s=seconds)
 
 
-def check_history(history: Path, deadline_s: float, model: str, partition_by: str = "") -> HistoryCheck:
-    """Check the history file for linearizability against ``model``, in the calling process."""
-    from linearizability import HistoryError, Verdict, check, models
-    from linearizability.formats import jsonl
+def load_model(
+    name: str, partition_by: str, options: Mapping[str, str], operations: Sequence[Operation] = ()
+) -> tuple[Model[Any], list[Operation]]:
+    """Return the model, and the operations that establish its initial value before ``operations``. Raises
+    ``ModelError`` or ``ValueError``."""
+    from linearizability import models
+    from linearizability.model import initial_operations
     from linearizability.models.keyed import Keyed
+
+    if unknown := options.keys() - CHECK_OPTIONS:
+        raise ValueError(f"unknown check option {min(unknown)!r}; expected any of {', '.join(CHECK_OPTIONS)}")
+    model = models.find(name, **{option: value for option, value in options.items() if option != "initial"})
+    model = Keyed(model, partition_by) if partition_by else model
+    return model, initial_operations(model, json.loads(options.get("initial", "null")), operations)
+
+
+def check_history(
+    history: Path, deadline_s: float, model: str, partition_by: str = "", options: Mapping[str, str] | None = None
+) -> HistoryCheck:
+    """Check the history file against ``model``, in the calling process."""
+    from linearizability import HistoryError, Verdict, check
+    from linearizability.formats import jsonl
 
     try:
         recorded = jsonl.read(history)
-        specification = models.find(model)
-        if partition_by:
-            specification = Keyed(specification, partition_by)
-        result = check(specification, recorded.operations, deadline_s=deadline_s)
+        specification, beginning = load_model(model, partition_by, options or {}, recorded.operations)
+        operations = [*beginning, *recorded.operations]
+        result = check(specification, [*operations, *recorded.failed], deadline_s=deadline_s)
     except HistoryError as error:
         return HistoryCheck("unknown", f"the history cannot be read: {error}")
     history_check = HistoryCheck(
@@ -98,13 +127,17 @@ def check_history(history: Path, deadline_s: float, model: str, partition_by: st
         core=[operation.index for operation in result.core],
         anomaly=result.anomaly or "",
         progress=result.progress,
+        guarantee=result.guarantee,
+        cycle=list(result.cycle),
     )
     if result.verdict is Verdict.INVALID:
         from linearizability.report.headline import faults_at
         from linearizability.report.history_view import HistoryView
         from linearizability.report.violation_counts import count_by_class
 
-        history_check.violations = count_by_class(specification, recorded.operations, result, COUNT_DEADLINE_S)
+        history_check.violations = dict(result.anomalies) or count_by_class(
+            specification, operations, result, COUNT_DEADLINE_S
+        )
         if result.core:
             recording = HistoryView(recorded)
             context = faults_at(recording.faults, result.core, recording.origin)
@@ -113,5 +146,7 @@ def check_history(history: Path, deadline_s: float, model: str, partition_by: st
 
 
 if __name__ == "__main__":
-    path, deadline, *model_and_field = sys.argv[1:]
-    sys.stdout.buffer.write(msgspec.json.encode(check_history(Path(path), float(deadline), *model_and_field)))
+    path, deadline, model_name, field, options_json = sys.argv[1:]
+    with redirect_stdout(sys.stderr):  # an adapter's model may print
+        checked = check_history(Path(path), float(deadline), model_name, field, json.loads(options_json))
+    sys.stdout.buffer.write(msgspec.json.encode(checked))

@@ -1,25 +1,22 @@
-"""The generic workload for keyed objects: registers, key-value stores, sets and queues.
+"""Runs the clients of a ``Workload``: during the faults, and afterwards for progress and the final reads.
 
-All clients use the same few keys and move on to new ones together, which keeps each key's history short and keeps
-readers on the keys that are being written. Sets and queues keep their keys. Every value is written once, so a read
-identifies the write that it saw.
-
-Some clients only read, each through one node. Writers leave a partitioned node, but these stay and detect stale reads.
+Most clients fail over, and so leave a node that is cut off. Others are pinned to one node through timeouts and errors:
+a reader, which detects stale reads, and several writers, whose operations are pending when a deposed leader rejoins.
 At the end every key is read through each node and every queue is drained, which reveals lost writes.
 """
 
 from __future__ import annotations
 
-import random
-from collections import deque
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Any
 
 import trio
 
 from harness.randomness import substream
-from harness.recorder import Recorder, Value
+from harness.recorder import Recorder
+from harness.run.built_in_workloads import MIXES as MIXES
+from harness.run.built_in_workloads import Mix as Mix
 from harness.run.params import RunParams
 from harness.run.recorded_calls import (
     FINAL_READ_TIMEOUT_S,
@@ -29,160 +26,131 @@ from harness.run.recorded_calls import (
     Caller,
     RecordedCaller,
 )
+from harness.run.workload import FINAL_READ, Client, Request, Workload
 from impl.runtime.supervisor import TimeLimit
-
-KEYS = 4
-"""The number of keys in use at a time."""
 
 OPERATIONS_PER_KEY_SET = 40
 """Operations per client before all clients move to new keys."""
 
-RECENT_VALUES = 4
-"""The number of its latest values that a client keeps, for compares that should fail."""
+PINNED_WRITERS = 3
+"""Operations in flight at a node that has stopped answering."""
+
+PINNED_SHARE = 0.5
+"""The rate of a node's pinned writers together, relative to that of one client."""
+
+UNKNOWN_INTERVAL_S = 0.5
+"""Minimum time from a pinned writer's operation of unknown outcome to its next. Each one makes the check harder."""
 
 PROGRESS_KEY = "progress"
 
 MAX_FAILED_READS = 2
 """The first read through a node may fail only because its connection predates a restart."""
 
-VALUES_PER_CLIENT = 1_000_000
-"""Size of each client's range of unique values, enough for more than an hour."""
+AGREEMENT_TIMEOUT_S = 20.0
+"""Time for the nodes of an eventually consistent system to agree, after ``Workload.settle_s``."""
 
-
-@dataclass(frozen=True)
-class Mix:
-    """The operation types that clients use for one data model, with their frequencies and the form of their values."""
-
-    weights: Mapping[str, int]  # percentages, in this order: read, update, optional cas
-    string_values: bool = False  # values are strings, initially empty
-    accumulates: bool = False  # an object accumulates values, so clients never change keys
-    read_removes: bool = False  # a read removes the value, and returns None if the object is empty
-    keys: int = KEYS
-    mismatch_share: float = 0.0  # the share of compares that expect a value other than the last one seen
-    reads_back: bool = False  # a client reads a key after each of its acknowledged updates and compares
-
-    @property
-    def read(self) -> str:
-        return next(iter(self.weights))
-
-    @property
-    def update(self) -> str:
-        return list(self.weights)[1]
-
-
-MIXES: Mapping[str, Mix] = {
-    "register": Mix({"read": 50, "write": 50}),
-    "cas-register": Mix({"read": 45, "write": 30, "cas": 25}),
-    "kv": Mix({"get": 45, "put": 30, "cas": 25}, string_values=True),
-    "set": Mix({"read": 5, "add": 95}, accumulates=True),
-    "unordered-queue": Mix({"dequeue": 50, "enqueue": 50}, accumulates=True, read_removes=True),
-}
+AGREEMENT_POLL_S = 1.0
 
 
 @dataclass
-class ClientState:
-    """A client's state, including the last value that it saw for each key."""
+class Lane:
+    """A client, with its caller and the result of its last operation."""
 
-    rng: random.Random
+    client: Client
     caller: RecordedCaller
-    number: int
-    operations: int = 0
-    seen: dict[str, Any] = field(default_factory=dict)
-    recent: deque[Any] = field(default_factory=lambda: deque(maxlen=RECENT_VALUES))  # its new values, for any key
-    error: str = ""  # the error of the last unsuccessful operation
+    node: int | None = None  # the node of a pinned writer
+    is_unknown: bool = False  # whether the outcome of the last operation is unknown
+    reply: Any = None  # of the last successful operation
+    follow_up: Request | None = None  # what the workload wants after the last successful operation
+    error: str = ""  # of the last unsuccessful operation
 
 
 class KeyedWorkload:
-    """Runs clients that issue random operations on keys. ``caller_of`` creates the ``Caller`` for a client number."""
+    """Runs clients that issue the operations of ``workload``. ``caller_of`` creates a ``Caller`` for a client number.
+
+    Each of the first clients, except the last of all, also has ``pinned_writers`` callers that stay on one node.
+    """
 
     def __init__(
         self,
         params: RunParams,
         recorder: Recorder,
         caller_of: Callable[[int], Caller],
-        mix: Mix,
+        workload: Workload,
         move_on_after: TimeLimit = trio.move_on_after,
+        pinned_writers: int = 0,
     ) -> None:
         self._params = params
-        self._mix = mix
+        self._workload = workload
         self.nodes = list(range(1, params.nodes + 1))
         """The nodes through which the final operations go."""
         self.timeout_s = params.operation_timeout_s
         self._move_on_after = move_on_after
-        self._lanes = [
-            ClientState(
-                substream(params.seed, "key-value", lane), RecordedCaller(caller_of(lane), recorder, lane), lane
-            )
-            for lane in range(params.clients)
-        ]
-        # One read-only client per node, except for growing objects, which are too expensive to read constantly.
-        self._readers = 0 if mix.accumulates else min(params.nodes, params.clients // 2)
-        self._keys: set[str] = set()
+        self._writer_share = PINNED_SHARE / max(pinned_writers, 1)
+
+        def lane(owner: int, slot: int = 0) -> Lane:
+            number = owner + slot * params.clients
+            caller = RecordedCaller(caller_of(owner), recorder, number, stride=1 + pinned_writers)
+            client = Client(substream(params.seed, "key-value", number), number)
+            return Lane(client, caller, 1 + owner if slot else None)
+
+        self._lanes = [lane(owner) for owner in range(params.clients)]
+        owners = range(min(params.nodes, params.clients - 1))
+        self._writers = [lane(owner, 1 + slot) for owner in owners for slot in range(pinned_writers)]
+        self._readers = min(params.nodes, params.clients // 2)
+        self._keys: set[Any] = set()
         self._operations = 0
-        self._stopping = False
+        self._stopping = self._has_settled = False
 
     async def run(self) -> None:
         """Run all clients until ``stop`` is called and their pending operations finish."""
         async with trio.open_nursery() as nursery:
-            for lane in self._lanes:
+            for lane in (*self._lanes, *self._writers):
                 nursery.start_soon(self._work, lane)
 
     def stop(self) -> None:
         self._stopping = True
 
-    async def _work(self, lane: ClientState) -> None:
-        mean_s = 1 / self._params.rate_per_client
-        next_at = trio.current_time() + lane.rng.uniform(0, mean_s)
+    async def _work(self, lane: Lane) -> None:
+        rng = lane.client.rng
+        mean_s = 1 / (self._params.rate_per_client * (self._writer_share if lane.node else 1))
+        next_at = trio.current_time() + rng.uniform(0, mean_s)
         while True:
             await trio.sleep_until(next_at)
             if self._stopping:
                 return
-            next_at = trio.current_time() + min(lane.rng.expovariate(1 / mean_s), PAUSE_CAP * mean_s)
+            began_at = trio.current_time()
+            next_at = began_at + min(rng.expovariate(1 / mean_s), PAUSE_CAP * mean_s)
             await self._act(lane)
+            if lane.node and lane.is_unknown:
+                next_at = max(next_at, began_at + UNKNOWN_INTERVAL_S)
 
-    async def _act(self, lane: ClientState) -> bool:
+    async def _act(self, lane: Lane) -> bool:
         """Execute a client's next random operation and return whether it succeeded."""
-        period = 0 if self._mix.accumulates else self._operations // (OPERATIONS_PER_KEY_SET * len(self._lanes))
-        key = f"{period}-{lane.rng.randrange(self._mix.keys)}"
-        if lane.number < self._readers:
-            return await self._call(lane, self._mix.read, key, node=1 + lane.number)
-        f = lane.rng.choices(list(self._mix.weights), list(self._mix.weights.values()))[0]
-        succeeded = await self._call(lane, f, key)
-        if succeeded and self._mix.reads_back and f != self._mix.read:
-            await self._call(lane, self._mix.read, key)
+        client = lane.client
+        client.period = self._operations // (OPERATIONS_PER_KEY_SET * len(self._lanes))
+        if client.number < self._readers and (read := self._workload.watch(client)):
+            return await self._call(lane, read, 1 + client.number)
+        succeeded = await self._call(lane, self._workload.generate(client), lane.node)
+        if succeeded and lane.follow_up:
+            await self._call(lane, lane.follow_up, lane.node)
         return succeeded
 
-    def _expected(self, lane: ClientState, key: str) -> Any:
-        """Return the value for a compare to expect: the last one seen or, for a mismatch, a recent or initial one."""
-        initial = "" if self._mix.string_values else None
-        seen = lane.seen.get(key, initial)
-        if self._mix.mismatch_share and lane.rng.random() < self._mix.mismatch_share:
-            return lane.rng.choice([value for value in (initial, *lane.recent) if value != seen] or [seen])
-        return seen
-
-    async def _call(self, lane: ClientState, f: str, key: str, node: int | None = None) -> bool:
+    async def _call(self, lane: Lane, request: Request, node: int | None) -> bool:
         """Execute one operation and return whether it succeeded."""
-        lane.operations += 1
+        if not isinstance(request, Request):
+            raise TypeError(f"{type(self._workload).__name__} generated {request!r}; expected a Request")
+        lane.client.operations += 1
         self._operations += 1
-        self._keys.add(key)
-        old = self._expected(lane, key) if f == "cas" else None
-        if f == "cas" and old is None:  # nothing to compare with yet
-            f = self._mix.update
-        new: Any = lane.number * VALUES_PER_CLIENT + lane.operations
-        if self._mix.string_values:
-            new = f"{lane.number}-{lane.operations}"
-        request: Value = {"key": key}
-        if f != self._mix.read:
-            request["value"] = [old, new] if f == "cas" else new
-            lane.recent.append(new)
-        done = await lane.caller.call(f, request, node=node, timeout_s=self.timeout_s)
+        self._keys.update(self._workload.keys_of(request))
+        f = FINAL_READ if self._has_settled and request.f == "read" else request.f
+        done = await lane.caller.call(f, request.recorded, node=node, timeout_s=self.timeout_s)
+        lane.is_unknown = done.outcome == "info"
         if done.outcome != "ok":
             lane.error = str(done.value.get("detail", ""))
             return False
-        if f == self._mix.read:
-            lane.seen[key] = done.value["reply"]
-        elif f == self._mix.update or done.value["reply"] is True:
-            lane.seen[key] = new
+        lane.reply = done.value["reply"]
+        lane.follow_up = self._workload.observe(lane.client, request, lane.reply)
         return True
 
     # --- after the faults ---
@@ -195,31 +163,34 @@ class KeyedWorkload:
 
     async def wait_for_progress(self) -> str:
         """Retry until a write and a read succeed through each node. Return "", or an error message on timeout."""
-        kinds = (self._mix.update, self._mix.read)
-        missing = [(f, node) for node in self.nodes for f in kinds]
+        lane, read = self._lanes[0], self._workload.read_request(PROGRESS_KEY)
+        missing = [(probe, node) for node in self.nodes for probe in ((None, read) if read else (None,))]
         with self._move_on_after(PROGRESS_TIMEOUT_S):
             while missing:
-                f, node = missing[0]
-                if await self._call(self._lanes[0], f, PROGRESS_KEY, node):
+                probe, node = missing[0]
+                request = probe or self._workload.update_request(lane.client, PROGRESS_KEY)  # a new value each time
+                if await self._call(lane, request, node):
                     del missing[0]
                 else:
                     await trio.sleep(RETRY_PAUSE_S)
         if not missing:
             return ""
-        f, node = missing[0]
         after = " after all faults healed" if self._params.faults else ""
-        error = f": {self._lanes[0].error}" if self._lanes[0].error else ""
-        return f"no {f} through node {node} succeeded within {PROGRESS_TIMEOUT_S:g} s{after}{error}"
+        error = f": {lane.error}" if lane.error else ""
+        return f"no {request.f} through node {node} succeeded within {PROGRESS_TIMEOUT_S:g} s{after}{error}"
 
     async def read_everything(self) -> str:
         """Read each key through each node. Return an error message, or "" on success."""
-        unread = [(key, node) for key in sorted(self._keys) for node in self.nodes]
+        lane, reads = self._lanes[0], self._final_reads()
+        if self._workload.settle_s:
+            await self._wait_for_agreement()
+        unread = [(key, node) for key in reads for node in self.nodes]
         with self._move_on_after(FINAL_READ_TIMEOUT_S):
             while unread:
                 key, node = unread[-1]
-                if not await self._call(self._lanes[0], self._mix.read, key, node):
+                if not await self._call(lane, reads[key], node):
                     await trio.sleep(RETRY_PAUSE_S)
-                elif not self._mix.read_removes or self._lanes[0].seen[key] is None:
+                elif not self._workload.read_removes or lane.reply is None:
                     unread.pop()
         keys = {key for key, _ in unread}
         return f"{len(keys)} keys could not be read through every node at the end" if keys else ""
@@ -232,9 +203,31 @@ class KeyedWorkload:
         lane = self._lanes[0]
         with self._move_on_after(FINAL_READ_TIMEOUT_S):
             for node in self.nodes:
-                unread, failures = sorted(self._keys - {PROGRESS_KEY}), 0
+                unread, failures = [read for key, read in self._final_reads().items() if key != PROGRESS_KEY], 0
                 while unread and failures < MAX_FAILED_READS:
-                    succeeded = await self._call(lane, self._mix.read, unread[-1], node)
+                    succeeded = await self._call(lane, unread[-1], node)
                     failures = 0 if succeeded else failures + 1
-                    if not succeeded or not self._mix.read_removes or lane.seen[unread[-1]] is None:
+                    if not succeeded or not self._workload.read_removes or lane.reply is None:
                         unread.pop()
+
+    def _final_reads(self) -> dict[Any, Request]:
+        """Return the read of each key that was used."""
+        return {key: read for key in sorted(self._keys, key=str) if (read := self._workload.read_request(key))}
+
+    async def _wait_for_agreement(self) -> None:
+        """Give an eventually consistent system time to converge. If it does not, the final reads show that."""
+        await trio.sleep(self._workload.settle_s)
+        with self._move_on_after(AGREEMENT_TIMEOUT_S):
+            for read in self._final_reads().values():
+                while not await self._nodes_agree(read):  # noqa: ASYNC110 (it polls other processes)
+                    await trio.sleep(AGREEMENT_POLL_S)
+        self._has_settled = True
+
+    async def _nodes_agree(self, read: Request) -> bool:
+        lane, replies = self._lanes[0], []
+        for node in self.nodes:
+            if not await self._call(lane, read, node):
+                return False
+            is_collection = isinstance(lane.reply, list | tuple | set | frozenset)  # in any order
+            replies.append(sorted(lane.reply, key=repr) if is_collection else lane.reply)
+        return all(reply == replies[0] for reply in replies)

@@ -61,14 +61,14 @@ class RecordedCaller:
     """Wraps a ``Caller`` and records the invocation and the completion of each call.
 
     Operations of one client may overlap. Each then takes a process number of its own, congruent to ``process`` modulo
-    the recorder's lanes.
+    the recorder's lanes. Up to ``stride`` callers can share a lane, if each starts at another of its first numbers.
     """
 
-    def __init__(self, caller: Caller, recorder: Recorder, process: int) -> None:
+    def __init__(self, caller: Caller, recorder: Recorder, process: int, stride: int = 1) -> None:
         self._caller = caller
         self._recorder = recorder
         self._idle: list[int] = []
-        self._unused = count(process, recorder.lanes)
+        self._unused = count(process, stride * recorder.lanes)
 
     async def call(self, f: str, request: Value, *, node: int | None = None, timeout_s: float) -> Completion:
         """Execute and record an operation. A canceled call stays pending, so its outcome is unknown."""

@@ -247,6 +247,7 @@ class Run(ABC, Generic[C]):
                 params.model_name,
                 params.partition_by,
                 self.machine.move_on_after,
+                params.check_options,
             )
         return HistoryCheck("unknown", "the check was interrupted")
 

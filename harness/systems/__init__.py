@@ -1,5 +1,7 @@
 """Systems under test: the ``System`` interface, the built-in adapters, and runs with generic workloads."""
 
+from harness.faults.adapter_fault import AdapterFault
+from harness.run.workload import Client, Request, Workload
 from harness.systems.system import Capabilities, NotDone, Site, System
 
-__all__ = ["Capabilities", "NotDone", "Site", "System"]
+__all__ = ["AdapterFault", "Capabilities", "Client", "NotDone", "Request", "Site", "System", "Workload"]

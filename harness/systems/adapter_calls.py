@@ -7,8 +7,9 @@ thread touches its connection meanwhile. So an abandoned thread closes the conne
 from __future__ import annotations
 
 import traceback
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
+from copy import deepcopy
 from functools import partial
 from inspect import isawaitable, iscoroutine, iscoroutinefunction
 from pathlib import Path
@@ -19,6 +20,7 @@ import trio
 
 from harness.recorder import EndType, Value
 from harness.run.recorded_calls import Completion
+from harness.run.workload import FINAL_READ, READS, Request
 from harness.systems.system import NotDone, Site, System
 
 _LIMITER = trio.CapacityLimiter(1000)
@@ -108,8 +110,6 @@ def describe_error(error: BaseException) -> str:
     return f"{message} ({Path(own[-1][0]).name}, line {own[-1][1]})" if own else message
 
 
-READS = ("read", "get")
-
 CONNECT_TIMEOUT_S = 1.0
 """Leaves time to try another node within the default operation timeout of 2.5 s."""
 
@@ -187,24 +187,27 @@ class SystemCaller:
     """Executes one workload client's operations on the system under test, through the system's adapter.
 
     It has a connection to each node, plus one that fails over, starting at a node chosen by the client number ``lane``.
+    ``reads`` names the operations that change nothing.
     """
 
-    def __init__(self, system: System, sites: Mapping[int, Site], lane: int) -> None:
+    def __init__(self, system: System, sites: Mapping[int, Site], lane: int, reads: Collection[str] = READS) -> None:
+        self._reads = reads
         ids = sorted(sites)
         first = lane % len(ids)
         self._client = SystemClient(system, [sites[node] for node in ids[first:] + ids[:first]])
         self._through = {node: SystemClient(system, [site]) for node, site in sites.items()}
 
     async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float) -> Completion:
+        f = "read" if f == FINAL_READ else f
         client = self._client if node is None else self._through[node]
         value: dict[str, Any] = {"request": request}
         outcome: EndType = "ok"
         try:
             with trio.fail_after(timeout_s):
-                value["reply"] = await client.call(f, request["key"], request.get("value"))
+                value["reply"] = await client.call(*Request.from_record(f, deepcopy(request)))  # `ask` may fill it in
         except Exception as error:
             is_certain = isinstance(error, NotDone) or not client.has_sent
-            outcome = "fail" if is_certain or f in READS else "info"  # a failed read has no effect either way
+            outcome = "fail" if is_certain or f in self._reads else "info"  # a failed read has no effect either way
             value["error"] = "not done" if is_certain else "unknown"
             details = describe_error(error) if client.has_sent else f"no connection: {client.problem}"
             value["detail"] = details[:MAX_ERROR_CHARS]

@@ -19,11 +19,12 @@ from typing import Any
 import msgspec
 import trio
 
+from harness.randomness import substream
 from harness.recorder import Tally
-from harness.run.keyed_workload import MIXES
 from harness.run.params import RUNS, RunParams, SystemParams
 from harness.run.recorded_calls import PROGRESS_TIMEOUT_S, RETRY_PAUSE_S, Completion
 from harness.run.verdict import MIN_SUCCEEDED, Findings
+from harness.run.workload import Client, Request
 from harness.systems.adapter_calls import SystemCaller, call_adapter
 from harness.systems.system import Site, System
 from impl.runtime.supervisor import TimeLimit
@@ -128,21 +129,23 @@ async def set_up_keeps_data(system: System, sites: Mapping[int, Site], move_on_a
 
     These operations use their own keys and stay out of the history, so a deleted test value is not a violation.
     """
-    mix = MIXES[system.model]
-    canary = "1" if mix.string_values else 1
+    workload, client = system.workload(), Client(substream(0, "canary"), 0)
     nodes = itertools.cycle(sites)
 
-    async def attempt(f: str, **request: Any) -> Completion:
+    async def attempt(request: Request) -> Completion:
         # On a new connection: an old one may have a cache, or refer to a table that was replaced.
         async with aclosing(SystemCaller(system, sites, lane=0)) as caller:
-            done = await caller.call(f, request, node=next(nodes), timeout_s=OPERATION_TIMEOUT_S)
+            done = await caller.call(request.f, request.recorded, node=next(nodes), timeout_s=OPERATION_TIMEOUT_S)
         await trio.sleep(RETRY_PAUSE_S)
         return done
 
     with move_on_after(PROGRESS_TIMEOUT_S) as writing:
         for number in itertools.count():  # a new key each time: a write that timed out may take effect after set_up
             key = f"canary-{number}"
-            if (await attempt(mix.update, key=key, value=canary)).outcome == "ok":
+            if (read := workload.read_request(key)) is None:
+                return False
+            empty = await attempt(read)
+            if empty.outcome == "ok" and (await attempt(workload.update_request(client, key))).outcome == "ok":
                 break
     if writing.cancelled_caught:
         return False
@@ -151,7 +154,7 @@ async def set_up_keeps_data(system: System, sites: Mapping[int, Site], move_on_a
     if setting_up.cancelled_caught:
         return False
     with move_on_after(PROGRESS_TIMEOUT_S):
-        while True:
-            if (read := await attempt(mix.read, key=key)).outcome == "ok":
-                return read.value["reply"] in (canary, [canary], (canary,), {canary})
+        while read:
+            if (found := await attempt(read)).outcome == "ok":
+                return found.reply != empty.reply
     return False

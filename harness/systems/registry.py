@@ -12,12 +12,19 @@ from contextlib import contextmanager
 from importlib.metadata import EntryPoint, entry_points
 from importlib.util import module_from_spec, spec_from_file_location
 from pathlib import Path
+from typing import TypeVar
 
 from harness.faults.registry import FAMILIES
-from harness.run.keyed_workload import MIXES
-from harness.run.params import OPTIONAL_FAULTS, SYSTEM_FAULTS, RunParams, SystemParams
+from harness.randomness import substream
+from harness.run.built_in_workloads import WORKLOADS
+from harness.run.checker_process import load_model
+from harness.run.params import OPTIONAL_FAULTS, SYSTEM_FAULTS, Checker, RunParams, SystemParams
+from harness.run.workload import Workload
 from harness.systems.adapter_calls import MODULE, describe_error
 from harness.systems.system import System
+from linearizability.history import CheckError
+
+P = TypeVar("P", bound=RunParams)
 
 GROUP = "telegraft.systems"
 
@@ -119,11 +126,18 @@ def display_name(system: str) -> str:
 
 
 def params_for(
-    params: RunParams, system: str, model: str, options: Sequence[str], *, chose_faults: bool = True
+    params: RunParams,
+    system: str,
+    model: str,
+    options: Sequence[str],
+    *,
+    chose_faults: bool = True,
+    adapter_faults: Sequence[str] = (),
 ) -> SystemParams:
     """Validate and return the parameters for a run with this system. Raises ``SystemUnusable``.
 
     Each option is ``name`` or ``name=value``. Unless ``chose_faults``, unsupported fault families are dropped.
+    ``adapter_faults`` are the names in ``--faults`` that are not built in.
     """
     if sys.platform != "linux":
         raise SystemUnusable("--system requires Linux, to attribute connections to processes")
@@ -134,18 +148,18 @@ def params_for(
         system = str(path)
     adapter = load(system)
     model = model or adapter.models[0]
-    if model not in adapter.models or model not in MIXES:
-        known = ", ".join(name for name in adapter.models if name in MIXES)
-        where = f"The adapter's attribute `models` lists those it supports, out of {', '.join(MIXES)}"
-        raise SystemUnusable(f"unsupported model {model!r}; expected one of {known}. {where}", "--model")
-    chosen: dict[str, str] = {}
-    for option in options:
-        name, _, value = option.partition("=")
-        if name not in adapter.options:
-            known = "; ".join(f"{known} ({what})" for known, what in adapter.options.items()) or "none"
-            raise SystemUnusable(f"unknown option {name!r}; available options: {known}", "--option")
-        chosen[name] = value or "true"
-    create(system, model, chosen)
+    supported = [name for name in adapter.models if name in WORKLOADS or adapter.workload is not System.workload]
+    if model not in supported:
+        where = f"The adapter's attribute `models` lists those it supports, out of {', '.join(WORKLOADS)}"
+        raise SystemUnusable(
+            f"unsupported model {model!r}; expected one of {', '.join(supported)}. {where}, or its own `workload`",
+            "--model",
+        )
+    chosen = {name: value or "true" for name, _, value in (option.partition("=") for option in options)}
+    if strange := [name for name in params.fault_ports if name not in adapter.ports]:
+        raise SystemUnusable(
+            f"unknown port {strange[0]!r}; expected any of {', '.join(adapter.ports)}", "--fault-ports"
+        )
     if params.trace and not adapter.capabilities.traces:
         raise SystemUnusable(f"{display_name(system)} does not record traces", "--trace")
     possible = [
@@ -159,15 +173,83 @@ def params_for(
         )
     optional = params.faults if chose_faults else (*OPTIONAL_FAULTS, *params.named_faults)
     kept = tuple(name for name in params.faults if name in possible and name in (*SYSTEM_FAULTS, *optional))
-    return SystemParams(
+    described = SystemParams(
         **{**params.model_dump(), "faults": kept},
         adapter=system,
         model=model,
         options=chosen,
-        operations=tuple(MIXES[model].weights),
+        operations=(),
         fault_s=adapter.fault_s,
         has_leader=adapter.has_leader,
     )
+    try:
+        described = described.with_adapter_faults(adapter, adapter.faults, adapter_faults)
+    except ValueError as error:
+        raise SystemUnusable(str(error), "--faults") from error
+    return with_seed(described, params.seed)
+
+
+def with_seed(params: P, seed: int) -> P:
+    """Return the parameters of the same run with this seed. Raises ``SystemUnusable``.
+
+    For a system, this draws the options in ``System.option_ranges``, on which the workload may depend in turn.
+    """
+    if not isinstance(params, SystemParams):
+        return params.model_copy(update={"seed": seed})
+    adapter = load(params.adapter)
+    drawn = {  # each from a generator of its own, so that setting one option does not change the others
+        name: str(substream(seed, "option", name).choice(values))
+        for name, values in _option_ranges(adapter).items()
+        if name not in params.options
+    }
+    system = create(params.adapter, params.model, drawn | params.options)
+    with _reporting_errors(f"`workload` of {display_name(params.adapter)} failed"):
+        workload = system.workload()
+        if not isinstance(workload, Workload):
+            raise TypeError(f"it must return an instance of a subclass of Workload, not {workload!r}")
+        operations, checker = tuple(workload.operations), _checker(workload, system.chosen)
+    known = _describe_options(adapter, workload.check_options)
+    if unknown := [name for name in params.options if name not in known]:
+        available = "; ".join(f"{name} ({what})" for name, what in known.items()) or "none"
+        raise SystemUnusable(f"unknown option {unknown[0]!r}; available options: {available}", "--option")
+    try:
+        load_model(checker.model, checker.partition_by, checker.options)
+    except (CheckError, ValueError) as error:
+        at_fault = "--option" if checker.options.keys() & params.options.keys() else "--system"
+        raise SystemUnusable(f"the workload cannot be checked: {error}", at_fault) from error
+    return params.model_copy(
+        update={"seed": seed, "drawn_options": drawn, "operations": operations, "checker": checker}
+    )
+
+
+def _option_ranges(adapter: type[System]) -> Mapping[str, Sequence[object]]:
+    """Return the adapter's ``option_ranges``. Raises ``SystemUnusable`` if a seed cannot draw from one."""
+    for name, values in adapter.option_ranges.items():
+        if isinstance(values, str) or not isinstance(values, Sequence) or not values:  # a set has no fixed order
+            raise SystemUnusable(f"option_ranges[{name!r}] must be a non-empty tuple, list or range, not {values!r}")
+    return adapter.option_ranges
+
+
+def _checker(workload: Workload, chosen: Mapping[str, str]) -> Checker:
+    """Return the arguments with which another process can check the workload's history."""
+    model = workload.model
+    if not isinstance(model, str):
+        if not isinstance(model, type) or model.__qualname__ != model.__name__:
+            raise TypeError(f"`model` must be a name, or a class at the top level of a module, not {model!r}")
+        module = sys.modules[model.__module__]
+        model = f"{module.__name__ if module.__package__ else module.__file__}:{model.__name__}"
+    options = {name: chosen.get(name, default) for name, default in workload.check_options.items()}
+    return Checker(model=model, partition_by=workload.partition_by, options=options)
+
+
+def _describe_options(adapter: type[System], check_options: Mapping[str, str]) -> dict[str, str]:
+    """Return the description of each name that ``--option`` accepts."""
+    described = {name: f"as in `telegraft check --{name}`; default {value}" for name, value in check_options.items()}
+    described |= adapter.options
+    for name, values in adapter.option_ranges.items():
+        listed = repr(values) if isinstance(values, range) else ", ".join(map(str, values))
+        described[name] = "; ".join(filter(None, [described.get(name), f"each seed draws one of {listed}"]))
+    return described
 
 
 def describe_systems() -> str:
@@ -183,5 +265,7 @@ def describe_systems() -> str:
         there = f"installed, version {system.version() or 'unknown'}"
         lines.append(f"{name}: {system.missing() or there}")
         lines.append(f"    --model {', '.join(adapter.models)}")
-        lines += [f"    --option {option}: {what}" for option, what in adapter.options.items()]
+        lines += [f"    --option {option}: {what}" for option, what in _describe_options(adapter, {}).items()]
+        if adapter.faults:
+            lines.append(f"    --faults {', '.join(fault.name for fault in adapter.faults)}")
     return "\n".join(lines)

@@ -17,7 +17,7 @@ import msgspec
 import trio
 
 from harness.run.checker_process import HistoryCheck
-from harness.run.keyed_workload import MIXES, KeyedWorkload
+from harness.run.keyed_workload import PINNED_WRITERS, KeyedWorkload
 from harness.run.node_status import StatusObserver
 from harness.run.params import RunParams, SystemParams
 from harness.run.recorded_calls import SetUpFailed
@@ -36,7 +36,7 @@ from harness.systems.bypass_detection import udp_socket
 from harness.systems.cluster import SystemCluster, prepare
 from harness.systems.shared_proxies import SharedProxies
 from harness.systems.system import Site, System
-from harness.systems.violation_text import contradiction_lines, lost_writes
+from harness.systems.violation_text import can_lose_writes, contradiction_lines, lost_writes
 from linearizability.explanation import MAX_CORE_SIZE
 
 HEALTH_CHECK_TIMEOUT_S = 5.0
@@ -110,11 +110,11 @@ class SystemRun(Run[SystemCluster]):
     smoke_test: SmokeTestResult | None = None  # set for a run without faults
     _was_set_up_again = False
     _version = ""
-    _violation_details: Mapping[str, Any] = {}  # keys of verdict.json
+    _check_details: Mapping[str, Any] = {}  # keys of verdict.json
 
     @cached_property
     def system(self) -> System:
-        return registry.create(self.params.adapter, self.params.model, self.params.options)
+        return registry.create(self.params.adapter, self.params.model, self.params.all_options)
 
     async def prepare_cluster(self) -> SystemCluster:
         self._version = self.system.version()  # here, where an error in it still leads to a verdict
@@ -131,9 +131,16 @@ class SystemRun(Run[SystemCluster]):
             raise SetUpFailed(f"the cluster did not become healthy{why}; {_log_tails(cluster)}")
         if not self.system.set_up_first:
             await self._set_up(cluster)
-        callers = [SystemCaller(self.system, cluster.sites, lane) for lane in range(params.clients)]
-        mix = MIXES[self.params.model]
-        workload = KeyedWorkload(params, self.recorder, callers.__getitem__, mix, self.machine.move_on_after)
+        generator = self.system.workload()
+        callers: list[SystemCaller] = []
+
+        def caller_of(lane: int) -> SystemCaller:
+            callers.append(SystemCaller(self.system, cluster.sites, lane, generator.reads))
+            return callers[-1]
+
+        workload = KeyedWorkload(
+            params, self.recorder, caller_of, generator, self.machine.move_on_after, PINNED_WRITERS
+        )
         try:
             await self.work(workload, cluster)
             if self.params.is_smoke_test and never_succeeded(self.recorder.tallies):
@@ -229,12 +236,18 @@ class SystemRun(Run[SystemCluster]):
             leaderless = watch.problem if isinstance(watch, SystemObserver) and not watch.leaders else ""
             self.smoke_test = evaluate_smoke_test(self.params, self.system, found, leaderless, self.folder.root)
         if history_check.verdict == "invalid":
-            found.lost = lost_writes(self.folder.history) if MIXES[self.params.model].accumulates else ""
+            found.lost = lost_writes(self.folder.history) if can_lose_writes(self.params) else ""
             if self._was_set_up_again:
                 note = "after the faults no operation succeeded, so `set_up` was run again before the final reads"
                 found.history_check = msgspec.structs.replace(history_check, reason=f"{history_check.reason} ({note})")
             lines = contradiction_lines(self.folder.history, history_check.core[:MAX_CORE_SIZE])
-            self._violation_details = {"lost": found.lost, "contradiction": lines}
+            self._check_details = {"lost": found.lost, "contradiction": lines}
+        if history_check.guarantee:
+            self._check_details = {
+                **self._check_details,
+                "guarantee": history_check.guarantee,
+                "cycle": history_check.cycle,
+            }
         return found
 
     def _bypass_problems(self, cluster: SystemCluster, found: Findings) -> Iterator[str]:
@@ -266,8 +279,8 @@ class SystemRun(Run[SystemCluster]):
     def verdict_extras(self) -> dict[str, Any]:
         system = self.system
         named = {"name": system.name or registry.display_name(self.params.adapter), "version": self._version}
-        more = {"model": self.params.model, "options": self.params.options, "uncut": list(system.uncut)}
-        details: dict[str, Any] = {"system": named | more, **self._violation_details}
+        more = {"model": self.params.model, "options": self.params.all_options, "uncut": list(system.uncut)}
+        details: dict[str, Any] = {"system": named | more, **self._check_details}
         if self.smoke_test is not None:
             details["adapter"] = msgspec.to_builtins(self.smoke_test)
         return details | super().verdict_extras()

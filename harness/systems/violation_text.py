@@ -3,25 +3,30 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Iterable, Mapping
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import msgspec
 
+from harness.run.params import RunParams
+from harness.run.workload import FINAL_READ, Request
 from linearizability import Operation, Outcome, models
 from linearizability.formats import jsonl
 from linearizability.models.keyed import Keyed
 from linearizability.report.headline import faults_at
 from linearizability.report.history_view import HistoryView
 from linearizability.report.violation_counts import violations
+from linearizability.values import as_value
 
 SAME_EPISODE_S = 2.0
 """Acknowledgements of one node that are further apart belong to different episodes."""
 
-MODELS = {"add": "set", "enqueue": "unordered-queue"}
-"""Maps a write operation to its model."""
+COLLECTIONS = ("set", "eventual-set", "unordered-queue")
+"""The models in which a write can be called lost. A register's value may have been overwritten instead."""
 
+NODES_SHOWN = 3
 
 VALUE_CHARACTERS = 40
 """Truncation length for requests and replies, since a set may have thousands of elements."""
@@ -37,22 +42,37 @@ class Write(NamedTuple):
     node: int | None
 
 
-def lost_writes(history: Path) -> str:
-    """Describe the acknowledged writes that a set or a queue has lost; empty if there are none.
+class Loss(NamedTuple):
+    """An acknowledged write, with the nodes whose final reads lack it and those whose final reads have it."""
 
-    A register never counts as losing a write, because its value may have been overwritten."""
+    operation: Operation
+    lacking: frozenset[int | None] = frozenset()
+    having: frozenset[int | None] = frozenset()
+
+
+def can_lose_writes(params: RunParams) -> bool:
+    """Return whether ``lost_writes`` applies to the history of this run."""
+    return params.model_name in COLLECTIONS and params.partition_by == "key"
+
+
+def lost_writes(history: Path) -> str:
+    """Describe the acknowledged writes that a set or a queue has lost, on any node; empty if there are none."""
     recorded = jsonl.read(history)
-    writes = [op for op in recorded.operations if op.input[0] in MODELS and op.outcome is Outcome.OK]
+    writes = [op for op in recorded.operations if op.input[0] in ("add", "enqueue") and op.outcome is Outcome.OK]
     if not writes:
         return ""
-    f = writes[0].input[0]
-    found = violations(Keyed(models.find(MODELS[f]), "key"), recorded.operations)
-    lost = [op for anomaly, op in found if anomaly == "lost-write"]
+    f, nodes = writes[0].input[0], _answering_nodes(history, recorded.operations)
+    if f == "add":
+        lost = list(_lost_adds(recorded.operations, nodes))
+    else:
+        found = violations(Keyed(models.find("unordered-queue"), "key"), recorded.operations)
+        lost = [Loss(op) for anomaly, op in found if anomaly == "lost-write"]
     if not lost:
         return ""
-    message = f"{len(lost):,} of {len(writes):,} acknowledged {f}s {'is' if len(lost) == 1 else 'are'} missing; "
-    worst = max(_episodes(history, lost), key=len)
-    who = "an unknown node" if worst[0].node is None else f"node {worst[0].node}"
+    message = f"{len(lost):,} of {len(writes):,} acknowledged {f}s {'is' if len(lost) == 1 else 'are'} missing"
+    message += f"{_divergence(lost)}; "
+    worst = max(_episodes((loss.operation for loss in lost), nodes), key=len)
+    who = _name(worst[0].node)
     if len(worst) == 1:
         message += f"{'it' if len(lost) == 1 else 'one'} was acknowledged by {who} at {worst[0].at_s:.1f} s"
     else:
@@ -63,12 +83,60 @@ def lost_writes(history: Path) -> str:
     return f"{message}, during: {'; '.join(faults)}" if faults else message
 
 
-def _episodes(history: Path, lost: Iterable[Operation]) -> list[list[Write]]:
-    """Group lost writes by acknowledging node, starting a new group after a pause longer than ``SAME_EPISODE_S``."""
+def _name(node: int | None) -> str:
+    return "an unknown node" if node is None else f"node {node}"
+
+
+def _answering_nodes(history: Path, operations: Iterable[Operation]) -> dict[int, int | None]:
+    """Map the index of each successful operation to the node that answered it."""
     with history.open("rb") as lines:
         replies = (record for record in map(msgspec.json.decode, lines) if record["type"] == "ok")
         nodes = {(reply["process"], reply["time"]): reply["value"].get("node") for reply in replies}
-    writes = (Write(op, op.ret / 1e9, nodes[op.process, op.ret]) for op in lost if op.ret is not None)
+    return {op.index: nodes[op.process, op.ret] for op in operations if op.outcome is Outcome.OK}
+
+
+def _lost_adds(operations: Sequence[Operation], nodes: Mapping[int, int | None]) -> Iterator[Loss]:
+    """Yield the acknowledged adds that a final read lacks.
+
+    A node's last read of a key is final if no add follows it, or if no read does. An earlier one may just be stale.
+    """
+    if any(op.input[0] == "remove" for op in operations):
+        return
+    by_key: dict[Any, list[Operation]] = defaultdict(list)
+    for op in operations:
+        by_key[op.input[1]["key"]].append(op)
+    for part in by_key.values():
+        adds = [op for op in part if op.input[0] == "add"]
+        last = {nodes[op.index]: op for op in part if op.input[0] in ("read", FINAL_READ) and op.index in nodes}
+        since = min(max((op.call for op in ops), default=0) for ops in (adds, last.values()))
+        final = {node: (op.call, set(map(as_value, op.output))) for node, op in last.items() if op.call >= since}
+        for op in adds:
+            if op.index in nodes and op.ret is not None:
+                added = as_value(op.input[1].get("value"))
+                having = {node for node, (_, elements) in final.items() if added in elements}
+                if lacking := {node for node, (call, _) in final.items() if op.ret < call} - having:
+                    yield Loss(op, frozenset(lacking), frozenset(having))
+
+
+def _divergence(lost: Sequence[Loss]) -> str:
+    """Return a clause that says which nodes lack writes that others have, or "" if every loss is on all nodes."""
+    holders: dict[int | None, list[frozenset[int | None]]] = defaultdict(list)  # by lacking node, for each write
+    for loss in lost:
+        for node in loss.lacking if loss.having else ():
+            holders[node].append(loss.having)
+    parts = []
+    for node in sorted(holders, key=lambda node: (-len(holders[node]), node or 0))[:NODES_SHOWN]:
+        common = frozenset.intersection(*holders[node])
+        others = f"{min(map(_name, common))} has" if common else "other nodes have"
+        parts.append(f"{_name(node)} lacks {len(holders[node]):,} that {others}")
+    if parts and (nowhere := sum(not loss.having for loss in lost)):
+        parts.append(f"no node has the other {nowhere:,}")
+    return f" on at least one node (the replicas diverged: {', '.join(parts)})" if parts else ""
+
+
+def _episodes(lost: Iterable[Operation], nodes: Mapping[int, int | None]) -> list[list[Write]]:
+    """Group lost writes by acknowledging node, starting a new group after a pause longer than ``SAME_EPISODE_S``."""
+    writes = (Write(op, op.ret / 1e9, nodes[op.index]) for op in lost if op.ret is not None)
     found: list[list[Write]] = []
     for write in sorted(writes, key=lambda write: (write.node or 0, write.at_s)):
         if not found or found[-1][-1].node != write.node or write.at_s - found[-1][-1].at_s > SAME_EPISODE_S:
@@ -95,9 +163,9 @@ def contradiction_lines(history: Path, core: Collection[int]) -> list[str]:
 
 
 def _describe_call(call: Mapping[str, Any]) -> str:
-    request = call["value"]
-    value = f" {_short(request['value'])}" if "value" in request else ""
-    return f"#{call['index']} {call['f']}{value} of key {request['key']}, from {call['time'] / 1e9:.3f}"
+    f, key, value = Request.from_record(call["f"], call["value"])
+    request = f + ("" if value is None else f" {_short(value)}") + ("" if key is None else f" of key {key}")
+    return f"#{call['index']} {request}, from {call['time'] / 1e9:.3f}"
 
 
 def _short(value: Any) -> str:
