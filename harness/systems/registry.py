@@ -34,6 +34,7 @@ BUILT_IN = {
     "nats": "harness.systems.adapters.nats:Nats",
     "patroni": "harness.systems.adapters.patroni:Patroni",
     "postgresql": "harness.systems.adapters.postgresql:PostgreSQL",
+    "pysyncobj": "harness.systems.adapters.pysyncobj:PySyncObj",
     "rabbitmq": "harness.systems.adapters.rabbitmq:RabbitMQ",
     "redis": "harness.systems.adapters.redis:Redis",
     "valkey": "harness.systems.adapters.redis:Valkey",

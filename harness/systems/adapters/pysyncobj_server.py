@@ -50,7 +50,7 @@ def start_node(given: argparse.Namespace) -> Handler:
             padding = random.Random(0).randbytes(given.state_kib * 1024)  # random, because snapshots are compressed
             super().__init__(given.address, given.peers, conf)
             # Snapshots hold the attributes set from here on. The library's thread may already have loaded one.
-            vars(self).setdefault("data", {})
+            self.__dict__.setdefault("data", {})
             self.padding = padding
 
         @replicated  # type: ignore[untyped-decorator]
