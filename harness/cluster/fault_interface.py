@@ -12,6 +12,10 @@ class NodeFailed(RuntimeError):
     """A node failed to start or exited unexpectedly. The message quotes the tail of its log."""
 
 
+class FaultUnsupported(RuntimeError):
+    """A fault cannot be injected in this environment. The message gives the cause and the remedy."""
+
+
 class FaultableCluster(Protocol):
     """The interface through which fault injection acts on a cluster; ``SupervisedCluster`` implements it."""
 

@@ -1,6 +1,6 @@
-"""Builds the libraries that nodes load with ``LD_PRELOAD``, and steps a node's wall clock with one of them.
+"""Steps a node's wall clock, with a library that the node loads through ``LD_PRELOAD``.
 
-The libraries are compiled when a run needs them. They do not affect programs that bypass the C library, such as Go
+The library is compiled when a run needs it. It does not affect programs that bypass the C library, such as Go
 programs; ``bypassed_by`` detects those, so that a run never claims a fault that had no effect.
 """
 
@@ -18,6 +18,8 @@ from contextlib import suppress
 from importlib.resources import as_file, files
 from pathlib import Path
 
+from harness.cluster.fault_interface import FaultUnsupported as FaultUnsupported
+
 PRELOAD = "LD_PRELOAD"
 
 NOT_IN_PRELOAD = re.compile(r"[ :$]")
@@ -28,10 +30,6 @@ GO_MARK = b"\xff Go buildinf:"
 
 
 SECONDS = struct.Struct("=q")
-
-
-class FaultUnsupported(RuntimeError):
-    """A fault cannot be injected in this environment. The message gives the cause and the remedy."""
 
 
 def compile_shared_library(source: str, folder: Path, purpose: str) -> Path:

@@ -15,16 +15,17 @@ import os
 import signal
 import subprocess
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Generic, Literal, TypeAlias, TypeVar
 
 import trio
 
 from harness.cluster.disk_control import DiskControl
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.ld_preload import FaultUnsupported, SteppedClock, merge_environments
+from harness.cluster.fault_interface import FaultUnsupported, NodeFailed
+from harness.cluster.ld_preload import SteppedClock, merge_environments
 from harness.cluster.links import Links
-from harness.cluster.unsynced_writes import Journal
+from harness.cluster.power_loss import PowerLoss
 from impl.runtime.supervisor import (
     POLL_S,
     REAP_TIMEOUT_S,
@@ -73,6 +74,7 @@ class SupervisedNode:
         directory: Path | None = None,
         is_ready_line: Callable[[bytes], bool] | None = None,
         graceful: bool = False,
+        data_patterns: Sequence[str] = ("**/*",),
     ) -> None:
         self.node_id = node_id
         self.log_path = log_path
@@ -82,14 +84,17 @@ class SupervisedNode:
         self.starts = 0
         self.crashed = ""  # why it exited by itself since the last start, or failed to start
         self.failures: list[str] = []
+        self.may_exit = False  # set by a fault after which it is no failure if the node exits or refuses to start
         self.move_on_after: TimeLimit = trio.move_on_after
         self.disk = DiskControl(log_path.with_suffix(".disk"))
         self.clock: SteppedClock | None = None  # set if faults step the clock
-        self.journal: Journal | None = None  # set if a kill discards unsynced writes
+        self.power_loss: PowerLoss | None = None  # set if a kill discards unsynced writes
+        self.journal = None  # to be removed with its last use
         self.writes_lost = 0
         self._directory = directory
         self._is_ready_line = is_ready_line
         self._graceful = graceful
+        self._data_patterns = data_patterns
         self._files = trio.Lock()  # keeps a start from overlapping the rollback of unsynced writes
         self._groups: list[int] = []  # process groups that may contain orphans
         self._log_offset = 0  # where the log of the last start begins
@@ -100,6 +105,11 @@ class SupervisedNode:
     def state_machines(self) -> list[int]:
         """Return the PIDs of the node's state machine subprocesses, which it restarts if a fault kills them."""
         return []
+
+    def data_files(self) -> list[Path]:
+        """Return the paths that the ``corrupt-file`` fault may damage."""
+        home = self._directory
+        return [] if home is None else [path for pattern in self._data_patterns for path in home.glob(pattern)]
 
     async def start(self) -> None:
         """Start the processes if the node is down, and wait until it is ready. Raises ``NodeFailed``."""
@@ -126,19 +136,24 @@ class SupervisedNode:
         self._log_offset = self.log_path.stat().st_size
         self.processes, self.crashed = [], ""
         commands, environment = self.commands(), node_environment()
-        if self.journal is not None:
-            environment = merge_environments(environment, await trio.to_thread.run_sync(self.journal.begin))
+        if self.power_loss is not None:
+            try:
+                await trio.to_thread.run_sync(self.power_loss.begin)
+            except FaultUnsupported as error:
+                raise NodeFailed(f"node {self.node_id}: {error}") from error
         if self.clock is not None:
             environment = merge_environments(environment, self.clock.environment)
         for command in commands:
+            start = partial(
+                spawn,
+                command,
+                self.log_path,
+                environment=environment,
+                directory=self._directory,
+                end_with_parent=not self._graceful,
+            )
             try:
-                process = spawn(
-                    command,
-                    self.log_path,
-                    environment=environment,
-                    directory=self._directory,
-                    end_with_parent=not self._graceful,
-                )
+                process = start() if self.power_loss is None else self.power_loss.spawn(start)
             except OSError as error:
                 self._signal(signal.SIGKILL)
                 raise NodeFailed(f"node {self.node_id}: {command[0]} cannot be started: {error}") from error
@@ -158,11 +173,8 @@ class SupervisedNode:
         async with self._files:
             was_up = self.state != "down"
             await self._kill()
-            if was_up and self.journal is not None:
-                try:
-                    self.writes_lost += await trio.to_thread.run_sync(self.journal.undo)
-                except FaultUnsupported as error:
-                    self.failures.append(f"node {self.node_id} could not discard its unsynced writes: {error}")
+            if was_up and self.power_loss is not None:
+                self.writes_lost += await trio.to_thread.run_sync(self.power_loss.discard_unsynced)
 
     async def _kill(self) -> None:
         self.note_crash()
@@ -231,7 +243,8 @@ class SupervisedNode:
     def _note(self, failure: str) -> str:
         how = "" if self._returncode is None else f" ({describe_exit(self._returncode)})"
         message = f"node {self.node_id} {failure}{how}; its log ends:\n{self.log_tail()}"
-        self.failures.append(message)
+        if not self.may_exit:
+            self.failures.append(message)
         return message
 
     def log_tail(self) -> str:
@@ -245,8 +258,8 @@ class SupervisedNode:
             return log.read()
 
     def _signal(self, number: signal.Signals, processes: Iterable[Process] | None = None) -> None:
-        # With a journal, no child may go on writing while the unsynced writes are rolled back.
-        descendants = not self._graceful or self.journal is not None
+        # With power loss, no child may go on writing while the unsynced writes are rolled back.
+        descendants = not self._graceful or self.power_loss is not None
         send_signal(self.processes if processes is None else processes, number, descendants=descendants)
         while number == signal.SIGKILL and self._groups:
             with contextlib.suppress(ProcessLookupError, PermissionError):
@@ -275,6 +288,11 @@ class SupervisedCluster(Generic[N]):
         return all(self.nodes[member].crashed for member in self.members)
 
     @property
+    def serving(self) -> set[int]:
+        """The members, except those that are down because they rejected a damaged file."""
+        return {n for n in self.members if not (self.nodes[n].may_exit and self.nodes[n].state == "down")}
+
+    @property
     def node_ids(self) -> tuple[int, ...]:
         return tuple(sorted(self.nodes))
 
@@ -287,7 +305,8 @@ class SupervisedCluster(Generic[N]):
                 await node.start()
             except NodeFailed as failure:
                 node.crashed = str(failure)
-                failures.append(str(failure))
+                if not node.may_exit:
+                    failures.append(str(failure))
 
         async with trio.open_nursery() as nursery:
             for node_id in self.node_ids if node_ids is None else node_ids:
@@ -302,17 +321,21 @@ class SupervisedCluster(Generic[N]):
                 for node in self.nodes.values():
                     nursery.start_soon(node.stop)
         for node in self.nodes.values():
-            for preload in (node.journal, node.clock):
-                if preload is not None:
-                    preload.remove()
+            if node.power_loss is not None:
+                node.power_loss.close()
+            if node.clock is not None:
+                node.clock.remove()
 
     async def check_preloads(self) -> None:
-        """Raise ``FaultUnsupported`` if a fault-injecting ``LD_PRELOAD`` library has no effect on some node."""
+        """Raise ``FaultUnsupported`` if power loss or clock steps cannot be applied to some node."""
         for number, node in self.nodes.items():
-            for option, preload in (("--lose-unsynced", node.journal), ("--faults clock-step", node.clock)):
-                processes = with_descendants(process.pid for process in node.processes)
-                if preload is not None and (reason := await trio.to_thread.run_sync(preload.bypass_reason, processes)):
-                    raise FaultUnsupported(f"{option} is not supported for this program: node {number}: {reason}")
+            if node.power_loss is not None and node.power_loss.problem:
+                raise FaultUnsupported(f"node {number}: {node.power_loss.describe_problem()}")
+            processes = with_descendants(process.pid for process in node.processes)
+            if node.clock and (reason := await trio.to_thread.run_sync(node.clock.bypass_reason, processes)):
+                raise FaultUnsupported(
+                    f"--faults clock-step is not supported for this program: node {number}: {reason}"
+                )
 
     def kill_now(self) -> None:
         """Send SIGKILL to all nodes. Use only as a last resort."""

@@ -34,12 +34,10 @@ import trio
 
 from harness import report as reports
 from harness.cluster import log_timestamps
-from harness.cluster.fault_interface import NodeFailed
-from harness.cluster.ld_preload import FaultUnsupported
+from harness.cluster.fault_interface import FaultUnsupported, NodeFailed
 from harness.cluster.node import CRASH_POLL_S, SupervisedCluster
 from harness.faults.family import FaultPlan, Target
 from harness.faults.nemesis import Nemesis
-from harness.faults.registry import FAMILIES
 from harness.faults.schedule import Schedule, draw_schedule
 from harness.recorder import RESERVED_INDICES, Recorder
 from harness.run.checker_process import HistoryCheck, check_in_subprocess
@@ -186,11 +184,17 @@ class Run(ABC, Generic[C]):
     async def run_clients(self, cluster: C, params: RunParams) -> None:
         """Run the clients' setup, workload and final reads. The timeout in ``params`` allows for machine load."""
 
+    def fault_target(self, cluster: C, observer: StatusObserver) -> Target:
+        """Return what the faults act on."""
+        return Target(cluster, observer.leader, self.params.fault_ports)
+
     async def inject_faults(self, cluster: C, observer: StatusObserver) -> None:
         """Execute the fault schedule. The workload stops when this returns."""
         with self.machine.move_on_after(self.params.duration_s * (self.time_scale + MAX_WAITING)):
-            target = Target(cluster, observer.leader)
-            nemesis = Nemesis(self.schedule, target, self.recorder, self._announce, self.time_scale)
+            target = self.fault_target(cluster, observer)
+            nemesis = Nemesis(
+                self.schedule, target, self.recorder, self._announce, self.time_scale, self.params.families
+            )
             self.nemesis = self.view.nemesis = nemesis
             await nemesis.run()
 
@@ -205,7 +209,7 @@ class Run(ABC, Generic[C]):
         """The keyword arguments for ``harness.systems.cluster.prepare`` that enable this run's faults and tracing."""
         return {
             "lose_unsynced": self.params.lose_unsynced,
-            "step_clocks": any(FAMILIES[name].requires == "clock" for name in self.params.faults),
+            "step_clocks": any(self.params.families[name].requires == "clock" for name in self.params.faults),
             "traces": self.folder.traces if self.params.trace else None,
         }
 
@@ -260,6 +264,8 @@ class Run(ABC, Generic[C]):
             self.cluster = self.view.cluster = cluster
             for node in cluster.nodes.values():
                 node.move_on_after = self.machine.move_on_after
+                if node.power_loss is not None and self.params.unsynced_loss == "random":
+                    node.power_loss.seed = f"{self.params.seed} {node.node_id}"
             async with trio.open_nursery() as links:
                 links.start_soon(cluster.links.serve)
                 links.start_soon(log_timestamps.note, cluster.nodes, self.folder.path / "nodes", self.recorder.now_ns)
@@ -341,12 +347,13 @@ class Run(ABC, Generic[C]):
             operations=self.recorder.tallies,
             faults=fired,
             faults_missed=[name for name in self.params.faults if name not in effective],
+            fault_notes=self.nemesis.notes if self.nemesis is not None else [],
             faults_required=self.params.required_faults,
             leader_changes=self.observer.leader_changes if self.observer is not None else 0,
             split_terms=self.observer.split_terms if self.observer is not None else [],
             all_exited=self.all_exited,
             crashes=self.crashes,
-            problems=self.problems + nemesis_problems + self._unused_journals(),
+            problems=self.problems + nemesis_problems + self._power_loss_problems(),
             liveness=self.liveness,
             interrupted=self.interrupted,
             faults_under_load=self.nemesis.faults_under_load if self.nemesis is not None else 0,
@@ -354,11 +361,13 @@ class Run(ABC, Generic[C]):
             machine=self.machine.record(),
         )
 
-    def _unused_journals(self) -> list[str]:
-        """Return a list with one error message if ``--lose-unsynced`` saw no write on any node, else an empty list."""
-        journals = [node.journal for node in self.cluster.nodes.values() if node.journal] if self.cluster else []
-        if not journals or not self.recorder.tallies or any(journal.has_seen_writes for journal in journals):
-            return []
+    def _power_loss_problems(self) -> list[str]:
+        """Describe why ``--lose-unsynced`` could not be applied to some node, or had no effect on any."""
+        nodes = self.cluster.nodes if self.cluster else {}
+        tracked = {number: node.power_loss for number, node in nodes.items() if node.power_loss}
+        problems = [f"node {number}: {one.describe_problem()}" for number, one in tracked.items() if one.problem]
+        if problems or not tracked or not self.recorder.tallies or any(one.has_seen_writes for one in tracked.values()):
+            return problems
         return [
             "--lose-unsynced had no effect: no write to a file in `site.directory` was seen on any node. "
             "Keep the nodes' data there"
