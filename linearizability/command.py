@@ -34,8 +34,11 @@ from linearizability.models.reply_modes import MEANINGS
 from linearizability.online.follow import StopReason, follow
 from linearizability.output import OutputLost, writing_to
 from linearizability.report import contradiction_text, write_report
+from linearizability.report.cycle import cycle_lines
 from linearizability.report.formatting import NS_PER_S, clock_of
-from linearizability.report.headline import counts_sentence
+from linearizability.report.headline import allowed_sentence, counts_sentence, split_reason
+from linearizability.transactions.levels import KNOWN_LEVELS
+from linearizability.transactions.list_append import ListAppend
 from linearizability.verdict import EXIT_CODES, ExitCode, Result, Verdict, describe_check, reason_lines
 
 DEADLINE_S = 60.0
@@ -55,7 +58,8 @@ STOP_MESSAGES = {
 
 
 DESCRIPTION = (
-    "Check whether a recorded history is linearizable. Exit code: 0 valid, 1 invalid, 2 unusable input, 3 unknown."
+    "Check a recorded history for linearizability, an isolation level or eventual consistency. "
+    "Exit code: 0 valid, 1 invalid, 2 unusable input, 3 unknown."
 )
 HISTORY_HELP = "The history file; - reads standard input."
 
@@ -75,6 +79,7 @@ _FORMATS, _MEANINGS = ", ".join(formats.FORMATS), ", ".join(MEANINGS)
 
 OPTIONS = (
     Option("--model", "model", str, "NAME", f"The model: {_MODELS}, one from a plug-in, or FILE.py:CLASS."),
+    Option("--level", "level", str, "LEVEL", f"The isolation level for list-append: {KNOWN_LEVELS} (the default)."),
     Option("--format", "format", str, "NAME", f"The file format, detected by default: {_FORMATS}."),
     Option("--partition", "partition", str, "KEY", "Check each KEY separately: a field name, or a position from 0."),
     Option("--deadline", "deadline_s", float, "SECONDS", "Give up with the verdict unknown after this time."),
@@ -108,6 +113,7 @@ class Arguments:
     replies: str = ""
     junit: Path | None = None
     markdown: Path | None = None
+    level: str = ""
 
 
 class _Outcome(NamedTuple):
@@ -152,7 +158,7 @@ def _write_ci_reports(arguments: Arguments, outcome: _Outcome, seconds: float) -
     if arguments.junit is None and arguments.markdown is None:
         return outcome
     verdict = next((verdict for verdict in Verdict if EXIT_CODES[verdict] is outcome.code), Verdict.UNKNOWN)
-    options = _format_options(arguments, "model", "format", "partition", "replies", "initial")
+    options = _format_options(arguments, "model", "level", "format", "partition", "replies", "initial")
     deadline = "" if arguments.deadline_s == DEADLINE_S else f" --deadline {arguments.deadline_s:g}"
     command = f"{arguments.program} {shlex.quote(str(arguments.history))}{options}{deadline} --explain"
     result = CheckResult(str(arguments.history), verdict, seconds, command, outcome.reason, outcome.details)
@@ -241,7 +247,7 @@ def _write_report(model: Model[Any], recorded: History, result: Result, argument
     out = arguments.out
     if out is None:
         return ""
-    command = arguments.program + _format_options(arguments, "partition", "replies")
+    command = arguments.program + _format_options(arguments, "level", "partition", "replies")
     try:
         write_report(out, model, recorded, result, command)
     except OSError as error:
@@ -281,6 +287,11 @@ def _json_report(
     if result.guarantee:
         reported["guarantee"] = result.guarantee
         reported["anomalies"] = dict(result.anomalies)
+    if isinstance(model, ListAppend):
+        reported["level"] = model.level.name
+        reported["weakest_violated"] = result.weakest_violated
+        reported["allowed_anomalies"] = list(result.allowed_anomalies)
+        reported["cycle"] = [edge._asdict() for edge in result.cycle]
     if result.warnings:
         reported["warnings"] = list(result.warnings)
     if end is not None:
@@ -314,7 +325,9 @@ def _find_model(arguments: Arguments) -> Model[Any]:
     if not arguments.model:
         known = ", ".join(models.names())
         raise CheckError(f"no model was given. Select one with --model; known models: {known}")
-    model = models.find(arguments.model, replies=arguments.replies)
+    model = models.find(arguments.model, replies=arguments.replies, level=arguments.level)
+    if arguments.partition and isinstance(model, ListAppend):
+        raise CheckError(f"--partition does not apply to the model {model.name}, whose transactions span keys. Omit it")
     if model.guarantee and arguments.follow:
         raise CheckError(
             f"--follow checks only linearizability, and the model {arguments.model} checks {model.guarantee}. "
@@ -333,6 +346,8 @@ def _text_report(
     model: Model[Any], recorded: History, result: Result, explain: bool, end: StopReason | None
 ) -> list[str]:
     reason, *more = reason_lines(result)
+    if result.cycle:  # the drawing has the other sentences
+        reason, more = split_reason(reason, None)[0], ["", *cycle_lines(result.cycle), ""]
     where = _invalid_partition(model, result)
     is_named = where is None or where in reason
     text = [
@@ -342,6 +357,8 @@ def _text_report(
     ]
     if result.anomalies:
         text.append(counts_sentence(result.anomalies))
+    if result.allowed_anomalies:
+        text.append(allowed_sentence(result))
     if result.verdict is Verdict.INVALID and (first := _likely_initial_value(model, recorded)):
         text.append(f"if the register held {first} before the first call, add --initial {shlex.quote(first)}")
     if result.clock_error is not None:

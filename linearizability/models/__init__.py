@@ -29,6 +29,7 @@ from linearizability.models.reply_modes import WithReplies
 from linearizability.models.set import Set
 from linearizability.models.sparse_log import SparseLog
 from linearizability.models.unique_ids import UniqueIds
+from linearizability.transactions.list_append import ListAppend
 
 GROUP = "linearizability.models"
 
@@ -63,6 +64,7 @@ OTHER_GUARANTEES: dict[str, Callable[[], Model[Any]]] = {
     "eventual-set": EventualSet,
     "eventual-counter": EventualCounter,
     "counter-bounds": CounterBounds,
+    "list-append": ListAppend,
 }
 """The built-in models that have a ``Model.guarantee``."""
 
@@ -72,14 +74,18 @@ def names() -> list[str]:
     return sorted({*BUILT_IN, *OTHER_GUARANTEES, *_external()})
 
 
-def find(name: str, *, replies: str = "") -> Model[Any]:
-    """Return a new instance of the named model. ``replies`` is a value of the ``--replies`` option.
+def find(name: str, *, replies: str = "", level: str = "") -> Model[Any]:
+    """Return a new instance of the named model. ``replies`` and ``level`` are values of the options so named.
 
     An entry point must load to a callable without arguments that returns a ``Model``; it is imported only here. Raise
-    ``ModelError`` if the name is unknown, the plug-in fails to load, or ``replies`` does not apply.
+    ``ModelError`` if the name is unknown, the plug-in fails to load, or an option does not apply.
     """
     if replies:
-        return WithReplies(find(name), replies)
+        return WithReplies(find(name, level=level), replies)
+    if name == ListAppend.name and level:
+        return ListAppend(level)
+    if level:
+        raise ModelError(f"--level applies only to the model {ListAppend.name}, not to {name!r}. Omit it")
     if built_in := BUILT_IN.get(name) or OTHER_GUARANTEES.get(name):
         return built_in()
     external = EntryPoint(name, name, GROUP) if ":" in name else _external().get(name)

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from linearizability.history import Operation
 from linearizability.report.fault_intervals import Fault
+from linearizability.verdict import Result
 
 UNCLASSIFIED = "not-linearizable"
 
@@ -25,6 +26,8 @@ TERMS: Mapping[str, tuple[str, str]] = {
     "gap": ("gap in the log", "gaps in the log"),
     "ids-out-of-order": ("non-monotonic id", "non-monotonic ids"),
     "impossible-reply": ("impossible reply", "impossible replies"),
+    "internal-inconsistency": ("internal inconsistency", "internal inconsistencies"),
+    "non-repeatable-read": ("non-repeatable read", "non-repeatable reads"),
     "not-deterministic": ("replica divergence", "replica divergences"),
     UNCLASSIFIED: ("non-linearizable operation", "non-linearizable operations"),
     "order-across-chats": ("real-time order inversion across chats", "real-time order inversions across chats"),
@@ -52,11 +55,16 @@ NO_FAULT_YET = "No fault had started yet."
 MAX_FAULTS_LISTED = 4
 """The maximum number of faults listed in one sentence."""
 
+_ADYA_NAME = re.compile(r"G[-012]")
+"""Matches the standard names of isolation anomalies, such as G1a and G-single, which are shown as they are."""
+
 _QUOTED_OR_PERIOD = re.compile(r"""(?<!\w)'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|(?<!\.)(\. )(?=[A-Z])""")
 
 
 def term(anomaly: str, number: int = 1) -> str:
     """Return the display name of an anomaly class, in the plural unless ``number`` is 1: ``stale reads``."""
+    if _ADYA_NAME.match(anomaly):
+        return anomaly
     name = anomaly.replace("-", " ").replace("_", " ")
     return TERMS.get(anomaly, (name, f"{name}s"))[number != 1]
 
@@ -80,6 +88,11 @@ def counts_sentence(violations: Mapping[str, int]) -> str:
     if len(kinds) > 1:
         return f"Found at least {sum(violations.values()):,} violations: {', '.join(kinds)}."
     return f"Found at least {kinds[0]}." if kinds else ""
+
+
+def allowed_sentence(result: Result) -> str:
+    """Return a sentence that lists the anomalies which were found but do not violate the guarantee."""
+    return f"Found, but allowed by {result.guarantee}: {', '.join(map(term, result.allowed_anomalies))}."
 
 
 class FaultContext(NamedTuple):

@@ -17,7 +17,7 @@ from linearizability.report import html_document, log_length_plot, sections
 from linearizability.report.chart_data import pack
 from linearizability.report.contradiction import MAX_ROWS, Row
 from linearizability.report.formatting import count, escaped, plural
-from linearizability.report.headline import counts_sentence, faults_at, split_reason, term, title
+from linearizability.report.headline import allowed_sentence, counts_sentence, faults_at, split_reason, term, title
 from linearizability.report.history_view import DISPLAY_OUTCOMES, HistoryView, display_text
 from linearizability.report.html_document import Column, Html, note, section, table
 from linearizability.report.minimal_history import Reproduction, reproduction
@@ -143,6 +143,8 @@ def banner(view: HistoryView, result: Result, violations: Mapping[str, int]) -> 
         sentences[0] = split_reason(sentences[0], result.anomaly)[0]
     if violations:
         sentences.append(counts_sentence(violations))
+    if result.allowed_anomalies:
+        sentences.append(allowed_sentence(result))
     if result.core and view.faults:
         sentences.append(faults_at(view.faults, result.core, view.origin).sentence)
     if view.origin:
@@ -165,7 +167,9 @@ def contradiction(model: Model[Any], view: HistoryView, result: Result, command:
         )
     rest += valid_prefix(model, result)
     minimal = reproduction(model, view.history, result)
-    drawn = sections.contradiction(view, rows, split_reason(result.reason, result.anomaly)[1], rest)
+    drawn = sections.contradiction(view, rows, split_reason(result.reason, result.anomaly)[1], rest, result.cycle)
+    if result.guarantee and minimal is not None and not minimal.is_same:
+        minimal = None  # it shows only that the operations lack the writes that they read
     return drawn + (_reproduction(minimal, result, command) if minimal is not None else NO_REPRODUCTION)
 
 

@@ -15,11 +15,13 @@ from typing import Any
 from linearizability.report import html_document
 from linearizability.report import outcome_symbols as symbols
 from linearizability.report.contradiction import Contradiction, Row, Strip
+from linearizability.report.cycle import cycle_html, cycle_lines
 from linearizability.report.formatting import count, escaped
 from linearizability.report.history_view import HistoryView
 from linearizability.report.html_document import Column, Html, asset, block, note, section, sentence, table
 from linearizability.report.log_length_plot import LogPlot
 from linearizability.report.outcome_symbols import DisplayOutcome
+from linearizability.verdict import Dependency
 
 SCRIPTS = ("copy.js", "tables.js", "model.js", "draw.js", "lanes.js", "plots.js", "log_length.js", "report.js")
 """The script's parts, in dependency order."""
@@ -112,17 +114,22 @@ def statement(text: str) -> str:
     return f'<details class="more"><summary>{escaped(first)}</summary><pre>{block(rest)}</pre></details>'
 
 
-def contradiction(view: HistoryView, rows: Sequence[Row], details: str, rest: str = "") -> str:
-    """Return the section that draws the contradiction, followed by the text ``details`` and the HTML ``rest``."""
+def contradiction(
+    view: HistoryView, rows: Sequence[Row], details: str, rest: str = "", cycle: Sequence[Dependency] = ()
+) -> str:
+    """Return the section that draws the contradiction, followed by the text ``details`` and the HTML ``rest``.
+
+    A ``cycle`` is drawn first, and its sentences replace ``details``.
+    """
     drawing = Contradiction(rows, view.clock)
     bands = _strips(view, drawing.start, drawing.until)
-    plain = "\n".join(drawing.text_lines())
-    reason = f'<p class="reason">{escaped(sentence(details))}</p>' if details else ""
+    plain = "\n".join([*cycle_lines(cycle), "", *drawing.text_lines()] if cycle else drawing.text_lines())
+    reason = f'<p class="reason">{escaped(sentence(details))}</p>' if details and not cycle else ""
     return section(
         "contradiction",
         "Contradiction",
-        f'<div class="core-scroll">{drawing.svg(bands)}{drawing.html_list(bands)}</div>{reason}{rest}'
-        f"<details><summary>Plain text version</summary><pre>{block(plain)}</pre></details>",
+        f'{cycle_html(cycle)}<div class="core-scroll">{drawing.svg(bands)}{drawing.html_list(bands)}</div>'
+        f"{reason}{rest}<details><summary>Plain text version</summary><pre>{block(plain)}</pre></details>",
     )
 
 

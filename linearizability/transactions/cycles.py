@@ -1,0 +1,175 @@
+"""Finds short cycles of each kind, and names them by their rw edges.
+
+Whether a level has a forbidden cycle is decided by strongly connected components, without a search. The search only
+supplies examples, among the edges that lie on such a cycle. It is a breadth-first search from each transaction, guided
+by a finite automaton that accepts the edges of one kind of cycle. Its work is bounded, so in a large component it may
+miss a further kind or a shorter cycle. It always finds a cycle for each level that has one.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping
+from math import inf
+from typing import NamedTuple, TypeAlias
+
+from linearizability.limits import ticking
+from linearizability.transactions.graph import Edges, on_cycles, on_snapshot_cycles
+from linearizability.transactions.levels import ORDER_EDGES, PROCESS, REALTIME, RW, WR, WW, Anomaly
+
+Cycle: TypeAlias = tuple[tuple[int, str], ...]
+"""Each transaction with the kind of the edge to the next one. A cycle starts at its lowest transaction."""
+
+MAX_WORK = 200_000
+"""The edges that the search for one kind of cycle may visit in a round: about a tenth of a second."""
+
+WORK_PER_START = (64, 1_024, 32_768)
+"""The limits of successive rounds, so that starts without a cycle cannot use up the work of those with a short one."""
+
+
+class Pattern(NamedTuple):
+    """An automaton for the edges of a cycle: by state, the next state for each kind of edge. It starts in state 0."""
+
+    moves: tuple[Mapping[str, int], ...]
+    accepting: int
+
+
+def _writes(state: int) -> dict[str, int]:
+    return dict.fromkeys((WW, PROCESS, REALTIME), state)
+
+
+def _not_rw(state: int) -> dict[str, int]:
+    return _writes(state) | {WR: state}
+
+
+PATTERNS = {
+    "G0": Pattern((_writes(1), _writes(1)), 1),
+    "G1c": Pattern(({WR: 1}, _not_rw(1)), 1),
+    "G-single": Pattern(({RW: 1}, _not_rw(1)), 1),
+    "G-nonadjacent": Pattern(({RW: 1}, _not_rw(2), _not_rw(2) | {RW: 3}, _not_rw(4), _not_rw(4) | {RW: 3}), 4),
+    "G2-item": Pattern(({RW: 1}, _not_rw(1) | {RW: 2}, _not_rw(1) | {RW: 2}), 2),
+}
+
+
+def classify(cycle: Cycle) -> Anomaly:
+    """Return the anomaly that a simple cycle shows."""
+    kinds = [kind for _, kind in cycle]
+    form = next(form for form, added in enumerate(ORDER_EDGES) if set(kinds) <= {WW, WR, RW, *added})
+    if RW not in kinds:
+        return Anomaly("G1c" if WR in kinds else "G0", form)
+    if kinds.count(RW) == 1:
+        return Anomaly("G-single", form)
+    is_adjacent = any(kinds[at - 1] == kind == RW for at, kind in enumerate(kinds))
+    return Anomaly("G2-item" if is_adjacent else "G-nonadjacent", form)
+
+
+def find_cycles(edges: Edges, transactions: int, form: int, tick: Callable[[], None]) -> dict[Anomaly, set[Cycle]]:
+    """Return cycles by anomaly. A kind of cycle is reported only in the weakest form in which it was found."""
+    found: defaultdict[Anomaly, set[Cycle]] = defaultdict(set)
+    by_form = [on_cycles(edges, tick)]
+    for kind in reversed(ORDER_EDGES[form]):
+        by_form.insert(0, on_cycles(_without(by_form[0], kind), tick))
+    for cyclic in by_form:
+        known = {anomaly.base for anomaly in found}
+        snapshot = on_snapshot_cycles(cyclic, transactions, tick)
+        committed = on_cycles(_without(snapshot, RW), tick)
+        uncommitted = on_cycles(_without(committed, WR), tick)
+        for base, usable in zip(PATTERNS, (uncommitted, committed, snapshot, snapshot, cyclic), strict=True):
+            if base not in known:
+                # A walk through its start is cut into cycles, which may be of a weaker kind if there is one.
+                may_revisit = base != "G2-item" or not any(snapshot.values())
+                for walk in _Search(usable, transactions, PATTERNS[base], may_revisit, tick).walks():
+                    for cycle in _simple_cycles(walk):
+                        found[classify(cycle)].add(cycle)
+    return {
+        anomaly: cycles
+        for anomaly, cycles in found.items()
+        if not any(other.base == anomaly.base and other.form < anomaly.form for other in found)
+    }
+
+
+def _without(edges: Edges, kind: str) -> Edges:
+    return {other: pairs for other, pairs in edges.items() if other != kind}
+
+
+def _simple_cycles(walk: Cycle) -> Iterator[Cycle]:
+    """Cut a closed walk where it passes a transaction twice. If it has no two rw edges in a row, nor has some piece."""
+    path: dict[int, str] = {}
+    for node, kind in (*walk, walk[0]):
+        if node in path:
+            piece = [path.popitem()]
+            while piece[-1][0] != node:
+                piece.append(path.popitem())
+            piece.reverse()
+            lowest = piece.index(min(piece))
+            yield (*piece[lowest:], *piece[:lowest])
+        path[node] = kind
+
+
+class _Search:
+    """The search for closed walks that match one pattern."""
+
+    def __init__(
+        self, edges: Edges, transactions: int, pattern: Pattern, may_revisit: bool, tick: Callable[[], None]
+    ) -> None:
+        self.transactions, self.pattern, self.may_revisit, self.tick = transactions, pattern, may_revisit, tick
+        self.work = 0
+        self.successors: defaultdict[int, list[tuple[int, str]]] = defaultdict(list)
+        sources, targets = set[int](), set[int]()
+        for kind, pairs in edges.items():
+            for source, target in ticking(pairs, tick):
+                self.successors[source].append((target, kind))
+            if kind in pattern.moves[0]:
+                sources.update([source for source, _ in pairs if source < transactions])
+            if any(moves.get(kind) == pattern.accepting for moves in pattern.moves):
+                targets.update([target for _, target in pairs])
+        self.starts = sorted(sources & targets)
+        # Real-time helper nodes are numbered along their chain: those up to this one lead to the transaction.
+        self.last_helper = {target: source for source, target in edges.get(REALTIME, ()) if target < transactions}
+
+    def walks(self) -> Iterator[Cycle]:
+        """Yield the shortest walk from each start, as far as the work allows."""
+        pending, has_found = self.starts, False
+        for limit in WORK_PER_START:
+            unfinished, stop = [], (0 if has_found else self.work) + MAX_WORK
+            for start in ticking(pending, self.tick):
+                if self.work >= stop and (has_found or limit > WORK_PER_START[0]):  # every start gets a first try
+                    break
+                if walk := self._shortest(start, limit):
+                    has_found = True
+                    yield walk
+                elif walk is None:
+                    unfinished.append(start)
+            pending = unfinished
+        # The verdict must not depend on the limits: of a level's patterns, one matches from whichever start.
+        if not has_found and self.starts and (walk := self._shortest(self.starts[0], inf)):
+            yield walk
+
+    def _shortest(self, start: int, limit: float) -> Cycle | None:
+        """Return the shortest matching walk from ``start``; empty if there is none, and None at the ``limit``."""
+        (moves, accepting), transactions = self.pattern, self.transactions
+        reached_by: dict[tuple[int, int], tuple[tuple[int, int], str]] = {}
+        frontier, stop, last_helper = [(start, 0)], self.work + limit, self.last_helper.get(start, -1)
+        while frontier:
+            farther: list[tuple[int, int]] = []
+            for here in frontier:  # helper nodes join it during the loop, because they add nothing to the length
+                node, state = here
+                if self.work > stop:
+                    return None
+                self.work += len(self.successors[node])
+                for target, kind in self.successors[node]:
+                    after = moves[state].get(kind) if node < transactions else state
+                    if after is None or (target, after) in reached_by:
+                        continue
+                    is_shortcut = kind == REALTIME and transactions <= target <= last_helper
+                    if after == accepting and (target == start or is_shortcut):
+                        walk = [(node, kind)]
+                        while here in reached_by:
+                            here, kind = reached_by[here]
+                            walk.append((here[0], kind))
+                        return tuple(step for step in reversed(walk) if step[0] < transactions)
+                    reached_by[target, after] = here, kind
+                    if target != start or self.may_revisit:
+                        (farther if target < transactions else frontier).append((target, after))
+            frontier = farther
+        return ()

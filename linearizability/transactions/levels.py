@@ -1,0 +1,103 @@
+"""Defines the isolation levels, the anomalies, and which level forbids which.
+
+A level has a strength and a form. The form says which order of transactions it must respect besides their data
+dependencies: none, that of each client (strong session), or also real time (strong).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import NamedTuple
+
+READ_UNCOMMITTED, READ_COMMITTED, SNAPSHOT_ISOLATION, SERIALIZABLE = range(4)
+PLAIN, SESSION, STRONG = range(3)
+
+WW, WR, RW, PROCESS, REALTIME = "ww", "wr", "rw", "process", "realtime"
+"""The kinds of edge."""
+
+ORDER_EDGES = ((), (PROCESS,), (PROCESS, REALTIME))
+"""By form: the kinds of edge that it adds."""
+
+SUFFIXES = ("", "-process", "-realtime")
+"""By form: the suffix of a cycle that needs its edges."""
+
+FORBIDDEN_FROM = {
+    "G0": READ_UNCOMMITTED,
+    "garbage-read": READ_UNCOMMITTED,
+    "duplicate-element": READ_UNCOMMITTED,
+    "incompatible-order": READ_UNCOMMITTED,
+    "internal-inconsistency": READ_UNCOMMITTED,
+    "future-read": READ_UNCOMMITTED,
+    "reordered-append": READ_UNCOMMITTED,
+    "G1c": READ_COMMITTED,
+    "G1a": READ_COMMITTED,
+    "G1b": READ_COMMITTED,
+    "G-single": SNAPSHOT_ISOLATION,
+    "G-nonadjacent": SNAPSHOT_ISOLATION,
+    "lost-update": SNAPSHOT_ISOLATION,
+    "non-repeatable-read": SNAPSHOT_ISOLATION,
+    "G2-item": SERIALIZABLE,
+}
+"""The lowest strength that forbids each anomaly. Anomalies are reported in this order."""
+
+
+class Level(NamedTuple):
+    """An isolation level. ``name`` is its value of ``--level``, and ``noun`` names it in sentences."""
+
+    name: str
+    noun: str
+    strength: int
+    form: int
+
+    def implies(self, other: Level) -> bool:
+        """Return whether this level forbids everything that ``other`` forbids."""
+        return self.strength >= other.strength and self.form >= other.form
+
+
+_BASES = (
+    ("read-uncommitted", "read uncommitted", READ_UNCOMMITTED),
+    ("read-committed", "read committed", READ_COMMITTED),
+    ("snapshot-isolation", "snapshot isolation", SNAPSHOT_ISOLATION),
+    ("repeatable-read", "repeatable read", SERIALIZABLE),  # they differ only in reads by predicate
+    ("serializable", "serializability", SERIALIZABLE),
+)
+
+DEFAULT_LEVEL = "strict-serializable"
+
+LEVELS = {
+    prefix + name: Level(prefix + name, prefix.replace("-", " ") + noun, strength, form)
+    for form, prefix in enumerate(("", "strong-session-", "strong-"))
+    for name, noun, strength in _BASES
+} | {DEFAULT_LEVEL: Level(DEFAULT_LEVEL, "strict serializability", SERIALIZABLE, STRONG)}
+
+KNOWN_LEVELS = (
+    f"{', '.join(name for name, _, _ in _BASES)}, each also as strong-session-LEVEL and strong-LEVEL; {DEFAULT_LEVEL}"
+)
+
+_CANONICAL = {(level.strength, level.form): level for level in LEVELS.values()}  # of two synonyms, the later one
+
+
+class Anomaly(NamedTuple):
+    """A class of anomaly: a key of ``FORBIDDEN_FROM``, and the form whose edges it needs."""
+
+    base: str
+    form: int = PLAIN
+
+    @property
+    def name(self) -> str:
+        return self.base + SUFFIXES[self.form]
+
+    @property
+    def level(self) -> Level:
+        """Return the weakest level that forbids this anomaly."""
+        return _CANONICAL[FORBIDDEN_FROM[self.base], self.form]
+
+    def rank(self) -> tuple[int, int]:
+        """Return a sort key that puts the anomalies of weaker levels first."""
+        return self.form, list(FORBIDDEN_FROM).index(self.base)
+
+
+def weakest_violated(anomalies: Collection[Anomaly]) -> list[Level]:
+    """Return the violated levels that imply no other violated level. Levels are only partially ordered."""
+    levels = dict.fromkeys(anomaly.level for anomaly in sorted(anomalies, key=Anomaly.rank))
+    return [level for level in levels if not any(level.implies(other) for other in levels if other != level)]

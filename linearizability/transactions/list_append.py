@@ -1,0 +1,149 @@
+"""The model ``list-append``: transactions on lists, checked against an isolation level."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, TypeAlias
+
+from linearizability.history import UNKNOWN, Operation
+from linearizability.limits import gc_paused, ticking
+from linearizability.model import Model, ModelError
+from linearizability.transactions import levels
+from linearizability.transactions.cycles import Cycle, find_cycles
+from linearizability.transactions.graph import peel, without_nodes
+from linearizability.transactions.inference import Inference
+from linearizability.transactions.levels import DEFAULT_LEVEL, KNOWN_LEVELS, LEVELS, Anomaly
+from linearizability.transactions.sentences import describe_transaction, explain_edge, show
+from linearizability.transactions.steps import APPEND, function_of
+from linearizability.values import as_key
+from linearizability.verdict import Decision, Verdict
+
+Lists: TypeAlias = frozenset[tuple[Hashable, tuple[Hashable, ...]]]
+
+MAX_EDGES_IN_REASON = 12
+"""The reason explains this many edges of a cycle. ``Result.cycle`` has all."""
+
+NO_READS = (
+    "nothing to check: no ok transaction read a key, and appends alone show no dependency. Add reads to the workload"
+)
+NOTHING_OBSERVED = (
+    "every read returned an empty list, so the history shows little. Make sure that reads use the keys of the appends"
+)
+
+
+class ListAppend(Model[Lists]):
+    """Lists by key, all empty at first. ``step`` executes a transaction alone; ``decide`` checks ``level``."""
+
+    name = "list-append"
+
+    def __init__(self, level: str = DEFAULT_LEVEL) -> None:
+        if level not in LEVELS:
+            raise ModelError(f"unknown level {level!r}. Known levels: {KNOWN_LEVELS}")
+        self.level = LEVELS[level]
+        self.guarantee = self.level.noun
+
+    def init(self) -> Lists:
+        return frozenset()
+
+    def step(self, state: Lists, input: Any, output: Any) -> Iterable[Lists]:
+        lists = dict(state)
+        for function, name, value in input[1] if output is UNKNOWN else output:
+            current = lists.get(as_key(name), ())
+            if function_of(function) == APPEND:
+                lists[as_key(name)] = (*current, as_key(value))
+            elif output is not UNKNOWN and tuple(map(as_key, value or ())) != current:
+                return []
+        return [frozenset(lists.items())]
+
+    def describe_operation(self, operation: Operation) -> str:
+        return describe_transaction(operation)
+
+    @gc_paused()
+    def decide(self, operations: Sequence[Operation], tick: Callable[[], None]) -> Decision:
+        inferred = Inference(operations, self.level.form, tick)
+        if not inferred.counts and not any(key.reads for key in inferred.keys.values()):
+            return Decision(Verdict.UNKNOWN, NO_READS)
+        order = peel(inferred.nodes, inferred.edges, tick)
+        cycles: dict[Anomaly, set[Cycle]] = {}
+        if len(order) < inferred.nodes:
+            cycles = find_cycles(without_nodes(inferred.edges, order), len(operations), self.level.form, tick)
+        counts = {Anomaly(name): count for name, count in inferred.counts.items()}
+        counts |= {anomaly: len(examples) for anomaly, examples in cycles.items()}
+        found = sorted(counts, key=Anomaly.rank)
+        forbidden = {anomaly: counts[anomaly] for anomaly in found if self.level.implies(anomaly.level)}
+        allowed = tuple(anomaly.name for anomaly in found if anomaly not in forbidden)
+        if forbidden:
+            return replace(self._violation(inferred, forbidden, cycles), allowed_anomalies=allowed)
+        warnings = () if any(key.order for key in inferred.keys.values()) else (NOTHING_OBSERVED,)
+        if self.level.strength < levels.SERIALIZABLE:
+            return Decision(Verdict.VALID, self._no_violation(inferred), warnings=warnings, allowed_anomalies=allowed)
+        if len(order) < inferred.nodes or not _replays(inferred, order, tick):
+            return Decision(Verdict.UNKNOWN, "the serial order failed its replay: the checker is wrong")
+        serial = tuple([operations[node] for node in order if node in inferred.committed])
+        reason = f"{self.guarantee} holds: one serial order of the committed transactions explains every read; replayed"
+        return Decision(Verdict.VALID, reason, warnings=warnings, order=serial)
+
+    def _no_violation(self, inferred: Inference) -> str:
+        """Return the reason for a valid verdict at a level below serializable, saying whether it is a proof."""
+        keys = inferred.unordered_keys
+        if self.level.strength < levels.SNAPSHOT_ISOLATION or not keys:
+            return f"{self.guarantee} holds: the history has none of the anomalies that it forbids"
+        where = f"key {show(keys[0].name)}" + (f" and {len(keys) - 1:,} more" if len(keys) > 1 else "")
+        return (
+            f"no violation of {self.guarantee} was found, but the check is not complete: no read shows the order of "
+            f"the last appends to {where}. End the workload with a read of each key"
+        )
+
+    def _violation(
+        self, inferred: Inference, counts: Mapping[Anomaly, int], cycles: Mapping[Anomaly, set[Cycle]]
+    ) -> Decision:
+        """Return the decision for the anomalies ``counts``, with an example of the first."""
+        operations, first, weakest = inferred.operations, next(iter(counts)), levels.weakest_violated(counts)
+        if first in cycles:
+            shortest = min(cycles[first], key=lambda cycle: (len(cycle), cycle))
+            involved = tuple(node for node, _ in shortest)
+            cycle = tuple(
+                explain_edge(operations, inferred.keys, node, after, kind)
+                for (node, kind), after in zip(shortest, (*involved[1:], involved[0]), strict=True)
+            )
+            details = " ".join(edge.sentence for edge in cycle[:MAX_EDGES_IN_REASON])
+            if len(cycle) > MAX_EDGES_IN_REASON:
+                details += f" The cycle has {len(cycle):,} edges in all."
+            example = f", a cycle of {len(cycle):,} transactions"
+        else:
+            (involved, details), cycle, example = inferred.examples[first.base], (), ""
+        names = " and ".join(level.name for level in weakest)
+        return Decision(
+            Verdict.INVALID,
+            f"{self.guarantee} is violated by {first.name}{example}; the weakest "
+            f"{'level violated is' if len(weakest) == 1 else 'levels violated are'} {names}. {details.rstrip('.')}",
+            core=tuple(operations[node] for node in sorted(set(involved))),
+            anomaly=first.name,
+            counts={anomaly.name: count for anomaly, count in counts.items()},
+            weakest_violated=weakest[0].name,
+            cycle=cycle,
+        )
+
+
+def _replays(inferred: Inference, order: Sequence[int], tick: Callable[[], None]) -> bool:
+    """Return whether executing the committed transactions in ``order`` gives every read its list. Uses no edge."""
+    turn = [0] * len(order)
+    for position, node in enumerate(order):
+        turn[node] = position
+    for key in ticking(list(inferred.keys.values()), tick):
+        # An append has a time of (turn, step), and a read comes just before the step that is recorded with it.
+        width = len(key.writers) + 1
+        appends = {
+            turn[writer] * width + step: element
+            for step, (element, writer) in enumerate(key.writers.items())
+            if writer in inferred.committed
+        }
+        times, longest = sorted(appends), key.order or ()
+        if [appends[time] for time in times[: len(longest)]] != list(longest):
+            return False
+        for reader, values, step in key.reads:  # each is a prefix of the longest
+            if bisect_left(times, turn[reader] * width + step) != len(values):
+                return False
+    return True

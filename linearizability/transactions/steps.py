@@ -1,0 +1,125 @@
+"""Validates the steps of transactions and groups them by key.
+
+A transaction is an operation whose value is a list of steps, ``["append", key, element]`` and ``["r", key, list]``. Its
+reply repeats the steps with the lists filled in. Within this package a transaction's number is its position in the
+history, in call order.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Sequence
+from typing import Any, TypeAlias
+
+from linearizability.history import OK, UNKNOWN, HistoryError, Operation
+from linearizability.limits import ticking
+from linearizability.values import Keyword, as_key, equal, literal, shorten
+
+APPEND, READ = "append", "r"
+
+SEQUENCES = (list, tuple)
+
+EXPECTED = 'Give a list of steps, such as [["append", "x", 1], ["r", "y", null]]'
+
+Read: TypeAlias = tuple[int, Sequence[Any], int]
+"""The reader, the list that it got, and the number of entries that ``Key.writers`` had at that step."""
+
+
+class Key:
+    """The steps on one key, in the order of transactions and of their steps.
+
+    ``writers`` maps each element to the transaction that appended it. ``inference`` sets ``order``, the longest list
+    that was read, if all reads agree with it.
+    """
+
+    __slots__ = ("name", "order", "reads", "writers")
+
+    def __init__(self, name: Hashable) -> None:
+        self.name = name
+        self.writers: dict[Hashable, int] = {}
+        self.reads: list[Read] = []
+        self.order: Sequence[Any] | None = None
+
+
+def request_of(op: Operation) -> Sequence[Any]:
+    """Return the steps of a transaction's request, which the harness records in the field ``value``."""
+    if type(op.input) is not tuple or len(op.input) != 2:
+        raise _error(op, f"the input {_shown(op.input)} is not a pair", 'Give ("txn", steps)')
+    steps = op.input[1]
+    if type(steps) is dict:
+        steps = steps.get("value", steps)
+    if not isinstance(steps, SEQUENCES):
+        raise _error(op, f"{op.input[0]} has the value {_shown(steps)}, which is not a transaction", EXPECTED)
+    return steps
+
+
+def function_of(name: Any) -> Any:
+    """Return the name of a step as a string, also if it is an EDN keyword."""
+    return name.name if type(name) is Keyword else name
+
+
+def is_answered(op: Operation) -> bool:
+    """Return whether the lists that a transaction read are known."""
+    return op.outcome is OK and op.output is not UNKNOWN
+
+
+def group_by_key(operations: Sequence[Operation], tick: Callable[[], None]) -> dict[Hashable, Key]:
+    """Return the steps of all transactions by key. Raise ``HistoryError`` for a malformed step or a repeated append."""
+    keys: dict[Hashable, Key] = {}
+    for number, op in enumerate(ticking(operations, tick)):
+        request = request_of(op)
+        reply = _reply_of(op, request) if is_answered(op) else None
+        for position, step in enumerate(request):
+            if not isinstance(step, SEQUENCES) or len(step) != 3:
+                raise _error(op, f"the step {_shown(step)} is not a list of three values", EXPECTED)
+            function, name, element = step
+            if type(function) is Keyword:
+                function = function.name
+            if type(name) is not int:
+                name = as_key(name)
+            key = keys.get(name) or keys.setdefault(name, Key(name))
+            if function == APPEND:
+                if type(element) is not int:
+                    element = as_key(element)
+                if element in key.writers:
+                    raise _repeated_append(op, operations[key.writers[element]], key, element)
+                key.writers[element] = number
+                if reply is not None and reply[position] != step and not equal(reply[position], step):
+                    raise _mismatch(op, step, reply[position])
+            elif function != READ:
+                raise _error(op, f"the step {_shown(step)} is neither append nor r", EXPECTED)
+            elif reply is not None:
+                got = reply[position]
+                if not isinstance(got, SEQUENCES) or len(got) != 3 or got[0] != step[0] or got[1] != step[1]:
+                    raise _mismatch(op, step, got)
+                values = () if got[2] is None else got[2]
+                if not isinstance(values, SEQUENCES):
+                    fault = f"the read of key {literal(name)} returned {_shown(values)}, which is not a list"
+                    raise _error(op, fault, "Record the whole list in its order, or null if it is empty")
+                key.reads.append((number, values, len(key.writers)))
+    return keys
+
+
+def _reply_of(op: Operation, request: Sequence[Any]) -> Sequence[Any]:
+    if isinstance(op.output, SEQUENCES) and len(op.output) == len(request):
+        return op.output
+    advice = "The ok record must repeat all steps of the call, with the lists that were read"
+    raise _error(op, f"the reply {_shown(op.output)} does not match the call {_shown(request)}", advice)
+
+
+def _mismatch(op: Operation, step: Any, got: Any) -> HistoryError:
+    advice = "The ok record must repeat the steps of the call in the same order"
+    return _error(op, f"the reply has {_shown(got)} where the call has {_shown(step)}", advice)
+
+
+def _repeated_append(op: Operation, first: Operation, key: Key, element: Hashable) -> HistoryError:
+    again = "twice" if first is op else f"as operation {first.index} did"
+    advice = "Append each element to a key at most once; a retry of a failed transaction needs new elements"
+    return _error(op, f"it appends {_shown(element)} to key {_shown(key.name)} {again}", advice)
+
+
+def _shown(value: Any) -> str:
+    return shorten(literal(value))
+
+
+def _error(op: Operation, fault: str, advice: str) -> HistoryError:
+    return HistoryError(f"operation {op.index}: {fault}", advice=advice)
