@@ -1,5 +1,6 @@
 """Nodes with addresses of their own, datagrams under link faults, and ports that concurrent runs do not share."""
 
+import os
 import socket
 import subprocess
 import sys
@@ -201,9 +202,11 @@ def test_a_port_that_nobody_has_bound_yet_is_not_given_to_another_process():
 
 
 def test_reservations_are_bounded_and_avoid_udp_sockets():
+    (port,) = ports.free_ports(1)
     with socket.socket(type=socket.SOCK_DGRAM) as taken:
-        taken.bind((HOST, 0))
-        assert not ports._reserve(taken.getsockname()[1], HOST)
+        taken.bind((HOST, port))
+        os.close(ports._reservations.pop())
+        assert not ports._reserve(port, HOST)
     for _ in range(3):
         ports.free_ports(ports.MAX_RESERVED // 2)
     assert len(ports._reservations) == ports.MAX_RESERVED
