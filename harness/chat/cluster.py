@@ -27,6 +27,7 @@ from impl.cli.init import format_node
 from impl.runtime.config import load_config
 from impl.runtime.supervisor import Process, children_of
 from impl.storage.identity import IDENTITY_FILE
+from impl.storage.initialization import STATE_FILE
 
 SEGMENT_BYTES = 16 * 1024
 """Holds a second or two of messages, so a disk that stays full for longer cannot allocate the next segment."""
@@ -60,13 +61,13 @@ class Node(SupervisedNode):
     def state_machines(self) -> list[int]:
         return self.killable_children() if self.is_out_of_process else []
 
-    def killable_children(self) -> list[int]:
-        """Return the ids of the child processes that may be killed while the node runs.
+    def data_files(self) -> list[Path]:
+        """Return the node's files, except the SQLite databases, which have no checksums."""
+        return [path for path in self.data_dir.rglob("*") if not path.name.startswith(STATE_FILE)]
 
-        There are none if unsynced writes are being journaled: a child could die holding the journal's lock, which would
-        hang the node.
-        """
-        return children_of(self.process.pid) if self.process and self.state == "up" and not self.journal else []
+    def killable_children(self) -> list[int]:
+        """Return the ids of the child processes that may be killed while the node runs."""
+        return children_of(self.process.pid) if self.process and self.state == "up" else []
 
     async def before_start(self) -> None:
         """Initialize the data directory if it is new. Raises ``NodeFailed``."""

@@ -158,12 +158,14 @@ class ChatRun(Run[Cluster]):
             async with self._open_to_guests(users.workload, cluster), trio.open_nursery() as nursery:
                 users.subscribe(nursery, SUBSCRIBERS)
                 await self.work(users, cluster)
-                self.liveness = await users.check_recovery(cluster.members)
+                serving = users.workload.nodes = sorted(cluster.serving)
+                self.liveness = await users.check_recovery(serving)
             if self.params.sessions:
                 assert self.observer is not None
                 views = self.observer.views
-                followers = [node for node_id, node in cluster.nodes.items() if views[node_id].role == "follower"]
-                await users.close_accounts(CLOSED_ACCOUNTS, followers if len(cluster.nodes) > 2 else [])
+                followers = [cluster.nodes[node_id] for node_id in serving if views[node_id].role == "follower"]
+                has_spare = len(serving) - 1 > len(cluster.nodes) // 2
+                await users.close_accounts(CLOSED_ACCOUNTS, followers if has_spare else [])
             await self.after_workload()
 
     @asynccontextmanager

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass
+from typing import Any
 
 import trio
 
+from harness.cluster.fault_interface import NodeFailed
 from harness.faults.family import FaultMissed, FaultPlan, NodeFamily, Target, Track, format_nodes
 
 TRACK = Track("adapter", window_s=6.0, fault_s=(1.0, 3.0))
@@ -52,9 +56,33 @@ class AdapterFamily(NodeFamily):
         return f"{self.name} on {format_nodes(hit, target)}"
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
+        declared = self._declared
         for number in hit:
-            if await target.call_adapter(self._declared.start, number, False) is False:
-                raise FaultMissed(f"`{self._declared.start}` of the adapter returned False")
+            async with _killed_afterwards(target.cluster.nodes[number]) if declared.restarts_node else nullcontext():
+                if await target.call_adapter(declared.start, number, False) is False:
+                    raise FaultMissed(f"`{declared.start}` of the adapter returned False")
 
     async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
-        await trio.lowlevel.checkpoint()
+        declared = self._declared
+        for number in hit:
+            try:
+                if declared.heal:
+                    await target.call_adapter(declared.heal, number, False)
+                if declared.restarts_node:
+                    await target.cluster.start([number])
+                if declared.recovered:
+                    await target.call_adapter(declared.recovered, number, True)
+            except FaultMissed as error:
+                raise NodeFailed(f"{self.name} on node {number} could not be healed: {error}") from error
+
+
+@asynccontextmanager
+async def _killed_afterwards(node: Any) -> AsyncIterator[None]:
+    """Let the node exit during the ``with`` block, and kill it at the end."""
+    could_exit, node.may_exit = node.may_exit, True
+    try:
+        yield
+    finally:
+        with trio.CancelScope(shield=True):
+            await node.kill()
+        node.may_exit = could_exit

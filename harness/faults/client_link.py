@@ -11,7 +11,7 @@ import random
 import trio
 
 from harness.cluster.proxy import BOTH, Direction
-from harness.faults.family import Draw, FaultPlan, LinkFamily, Target, Track, format_nodes
+from harness.faults.family import Draw, FaultPlan, LinkFamily, Target, Track, format_nodes, require_traffic
 
 KINDS = ("lose-replies", "silence", "reset")
 
@@ -42,12 +42,12 @@ class ClientLink(LinkFamily):
         }[plan.kind]
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
+        require_traffic(target, clients=True)
         links = target.cluster.links
         if plan.kind == "reset":
             for _ in range(RESETS):
-                for node in hit:
-                    links.client[node].reset_connections()
+                links.reset_clients(hit, target.ports)
                 await trio.sleep(RESET_INTERVAL_S)
         else:
             directions = (Direction.BACKWARD,) if plan.kind == "lose-replies" else BOTH
-            links.cut_clients(self.holder(plan), hit, directions)
+            links.cut_clients(self.holder(plan), hit, directions, target.ports)

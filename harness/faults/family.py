@@ -74,7 +74,7 @@ class Fault:
 
     nodes: tuple[int, ...]
     description: str  # human-readable effect
-    start: Callable[[], Awaitable[None]]
+    start: Callable[[], Awaitable[str | None]]
     heal: Callable[[], Awaitable[None]]
 
 
@@ -128,7 +128,7 @@ class Family(ABC):
     min_nodes: ClassVar[int] = 1
     """The smallest cluster in which the family has an effect. A single node has no peer links."""
     exclusive: bool = False
-    """Whether its faults must not overlap other faults that take nodes out of the quorum."""
+    """Whether its faults must not overlap other faults that take nodes out of the quorum, or hit a majority."""
     variants: ClassVar[tuple[str, ...]] = ()
     """The values of ``FaultPlan.kind``, if the kind selects what the fault does."""
 
@@ -153,6 +153,8 @@ class Family(ABC):
         """Return the parameters of a fault of this kind on ``target``, one of ``TARGETS``."""
         aims: dict[str, Aim] = {"leader": "leader", "follower": "follower", "all": "leader"}
         size = "one" if target in ("leader", "follower") else target
+        if self.exclusive and size != "one":
+            size = "minority"
         return Draw(kind if self.variants else size, aims.get(target, "anyone"), group_sizes(nodes)[size])
 
     @abstractmethod
@@ -160,16 +162,23 @@ class Family(ABC):
         """Return a short description of what the planned fault does to the affected nodes."""
 
     @abstractmethod
-    async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
-        """Start the planned fault at these nodes."""
+    async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str | None:
+        """Start the planned fault at these nodes, and optionally return a note on what it did.
+
+        May raise ``FaultMissed``.
+        """
 
     @abstractmethod
     async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         """Undo all effects of ``start``, even if it was interrupted. May raise ``NodeFailed``."""
 
+    def choose(self, plan: FaultPlan, target: Target) -> tuple[int, ...]:
+        """Return the nodes that the planned fault affects."""
+        return victims(plan, target)
+
     def prepare(self, plan: FaultPlan, target: Target) -> Fault:
         """Choose the nodes that the planned fault affects, and return the ``Fault`` without starting it."""
-        hit = victims(plan, target)
+        hit = self.choose(plan, target)
         return Fault(
             hit,
             self.describe(plan, hit, target),
@@ -194,6 +203,12 @@ class LinkFamily(Family):
 
     async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         target.cluster.links.heal(self.holder(plan), reset=plan.reset)
+
+
+def require_traffic(target: Target, *, clients: bool = False) -> None:
+    """Raise ``FaultMissed`` if link faults are limited to ports that no node, or with ``clients`` no client, uses."""
+    if target.ports and not target.cluster.links.has_carried(target.ports, clients=clients):
+        raise FaultMissed(f"no {'client' if clients else 'node'} has used the ports {', '.join(target.ports)}")
 
 
 def draw_size(rng: random.Random, nodes: int, kinds: tuple[str, ...]) -> tuple[str, int]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import random
 from itertools import combinations, product
 
-from harness.faults.family import Aim, Draw, FaultPlan, LinkFamily, Target, format_nodes
+from harness.faults.family import Aim, Draw, FaultMissed, FaultPlan, LinkFamily, Target, format_nodes, require_traffic
 from harness.faults.partition import LEADER_SHARE, RESET_SHARE
 
 MIN_RING_NODES = 5
@@ -23,9 +23,11 @@ class PartialPartition(LinkFamily):
 
     def draw(self, rng: random.Random, nodes: int) -> Draw:
         kind = rng.choice(("one-link", "bridge", "ring") if nodes >= MIN_RING_NODES else ("one-link", "bridge"))
-        count = {"one-link": 2, "bridge": max(2, nodes - 1), "ring": nodes}[kind]
         aim: Aim = "leader" if rng.random() < LEADER_SHARE else "anyone"
-        return Draw(kind, aim, min(count, nodes), reset=rng.random() < RESET_SHARE)
+        return Draw(kind, aim, _count(kind, nodes), reset=rng.random() < RESET_SHARE)
+
+    def aimed(self, kind: str, target: str, nodes: int) -> Draw:
+        return Draw(kind, super().aimed(kind, target, nodes).aim, _count(kind, nodes))
 
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
         if plan.kind == "ring":
@@ -35,7 +37,14 @@ class PartialPartition(LinkFamily):
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         pairs = _ring_cuts(hit) if plan.kind == "ring" else list(product(*_halves(hit)))
-        target.cluster.links.cut(self.holder(plan), [*pairs, *((j, i) for i, j in pairs)])
+        if not pairs:
+            raise FaultMissed("too few nodes to cut a link")
+        require_traffic(target)
+        target.cluster.links.cut(self.holder(plan), [*pairs, *((j, i) for i, j in pairs)], target.ports)
+
+
+def _count(kind: str, nodes: int) -> int:
+    return min(nodes, {"one-link": 2, "bridge": max(2, nodes - 1)}.get(kind, nodes))
 
 
 def _halves(hit: tuple[int, ...]) -> tuple[tuple[int, ...], tuple[int, ...]]:

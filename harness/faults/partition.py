@@ -2,14 +2,14 @@
 
 *isolate-one* isolates one node, and *halves* separates the first ``count`` nodes from the rest. *one-way-out* blocks a
 node's outgoing messages, which produces a stale leader. *one-way-in* blocks its incoming messages, which produces a
-follower that keeps starting elections.
+follower that keeps starting elections. A partition of all nodes cuts every link.
 """
 
 from __future__ import annotations
 
 import random
 
-from harness.faults.family import Aim, Draw, FaultPlan, LinkFamily, Target, format_nodes
+from harness.faults.family import Aim, Draw, FaultPlan, LinkFamily, Target, format_nodes, require_traffic
 
 KINDS = ("isolate-one", "halves", "one-way-out", "one-way-in")
 
@@ -37,6 +37,8 @@ class Partition(LinkFamily):
 
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
         rest = others(hit, target)
+        if not rest and len(hit) > 1:
+            return "all nodes cut off from each other"
         who, whom = format_nodes(hit, target), format_nodes(rest, target) if rest else "no node"
         return {
             "isolate-one": f"{who} cut off from all others",
@@ -46,10 +48,11 @@ class Partition(LinkFamily):
         }[plan.kind]
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
-        outward = [(i, j) for i in hit for j in others(hit, target)]
+        require_traffic(target)
+        outward = [(i, j) for i in hit for j in others(hit, target) or hit if i != j]
         inward = [(j, i) for i, j in outward]
         pairs = {"one-way-out": outward, "one-way-in": inward}.get(plan.kind, outward + inward)
-        target.cluster.links.cut(self.holder(plan), pairs)
+        target.cluster.links.cut(self.holder(plan), pairs, target.ports)
 
 
 def others(hit: tuple[int, ...], target: Target) -> tuple[int, ...]:

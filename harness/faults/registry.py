@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from harness.faults.client_link import ClientLink
 from harness.faults.clock_step import ClockStep
+from harness.faults.corrupt_file import CorruptFile
 from harness.faults.disk import DiskFull, DiskHung, DiskSlow
 from harness.faults.family import Family
 from harness.faults.kill import Kill
@@ -27,5 +28,6 @@ FAMILIES: dict[str, Family] = {
         PartialPartition(),
         SlowLink(),
         RollingRestart(),
+        CorruptFile(),
     )
 }

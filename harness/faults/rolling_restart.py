@@ -20,6 +20,9 @@ class RollingRestart(Family):
     def draw(self, rng: random.Random, nodes: int) -> Draw:
         return Draw("all", rng.choice(("leader", "follower")), nodes)  # the leader first, or last
 
+    def aimed(self, kind: str, target: str, nodes: int) -> Draw:
+        return Draw("all", super().aimed(kind, target, nodes).aim, nodes)
+
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
         return f"kill -9 and restart of {format_nodes(hit, target)}, one after the other"
 
@@ -33,7 +36,7 @@ class RollingRestart(Family):
                     await trio.sleep(turn_s * DOWN_SHARE)
                 finally:
                     with trio.CancelScope(shield=True):
-                        await node.start()
+                        await target.cluster.start([number])
             await trio.sleep_until(turn_ends_s)  # the start may have used up the turn
 
     async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:

@@ -7,6 +7,8 @@ overlap. The other families run at the same time, on timelines of their own (``T
 
 In a short run, slots and windows shrink until each requested family has one, but no fault becomes shorter than its
 minimum. The verdict names the families that did not fit.
+
+With ``--system``, one slot kills all nodes, which exposes writes that were acknowledged before they were durable.
 """
 
 from __future__ import annotations
@@ -14,13 +16,12 @@ from __future__ import annotations
 import itertools
 import random
 from collections.abc import Iterator, Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from typing import Protocol
 
 import msgspec
 
 from harness.faults.family import Draw, Family, FaultPlan, Track
-from harness.faults.registry import FAMILIES
 from harness.randomness import substream
 
 LEAD_IN_S = 2.0
@@ -37,6 +38,9 @@ longer after a split vote, so two seconds allow a leader change."""
 
 DOUBLE_SHARE = 0.25
 """The share of randomly filled slots in which a second fault starts."""
+
+TOTAL_KILL_SHARE = 0.75
+"""Without a spare slot, the share of schedules in which the kill of all nodes replaces that of the leader."""
 
 LEADER_FAMILIES: tuple[str, ...] = ("kill", "partition", "pause")
 """Families that must hit the leader once; if there are few slots, the kill takes precedence."""
@@ -61,6 +65,9 @@ class ScheduleParams(Protocol):
 
     @property
     def isolates_follower(self) -> bool: ...
+
+    @property
+    def kills_all_nodes(self) -> bool: ...
 
 
 class Schedule(msgspec.Struct, frozen=True):
@@ -96,22 +103,26 @@ def draw_schedule(params: ScheduleParams) -> Schedule:
         return Schedule(params.seed, params.duration_s, params.schedule)
     slot_rng = substream(params.seed, "schedule", "nodes")
     order_rng = substream(params.seed, "schedule", "order")
-    removing = [name for name in params.faults if FAMILIES[name].removes_nodes]
+    families = params.families
+    removing = [name for name in params.faults if families[name].removes_nodes]
     placed: list[Placed] = []
     if removing:
         cuts_follower = params.isolates_follower and "partition" in removing
-        slots = draw_slots(slot_rng, params.duration_s, params.quorum_fault_s, len(removing) + cuts_follower)
+        wanted = len(removing) + cuts_follower + (params.kills_all_nodes and removing == ["kill"])
+        slots = draw_slots(slot_rng, params.duration_s, params.fault_duration_s or params.quorum_fault_s, wanted)
         if cuts_follower and (len(slots) > len(removing) or (len(slots) == 2 and "kill" in removing)):
             # Goes first, while every node has clients: after another fault, some clients are slow to return.
             placed.append(Placed(slots.pop(0), "partition", Draw("isolate-one", "follower", 1)))
-        placed += fill_slots(slot_rng, slots, removing, params.nodes, by_rank=params.isolates_follower)
+        placed += fill_slots(slot_rng, slots, removing, params)
     tracks: dict[Track, list[str]] = {}
-    for name, family in FAMILIES.items():
+    for name, family in families.items():
         if family.track is not None and name in params.faults:
             tracks.setdefault(family.track, []).append(name)
     for track, names in tracks.items():
         placed += fill_track(track, names, params)
     placed.sort(key=lambda p: (p.slot.start_s, p.family))
+    if params.targets:
+        placed = aim_at_targets(placed, params)
     faults = tuple(
         FaultPlan(
             index=index,
@@ -170,35 +181,42 @@ def packed_slots(rng: random.Random, room: Slot, fault_s: tuple[float, float], c
     return list(map(Slot, starts_s, lengths_s))[::2]
 
 
-def fill_slots(
-    rng: random.Random, slots: list[Slot], removing: list[str], nodes: int, *, by_rank: bool = False
-) -> list[Placed]:
+def fill_slots(rng: random.Random, slots: list[Slot], removing: list[str], params: ScheduleParams) -> list[Placed]:
     """Assign a fault to each time slot: first faults on the leader, then one of each other type, then random faults.
 
-    With ``by_rank`` and too few slots, a partition is preferred to a pause, since an isolated leader still responds.
+    With an isolated follower and too few slots, a partition is preferred to a pause: an isolated leader still responds.
     """
+    families, nodes, by_rank = params.families, params.nodes, params.isolates_follower
     ranked = [name for name in LEADER_FAMILIES if name in removing]
     shuffled = ranked[1:]
     if "kill" in ranked:
         rng.shuffle(shuffled)
     must = (ranked if by_rank and len(slots) < len(ranked) else ranked[:1] + shuffled)[: len(slots)]
     where = rng.sample(range(len(slots)), len(must))
-    fixed = dict(zip(where, must, strict=True))
+    fixed = {number: (name, families[name].on_leader()) for number, name in zip(where, must, strict=True)}
     spare = [number for number in range(len(slots)) if number not in fixed]
     named = dict(zip(spare, (name for name in removing if name not in LEADER_FAMILIES), strict=False))
+    if params.kills_all_nodes and "kill" in removing:
+        total_kill = "kill", Draw("all", "leader", nodes)
+        if len(spare) > len(named):
+            fixed[spare[-1]] = total_kill
+        elif removing == ["kill"] or (len(must) > 1 and rng.random() < TOTAL_KILL_SHARE):
+            fixed[where[0]] = total_kill
+    # A nested fault is shorter than its slot, and so might be shorter than --fault-duration allows.
+    nestable = [] if params.fault_duration_s else [name for name in removing if not families[name].exclusive]
     placed: list[Placed] = []
     for number, slot in enumerate(slots):
         if number in fixed:
-            placed.append(Placed(slot, fixed[number], FAMILIES[fixed[number]].on_leader()))
+            placed.append(Placed(slot, *fixed[number]))
             continue
         name = named[number] if number in named else rng.choice(removing)
-        placed.append(Placed(slot, name, FAMILIES[name].draw(rng, nodes)))
-        others = [other for other in removing if other != name]
+        placed.append(Placed(slot, name, families[name].draw(rng, nodes)))
+        others = [other for other in nestable if other != name and name in nestable]
         if others and rng.random() < DOUBLE_SHARE:
             second = rng.choice(others)
             inside = slot.duration_s * rng.uniform(0.2, 0.5)
             inner = Slot(slot.start_s + inside, (slot.duration_s - inside) * rng.uniform(0.4, 1.0))
-            placed.append(Placed(inner, second, FAMILIES[second].draw(rng, nodes)))
+            placed.append(Placed(inner, second, families[second].draw(rng, nodes)))
     return placed
 
 
@@ -206,22 +224,34 @@ def fill_track(track: Track, names: list[str], params: ScheduleParams) -> list[P
     """Return one fault for each time window of the timeline ``track``. The fault types in ``names`` take turns."""
     rng = substream(params.seed, "schedule", track.name)
     rng.shuffle(names)
-    slots = one_per_window(rng, params.duration_s, track.window_s, track.fault_s, len(names))
+    fault_s = params.fault_duration_s or track.fault_s
+    shortest_s, longest_s = params.fault_duration_s or (0.0, 0.0)
+    window_s = max(track.window_s, 2 * longest_s)
+    slots = one_per_window(rng, params.duration_s, window_s, fault_s, len(names), shortest_s)
     turns = zip(slots, itertools.cycle(names), strict=False)
-    return [Placed(slot, name, FAMILIES[name].draw(rng, params.nodes)) for slot, name in turns]
+    return [Placed(slot, name, params.families[name].draw(rng, params.nodes)) for slot, name in turns]
+
+
+def aim_at_targets(placed: list[Placed], params: ScheduleParams) -> list[Placed]:
+    """Return the faults with the victims of ``--targets``. Each family goes through the targets in a random order."""
+    rng, families = substream(params.seed, "schedule", "targets"), params.families
+    turns = {name: itertools.cycle(rng.sample(params.targets, len(params.targets))) for name in params.faults}
+    draws = (families[p.family].aimed(p.draw.kind, next(turns[p.family]), params.nodes) for p in placed)
+    return [replace(p, draw=replace(draw, reset=p.draw.reset)) for p, draw in zip(placed, draws, strict=True)]
 
 
 def one_per_window(
-    rng: random.Random, duration_s: float, window_s: float, length_s: tuple[float, float], wanted: int
+    rng: random.Random, duration_s: float, window_s: float, length_s: tuple[float, float], wanted: int, floor_s: float
 ) -> Iterator[Slot]:
     """Split the time available for faults into windows of about ``window_s``, and yield a random time slot in each.
 
-    Use at least ``wanted`` windows if each is then still twice as long as the shortest fault.
+    Use at least ``wanted`` windows if each is then still twice as long as the shortest fault. A slot takes at most
+    half of its window, unless that is less than ``floor_s``.
     """
     begin_s, end_s = fault_interval(duration_s)
     room_s = end_s - begin_s
     windows = max(1, int(room_s // window_s), min(wanted, int(room_s // (2 * length_s[0]))))
     width_s = room_s / windows
     for window in range(windows):
-        slot_s = min(rng.uniform(*length_s), width_s / 2)
+        slot_s = min(rng.uniform(*length_s), max(width_s / 2, floor_s))
         yield Slot(begin_s + window * width_s + rng.uniform(0, width_s - slot_s), slot_s)

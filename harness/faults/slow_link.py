@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from harness.faults.family import FaultPlan, NodeFamily, Target, Track, format_nodes
+from harness.faults.family import FaultPlan, NodeFamily, Target, Track, format_nodes, require_traffic
 
 DELAYS_MS = (200, 40, 800)
 """Intercontinental, continental, and about an election timeout. The plan's index selects one."""
@@ -19,7 +19,8 @@ class SlowLink(NodeFamily):
         return f"the links of {format_nodes(hit, target)} to other nodes are delayed by {plan.select(DELAYS_MS)} ms"
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
-        target.cluster.links.delay(hit, plan.select(DELAYS_MS) / 1000)
+        require_traffic(target)
+        target.cluster.links.delay(hit, plan.select(DELAYS_MS) / 1000, target.ports)
 
     async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         target.cluster.links.delay(hit, 0.0)

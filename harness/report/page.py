@@ -14,6 +14,7 @@ from linearizability.history import Operation
 from linearizability.report import outcome_symbols, sections
 from linearizability.report.chart_data import pack
 from linearizability.report.contradiction import Row, contradiction_lines
+from linearizability.report.cycle import cycle_lines
 from linearizability.report.formatting import count, duration, escaped, plural
 from linearizability.report.headline import faults_at
 from linearizability.report.history_view import DISPLAY_OUTCOMES
@@ -36,7 +37,7 @@ def render(run: RecordedRun) -> str:
         next_steps(run),
         section("operations", "Operations", operations(run)),
         section("timeline", "Timeline", sections.timeline(run, logs, has_core)),
-        section("faults", "Faults", sections.faults_table(run)),
+        section("faults", "Faults", sections.faults_table(run) + fault_notes(run)),
         section("reading", "Legend", sections.legend(run, logs, has_core)),
         params(run.params),
     ]
@@ -53,6 +54,8 @@ def headline(run: RecordedRun) -> str:
     match run.verdict.verdict:
         case "valid":
             despite = f", despite {plural(len(run.faults), 'fault')}" if run.faults else ""
+            if run.verdict.guarantee:
+                return f"Valid: no violation of {run.verdict.guarantee} was found{despite}."
             return f"Valid: the history is linearizable{despite}."
         case "invalid":
             history = " The client history is linearizable." if run.verdict.history_verdict == "valid" else ""
@@ -115,7 +118,7 @@ def contradictions(run: RecordedRun) -> str:
     if not run.core:
         return ""
     details = violation_headline.details(_verdict_record(run))
-    return sections.contradiction(run, contradiction_rows(run), run.with_names(details))
+    return sections.contradiction(run, contradiction_rows(run), run.with_names(details), cycle=run.verdict.cycle)
 
 
 def contradiction_rows(run: RecordedRun) -> list[Row]:
@@ -146,7 +149,9 @@ def contradiction_as_text(run: RecordedRun) -> str:
     if not run.core:
         return ""
     lines = contradiction_lines(contradiction_rows(run))
-    if run.verdict.reason:
+    if run.verdict.cycle:
+        lines = [*cycle_lines(run.verdict.cycle), "", *lines]
+    elif run.verdict.reason:
         lines += ["", run.with_names(run.verdict.reason)]
     return "\n".join(lines) + "\n"
 
@@ -178,6 +183,12 @@ def families(run: RecordedRun) -> str:
         name = Html(outcome_symbols.swatch(run.family_colors.get(family, "none")) + escaped(family))
         rows.append([name, count(len(durations)), duration(sum(durations)) if durations else "–"])
     return table([Column("fault family", "nowrap"), Column("count", "n"), Column("total duration", "n")], rows)
+
+
+def fault_notes(run: RecordedRun) -> str:
+    """Render a table of what individual faults did, or why they were missed; "" if there are no such notes."""
+    notes = run.verdict.fault_notes
+    return table([Column("fault notes", "words")], [[text] for text in notes]) if notes else ""
 
 
 def coverage(run: RecordedRun) -> str:

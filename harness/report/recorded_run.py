@@ -25,6 +25,7 @@ from linearizability.report.formatting import shortened, visible
 from linearizability.report.history_view import HistoryView
 from linearizability.report.log_length_plot import LogPlot
 from linearizability.report.outcome_symbols import DisplayOutcome
+from linearizability.verdict import Dependency
 
 RUN_CLASSES = {"chat": "harness.chat.report:ChatRecording"}
 """The subclass of ``RecordedRun`` for each model that has its own presentation, imported on demand."""
@@ -124,6 +125,9 @@ class Verdict(BaseModel):
     verdict: Literal["valid", "invalid", "unknown"]
     operations: dict[str, KindCounts] = Field(default_factory=dict)
     faults: dict[str, int] = Field(default_factory=dict)
+    fault_notes: list[str] = Field(default_factory=list)
+    guarantee: str = ""  # what was checked, if not linearizability
+    cycle: list[Dependency] = Field(default_factory=list)  # among the transactions of ``core``
     leader_changes: int | None = None
     seed: int | str | None = None
     run_dir: str | None = None

@@ -186,6 +186,11 @@ class RunParams(BaseModel):
         return False
 
     @property
+    def kills_all_nodes(self) -> bool:
+        """Whether the schedule should kill all nodes at once, which exposes lost writes."""
+        return False
+
+    @property
     def expects_leader_changes(self) -> bool:
         """Whether the run must see a change of leader when faults are injected into the current leader."""
         return self.nodes > 1 and self.duration_s >= MIN_LEADER_CHANGE_S
@@ -326,6 +331,10 @@ class SystemParams(RunParams):
     @property
     def isolates_follower(self) -> bool:
         return self.nodes > 2 and not self.lose_unsynced  # --lose-unsynced needs the slots for kills
+
+    @property
+    def kills_all_nodes(self) -> bool:
+        return self.nodes > 1
 
     @property
     def expects_leader_changes(self) -> bool:

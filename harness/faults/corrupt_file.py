@@ -1,0 +1,96 @@
+"""Kills a node, flips a bit in one of its files or truncates one, and restarts it.
+
+Damage is permanent, so over a whole run it is confined to a minority of the nodes. A damaged node may refuse to start
+or exit later (``may_exit``); it must not serve wrong data.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+import random
+import stat
+from collections.abc import Iterable
+from pathlib import Path
+
+import trio
+
+from harness.faults.family import Draw, FaultMissed, FaultPlan, NodeFamily, Target, format_nodes
+
+BLOCK_BYTES = 2**20
+
+
+class CorruptFile(NodeFamily):
+    name = "corrupt-file"
+    min_nodes = 3
+    exclusive = True
+    variants = ("bit-flip", "truncate")
+
+    def draw(self, rng: random.Random, nodes: int) -> Draw:
+        size = super().draw(rng, nodes)
+        return Draw(rng.choice(self.variants), size.aim, size.count)
+
+    def choose(self, plan: FaultPlan, target: Target) -> tuple[int, ...]:
+        """Return the planned victims, with damaged nodes in place of those that would exceed a minority."""
+        nodes = target.cluster.nodes
+        damaged = [number for number in plan.order if nodes[number].may_exit]
+        planned = super().choose(plan, target)
+        allowed = [*dict.fromkeys((*damaged, *planned))][: (len(nodes) - 1) // 2]
+        return tuple(sorted(allowed, key=lambda number: number not in planned)[: plan.count])
+
+    def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
+        damage = "bit flip in" if plan.kind == "bit-flip" else "truncation of"
+        return f"kill -9 and {damage} a file of {format_nodes(hit, target) if hit else 'no node'}"
+
+    async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
+        if not hit:
+            raise FaultMissed(f"a cluster of fewer than {self.min_nodes} nodes has no minority")
+        rng, done = random.Random(f"{plan.index} {plan.start_ms}"), []
+        for number in hit:
+            node = target.cluster.nodes[number]
+            await node.kill()
+            try:
+                damage = await trio.to_thread.run_sync(damage_one, node.data_files(), plan.kind, rng)
+            except OSError as error:
+                raise FaultMissed(f"a file of node {number} could not be changed: {error}") from error
+            if damage:
+                node.may_exit = True
+                done.append(f"node {number}: {damage}")
+        if not done:
+            raise FaultMissed("no file has any data; check `data_files` of the adapter")
+        return "; ".join(done)
+
+    async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
+        await target.cluster.start(hit)
+
+
+def damage_one(paths: Iterable[Path], kind: str, rng: random.Random) -> str:
+    """Damage one of the files that hold data, and describe the damage. Return "" if there is no such file."""
+    used = {path: size for path in sorted(paths) if (size := _used_bytes(path))}
+    if not used:
+        return ""
+    # Large files hold most of the data, but small ones, such as a vote, must get a turn too.
+    (path,) = rng.choices(list(used), [math.sqrt(size) for size in used.values()])
+    offset, bit = rng.randrange(used[path]), rng.randrange(8)
+    if kind == "truncate":
+        os.truncate(path, offset)
+        return f"{path.name} truncated to {offset} of {used[path]} used bytes"
+    with path.open("r+b") as file:
+        flipped = os.pread(file.fileno(), 1, offset)[0] ^ 1 << bit
+        os.pwrite(file.fileno(), bytes([flipped]), offset)
+    return f"bit {bit} of byte {offset} of {path.name} flipped"
+
+
+def _used_bytes(path: Path) -> int:
+    """Return the file's length without trailing zeros, since damage to preallocated space tests little.
+
+    Return 0 for anything but a regular file with one name: a link may lead to a file that is not the node's own.
+    """
+    status = path.lstat()
+    if not stat.S_ISREG(status.st_mode) or status.st_nlink > 1:
+        return 0
+    with path.open("rb") as file:
+        for start in reversed(range(0, status.st_size, BLOCK_BYTES)):
+            if used := len(os.pread(file.fileno(), BLOCK_BYTES, start).rstrip(b"\0")):
+                return start + used
+    return 0

@@ -1,0 +1,90 @@
+"""File corruption damages real data, on a minority only, and a node may refuse to run on it."""
+
+import io
+import os
+import random
+
+import pytest
+
+from harness.cluster.fault_interface import NodeFailed
+from harness.faults.corrupt_file import BLOCK_BYTES, damage_one
+from harness.faults.nemesis import Nemesis
+from harness.faults.schedule import Schedule
+from harness.faults.tests.test_nemesis import plan, target
+from harness.recorder import Recorder
+
+DATA = b"record" * 10
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_one_bit_of_the_data_is_flipped(seed, tmp_path):
+    before = DATA + bytes(BLOCK_BYTES)
+    (tmp_path / "log").write_bytes(before)
+    note = damage_one(tmp_path.iterdir(), "bit-flip", random.Random(seed))
+    after = (tmp_path / "log").read_bytes()
+    difference = int.from_bytes(before[: len(DATA)], "little") ^ int.from_bytes(after[: len(DATA)], "little")
+    assert (difference.bit_count(), len(after)) == (1, len(before))
+    byte, bit = divmod(difference.bit_length() - 1, 8)
+    assert note == f"bit {bit} of byte {byte} of log flipped"
+
+
+def test_a_truncation_removes_data(tmp_path):
+    (tmp_path / "log").write_bytes(DATA + bytes(10_000))
+    assert "log truncated" in damage_one(tmp_path.iterdir(), "truncate", random.Random(1))
+    assert (tmp_path / "log").stat().st_size < len(DATA)
+
+
+def test_links_and_files_without_data_are_left_alone(tmp_path):
+    home = tmp_path / "node"
+    (home / "folder").mkdir(parents=True)
+    for name, link in (("soft", os.symlink), ("hard", os.link)):
+        (tmp_path / name).write_bytes(DATA)
+        link(tmp_path / name, home / name)
+    (home / "reserve").write_bytes(bytes(100))
+    os.mkfifo(home / "pipe")
+    assert damage_one(home.iterdir(), "truncate", random.Random(1)) == ""
+
+
+def with_files(nodes, tmp_path):
+    here = target(nodes)
+    for number, node in here.cluster.nodes.items():
+        (tmp_path / str(number)).write_bytes(DATA)
+        node.data_files = lambda number=number: [tmp_path / str(number)]
+    return here
+
+
+async def executed(here, *plans):
+    nemesis = Nemesis(Schedule(1, 1, plans), here, Recorder(io.BytesIO(), lanes=1))
+    await nemesis.run()
+    return nemesis
+
+
+@pytest.mark.parametrize(("nodes", "minority"), [(1, 0), (2, 0), (3, 1), (4, 1), (5, 2)])
+async def test_a_whole_run_damages_only_a_minority(nodes, minority, tmp_path, autojump_clock):
+    ids = range(1, nodes + 1)
+    plans = [
+        plan("corrupt-file", "bit-flip", index=n, aim="anyone", count=n, order=(*ids[n:], *ids[:n]), start_ms=5000 * n)
+        for n in ids
+    ]
+    nemesis = await executed(with_files(nodes, tmp_path), *plans)
+    assert sum(path.read_bytes() != DATA for path in tmp_path.iterdir()) == minority
+    assert bool(nemesis.effective) == bool(minority)
+
+
+async def test_only_a_damaged_node_may_refuse_to_start(tmp_path, autojump_clock):
+    here = with_files(3, tmp_path)
+    for node in here.cluster.nodes.values():
+        node.comes_back = False
+    nemesis = await executed(here, plan("corrupt-file", "truncate"))
+    assert (nemesis.problems, here.cluster.serving) == ([], {1, 3})
+    assert "node 2 does not come back" in nemesis.notes[-1]
+    await here.cluster.nodes[1].kill()
+    with pytest.raises(NodeFailed, match=r"^node 1 does not come back$"):
+        await here.cluster.start([1, 2])
+
+
+async def test_a_node_without_data_is_missed_and_must_come_back(autojump_clock):
+    here = target()
+    here.cluster.nodes[2].data_files, here.cluster.nodes[2].comes_back = list, False
+    nemesis = await executed(here, plan("corrupt-file", "truncate"))
+    assert (nemesis.effective, nemesis.problems) == (set(), ["node 2 does not come back"])
