@@ -9,12 +9,12 @@ from pathlib import Path
 
 import trio
 
-from harness.cluster import unsynced_writes
 from harness.cluster.fault_interface import NodeFailed
 from harness.cluster.ld_preload import SteppedClock
 from harness.cluster.links import Links, dedicated_routes
 from harness.cluster.node import HOST, SupervisedCluster, SupervisedNode
 from harness.cluster.ports import free_ports, own_hosts
+from harness.cluster.power_loss import PowerLoss
 from harness.systems.adapter_calls import describe_error
 from harness.systems.shared_proxies import SharedProxies
 from harness.systems.system import Site, System
@@ -48,7 +48,6 @@ async def prepare(
     """
     home = (directory / "nodes").resolve()
     home.mkdir(parents=True, exist_ok=True)
-    for_writes = await trio.to_thread.run_sync(unsynced_writes.compile_library, home) if lose_unsynced else None
     for_clocks = await trio.to_thread.run_sync(SteppedClock.compile_library, home) if step_clocks else None
     sites = _create_sites(system, home, nodes, traces)
     made: dict[int, SupervisedNode] = {}
@@ -62,7 +61,7 @@ async def prepare(
     for number, site in sites.items():
         made[number] = node = system.supervised_node(site)
         node.commands = partial(_adapter_commands, number, node.commands)
-        node.journal = None if for_writes is None else unsynced_writes.Journal(site.directory, for_writes)
+        node.power_loss = PowerLoss(site.directory) if lose_unsynced else None
         node.clock = None if for_clocks is None else SteppedClock(home / f"{number}.clock", for_clocks)
     return SystemCluster(made, links, sites)
 
