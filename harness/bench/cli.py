@@ -401,7 +401,7 @@ def check_command(
         typer.Option(
             "--only",
             help="Run one part: recorded histories, growth with length, cost of explanations, --follow delay, "
-            "EDN parsing, or collections against PolyLin.",
+            "parsing, or collections against PolyLin.",
         ),
     ] = None,
     plot: Annotated[Path | None, typer.Option("--plot", help="Plot the growth to this SVG file.")] = None,

@@ -1,6 +1,7 @@
 """The base of all format readers: decodes a file, validates its records, and pairs calls with completions.
 
-Every record has ``process``, ``type`` and ``f``. A missing ``value`` is null, and other keys are ignored.
+Every record has ``process``, ``type`` and ``f``. A missing ``value`` is null, and other keys are ignored. As in
+Elle's files, a transaction (a list of three-element steps) may omit ``f``, which is "txn", and ``process``, which is 0.
 
 An integer process is a client, which makes one call at a time: an ``invoke``, then at most one of ``ok``, ``fail`` and
 ``info`` (unknown). An operation's ``input`` is ``(f, value)`` of its invoke record, and its ``output`` is the value of
@@ -16,6 +17,7 @@ line order, which could narrow an interval and produce a false violation.
 from __future__ import annotations
 
 import codecs
+import gc
 import gzip
 import zlib
 from abc import ABC, abstractmethod
@@ -25,7 +27,19 @@ from io import BytesIO
 from pathlib import Path
 from typing import IO, Any, Final, NamedTuple, cast
 
-from linearizability.history import UNKNOWN, History, HistoryError, Operation, Outcome, Process, Record, by_call
+from linearizability.history import (
+    FAIL,
+    OK,
+    PENDING,
+    UNKNOWN,
+    History,
+    HistoryError,
+    Operation,
+    Outcome,
+    Process,
+    Record,
+    by_call,
+)
 from linearizability.limits import gc_paused
 from linearizability.values import Keyword, equal
 
@@ -34,6 +48,7 @@ NEMESIS, CLUSTER = "nemesis", "cluster"
 
 END_OF_RUN = "end-of-run"
 
+TRANSACTION = "txn"
 
 KEYS = ("index", "time", "process", "type", "f", "value")
 REQUIRED_KEYS = ("process", "type", "f")
@@ -44,6 +59,7 @@ NOT_REPEATED: Final = object()
 """Marks a completion that does not repeat the request. None would be a valid request."""
 
 NO_NUMBER = (None, -1)
+BOTH = {"index": True, "time": True}
 UNITS = {"index": "", "time": ", in nanoseconds"}
 
 SHOWN_CHARACTERS = 60
@@ -117,11 +133,17 @@ class RecordReader(ABC):
             advice = "The mark must be last: two recordings were joined, or the recorder wrote it too early"
             raise self.error(line, "a record comes after the end-of-run mark", advice)
         process, kind, f = found.get("process"), found.get("type"), found.get("f")
+        if type(kind) is Keyword and type(f) is Keyword:
+            kind, f = kind.name, f.name
         if type(process) is not int or type(f) is not str or not f or kind not in TYPES:
             process, kind, f = self._parse_required(line, found)
         is_client = type(process) is int
-        index = self._parse_number(line, found, "index", is_client)
-        time = self._parse_number(line, found, "time", is_client)
+        index, time, previous = found.get("index"), found.get("time"), self._previous
+        if self._clients_have == BOTH and type(index) is type(time) is int and index > previous["index"] and time >= 0:
+            previous["index"], previous["time"] = index, time  # as in nearly all records
+        else:
+            index = self._parse_number(line, found, "index", is_client)
+            time = self._parse_number(line, found, "time", is_client)
         value = found.get("value")
         self._count += 1
         self._last = (index, time, process, kind, f, value, line, found.get("utc"))
@@ -152,7 +174,7 @@ class RecordReader(ABC):
             fault = f"process {process} starts {f!r} at {time}, before its last end at {last_time} (line {last_line})"
             advice = "A process makes one call at a time: take all instants from one monotonic clock"
             raise self.error(line, fault, advice)
-        operation = Operation(index, process, time, None, (f, value), UNKNOWN, Outcome.PENDING)
+        operation = Operation(index, process, time, None, (f, value), UNKNOWN, PENDING)
         self._pending[process] = operation, line
         return operation
 
@@ -183,13 +205,15 @@ class RecordReader(ABC):
             advice = "Take both instants from one monotonic clock, in the task that makes the call"
             raise self.error(line, fault, advice)
         self._last_completion[process] = line, time
-        ret = None if outcome is Outcome.UNKNOWN else time
+        ret = time if outcome is OK or outcome is FAIL else None
         operation = Operation(op.index, process, op.call, ret, op.input, output, outcome)
-        (self._failed if outcome is Outcome.FAIL else self._completed).append(operation)
+        (self._failed if outcome is FAIL else self._completed).append(operation)
         return operation
 
     def _parse_required(self, line: int, found: Mapping[Any, Any]) -> tuple[int | str, str, str]:
         """Return a record's validated process, type and operation name, with keywords as strings."""
+        if ("f" not in found or "process" not in found) and self._is_transaction(found):
+            found = {"process": 0, "f": TRANSACTION, **found}
         try:
             process, kind, f = _keyword_name(found["process"]), _keyword_name(found["type"]), _keyword_name(found["f"])
         except KeyError:
@@ -210,12 +234,20 @@ class RecordReader(ABC):
             raise self._invalid_field(line, found, "process", advice)
         return process, kind, f
 
+    def _is_transaction(self, found: Mapping[Any, Any]) -> bool:
+        """Return whether a record lists the steps of a transaction, or is an end of one that names only its process."""
+        process, steps = found.get("process"), found.get("value")
+        if _keyword_name(found.get("f", TRANSACTION)) != TRANSACTION:
+            return False
+        if type(process) is int and process in self._pending:
+            return bool(self._pending[process][0].input[0] == TRANSACTION)
+        if not isinstance(steps, list | tuple) or not steps:
+            return False
+        return all(isinstance(step, list | tuple) and len(step) == 3 for step in steps)
+
     def _parse_number(self, line: int, found: Mapping[Any, Any], key: str, is_client: bool) -> int:
         """Return a record's index or time. A fault or an observation without one inherits the previous record's."""
         value, is_used = found.get(key), self._clients_have.get(key)
-        if is_used and type(value) is int and value > self._previous[key]:  # as in nearly all records
-            self._previous[key] = value
-            return value
         if type(value) is float:
             value = _as_int(value)
         is_given = type(value) is int and value >= 0
@@ -270,7 +302,11 @@ def read_stream(new_reader: Callable[[str], RecordReader], file: IO[bytes], sour
     for line, text in numbered_lines(file, source):
         reader.take(line, text)
     reader.finish()
-    return reader.history()
+    history = reader.history()
+    if not gc.get_freeze_count():  # move the new objects to the oldest generation, which spares two scans of them all
+        gc.freeze()
+        gc.unfreeze()
+    return history
 
 
 HEAD_BYTES = 64 * 1024

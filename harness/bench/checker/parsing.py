@@ -1,4 +1,4 @@
-"""Benchmarks the CPU time to parse a history as EDN, relative to the same history as JSON Lines."""
+"""Benchmarks the CPU time to parse a history: JSON Lines relative to ``json.loads``, and EDN relative to JSON Lines."""
 
 from __future__ import annotations
 
@@ -12,8 +12,9 @@ from typing import Any
 
 from harness.bench.framework import BenchmarkError, Figure, Log, medians, timed
 from harness.bench.histories.concurrent_clients import Shape, history, json_lines
-from harness.bench.histories.objects import SUBJECTS
+from harness.bench.histories.objects import SUBJECTS, ListAppend
 from linearizability import Operation, formats
+from linearizability.limits import gc_paused
 
 SHAPE = Shape(50_000, clients=20, unknown=0.01)
 QUICK = Shape(500, clients=20, unknown=0.01)
@@ -25,12 +26,19 @@ SET_READ_SIZE = 200
 
 TARGET_RATIO = 1.5
 
+TRANSACTIONS = Shape(100_000, clients=20, unknown=0.01)
+"""About 57 MB of list-append transactions."""
+
+TARGET_RATIO_TO_LOADS = 2.0
+
 
 def figures(*, quick: bool, rounds: int, log: Log) -> Iterator[Figure]:
-    """Yield each model's ratio of EDN to JSON parsing time. Raise ``BenchmarkError`` if the parsed histories differ."""
+    """Yield the ratios of parsing times. Raise ``BenchmarkError`` if the EDN and JSON histories differ."""
     shape = QUICK if quick else SHAPE
     with tempfile.TemporaryDirectory(prefix="telegraft-reading-") as folder:
         as_json, as_edn = Path(folder) / "history.jsonl", Path(folder) / "history.edn"
+        log("parsing a history: list-append")
+        yield _against_loads(as_json, QUICK if quick else TRANSACTIONS, rounds)
         for model in MODELS:
             log(f"parsing a history: {model}")
             lines = json_lines(_history(model, shape))
@@ -41,6 +49,21 @@ def figures(*, quick: bool, rounds: int, log: Log) -> Iterator[Figure]:
             json_s, edn_s = medians((as_json, as_edn), _parse_s, rounds).values()
             detail = f"{shape.operations:,} operations: {edn_s:.2f} s and {json_s:.2f} s"
             yield Figure(f"{model}, parsing EDN / JSON Lines", edn_s / json_s, "", target=TARGET_RATIO, detail=detail)
+
+
+def _against_loads(path: Path, shape: Shape, rounds: int) -> Figure:
+    """Write a history of transactions to ``path``, and compare reading it with only decoding its lines."""
+    path.write_text("".join(json_lines(history(ListAppend(), shape))), encoding="utf-8")
+    read_s, loads_s = medians((_parse_s, _loads_s), lambda measure: measure(path), rounds).values()
+    size = f"{shape.operations:,} transactions, {path.stat().st_size / 1e6:.0f} MB"
+    name, detail = "list-append, parsing JSON Lines / json.loads", f"{size}: {read_s:.2f} s and {loads_s:.2f} s"
+    return Figure(name, read_s / loads_s, "", target=TARGET_RATIO_TO_LOADS, detail=detail)
+
+
+@gc_paused()
+def _loads_s(path: Path) -> float:
+    with path.open(encoding="utf-8") as lines:
+        return timed(lambda: list(map(json.loads, lines)), time.process_time)[0]
 
 
 def _history(model: str, shape: Shape) -> list[Operation]:

@@ -280,7 +280,6 @@ class ListAppend(Subject):
         self.lists: defaultdict[int, list[int]] = defaultdict(list)
         self.keys = list(range(ACTIVE_LISTS))
         self.appends: defaultdict[int, int] = defaultdict(int)
-        self.elements = 0
 
     def next_request(self, client: int, rng: Random) -> Request:
         return "txn", [self._next_step(rng) for _ in range(4)]
@@ -289,11 +288,10 @@ class ListAppend(Subject):
         key = self.keys[slot := rng.randrange(ACTIVE_LISTS)]
         if rng.random() < 0.5:
             return ["r", key, None]
-        self.elements += 1
         self.appends[key] += 1
         if self.appends[key] == MAX_LIST_LENGTH:
             self.keys[slot] = max(self.keys) + 1
-        return ["append", key, self.elements]
+        return ["append", key, self.appends[key]]
 
     def apply(self, client: int, request: Request) -> Any:
         results: list[list[Any]] = []

@@ -137,3 +137,29 @@ def test_whole_numbers_may_have_a_decimal_point(layout: str, tmp_path: Path) -> 
     ]
     with pytest.raises(HistoryError, match=r"time'? is 1e\+18. Give an integer .* in nanoseconds"):  # it was rounded
         read(layout, [call | {"time": 1e18}], tmp_path)
+
+
+def test_transactions_may_omit_their_name_and_process(tmp_path: Path) -> None:
+    path = tmp_path / "history.edn"
+    path.write_text(
+        "{:type :invoke :value [[:r 1 nil]]}\n{:type :invoke :process 3 :value [[:append 1 2]]}\n"
+        "{:type :ok :f :txn :value [[:r 1 [2]]]}\n{:type :info :process 3}\n"
+    )
+    found = [(op.process, op.input[0], op.outcome) for op in formats.read(path).operations]
+    assert found == [(0, "txn", Outcome.OK), (3, "txn", Outcome.UNKNOWN)]
+
+
+@pytest.mark.parametrize(
+    ("text", "fault"),
+    [
+        ('{"type": "invoke", "process": 0, "value": []}', "has no 'f'"),
+        ('{"type": "invoke", "process": 0, "value": [[1, 2]]}', "has no 'f'"),
+        ('{"type": "invoke", "f": "write", "value": [[1, 2, 3]]}', "has no 'process'"),
+        ('{"type": "invoke", "value": [["r", 1, null]]}\n' * 2, "process 0 starts 'txn' while"),
+    ],
+)
+def test_other_records_need_their_name_and_process(tmp_path: Path, text: str, fault: str) -> None:
+    path = tmp_path / "history.jsonl"
+    path.write_text(text)
+    with pytest.raises(HistoryError, match=fault):
+        formats.read(path)

@@ -32,7 +32,9 @@ def test_explanations_are_measured_against_their_target():
 
 
 def test_parsing_is_measured_against_its_target():
-    assert figures("--only", "reading")["cas-register, parsing EDN / JSON Lines"]["bound"] == 1.5
+    found = figures("--only", "reading")
+    assert found["cas-register, parsing EDN / JSON Lines"]["bound"] == 1.5
+    assert found["list-append, parsing JSON Lines / json.loads"]["bound"] == 2
 
 
 @pytest.mark.long
