@@ -13,6 +13,7 @@ import sys
 import time
 from collections.abc import Mapping
 from contextlib import redirect_stdout, suppress
+from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal
@@ -34,6 +35,7 @@ from harness.run.params import (
     RunParams,
 )
 from harness.run_options import (
+    campaign_command,
     parse_fault_duration,
     parse_faults,
     run_class,
@@ -55,6 +57,9 @@ SEEDS = 1_000_000
 
 SHRINK_S = 90
 """The default time limit for shrinking a simulated failure."""
+
+REAL_SHRINK_S = 300
+"""The default time limit for shrinking the violation of a real run."""
 
 
 def _reset_report(context: typer.Context, option: typer.CallbackParam, path: Path | None) -> Path | None:
@@ -103,8 +108,14 @@ StateMachine = Annotated[
     typer.Option("--state-machine", exists=True, dir_okay=False, help="A program for the nodes to replicate."),
 ]
 Jobs = Annotated[
-    int | None, typer.Option("--jobs", min=1, max=512, help="Simulations to run in parallel.", show_default="all cores")
+    int | None, typer.Option("--jobs", min=1, max=512, help="Runs to execute in parallel.", show_default="all cores")
 ]
+Minutes = Annotated[float | None, typer.Option("--minutes", help="Run fresh seeds for this long instead.")]
+Scheduler = Annotated[
+    str | None, typer.Option("--scheduler", metavar="ADDRESS", help="Run the seeds on this Dask cluster.")
+]
+KeepGoing = Annotated[bool, typer.Option("--keep-going", help="Do not stop at the first failure.")]
+NoShrink = Annotated[bool, typer.Option("--no-shrink", help="Do not minimize the first failure.")]
 RunDir = Annotated[Path, typer.Argument(help="The folder of a run, for example runs/latest.")]
 
 harness_app = typer.Typer(
@@ -188,7 +199,16 @@ def verify(
 
 @harness_app.command("run")
 def run_command(
+    context: typer.Context,
     seed: Seed = None,
+    seeds: Annotated[
+        str | None, typer.Option("--seeds", metavar="A..B", help="Run a campaign: one run for each of these seeds.")
+    ] = None,
+    minutes: Minutes = None,
+    jobs: Jobs = None,
+    scheduler: Scheduler = None,
+    keep_going: KeepGoing = False,
+    no_shrink: NoShrink = False,
     bug: Bug = "",
     json: JsonOption = False,
     duration: Duration = 30.0,
@@ -262,6 +282,11 @@ def run_command(
 
         typer.echo(describe_systems())
         return
+    is_campaign = seeds is not None or minutes is not None
+    if is_campaign and seed is not None:
+        raise typer.BadParameter("--seed cannot be combined with --seeds or --minutes", param_hint="--seed")
+    if not is_campaign and (jobs or scheduler is not None or keep_going or no_shrink):
+        raise typer.BadParameter("--jobs, --scheduler, --keep-going and --no-shrink require --seeds or --minutes")
     if state_machine is not None and model not in ("", "kv"):
         raise typer.BadParameter(f"invalid model {model!r}; --state-machine supports only kv", param_hint="--model")
     if model not in ("", "chat") and state_machine is None and not system:
@@ -324,7 +349,25 @@ def run_command(
         except SystemUnusable as error:
             raise typer.BadParameter(str(error), param_hint=error.option) from None
     params = with_schedule_file(params, schedule)
-    raise typer.Exit(execute_run(params, out, json=json, report=not no_report, junit=junit, markdown=markdown))
+    if not is_campaign:
+        raise typer.Exit(execute_run(params, out, json=json, report=not no_report, junit=junit, markdown=markdown))
+    from harness.campaign.cli import choose_seeds
+    from harness.campaign.real.campaign import Campaign
+    from harness.campaign.real.cli import execute_campaign
+    from harness.systems.registry import with_seed
+
+    campaign = Campaign(
+        partial(with_seed, params),
+        partial(campaign_command, context),
+        *choose_seeds(seeds, minutes),
+        shrink_s=0 if no_shrink else REAL_SHRINK_S,
+        keep_going=keep_going,
+        report=not no_report,
+        is_remote=scheduler is not None,
+    )
+    raise typer.Exit(
+        execute_campaign(campaign, out=out, json=json, jobs=jobs, scheduler=scheduler, junit=junit, markdown=markdown)
+    )
 
 
 @harness_app.command("simulate")
@@ -335,15 +378,13 @@ def simulate_command(
             "--seeds", metavar="A..B", help="One seed or an inclusive range. Default: from 1 to full coverage."
         ),
     ] = None,
-    minutes: Annotated[float | None, typer.Option("--minutes", help="Run fresh seeds for this long instead.")] = None,
+    minutes: Minutes = None,
     jobs: Jobs = None,
     bug: Annotated[str, typer.Option("--bug", help=f"Inject a bug: {', '.join(DEMONSTRATED)}, {FALSE_FAILURE}.")] = "",
     state_machine: StateMachine = None,
-    scheduler: Annotated[
-        str | None, typer.Option("--scheduler", metavar="ADDRESS", help="Run the seeds on this Dask cluster.")
-    ] = None,
-    keep_going: Annotated[bool, typer.Option("--keep-going", help="Do not stop at the first failure.")] = False,
-    no_shrink: Annotated[bool, typer.Option("--no-shrink", help="Do not minimize the first failure.")] = False,
+    scheduler: Scheduler = None,
+    keep_going: KeepGoing = False,
+    no_shrink: NoShrink = False,
     no_report: NoReport = False,
     out: Out = RUNS,
     json: JsonOption = False,
@@ -413,15 +454,15 @@ def replay_command(
     no_report: NoReport = False,
 ) -> None:
     """Repeat a recorded run: a simulated one byte for byte, a real one with the same seed and fault schedule."""
-    from harness.run.run_folder import NotARunFolder, is_simulated, load_params, load_schedule
+    from harness.run.run_folder import NotARunFolder, is_simulated, load_params, load_schedule, single_run
 
     if is_simulated(run_dir):
         from harness.simulation.search.cli import repeat
 
         raise typer.Exit(repeat(run_dir, out=out, json=json, report=not no_report))
     try:
-        params = load_params(run_dir)
-        schedule = load_schedule(run_dir, params)
+        params = load_params(single_run(run_dir))
+        schedule = load_schedule(single_run(run_dir), params)
     except NotARunFolder as error:
         raise typer.BadParameter(str(error), param_hint="RUN_DIR") from None
     raise typer.Exit(execute_run(params, out, json=json, report=not no_report, schedule=schedule))
@@ -429,30 +470,44 @@ def replay_command(
 
 @harness_app.command("shrink")
 def shrink_command(
-    run_dir: Annotated[Path, typer.Argument(help="The folder or plan.json of a simulated run that failed.")],
-    seconds: Annotated[int, typer.Option("--seconds", min=1, help="The time limit.")] = SHRINK_S,
+    run_dir: Annotated[Path, typer.Argument(help="The folder of a run that failed, or a simulation's plan.")],
+    seconds: Annotated[
+        int | None,
+        typer.Option("--seconds", min=1, help=f"The time limit: {SHRINK_S}, or {REAL_SHRINK_S} for a real run."),
+    ] = None,
     jobs: Jobs = None,
     json: JsonOption = False,
     out: Out = RUNS,
     no_report: NoReport = False,
 ) -> None:
-    """Minimize the plan of a failed simulation while the same property fails, and show the counterexample."""
+    """Minimize the faults of a failed run while the same property fails, and show the counterexample."""
+    from harness.run.run_folder import single_run
+
+    if os.path.isfile(single_run(run_dir) / "params.json"):
+        from harness.campaign.real.cli import execute_campaign, recorded_campaign
+
+        campaign = recorded_campaign(single_run(run_dir), seconds or REAL_SHRINK_S, report=not no_report)
+        raise typer.Exit(execute_campaign(campaign, out=out, json=json, jobs=jobs))
     from harness.simulation.search.cli import repeat
 
-    raise typer.Exit(repeat(run_dir, out=out, json=json, report=not no_report, shrink_s=seconds, jobs=jobs))
+    raise typer.Exit(repeat(run_dir, out=out, json=json, report=not no_report, shrink_s=seconds or SHRINK_S, jobs=jobs))
 
 
 @harness_app.command("report")
 def report_command(run_dir: RunDir, json: JsonOption = False) -> None:
     """Regenerate a run's report.html from its history and verdict."""
     from harness.report import ReportError, write_report
-    from harness.run.run_folder import NotARunFolder, is_simulated
+    from harness.run.run_folder import CAMPAIGN_FILE, NotARunFolder, is_simulated
 
     try:
         if is_simulated(run_dir):
             from harness.simulation.search import report
 
             path = report.write_report(run_dir)
+        elif os.path.isfile(run_dir / CAMPAIGN_FILE):
+            from harness.campaign.real import report as campaign_report
+
+            path = campaign_report.write_report(run_dir)
         else:
             path = write_report(run_dir)
     except (ReportError, NotARunFolder, OSError) as error:

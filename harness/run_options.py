@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Sequence
 from pathlib import Path
 from pkgutil import resolve_name
@@ -18,6 +19,8 @@ if TYPE_CHECKING:
     from harness.run.runner import Run
 
 KILLING_FAULTS = frozenset({"kill", "rolling-restart", "corrupt-file"})
+
+NOT_REPEATED = frozenset({"seeds", "minutes", "scheduler", "json", "junit", "markdown"})
 
 
 def split_names(text: str) -> tuple[str, ...]:
@@ -66,6 +69,17 @@ def with_schedule_file(params: RunParams, schedule: Path | None) -> RunParams:
         message = f"--lose-unsynced requires the kill fault, but {source} has only {', '.join(params.faults)}"
         raise typer.BadParameter(message, param_hint="--lose-unsynced")
     return params
+
+
+def campaign_command(context: typer.Context, seeds: range) -> str:
+    """Return the command that runs ``seeds`` with the options of the running command, except those for its output."""
+    words = ["telegraft", "harness", "run", "--seeds", f"{seeds[0]}..{seeds[-1]}"]
+    for option in context.command.params:
+        value = context.params[option.name or ""]
+        if value and str(value) != str(option.default) and option.name not in NOT_REPEATED:
+            for each in value if isinstance(value, list | tuple) else [value]:
+                words += option.opts[:1] if each is True else [option.opts[0], str(each)]
+    return shlex.join(words)
 
 
 def run_class(params: RunParams) -> type[Run[Any]]:

@@ -6,16 +6,18 @@ makes a campaign ``invalid``. It is ``valid`` only if every seed has a result.
 
 from __future__ import annotations
 
+import json
 import time
 from collections import Counter
 from collections.abc import Callable, Mapping
 from contextlib import closing
-from typing import Any
+from pathlib import Path
+from typing import Any, TypeVar
 
 import msgspec
 
 from harness.campaign.processes import NoResult, P, R, Results, RunnerError
-from harness.run.run_folder import RunFolder
+from harness.run.run_folder import NotARunFolder, RunFolder
 from linearizability.report.formatting import plural
 from linearizability.verdict import Verdict
 
@@ -98,6 +100,20 @@ class BaseSummary(msgspec.Struct, kw_only=True):
         """Count a violation of the property ``name``. Return whether ``failures`` has room for it."""
         self.failures_by_property[name] += 1
         return self.failures_by_property[name] <= MAX_FAILURES_PER_PROPERTY
+
+
+S = TypeVar("S", bound=BaseSummary)
+
+
+def load_summary(folder: Path, kind: type[S]) -> S:
+    """Load a campaign's verdict.json. Raises ``NotARunFolder``."""
+    file = RunFolder(folder, folder).verdict
+    try:
+        return msgspec.convert(json.loads(file.read_bytes()), kind)
+    except FileNotFoundError:
+        raise NotARunFolder(f"{folder} has no {file.name}; `telegraft harness replay` of a plan writes one") from None
+    except (OSError, ValueError, RecursionError) as error:
+        raise NotARunFolder(f"{file} cannot be read: {error}") from None
 
 
 def run_seeds(

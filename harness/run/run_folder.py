@@ -43,6 +43,9 @@ KINDS = {
 }
 """The parameter class of each ``kind`` in params.json, imported on demand."""
 
+CAMPAIGN_FILE, COUNTEREXAMPLE = "campaign.txt", "counterexample"
+"""In the folder of a campaign of real runs: the file that marks it, and a link to the run that shows its violation."""
+
 MAX_RUNS_PER_SECOND = 100
 """Maximum number of runs with the same seed that may start within one second."""
 
@@ -143,6 +146,11 @@ def is_simulated(path: Path) -> bool:
     if os.path.isfile(path):
         return path.suffix.lower() == ".json" and not os.path.exists(path.with_name("params.json"))
     return any(os.path.isfile(path / name) for name in ("plan.json", "digest.txt"))
+
+
+def single_run(path: Path) -> Path:
+    """Return the folder of a campaign's counterexample if ``path`` has one, else ``path``."""
+    return path / COUNTEREXAMPLE if os.path.isdir(path / COUNTEREXAMPLE) else path
 
 
 def load_params(path: Path) -> RunParams:

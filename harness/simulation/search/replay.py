@@ -18,6 +18,7 @@ from pathlib import Path
 
 import msgspec
 
+from harness.campaign.seeds import load_summary
 from harness.campaign.versions import differences, versions
 from harness.run.run_folder import NotARunFolder, RunFolder
 from harness.simulation.cluster.outcome import Outcome
@@ -58,21 +59,10 @@ def load_plan(path: Path) -> Plan:
     return plan
 
 
-def load_summary(folder: Path) -> Summary:
-    """Load a campaign's verdict.json. Raises ``NotARunFolder``."""
-    file = RunFolder(folder, folder).verdict
-    try:
-        return msgspec.convert(json.loads(file.read_bytes()), Summary)
-    except FileNotFoundError:
-        raise NotARunFolder(f"{folder} has no {file.name}; `telegraft harness replay` of a plan writes one") from None
-    except (OSError, ValueError, RecursionError) as error:
-        raise NotARunFolder(f"{file} cannot be read: {error}") from None
-
-
 def load_campaign(path: Path, *, needs_plan: bool = False) -> Campaign:
     """Return the campaign that repeats a saved plan or, if the folder has none, its seeds. Raises ``NotARunFolder``."""
     if not needs_plan and path.is_dir() and not (path / PLAN_FILE).exists():
-        summary = load_summary(path)
+        summary = load_summary(path, Summary)
         seeds = range(summary.first_seed, summary.first_seed + max(summary.seeds, 1))
         return Campaign(seeds, bug=summary.bug, state_machine=summary.state_machine)
     plan = load_plan(path)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 from harness.campaign import report
+from harness.campaign.seeds import load_summary
 from harness.simulation.search.campaign import Summary
 from harness.simulation.search.counterexample import Counterexample, as_html
-from harness.simulation.search.replay import load_summary
 from linearizability.report import sections
 from linearizability.report.html_document import (
     block,
@@ -19,7 +19,7 @@ from linearizability.report.html_document import (
 
 def write_report(folder: Path) -> Path:
     """Write a campaign's report.html from its verdict.json, and return its path. Raises ``NotARunFolder``."""
-    write_atomically(folder / "report.html", render(load_summary(folder)))
+    write_atomically(folder / "report.html", render(load_summary(folder, Summary)))
     return folder / "report.html"
 
 

@@ -1,0 +1,1 @@
+"""Campaigns of fault-injection runs on real processes: ``telegraft harness run --seeds``."""

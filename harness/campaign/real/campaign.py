@@ -1,0 +1,267 @@
+"""Executes a real run for each seed, then shrinks the first violation and measures how often the result reproduces.
+
+runs/campaign/20260801T120000Z-1/
+  verdict.json      the ``Summary``
+  report.html
+  campaign.txt      the name of the system; marks the folder as that of a campaign
+  run/              the folders of the seeds' runs that are kept; named by --name
+  shrink/           the run with the smallest schedule that reproduced the violation
+  counterexample    a link to that run, or to the first invalid one
+"""
+
+from __future__ import annotations
+
+import math
+import shlex
+import shutil
+import time
+from collections import Counter, deque
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from statistics import median
+
+import msgspec
+from msgspec.structs import replace
+
+from harness.campaign.processes import NoResult, Results, Runner, RunnerError
+from harness.campaign.real.processes import RunOutcome, RunPlan
+from harness.campaign.real.shrink import RunShrinker, faults_of
+from harness.campaign.real.suspects import read_timeline, suspects
+from harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, run_seeds
+from harness.run.params import RunParams
+from harness.run.run_folder import COUNTEREXAMPLE, RunFolder, update_symlink
+from harness.run.summary import headline
+from linearizability.report.formatting import plural
+
+OVERHEAD_S = 8.0
+"""The assumed time of a run beyond its duration: start, final reads and check. Finished runs correct the estimate."""
+
+PACE_SAMPLES = 8
+
+FRESH_RUNS = 6
+"""How many runs measure how often the shrunk schedule reproduces."""
+
+RESERVED_SHARE = 1 / 3
+"""The most time that a search leaves for shrinking, and shrinking for the fresh runs."""
+
+RUNS_KEPT = 20
+"""Of the valid runs, and of the runs with each kind of violation. Only the first of each kind keeps its nodes' data."""
+
+
+class Reproduction(msgspec.Struct, kw_only=True):
+    """The smallest run that shows a violation. It recurred in ``reproduced`` of ``runs`` fresh runs."""
+
+    seed: int
+    property: str
+    detail: str
+    faults: list[str]
+    original_faults: int
+    duration_s: float
+    options: dict[str, str]
+    trials: int = 0
+    reproduced: int = 0
+    runs: int = 0
+    shrinking: str = ""
+    folder: str
+    schedule: str
+    replay: str
+    report: str = ""
+
+
+class Summary(BaseSummary, kw_only=True):
+    counterexample: Reproduction | None = None
+    system: str = ""
+    folders: dict[int, str] = msgspec.field(default_factory=dict)
+    """The run folders that are kept, by seed."""
+
+
+@dataclass
+class Campaign:
+    """The seeds to run and their options. ``budget_s`` covers the search and the shrinking."""
+
+    params_of: Callable[[int], RunParams]
+    command: Callable[[range], str]  # returns the command that runs these seeds
+    seeds: range
+    budget_s: float = math.inf
+    shrink_s: float = 0.0  # the time for shrinking if there is no budget; 0 turns shrinking off
+    keep_going: bool = False
+    report: bool = True
+    is_remote: bool = False
+    recorded: RunOutcome | None = None  # stands in for the run of the only seed
+
+
+@dataclass
+class CampaignRun:
+    """Executes a campaign with ``runner``, which runs ``jobs`` plans at a time, and records it in ``folder``."""
+
+    campaign: Campaign
+    runner: Runner[RunPlan, RunOutcome]
+    jobs: int
+    folder: RunFolder
+    show: Callable[[Summary, str], None] = lambda summary, activity: None
+    clock: Callable[[], float] = time.monotonic
+    _paces: deque[float] = field(default_factory=lambda: deque(maxlen=PACE_SAMPLES))
+    _kinds: Counter[str] = field(default_factory=Counter)
+    _first: tuple[RunPlan, RunOutcome] | None = None
+
+    def run(self) -> Summary:
+        campaign, started = self.campaign, self.clock()
+        self._deadline, params = started + campaign.budget_s, campaign.params_of(campaign.seeds[0])
+        self.summary = summary = Summary(
+            first_seed=campaign.seeds[0], bug=params.bug, system=params.system_name, run_dir=str(self.folder.path)
+        )
+        recorded = campaign.recorded
+        results = ((plan, recorded) for plan in self._plans()) if recorded else self._run(self._plans())
+        run_seeds(summary, results, self._add, self.folder, keep_going=campaign.keep_going)
+        summary.replay = campaign.command(campaign.seeds[: summary.seeds or 1])
+        self.folder.write_json(self.folder.verdict, summary)
+        if self._first:
+            self._explain(*self._first)
+        summary.duration_s = self.clock() - started
+        return summary
+
+    def _estimate_s(self, plan: RunPlan, choose: Callable[[Iterable[float]], float] = median) -> float:
+        return choose(self._paces or [1.0]) * (plan.params.duration_s + OVERHEAD_S)
+
+    def _plans(self) -> Iterator[RunPlan]:
+        """Yield the runs that should end in time. They are never cut short, which could hide a violation."""
+        campaign = self.campaign
+        for seed in campaign.seeds:
+            plan = RunPlan(campaign.params_of(seed), self.folder.path, campaign.report, campaign.is_remote)
+            reserved_s = min(campaign.shrink_s, campaign.budget_s * RESERVED_SHARE) if self._first else 0
+            if seed != campaign.seeds[0] and self.clock() + self._estimate_s(plan, max) + reserved_s > self._deadline:
+                return
+            yield plan
+
+    def _run(self, plans: Iterable[RunPlan]) -> Results[RunPlan, RunOutcome]:
+        with closing(self.runner(plans)) as results:
+            for plan, result in results:
+                if isinstance(result, RunOutcome):
+                    self._paces.append(result.elapsed_s / (plan.params.duration_s + OVERHEAD_S))
+                    for file, content in result.files.items():
+                        file.parent.mkdir(parents=True, exist_ok=True)
+                        file.write_bytes(content)
+                    result = replace(result, files={})
+                    if plan.out != self.folder.path:
+                        _prune(result.folder, keep_files=bool(result.violations))
+                yield plan, result
+
+    def _add(self, plan: RunPlan, result: RunOutcome | NoResult) -> None:
+        summary, seed = self.summary, plan.params.seed
+        if isinstance(result, NoResult):
+            command = self.campaign.command(range(seed, seed + 1))
+            summary.without_result.append(SeedWithoutResult(seed, result.reason, command))
+            return
+        record, kind = result.record, next(iter(result.violations), result.record["verdict"])
+        operations = sum(tally["ok"] + tally["fail"] + tally["unknown"] for tally in record["operations"].values())
+        summary.count_work(record["faults"], operations, record["machine"].get("processor_s", 0.0))
+        self._kinds[kind] += 1
+        is_kept = self._kinds[kind] <= RUNS_KEPT
+        replay = _replay_command(result.folder) if is_kept else self.campaign.command(range(seed, seed + 1))
+        if kind == "unknown":
+            summary.without_result.append(SeedWithoutResult(seed, record["reason"], replay))
+        elif result.violations and summary.count_failure(kind):
+            folder = str(result.folder) if is_kept else ""
+            summary.failures.append(FailedSeed(seed, kind, _detail(result), "", "", folder, replay))
+            self._first = self._first or (plan, result)
+        if is_kept:
+            summary.folders[seed] = str(result.folder)
+        if kind == "valid" or self._kinds[kind] > 1:
+            _prune(result.folder, keep_files=is_kept)
+        self.show(summary, f"{len(summary.without_result)} unknown")
+
+    def _explain(self, plan: RunPlan, outcome: RunOutcome) -> None:
+        """Set the counterexample: the first invalid run, shrunk as far as time permits."""
+        left_s = self._deadline - self.clock() if self._deadline < math.inf else self.campaign.shrink_s
+        deadline = self.clock() + left_s
+        plan = replace(plan, out=self.folder.path / "shrink", report=False, deadline=time.time() + left_s)
+
+        def fits(candidate: RunPlan, best: RunPlan) -> bool:
+            reserved_s = min(math.ceil(FRESH_RUNS / self.jobs) * self._estimate_s(best), left_s * RESERVED_SHARE)
+            return self.clock() + self._estimate_s(candidate) + reserved_s <= deadline
+
+        def show(activity: str) -> None:
+            self.show(self.summary, f"shrunk to {plural(len(faults_of(shrinker.best.plan)), 'fault')}, {activity}")
+
+        guesses = list(suspects(plan.params, read_timeline(plan.params, outcome)))
+        shrinker, fresh, problem = RunShrinker(plan, outcome, self._run, guesses, fits), [], ""
+        if self.campaign.shrink_s and not self.summary.interrupted:
+            try:
+                shrinker.run(left_s, lambda: show(plural(shrinker.trials, "trial")))
+                best = shrinker.best.plan
+                repeats = (best for _ in range(FRESH_RUNS) if self.clock() + self._estimate_s(best) <= deadline)
+                with closing(self._run(repeats)) as results:
+                    for _, result in results:
+                        if isinstance(result, RunOutcome):
+                            fresh.append(shrinker.violation in result.violations)
+                        show(f"reproduced in {sum(fresh)} of {len(fresh)}")
+            except KeyboardInterrupt:  # keep the smallest schedule so far
+                self.summary.interrupted = True
+            except RunnerError as error:
+                problem = f" Shrinking stopped: {error}."
+        example = _reproduction(shrinker.best.plan, shrinker.best.hits[0], shrinker.violation, len(faults_of(plan)))
+        example.trials, example.reproduced, example.runs = shrinker.trials, sum(fresh), len(fresh)
+        example.shrinking = _describe_shrinking(example, shrinker.is_done) + problem
+        self.summary.counterexample = example
+        with suppress(ValueError):  # a recorded run is elsewhere
+            update_symlink(self.folder.path / COUNTEREXAMPLE, str(Path(example.folder).relative_to(self.folder.path)))
+
+    def remove_other_runs(self) -> None:
+        """Remove the folders of canceled runs, and those of all trials but the counterexample."""
+        example = self.summary.counterexample
+        kept = {*self.summary.folders.values(), example.folder if example else ""}
+        name = self.campaign.params_of(self.campaign.seeds[0]).name
+        for out in (self.folder.path, self.folder.path / "shrink"):
+            for path in (out / "latest", *(out / name).glob("*")):
+                if path.is_symlink():
+                    path.unlink()
+                elif str(path) not in kept and path.name != name:
+                    shutil.rmtree(path, ignore_errors=True)
+
+
+def _prune(folder: Path, *, keep_files: bool) -> None:
+    """Remove a run's folder, or with ``keep_files`` only the data directories of its nodes."""
+    for path in list(folder.glob("nodes/*/")) if keep_files else [folder]:
+        shutil.rmtree(path, ignore_errors=True)
+
+
+def _replay_command(folder: Path) -> str:
+    return shlex.join(["telegraft", "harness", "replay", str(folder)])
+
+
+def _detail(outcome: RunOutcome) -> str:
+    return headline(outcome.record)[1]
+
+
+def _reproduction(plan: RunPlan, outcome: RunOutcome, violation: str, original_faults: int) -> Reproduction:
+    timeline = read_timeline(plan.params, outcome)
+    faults = zip(timeline.faults, timeline.descriptions, strict=True)
+    return Reproduction(
+        seed=plan.params.seed,
+        property=violation,
+        detail=_detail(outcome),
+        faults=[f"{fault.start_ms / 1000:.1f} s to {fault.end_ms / 1000:.1f} s: {text}" for fault, text in faults],
+        original_faults=original_faults,
+        duration_s=plan.params.duration_s,
+        options=getattr(plan.params, "all_options", {}),
+        folder=str(outcome.folder),
+        schedule=str(RunFolder(plan.out, outcome.folder).schedule),
+        replay=_replay_command(outcome.folder),
+    )
+
+
+def _describe_shrinking(example: Reproduction, is_done: bool) -> str:
+    text = f"Seed {example.seed} was not shrunk."
+    if example.trials:
+        text = f"Seed {example.seed} shrunk from {plural(example.original_faults, 'fault')} to {len(example.faults)}"
+        text += f" in {plural(example.trials, 'trial')}."
+    if example.runs:
+        text += (
+            f" The schedule reproduced the violation in {example.reproduced} of {plural(example.runs, 'fresh run')}."
+        )
+    elif example.trials:
+        text += " How often the schedule reproduces the violation was not measured."
+    advice = f" To shrink it{' further' * bool(example.trials)}: telegraft harness shrink {shlex.quote(example.folder)}"
+    return text if is_done else text + advice

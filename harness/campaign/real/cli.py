@@ -1,0 +1,80 @@
+"""Implements the commands that run and shrink campaigns of real runs. ``harness.cli`` declares their options."""
+
+from __future__ import annotations
+
+import shlex
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+import typer
+
+from harness import report as run_report
+from harness.campaign.cli import choose_runner, conclude, describe_seeds, progress, progress_display, usable_cores
+from harness.campaign.real.campaign import OVERHEAD_S, Campaign, CampaignRun
+from harness.campaign.real.processes import FORK_SERVER, RunOutcome, run_plans
+from harness.campaign.real.report import detail_lines, write_report
+from harness.campaign.real.suspects import read_timeline
+from harness.run.run_folder import CAMPAIGN_FILE, RunFolder, load_params, load_schedule, mark_latest, new_folder
+from impl.runtime.output import ERROR, print_error
+from impl.runtime.shutdown import sigterm_as_interrupt
+
+
+def execute_campaign(
+    campaign: Campaign,
+    *,
+    out: Path,
+    json: bool,
+    jobs: int | None,
+    scheduler: str | None = None,
+    junit: Path | None = None,
+    markdown: Path | None = None,
+) -> int:
+    """Run a campaign, print the verdict, and return the exit code. Raises ``BadParameter``."""
+    params, jobs = campaign.params_of(campaign.seeds[0]), jobs or usable_cores()
+    if campaign.budget_s < (run_s := params.duration_s + OVERHEAD_S):
+        message = f"one run takes about {run_s:g} s; allow more time, or use a shorter --duration"
+        raise typer.BadParameter(message, param_hint="--minutes")
+    program = params.system_name if params.system_name.endswith(".py") else getattr(params, "state_machine", "")
+    runner = choose_runner(run_plans, jobs, scheduler, program, tasks_per_thread=1)  # a queued run would end late
+    try:
+        if scheduler is None:
+            FORK_SERVER.start()  # before the signal mask changes, which nodes would inherit
+        folder = new_folder(out, "campaign", campaign.seeds[0])
+        (folder.path / CAMPAIGN_FILE).write_text(f"{params.system_name}\n")
+        mark_latest(folder)
+        if not campaign.recorded:
+            ERROR.write_line(f"running {describe_seeds(campaign.seeds, campaign.budget_s, jobs, scheduler)}")
+        with sigterm_as_interrupt(), progress_display() as show:
+            running = CampaignRun(campaign, runner, jobs, folder, lambda *state: show(progress(*state)))
+            summary = running.run()
+        FORK_SERVER.stop()  # waits for the nodes of canceled runs
+        running.remove_other_runs()
+        if campaign.report and (example := summary.counterexample):
+            with suppress(run_report.ReportError):
+                example.report = str(run_report.write_report(Path(example.folder)))
+        folder.write_json(folder.verdict, summary)
+        if campaign.report:
+            write_report(folder.path)
+    except OSError as error:
+        return print_error(f"the campaign cannot be run or recorded: {error}. Check --out and --jobs")
+    details = "\n".join(detail_lines(summary, report=campaign.report))
+    return conclude("run", summary, details, json=json, junit=junit, markdown=markdown)
+
+
+def recorded_campaign(path: Path, shrink_s: float, *, report: bool) -> Campaign:
+    """Return the campaign that only shrinks the run in ``path``. Raises ``BadParameter``."""
+    try:
+        params = load_params(path)
+        params = params.with_schedule(load_schedule(path, params).faults)
+        outcome = RunOutcome(path.resolve(), msgspec.json.decode(RunFolder(path, path).verdict.read_bytes()))
+        if not outcome.violations:
+            raise ValueError(f"its verdict is {outcome.record['verdict']}, not invalid")
+        read_timeline(params, outcome)
+    except (OSError, ValueError, KeyError, TypeError) as error:
+        raise typer.BadParameter(f"{path} cannot be shrunk: {error}", param_hint="RUN_DIR") from None
+    command, seeds = (
+        shlex.join(["telegraft", "harness", "shrink", str(outcome.folder)]),
+        range(params.seed, params.seed + 1),
+    )
+    return Campaign(lambda _: params, lambda _: command, seeds, shrink_s=shrink_s, report=report, recorded=outcome)

@@ -1,0 +1,97 @@
+"""Executes each real run in a process of its own, which takes its nodes with it however it ends."""
+
+from __future__ import annotations
+
+import ctypes
+import math
+import os
+import shutil
+import signal
+import sys
+import time
+from collections.abc import Iterable
+from contextlib import suppress
+from functools import partial
+from importlib import import_module
+from multiprocessing.connection import Connection
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import trio
+from rich.console import Console
+
+from harness.campaign.processes import ForkServer, NoResult, Results, call_in_child, run_in_processes
+from harness.run.display import PlainLines
+from harness.run.params import RunParams
+from harness.run.runner import run
+from harness.run_options import run_class
+from harness.systems.adapters.subreaper import PR_SET_CHILD_SUBREAPER
+from impl.runtime.supervisor import children_of
+
+TIMEOUT_S, TIMEOUT_PER_DURATION = 900.0, 60
+"""A run is given up after the first plus the second times its duration. Its phases have lower limits of their own."""
+
+STOP_GRACE_S = 3.0
+"""Time for a canceled run to stop its nodes cleanly."""
+
+
+class RunPlan(msgspec.Struct, frozen=True):
+    """A run to execute in a new folder under ``out``."""
+
+    params: RunParams
+    out: Path
+    report: bool = False
+    is_remote: bool = False  # whether its files travel in the outcome
+    attempt: int = 0  # distinguishes repetitions
+    deadline: float = math.inf  # the Unix time at which it is canceled
+
+
+class RunOutcome(msgspec.Struct, frozen=True):
+    """A finished run. ``record`` is the content of its verdict.json."""
+
+    folder: Path
+    record: dict[str, Any]
+    elapsed_s: float = 0.0
+    files: dict[Path, bytes] = {}
+
+    @property
+    def violations(self) -> list[str]:
+        """The kinds of violation found, starting with the one that the verdict names."""
+        is_invalid = self.record["verdict"] == "invalid"
+        return list(self.record.get("violations") or [self.record["class"] or "violation"]) if is_invalid else []
+
+
+def run_plans(plans: Iterable[RunPlan], jobs: int) -> Results[RunPlan, RunOutcome]:
+    """Execute up to ``jobs`` runs at a time, and yield each with its result, in order."""
+    return run_in_processes(plans, jobs, FORK_SERVER, _supervise)
+
+
+def warm_up() -> None:
+    import_module("harness.systems.system_run")
+
+
+FORK_SERVER = ForkServer(warm_up)
+
+
+def _supervise(plan: RunPlan, caller: Connection) -> RunOutcome | NoResult:
+    if sys.platform == "linux":
+        ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1)  # adopts whatever the run or a node leaves behind
+    timeout_s = min(TIMEOUT_S + TIMEOUT_PER_DURATION * plan.params.duration_s, plan.deadline - time.time())
+    result, _, _ = call_in_child(partial(_execute, plan), "the run", max(timeout_s, 0), [caller], STOP_GRACE_S)
+    while orphans := children_of(os.getpid()):
+        for orphan in orphans:
+            with suppress(ProcessLookupError):
+                os.kill(orphan, signal.SIGKILL)
+        os.wait()
+    return result
+
+
+def _execute(plan: RunPlan) -> RunOutcome:
+    started, display = time.monotonic(), PlainLines(Console(quiet=True))
+    result = trio.run(partial(run, plan.params, plan.out, display, run_class(plan.params), report=plan.report))
+    folder, files = result.folder.path, {}
+    if plan.is_remote:  # everything but the nodes' data
+        files = {file: file.read_bytes() for file in (*folder.glob("*"), *folder.glob("*/*")) if file.is_file()}
+        shutil.rmtree(folder, ignore_errors=True)
+    return RunOutcome(folder, result.record, time.monotonic() - started, files)

@@ -1,0 +1,70 @@
+"""Presents a campaign of real runs, as text and as report.html, with links to the reports of its runs."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+from urllib.parse import quote
+
+from harness.campaign import report
+from harness.campaign.cli import failure_lines
+from harness.campaign.real.campaign import Reproduction, Summary
+from harness.campaign.seeds import load_summary
+from linearizability.report import sections
+from linearizability.report.formatting import escaped, plural
+from linearizability.report.html_document import note, section, write_atomically
+
+
+def detail_lines(summary: Summary, *, report: bool) -> Iterator[str]:
+    """Yield the lines below the verdict: the counterexample, the seeds that are not valid, and the totals."""
+    if example := summary.counterexample:
+        yield from (example.shrinking, "", _heading(example), *(f"  {fault}" for fault in example.faults))
+        yield f"{example.detail}\n"
+        rows = {"schedule": example.schedule, "replay": example.replay, "its report": example.report}
+        yield "".join(f"{name:12}{text}\n" for name, text in rows.items() if text)
+    yield from failure_lines(summary)
+    for lost in summary.without_result:
+        yield f"unknown: seed {lost.seed}: {lost.reason}\n  replay: {lost.replay}\n"
+    unknown = len(summary.without_result)
+    verdicts = f"{summary.seeds - summary.failed - unknown:,} valid, {summary.failed:,} invalid, {unknown} unknown"
+    rows = {
+        "seeds": f"{summary.seeds:,} from {summary.first_seed}: {verdicts}",
+        "faults": f"{summary.faults:,}",
+        "operations": f"{summary.operations:,}",
+        "time": f"{summary.duration_s:,.0f} s",
+        "repeat": summary.replay,
+        "run folder": summary.run_dir,
+        "report": f"{summary.run_dir}/report.html" if report else "",
+    }
+    yield from (f"{name:12}{text}" for name, text in rows.items() if text)
+
+
+def _heading(example: Reproduction) -> str:
+    options = "".join(f", {name}={value}" for name, value in example.options.items())
+    return (
+        f"{example.property} in a run of {example.duration_s:g} s with {plural(len(example.faults), 'fault')}{options}:"
+    )
+
+
+def write_report(folder: Path) -> Path:
+    """Write a campaign's report.html from its verdict.json, and return its path. Raises ``NotARunFolder``."""
+    summary, html = load_summary(folder, Summary), ""
+
+    def link(text: str, run_dir: str) -> str:
+        target = os.path.relpath(Path(run_dir, "report.html"), summary.run_dir)
+        return f'<a href="{quote(target)}">{escaped(text)}</a>' if run_dir and (folder / target).exists() else ""
+
+    if example := summary.counterexample:
+        body = note(example.shrinking) + f"<p>{escaped(_heading(example))}</p>"
+        body += f"<ol>{''.join(f'<li>{escaped(fault)}</li>' for fault in example.faults)}</ol>"
+        body += f"""<p class="reason">{escaped(example.detail)} {link("Open this run’s report.", example.folder)}</p>"""
+        html += section("reproduction", "Counterexample", body + sections.copyable("replay", "replay", example.replay))
+    if lost := summary.without_result:
+        body = "".join(f'<p class="reason"><b>Seed {one.seed}:</b> {escaped(one.reason)}</p>' for one in lost)
+        html += section("unknown", f"Unknown: {plural(len(lost), 'seed')}", body)
+    if links := list(filter(None, (link(f"seed {seed}", run_dir) for seed, run_dir in summary.folders.items()))):
+        html += section("runs", "Reports of single runs", f"<p>{', '.join(links)}</p>")
+    page = report.render(summary, "campaign", f"campaign on {summary.system}", ("time", summary.duration_s), html)
+    write_atomically(folder / "report.html", page)
+    return folder / "report.html"

@@ -1,0 +1,130 @@
+"""Minimizes the fault schedule of a real run, whose violation recurs only with some probability.
+
+Runs take seconds, so there is time for only a few dozen. The first candidates are therefore guesses: the faults just
+before the violation, moved to the start of a short run. Everything but the schedule and the duration stays the same.
+
+A candidate that reproduces the violation is run again, and replaces the plan only after ``CONFIRMING_HITS``. The result
+is the smallest candidate that is not much less reliable than the most reliable one. Choosing it by its hits biases
+their count, so the reported rate comes from fresh runs.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import closing
+from dataclasses import dataclass, field
+
+from msgspec.structs import replace
+
+from harness.campaign.processes import Runner
+from harness.campaign.real.processes import RunOutcome, RunPlan
+from harness.campaign.shrink import BaseShrinker, without_chunks
+from harness.faults.family import FaultPlan
+from harness.faults.schedule import LEAD_IN_S, draw_schedule
+
+CONFIRMING_HITS = 3
+CONFIRMING_ATTEMPTS = 5
+
+EXTRA_ATTEMPTS = 2
+"""A candidate gets one more attempt for each time that it fits into the original run again, up to this many."""
+
+MIN_RELATIVE_RELIABILITY = 0.25
+
+TAIL_S = 4.0
+"""Fault-free time at the end of a shortened run, in which the cluster recovers and the violation can show."""
+
+
+@dataclass
+class Score:
+    """The attempts at one candidate. ``hits`` are those that reproduced the violation."""
+
+    plan: RunPlan
+    attempts: int = 0
+    hits: list[RunOutcome] = field(default_factory=list)
+
+    @property
+    def reliability(self) -> float:
+        """The share of hits, without the first, which may have been luck."""
+        return (len(self.hits) - 1) / self.attempts
+
+
+def faults_of(plan: RunPlan) -> tuple[FaultPlan, ...]:
+    return draw_schedule(plan.params).faults
+
+
+def size(plan: RunPlan) -> tuple[int, float]:
+    return len(faults_of(plan)), plan.params.duration_s
+
+
+def moved_earlier(faults: Iterable[FaultPlan]) -> Iterator[FaultPlan]:
+    """Shorten each fault-free interval to at most ``LEAD_IN_S``."""
+    cut_ms = end_ms = 0
+    for fault in faults:
+        cut_ms += max(fault.start_ms - end_ms - round(LEAD_IN_S * 1000), 0)
+        end_ms = max(end_ms, fault.end_ms)
+        yield replace(fault, start_ms=fault.start_ms - cut_ms)
+
+
+def with_faults(plan: RunPlan, faults: Iterable[FaultPlan]) -> RunPlan:
+    """Return the plan with only these faults, ending soon after the last one."""
+    params = plan.params.with_schedule(faults)
+    end_s = max((fault.end_ms / 1000 for fault in params.schedule or ()), default=LEAD_IN_S)
+    update = {"duration_s": min(float(math.ceil(end_s + TAIL_S)), params.duration_s), "fault_duration_s": None}
+    return replace(plan, params=params.model_copy(update=update), attempt=0)
+
+
+class RunShrinker(BaseShrinker[RunPlan, RunOutcome]):
+    """Tries ``guesses`` first. ``fits(plan, best)`` says if there is time to run ``plan`` and then measure ``best``."""
+
+    def __init__(
+        self,
+        plan: RunPlan,
+        outcome: RunOutcome,
+        runner: Runner[RunPlan, RunOutcome],
+        guesses: Sequence[Sequence[FaultPlan]],
+        fits: Callable[[RunPlan, RunPlan], bool],
+    ) -> None:
+        passes: list[Callable[[RunPlan], Iterable[RunPlan]]] = [
+            lambda plan: (with_faults(plan, moved_earlier(faults)) for faults in guesses),
+            lambda plan: (with_faults(plan, moved_earlier(faults)) for faults in without_chunks(faults_of(plan))),
+            lambda plan: [with_faults(plan, moved_earlier(faults_of(plan)))],
+            # Some violations need the state that builds up before the faults.
+            lambda plan: (with_faults(plan, faults) for faults in (*guesses, *without_chunks(faults_of(plan)))),
+        ]
+        super().__init__(plan, outcome, runner, passes)
+        self.violation = outcome.violations[0]
+        self._duration_s, self._fits = plan.params.duration_s, fits
+        self._scores = {repr(plan.params): Score(plan, 1, [outcome])}
+
+    @property
+    def best(self) -> Score:
+        """The result so far."""
+        return min(self._reliable(), key=lambda score: (size(score.plan), -score.reliability))
+
+    def _reliable(self) -> list[Score]:
+        scores = [score for score in self._scores.values() if score.hits]
+        floor = MIN_RELATIVE_RELIABILITY * max(score.reliability for score in scores)
+        return [score for score in scores if score.reliability >= floor]
+
+    def attempts(self, candidate: RunPlan, count: int) -> list[RunPlan]:
+        extra = min(int(self._duration_s // candidate.params.duration_s) - 1, EXTRA_ATTEMPTS)
+        is_smaller = size(candidate) < size(self.plan)
+        return [replace(candidate, attempt=attempt) for attempt in range(count + extra) if is_smaller]
+
+    def accepts(self, plan: RunPlan, outcome: RunOutcome) -> bool:
+        score = self._scores.setdefault(repr(plan.params), Score(plan))
+        score.attempts += 1
+        if is_hit := self.violation in outcome.violations:
+            score.hits.append(outcome)
+        return is_hit
+
+    def confirms(self, plan: RunPlan) -> bool:
+        score = self._scores[repr(plan.params)]
+        with closing(self.failing(self.attempts(plan, CONFIRMING_ATTEMPTS))) as hits:
+            while len(score.hits) < CONFIRMING_HITS and next(hits, None):
+                pass
+        return len(score.hits) >= CONFIRMING_HITS and score in self._reliable()
+
+    def has_time_for(self, plan: RunPlan) -> bool:
+        return self._fits(plan, self.best.plan)

@@ -1,0 +1,71 @@
+"""Reads from the history of an invalid run what its faults did, and which of them came just before the violation."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+
+import msgspec
+from msgspec.structs import replace
+
+from harness.campaign.real.processes import RunOutcome
+from harness.faults.family import FaultPlan
+from harness.faults.schedule import draw_schedule
+from harness.recorder import CLUSTER, NEMESIS
+from harness.run.params import RunParams
+from harness.run.run_folder import RunFolder
+
+MAX_SUSPECTS = 3
+"""The most faults in a first guess."""
+
+
+@dataclass
+class Timeline:
+    """The faults that started, in order. Each aims at the role that it hit, because another run has other leaders."""
+
+    faults: list[FaultPlan] = field(default_factory=list)
+    descriptions: list[str] = field(default_factory=list)
+    started_before: list[int] = field(default_factory=list)
+    """For each operation that proves the violation, how many faults had started when it ended."""
+
+
+def read_timeline(params: RunParams, outcome: RunOutcome) -> Timeline:
+    """Raises ``OSError``, or ``ValueError`` for a damaged history."""
+    timeline, planned, core = Timeline(), list(draw_schedule(params).faults), set(outcome.record["core"])
+    leader: int | None = None
+    open_core: set[int] = set()  # processes with a pending operation of the core
+    with RunFolder(outcome.folder, outcome.folder).history.open("rb") as history:
+        for event in map(msgspec.json.decode, history):
+            process, value = event["process"], event["value"]
+            if process == CLUSTER and event["f"] == "leader":
+                leader = value["node"]
+            elif process == NEMESIS and value.get("phase") == "start":
+                if fault := next((fault for fault in planned if fault.family == event["f"]), None):
+                    planned.remove(fault)
+                    if fault.aim == "anyone" and leader is not None:
+                        fault = replace(fault, aim="leader" if leader in value["nodes"] else "follower")
+                    timeline.faults.append(fault)
+                    timeline.descriptions.append(value["description"])
+            elif process in open_core:
+                open_core.remove(process)
+                timeline.started_before.append(len(timeline.faults))
+            elif event["index"] in core:
+                open_core.add(process)
+    return timeline
+
+
+def suspects(params: RunParams, timeline: Timeline) -> Iterator[Sequence[FaultPlan]]:
+    """Yield groups of consecutive faults that may have caused the violation, the most likely first.
+
+    Faults that take nodes out of the quorum are more likely than the others, which run alongside them.
+    """
+    total = len(timeline.faults)
+    first, last = min(timeline.started_before, default=total), max(timeline.started_before, default=total)
+    # A write is lost in the fault during or after it. The read that shows the loss may follow all faults.
+    anchors = [(last, 0), (first, 0), (first, 1)] if last < total else [(first, 0), (first, 1), (last, 0)]
+    removing = [fault for fault in timeline.faults if params.families[fault.family].removes_nodes]
+    for size in range(1, MAX_SUSPECTS + 1):
+        for started, more in anchors:
+            end = sum(fault in removing for fault in timeline.faults[:started]) + more
+            yield removing[:end][-size:]
+        yield timeline.faults[: anchors[0][0]][-size:]
