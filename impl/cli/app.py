@@ -109,8 +109,8 @@ NEEDS_POSIX = (
 
 LISTED = {
     "linearizability.cli:register": {
-        "check": "Check whether a recorded history is linearizable. Exit code: 0 valid, 1 invalid, 2 unusable input, "
-        "3 unknown.",
+        "check": "Check a recorded history for linearizability, an isolation level or eventual consistency. "
+        "Exit code: 0 valid, 1 invalid, 2 unusable input, 3 unknown.",
     },
     "telegraft.harness.cli:register": {
         "demo": "Run a chat workload on a local cluster under random faults, and check its history.",
