@@ -27,7 +27,7 @@ from harness.run.checker_process import HistoryCheck
 from harness.run.keyed_workload import MIXES, KeyedWorkload
 from harness.run.node_status import StatusObserver
 from harness.run.params import CustomParams, RunParams
-from harness.run.recorded_calls import Completion
+from harness.run.recorded_calls import PINNED_WRITERS, Completion
 from harness.run.verdict import NOT_DETERMINISTIC, Findings
 from impl.cli.doctor.plugin_determinism import Comparison, ask, compare, difference
 from impl.client.client import Client
@@ -179,8 +179,11 @@ class PluginRun(ChatRun):
             Service(urls, params.clients, attempt_timeout_s, timeout_s) as service,
         ):
             caller_of = partial(KeyValueCaller, service)
-            workload = KeyedWorkload(params, self.recorder, caller_of, MIXES["kv"], self.machine.move_on_after)
+            workload = KeyedWorkload(
+                params, self.recorder, caller_of, MIXES["kv"], self.machine.move_on_after, PINNED_WRITERS
+            )
             await self.work(workload, cluster)
+            workload.nodes = sorted(cluster.serving)
             self.enter("healed; waiting for progress")
             self.liveness = await workload.wait_for_progress()
             self.enter("reading every key")
@@ -191,6 +194,6 @@ class PluginRun(ChatRun):
         self.enter("comparing the nodes")
         async with open_http(REQUEST_TIMEOUT_S) as http:
             try:
-                self.digests.note(await ask(NodeApi(next(iter(urls.values())), http)))
+                self.digests.note(await ask(NodeApi(urls[min(cluster.serving)], http)))
             except OperatorError as error:
                 self.problems.append(f"the nodes could not be compared: {error}")

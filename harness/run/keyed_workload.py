@@ -20,26 +20,19 @@ from harness.run.built_in_workloads import Mix as Mix
 from harness.run.params import RunParams
 from harness.run.recorded_calls import (
     FINAL_READ_TIMEOUT_S,
-    PAUSE_CAP,
+    PINNED_SHARE,
     PROGRESS_TIMEOUT_S,
     RETRY_PAUSE_S,
     Caller,
     RecordedCaller,
+    pinned_nodes,
+    repeat_at_rate,
 )
 from harness.run.workload import FINAL_READ, Client, Request, Workload
 from impl.runtime.supervisor import TimeLimit
 
 OPERATIONS_PER_KEY_SET = 40
 """Operations per client before all clients move to new keys."""
-
-PINNED_WRITERS = 3
-"""Operations in flight at a node that has stopped answering."""
-
-PINNED_SHARE = 0.5
-"""The rate of a node's pinned writers together, relative to that of one client."""
-
-UNKNOWN_INTERVAL_S = 0.5
-"""Minimum time from a pinned writer's operation of unknown outcome to its next. Each one makes the check harder."""
 
 PROGRESS_KEY = "progress"
 
@@ -68,7 +61,7 @@ class Lane:
 class KeyedWorkload:
     """Runs clients that issue the operations of ``workload``. ``caller_of`` creates a ``Caller`` for a client number.
 
-    Each of the first clients, except the last of all, also has ``pinned_writers`` callers that stay on one node.
+    The clients of ``pinned_nodes`` also have ``pinned_writers`` callers each, which stay on that node.
     """
 
     def __init__(
@@ -86,7 +79,6 @@ class KeyedWorkload:
         """The nodes through which the final operations go."""
         self.timeout_s = params.operation_timeout_s
         self._move_on_after = move_on_after
-        self._writer_share = PINNED_SHARE / max(pinned_writers, 1)
 
         def lane(owner: int, slot: int = 0) -> Lane:
             number = owner + slot * params.clients
@@ -95,8 +87,7 @@ class KeyedWorkload:
             return Lane(client, caller, 1 + owner if slot else None)
 
         self._lanes = [lane(owner) for owner in range(params.clients)]
-        owners = range(min(params.nodes, params.clients - 1))
-        self._writers = [lane(owner, 1 + slot) for owner in owners for slot in range(pinned_writers)]
+        self._writers = [lane(node - 1, 1 + slot) for node in pinned_nodes(params) for slot in range(pinned_writers)]
         self._readers = min(params.nodes, params.clients // 2)
         self._keys: set[Any] = set()
         self._operations = 0
@@ -112,18 +103,12 @@ class KeyedWorkload:
         self._stopping = True
 
     async def _work(self, lane: Lane) -> None:
-        rng = lane.client.rng
-        mean_s = 1 / (self._params.rate_per_client * (self._writer_share if lane.node else 1))
-        next_at = trio.current_time() + rng.uniform(0, mean_s)
-        while True:
-            await trio.sleep_until(next_at)
-            if self._stopping:
-                return
-            began_at = trio.current_time()
-            next_at = began_at + min(rng.expovariate(1 / mean_s), PAUSE_CAP * mean_s)
+        async def act() -> bool:
             await self._act(lane)
-            if lane.node and lane.is_unknown:
-                next_at = max(next_at, began_at + UNKNOWN_INTERVAL_S)
+            return lane.node is not None and lane.is_unknown
+
+        rate = self._params.rate_per_client * (PINNED_SHARE if lane.node else 1)
+        await repeat_at_rate(act, rate, lane.client.rng, lambda: self._stopping)
 
     async def _act(self, lane: Lane) -> bool:
         """Execute a client's next random operation and return whether it succeeded."""

@@ -6,17 +6,30 @@ fail or info.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import random
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from itertools import count
 from typing import Protocol
 
+import trio
+
 from harness.recorder import EndType, Recorder, Value
+from harness.run.params import RunParams
 
 PAUSE_CAP = 4.0
 """Maximum pause between operations, as a multiple of the mean. An idle client observes nothing."""
 
 RETRY_PAUSE_S = 0.1
+
+PINNED_WRITERS = 3
+"""The writers that stay on each node, and so the operations in flight at a node that has stopped answering."""
+
+PINNED_SHARE = 1 / 6
+"""The rate of a pinned writer, relative to that of a client."""
+
+UNKNOWN_INTERVAL_S = 0.5
+"""Minimum time from a pinned writer's operation of unknown outcome to its next. Each one makes the check harder."""
 
 PROGRESS_TIMEOUT_S = 15.0
 """Time allowed for recovery after the last fault: ten election timeouts, plus time to catch up."""
@@ -27,6 +40,27 @@ FINAL_READ_TIMEOUT_S = 60.0
 BATCH = "batch"
 """The ``f`` of a call that carries several operations. Its request has the fields of the first, and ``f`` and
 ``requests``. Its completion has one ``Completion`` for each in ``parts``, unless it failed as a whole."""
+
+
+def pinned_nodes(params: RunParams) -> range:
+    """Return the nodes that have pinned writers. Those of node n belong to client n - 1; the last client has none."""
+    return range(1, min(params.nodes + 1, params.clients))
+
+
+async def repeat_at_rate(
+    act: Callable[[], Awaitable[bool]], rate: float, rng: random.Random, is_over: Callable[[], bool]
+) -> None:
+    """Call ``act`` at random intervals. If it returns True, the interval is at least ``UNKNOWN_INTERVAL_S``."""
+    mean_s = 1 / rate
+    next_at = trio.current_time() + rng.uniform(0, mean_s)
+    while True:
+        await trio.sleep_until(next_at)
+        if is_over():
+            return
+        began_at = trio.current_time()
+        next_at = began_at + min(rng.expovariate(1 / mean_s), PAUSE_CAP * mean_s)
+        if await act():
+            next_at = max(next_at, began_at + UNKNOWN_INTERVAL_S)
 
 
 class SetUpFailed(RuntimeError):

@@ -5,6 +5,10 @@
 Rounds use consecutive seeds from ``--seed``, and runs are kept in ``--out``. Verdicts are compared with
 ``System.expected``. Exit codes: 0 all as expected; 1 an unexpected violation, or one without a short explanation; 3
 inconclusive (an *unknown* run, an undetected weak setting, or a named system that is not installed).
+
+A key of ``System.expected`` lists options, separated by spaces; ``model=NAME`` selects the model. A value is ``valid``,
+``invalid``, ``invalid: ANOMALY`` or ``invalid: only ANOMALY``, or empty for either verdict. Options without a key run
+too, unless they need a value, which a description that starts with "=" indicates.
 """
 
 from __future__ import annotations
@@ -59,7 +63,8 @@ def main(arguments: Sequence[str]) -> int:
     seeds = range(given.seed, given.seed + given.rounds)
     for name, adapter in installed:
         duration_s = given.duration or max(DURATION_S, 2 * adapter.fault_s[1] + FAULT_FREE_S)
-        for option in ("", *adapter.options):
+        switches = [option for option, what in adapter.options.items() if not what.startswith("=")]
+        for option in dict.fromkeys(["", *switches, *adapter.expected]):
             records = [run_once(name, option, seed, duration_s, given.out) for seed in seeds]
             expected = adapter.expected.get(option, "")
             statuses.update(status_of(record, expected) for record in records)
@@ -70,9 +75,13 @@ def main(arguments: Sequence[str]) -> int:
 def status_of(record: dict[str, Any], expected: str) -> ExitCode:
     """Return the exit code that says whether a run's verdict is the ``expected`` one; "" expects valid or invalid."""
     verdict = record["verdict"]
+    expected, _, named = expected.partition(": ")
     if verdict == "invalid":
-        is_brief = record.get("lost") or 0 < len(record["core"]) <= MAX_CORE_SIZE
-        return ExitCode.VALID if is_brief and expected != "valid" else ExitCode.INVALID
+        is_brief = record.get("lost") or record.get("cycle") or 0 < len(record["core"]) <= MAX_CORE_SIZE
+        anomaly, found = named.removeprefix("only "), record.get("violations", {}).keys()
+        if not is_brief or expected == "valid" or (anomaly != named and found != {anomaly}):
+            return ExitCode.INVALID
+        return ExitCode.UNKNOWN if anomaly and anomaly not in found else ExitCode.VALID
     if verdict == "valid":
         return ExitCode.UNKNOWN if expected == "invalid" else ExitCode.VALID
     return ExitCode.UNKNOWN if verdict == "unknown" else ExitCode.INVALID
@@ -81,7 +90,8 @@ def status_of(record: dict[str, Any], expected: str) -> ExitCode:
 def run_once(name: str, option: str, seed: int, duration_s: float, out: Path) -> dict[str, Any]:
     """Run the harness once and return its JSON verdict, or else a "no verdict" record with its last error line."""
     command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", "--system", name]
-    command += ["--option", option] if option else []
+    for word in option.split():
+        command += [f"--{word}"] if word.startswith("model=") else ["--option", word]
     command += ["--name", name, "--seed", str(seed), "--duration", f"{duration_s:g}", "--out", str(out)]
     done = subprocess.run(command, capture_output=True, text=True, check=False, preexec_fn=parent_death_hook())
     try:

@@ -9,18 +9,20 @@ from __future__ import annotations
 import shutil
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from functools import cached_property
+from dataclasses import replace
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, cast
 
 import msgspec
 import trio
 
+from harness.faults.family import FaultMissed, Target
 from harness.run.checker_process import HistoryCheck
-from harness.run.keyed_workload import PINNED_WRITERS, KeyedWorkload
+from harness.run.keyed_workload import KeyedWorkload
 from harness.run.node_status import StatusObserver
 from harness.run.params import RunParams, SystemParams
-from harness.run.recorded_calls import SetUpFailed
+from harness.run.recorded_calls import PINNED_WRITERS, SetUpFailed
 from harness.run.runner import Run
 from harness.run.verdict import Findings
 from harness.systems import registry
@@ -52,6 +54,9 @@ LEADER_TIMEOUT_S = 1.0
 
 BYPASSES_SHOWN = 6
 
+UNSETTLED = ("lost-write", "undercount")
+"""The anomalies that a correct, eventually consistent system shows until it has settled."""
+
 
 class SystemObserver(StatusObserver):
     """Polls the adapter for the leader. Adapters report no terms, so each leader change counts as a new term."""
@@ -68,7 +73,7 @@ class SystemObserver(StatusObserver):
         while True:
             found, error = None, None
             with trio.move_on_after(LEADER_TIMEOUT_S * self._time_scale):
-                found, error = await _query(self._system.leader, self._cluster)
+                found, error = await _query(self._system.leader, self._cluster.sites)
             self.problem = _describe_call("leader", found, error)
             for node, view in self.views.items():
                 view.responsive = self._cluster.nodes[node].state == "up"
@@ -78,10 +83,10 @@ class SystemObserver(StatusObserver):
             await trio.sleep(LEADER_POLL_S * self._time_scale)
 
 
-async def _query(question: Callable[[dict[int, Site]], Any], cluster: SystemCluster) -> tuple[Any, Exception | None]:
+async def _query(question: Callable[[Any], Any], where: Site | dict[int, Site]) -> tuple[Any, Exception | None]:
     """Call an adapter function and return (result, None) or (None, error). Errors are normal while nodes are down."""
     try:
-        return await call_adapter(question, cluster.sites), None
+        return await call_adapter(question, where), None
     except Exception as error:
         return None, error
 
@@ -108,7 +113,7 @@ class SystemRun(Run[SystemCluster]):
 
     params: SystemParams
     smoke_test: SmokeTestResult | None = None  # set for a run without faults
-    _was_set_up_again = False
+    _was_set_up_again = _has_read_everything = False
     _version = ""
     _check_details: Mapping[str, Any] = {}  # keys of verdict.json
 
@@ -122,6 +127,23 @@ class SystemRun(Run[SystemCluster]):
 
     def create_observer(self, cluster: SystemCluster) -> StatusObserver:
         return SystemObserver(cluster, self.system, self)
+
+    def fault_target(self, cluster: SystemCluster, observer: StatusObserver) -> Target:
+        return replace(super().fault_target(cluster, observer), call_adapter=partial(self._call_fault_method, cluster))
+
+    async def _call_fault_method(self, cluster: SystemCluster, method: str, node: int, poll: bool) -> Any:
+        """Call a method of an ``AdapterFault``; with ``poll``, until it returns true. Raises ``FaultMissed``."""
+        last = f"`{method}` of the adapter did not finish within {self.system.patience_s:g} s"
+        with self.machine.move_on_after(self.system.patience_s):
+            while True:
+                answer, error = await _query(getattr(self.system, method), cluster.sites[node])
+                if error is None and (answer or not poll):
+                    return answer
+                last = _describe_call(method, answer, error)
+                if not poll or cluster.nodes[node].crashed:
+                    break
+                await trio.sleep(POLL_S)
+        raise FaultMissed(last)
 
     async def run_clients(self, cluster: SystemCluster, params: RunParams) -> None:
         self.enter("waiting for a healthy cluster")
@@ -155,7 +177,7 @@ class SystemRun(Run[SystemCluster]):
         """Call the adapter's ``set_up``; with ``retry``, until it succeeds or a node exits. Raises ``SetUpFailed``."""
         last = ""
         with self.machine.move_on_after(self.system.patience_s):
-            while error := (await _query(self.system.set_up, cluster))[1]:
+            while error := (await _query(self.system.set_up, cluster.sites))[1]:
                 if not retry or any(node.crashed for node in cluster.nodes.values()):
                     raise SetUpFailed(_describe_call("set_up", None, error)) from error
                 last = f". Its last attempt failed: {describe_error(error)}; {_log_tails(cluster)}"
@@ -169,10 +191,12 @@ class SystemRun(Run[SystemCluster]):
         self.enter(f"{'healed; ' if self.params.faults else ''}waiting for a healthy cluster")
         if why := await self._wait_until_healthy(cluster):
             self.liveness = f"the cluster did not recover{why}"
+        workload.nodes = sorted(cluster.serving)
         self.liveness = self.liveness or await workload.wait_for_progress()
         self.enter("reading every key through each node")
         if not self.liveness:
             self.liveness = await workload.read_everything()
+            self._has_read_everything = not self.liveness
             return
         await workload.read_remaining_keys()
         all_up = all(node.state == "up" for node in cluster.nodes.values())
@@ -208,8 +232,9 @@ class SystemRun(Run[SystemCluster]):
         with self.machine.move_on_after(self.system.patience_s):
             while True:
                 answer, error = None, None
+                sites = {number: site for number, site in cluster.sites.items() if number in cluster.serving}
                 with trio.move_on_after(HEALTH_CHECK_TIMEOUT_S) as asking:
-                    answer, error = await _query(self.system.is_healthy, cluster)
+                    answer, error = await _query(self.system.is_healthy, sites)
                 if answer:
                     return ""
                 message = _describe_call("is_healthy", answer, error)
@@ -217,7 +242,7 @@ class SystemRun(Run[SystemCluster]):
                     message = f"`is_healthy` of the adapter took more than {HEALTH_CHECK_TIMEOUT_S:g} s"
                 if at_start and isinstance(error, NotImplementedError):
                     return f": {message}"
-                if ended := [str(number) for number, node in cluster.nodes.items() if node.crashed]:
+                if ended := [str(number) for number in sorted(cluster.serving) if cluster.nodes[number].crashed]:
                     return f": node {' and node '.join(ended)} exited unexpectedly"
                 if message != shown and trio.current_time() - shown_s >= STATUS_INTERVAL_S:
                     shown, shown_s = message, trio.current_time()
@@ -226,6 +251,11 @@ class SystemRun(Run[SystemCluster]):
         return f" within {self.system.patience_s:g} s. {message}"
 
     def findings(self, history_check: HistoryCheck) -> Findings:
+        if history_check.anomaly in UNSETTLED and not self._has_read_everything and self.system.workload().settle_s:
+            reason = "the last reads lack acknowledged writes, but the final reads did not finish, so they may be stale"
+            history_check = msgspec.structs.replace(
+                history_check, verdict="unknown", reason=reason, core=[], violations={}
+            )
         found = super().findings(history_check)
         if self.cluster is not None:
             found.problems += self._bypass_problems(self.cluster, found)

@@ -13,6 +13,8 @@ actions from a weighted mix sequentially, at a given rate:
 * *reuse_txn_id* sends a different text under a used transaction id, and *send_as_non_member* writes as a non-member.
   Other operations use missing chats and taken names. Rejections are checked like any other response.
 
+Pinned writers keep sending through one node each, also while it is cut off, as in ``harness.run.keyed_workload``.
+
 Every text is unique, so a message can be traced to the operation that wrote it. After all faults heal,
 ``wait_for_progress`` and ``read_everything`` run; their operations are recorded too.
 """
@@ -36,12 +38,15 @@ from harness.run.params import RunParams
 from harness.run.recorded_calls import (
     FINAL_READ_TIMEOUT_S,
     PAUSE_CAP,
+    PINNED_SHARE,
     PROGRESS_TIMEOUT_S,
     RETRY_PAUSE_S,
     Caller,
     Completion,
     RecordedCaller,
     SetUpFailed,
+    pinned_nodes,
+    repeat_at_rate,
 )
 from impl.runtime.supervisor import TimeLimit
 from spec.chat import ABOUT, DESCRIBE, MANAGE
@@ -183,6 +188,8 @@ class ChatWorkload:
         self.timeout_s = params.operation_timeout_s
         self.mix: Mapping[str, int] = MIX
         """The weights of the actions. Set it before ``run``."""
+        self.pinned_writers = 0
+        """The number of writers that stay on each node. Set it before ``run``."""
         self.chats: list[str] = []
         self.owners: dict[str, ClientState] = {}  # each chat's creator, who stays a member
         self._extra_chats = 0
@@ -245,7 +252,11 @@ class ChatWorkload:
 
     async def run(self) -> None:
         """Run all clients until ``stop`` is called and their current operations finish."""
-        await self._for_each_client(self._run_client)
+        async with trio.open_nursery() as nursery:
+            for node, slot in product(pinned_nodes(self._params), range(self.pinned_writers)):
+                nursery.start_soon(self._run_pinned_writer, node, slot)
+            for person in self.people:
+                nursery.start_soon(self._run_client, person)
 
     def stop(self) -> None:
         self._stopping = True
@@ -286,6 +297,16 @@ class ChatWorkload:
             next_at = trio.current_time() + min(person.rng.expovariate(1 / mean_s), PAUSE_CAP * mean_s)
             await action(person)
             action = person.rng.choices(actions, weights)[0]
+
+    async def _run_pinned_writer(self, node: int, slot: int) -> None:
+        person, rng = self.people[node - 1], substream(self._params.seed, "pinned", node, slot)
+
+        async def send() -> bool:
+            txn_id = person.next_txn()
+            done = await self._call(person, "send", node, chat=person.homes[0], txn_id=txn_id, text=f"message {txn_id}")
+            return done.outcome == "info"
+
+        await repeat_at_rate(send, self._params.rate_per_client * PINNED_SHARE, rng, lambda: self._stopping)
 
     async def _send(self, person: ClientState) -> None:
         await self._post(person, person.rng.choice(sorted(person.member_of)))

@@ -14,7 +14,7 @@ import urllib.request
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, ClassVar
 
 from harness.systems.adapters import executables, postgresql, subreaper
 from harness.systems.adapters.etcd import INSTALL_HINT, Etcd
@@ -31,6 +31,7 @@ WITHOUT_PROXY = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 class Patroni(PostgreSQL):
     name = "patroni"
     ports = ("sql", "status", "client", "peer")  # the last two are etcd's
+    expected: ClassVar[Mapping[str, str]] = {"": "valid", "standby-reads": "invalid"}
     has_leader = True
     fault_s = (LOCK_S + 5.0, LOCK_S + 10.0)
 

@@ -1,7 +1,7 @@
 """Adapter for PostgreSQL 15 with streaming replication and no failover. Node 1 is the primary.
 
 A write is acknowledged once a standby has flushed it too. Clients use the primary; with the option ``standby-reads``,
-every node serves reads.
+every node serves reads. The model ``list-append`` runs transactions at the level in the option ``isolation``.
 """
 
 from __future__ import annotations
@@ -33,10 +33,16 @@ SETTINGS: Mapping[str, Any] = {
     "wal_sender_timeout": "3s",
     "wal_retrieve_retry_interval": "500ms",
     "wal_keep_size": "1GB",
-    "max_connections": 60,
+    "max_connections": 100,
+    "deadlock_timeout": "20ms",  # the default of 1 s would stall most transactions on so few keys
     "shared_buffers": "16MB",
     "dynamic_shared_memory_type": "mmap",  # in the node's folder: a server that is killed leaves it behind
 }
+
+ISOLATION_LEVELS = ("serializable", "repeatable-read", "read-committed")
+
+APPEND = """INSERT INTO lists VALUES (%s, ARRAY[%s::bigint])
+ON CONFLICT (key) DO UPDATE SET elements = lists.elements || excluded.elements"""
 
 STANDBY = """
 until [ -e {data}/standby.signal ] && [ -e {data}/PG_VERSION ]; do
@@ -52,9 +58,21 @@ exec {server}
 class PostgreSQL(System):
     name = "postgresql"
     ports: ClassVar[tuple[str, ...]] = ("sql",)
-    models = ("cas-register", "register", "kv", "set")
-    options: ClassVar[Mapping[str, str]] = {"standby-reads": "standbys serve reads, which may be stale"}
-    expected: ClassVar[Mapping[str, str]] = {"": "valid", "standby-reads": "invalid"}
+    models = ("cas-register", "register", "kv", "set", "list-append")
+    options: ClassVar[Mapping[str, str]] = {
+        "standby-reads": "standbys serve reads, which may be stale",
+        "isolation": f"=LEVEL: for list-append, one of {', '.join(ISOLATION_LEVELS)}; the first is the default",
+        "level": "=LEVEL: for list-append, the level to check, as in `telegraft check`; the default is serializable",
+    }
+    expected: ClassVar[Mapping[str, str]] = {
+        "": "valid",
+        "standby-reads": "invalid",
+        "model=list-append isolation=serializable": "valid",
+        "model=list-append isolation=repeatable-read": "invalid: only G2-item",
+        "model=list-append isolation=repeatable-read level=snapshot-isolation": "valid",
+        "model=list-append isolation=read-committed": "invalid: G-single",
+        "model=list-append isolation=read-committed level=read-committed": "valid",
+    }
     has_leader = False
 
     def commands(self, site: Site) -> Sequence[Sequence[str]]:
@@ -102,6 +120,7 @@ class PostgreSQL(System):
         with _connect(sites[leader].bind["sql"]) as connection:
             connection.execute("CREATE TABLE objects (key text PRIMARY KEY, value text NOT NULL)")
             connection.execute("CREATE TABLE elements (key text, element bigint, PRIMARY KEY (key, element))")
+            connection.execute("CREATE TABLE lists (key text PRIMARY KEY, elements bigint[] NOT NULL)")
 
     def connect(self, site: Site) -> Any:
         return Connection(site, PRIMARY, reads_here=self.is_on("standby-reads"))
@@ -112,6 +131,8 @@ class PostgreSQL(System):
     def ask(self, connection: Any, f: str, key: str, value: Any) -> Any:
         import psycopg
 
+        if f == "txn":
+            return self._transact(connection, value)
         connection.node = connection.reads_at if f in ("read", "get") else connection.writes_at
         if f in ("read", "get"):
             if self.model == "set":
@@ -137,7 +158,35 @@ class PostgreSQL(System):
             raise NotDone(str(error)) from error
         return None
 
+    def _transact(self, connection: Connection, steps: list[list[Any]]) -> list[list[Any]]:
+        """Execute the steps in one transaction, and fill in the lists that they read."""
+        import psycopg
+
+        connection.node, primary = connection.writes_at, connection.primary
+        isolation = self.chosen.get("isolation", ISOLATION_LEVELS[0]).replace("-", " ")
+        try:
+            primary.execute(f"BEGIN ISOLATION LEVEL {isolation}")
+            for step in steps:
+                if step[0] == "append":
+                    primary.execute(APPEND, step[1:])
+                else:
+                    found = primary.execute("SELECT elements FROM lists WHERE key = %s", [step[1]]).fetchone()
+                    step[2] = found[0] if found else []
+        except psycopg.Error as error:  # nothing commits without COMMIT
+            raise NotDone(str(error)) from error
+        try:
+            primary.execute("COMMIT")
+        except psycopg.errors.SerializationFailure as error:
+            raise NotDone(str(error)) from error
+        return steps
+
     def missing(self) -> str:
+        if (isolation := self.chosen.get("isolation", ISOLATION_LEVELS[0])) not in ISOLATION_LEVELS:
+            return f"invalid --option isolation={isolation}; expected one of {', '.join(ISOLATION_LEVELS)}"
+        if self.model != "list-append" and self.chosen.keys() & {"isolation", "level"}:
+            return "the options isolation and level require --model list-append"
+        if self.model == "list-append" and self.is_on("standby-reads"):
+            return "--model list-append runs all transactions on the primary; remove the option standby-reads"
         if not find_program("postgres"):
             return "PostgreSQL is not installed: `apt install postgresql` (its service need not run)"
         if os.geteuid() == 0 and USER not in {entry.pw_name for entry in pwd.getpwall()}:

@@ -101,7 +101,9 @@ def test_an_option_can_be_switched_off(given, is_on):
 @pytest.mark.parametrize("name", registry.BUILT_IN)
 def test_every_built_in_system_has_a_control(name):
     adapter = registry.load(name)
-    assert {""} <= adapter.expected.keys() <= {"", *adapter.options}
+    assert "" in adapter.expected
+    words = {word for case in adapter.expected for word in case.split()} - {f"model={m}" for m in adapter.models}
+    assert {word.partition("=")[0] for word in words} <= adapter.options.keys()
     assert "invalid" in adapter.expected.values()
 
 

@@ -91,7 +91,8 @@ async def recovered(system, damage, tmp_path):
     for site in sites.values():
         site.directory.mkdir()
         (site.directory / "data").write_text("rows")
-    cluster = SimpleNamespace(sites=sites, nodes=dict.fromkeys(sites, SimpleNamespace(state="up", crashed="")))
+    nodes = dict.fromkeys(sites, SimpleNamespace(state="up", crashed=""))
+    cluster = SimpleNamespace(sites=sites, nodes=nodes, serving=set(sites))
     await system.set_up(sites)
     workload = KeyedWorkload(run.params, run.recorder, lambda n: SystemCaller(system, sites, n), MIXES[system.model])
     async with trio.open_nursery() as nursery:
@@ -245,7 +246,7 @@ def test_bypasses_are_named_unless_their_port_is_declared_uncut(tmp_path):
 def test_lose_unsynced_without_any_write_is_unknown(tmp_path):
     run = system_run(Table(), tmp_path, io.BytesIO(), lose_unsynced=True)
     links = SimpleNamespace(bypasses=set(), has_client_traffic=True)
-    node = SimpleNamespace(journal=SimpleNamespace(has_seen_writes=False))
+    node = SimpleNamespace(journal=None, power_loss=SimpleNamespace(problem="", has_seen_writes=False))
     run.cluster = SimpleNamespace(nodes={1: node}, sites={}, links=links)
     run.recorder.invoke(0, "write", {"key": "a"})
     word, reason = decide(run.findings(VALID), [])

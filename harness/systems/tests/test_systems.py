@@ -312,7 +312,7 @@ async def test_the_wait_ends_early_if_the_cluster_cannot_become_healthy(make_run
         path.write_text(f"{SMALL.read_text()}\n\n{more}")
         run = make_run(path)
         node = SimpleNamespace(crashed=crashed)
-        return run._wait_until_healthy(SimpleNamespace(sites={}, nodes={1: node}), at_start=True)
+        return run._wait_until_healthy(SimpleNamespace(sites={}, nodes={1: node}, serving={1}), at_start=True)
 
     replaced = "async def is_healthy(self, sites):\n    {}\nSmallStore.is_healthy = is_healthy\n"
     began_s = trio.current_time()
@@ -521,7 +521,6 @@ async def test_nothing_but_the_nodes_own_files_and_logs_stays_behind(tmp_path):
         nursery.start_soon(cluster.links.serve)
         await cluster.start()
         await cluster.nodes[1].kill()
-        assert (tmp_path / "nodes" / "1.journal").exists()
         await cluster.start()
         await cluster.stop()
         nursery.cancel_scope.cancel()

@@ -1,0 +1,370 @@
+"""Workloads of adapters, the built-in ones beyond linearizability, pinned writers, and options drawn per seed."""
+
+import io
+import json
+import re
+import shutil
+import subprocess
+import sys
+from collections import defaultdict
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from types import SimpleNamespace
+
+import pytest
+import trio
+
+from harness.recorder import Recorder
+from harness.report import write_report
+from harness.run.built_in_workloads import WORKLOADS
+from harness.run.checker_process import check_history
+from harness.run.keyed_workload import KeyedWorkload
+from harness.run.params import RunParams
+from harness.run.recorded_calls import PINNED_WRITERS, SetUpFailed
+from harness.systems import NotDone, Request, Workload, expected_verdicts
+from harness.systems.adapter_calls import SystemCaller
+from harness.systems.adapters.postgresql import PostgreSQL
+from harness.systems.registry import SystemUnusable, params_for, with_seed
+from harness.systems.tests.test_recovery import Table, system_run
+from harness.systems.tests.test_systems import PATIENCE_S, SITES
+from harness.systems.violation_text import lost_writes
+
+OWN = Path(__file__).with_name("small_workload.py")
+
+
+async def used(system, tmp_path, *, seconds=3, finish=True, **check_options):
+    """Run the system's workload with pinned writers, and check the history. Returns the result and the records."""
+    stream, workload = io.BytesIO(), system.workload()
+    recorder = Recorder(stream, lanes=4, clock_ns=lambda: int(trio.current_time() * 1e9))
+    clients = KeyedWorkload(
+        RunParams(seed=1, clients=4),
+        recorder,
+        lambda lane: SystemCaller(system, SITES, lane, workload.reads),
+        workload,
+        pinned_writers=PINNED_WRITERS,
+    )
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(clients.run)
+        await trio.sleep(seconds)
+        clients.stop()
+    if finish:
+        assert await clients.wait_for_progress() == await clients.read_everything() == ""
+    history = tmp_path / "history.jsonl"
+    history.write_bytes(stream.getvalue())
+    found = check_history(
+        history, 60, workload.model, workload.partition_by, {**workload.check_options, **check_options}
+    )
+    return found, [json.loads(line) for line in stream.getvalue().splitlines()]
+
+
+# --- options ---
+
+
+def own_params(*options, seed=1):
+    return params_for(RunParams(seed=seed), str(OWN), "", options, chose_faults=False)
+
+
+def test_each_seed_draws_options_and_explicit_ones_win():
+    first = own_params()
+    drawn = [with_seed(first, seed).drawn_options for seed in range(12)]
+    assert drawn[1] == first.drawn_options == {"size": "163", "color": "green"}
+    assert {one["color"] for one in drawn} == {"red", "green", "blue"}
+    assert with_seed(first, 7) == own_params(seed=7)
+    pinned = with_seed(own_params("size=5"), 7)
+    assert (pinned.options, pinned.drawn_options) == ({"size": "5"}, {"color": drawn[7]["color"]})
+    assert "--option size=163 --option color=green" in first.replay_command(Path("runs"))
+    assert with_seed(RunParams(seed=1), 2) == RunParams(seed=2)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "output"),
+    [
+        ('("red", "green", "blue")', '{"red", "green"}', r"option_ranges\['color'\] must be a non-empty tuple"),
+        ('("red", "green", "blue")', '"red"', "must be a non-empty tuple"),
+        ("range(1000)", "()", "must be a non-empty tuple"),
+        ("return Writes()", "return Writes", "must return an instance of a subclass of Workload"),
+        ("    model = Highest\n", "", "`workload` of mine failed: AttributeError.*'model'"),
+        ("model = Highest", "model = Highest()", "`model` must be a name, or a class at the top level"),
+        ("model = Highest", "model = 'lowest'", "cannot be checked: unknown model 'lowest'"),
+        ("model = Highest", "model = 'bank'; check_options = {'speed': '1'}", "unknown check option 'speed'"),
+    ],
+)
+def test_a_mistake_in_the_adapter_is_named_before_the_run(old, new, output, tmp_path):
+    (tmp_path / "mine.py").write_text(OWN.read_text().replace(old, new))
+    with pytest.raises(SystemUnusable, match=output):
+        params_for(RunParams(seed=1, faults=()), str(tmp_path / "mine.py"), "", [])
+
+
+# --- set_up before health ---
+
+
+@pytest.mark.parametrize(
+    ("retry", "output"), [(False, "failed: OSError: 1$"), (True, r"last attempt failed: OSError: \d\d")]
+)
+async def test_an_early_set_up_that_never_succeeds_names_its_error(retry, output, tmp_path, autojump_clock):
+    class Refusing(Table):
+        async def set_up(self, sites):
+            self.set_ups += 1
+            raise OSError(self.set_ups)
+
+    run = system_run(Refusing(), tmp_path, io.BytesIO())
+    cluster = SimpleNamespace(sites=SITES, nodes={1: SimpleNamespace(crashed="", log_tail=str)})
+    with pytest.raises(SetUpFailed, match=output):
+        await run._set_up(cluster, retry=retry)
+
+
+# --- pinned writers ---
+
+
+@pytest.mark.parametrize("model", WORKLOADS)
+async def test_writes_stay_pending_at_a_node_that_does_not_answer(model, tmp_path, autojump_clock):
+    class Deposed(Table):
+        pending, most_late = 0, 0
+
+        async def ask(self, connection, f, key, value):
+            if connection != 3:
+                raise NotDone
+            is_write = f not in ("read", "get", "dequeue") and (f != "txn" or any(s[0] == "append" for s in value))
+            self.pending += is_write
+            if trio.current_time() > 10:  # after several timeouts
+                self.most_late = max(self.most_late, self.pending)
+            try:
+                await trio.sleep_forever()
+            finally:
+                self.pending -= is_write
+
+        async def connect(self, site):
+            # The clients that fail over leave, and never come back.
+            if site.node != 3:
+                return site.node
+            return 3 if site is pinned[3] else 1
+
+    system, stream, workload = Deposed(model), io.BytesIO(), WORKLOADS[model]
+    pinned = {node: SimpleNamespace(node=node) for node in SITES}
+
+    def caller_of(lane):
+        free, fixed = SystemCaller(system, SITES, lane), SystemCaller(system, pinned, lane)
+        return SimpleNamespace(
+            call=lambda *call, node, **more: (fixed if node else free).call(*call, node=node, **more)
+        )
+
+    params = RunParams(seed=1, clients=4, rate_per_client=5)
+    clients = KeyedWorkload(params, Recorder(stream, lanes=4), caller_of, workload, pinned_writers=PINNED_WRITERS)
+    with trio.move_on_after(40):
+        await clients.run()
+    assert system.most_late == PINNED_WRITERS
+
+
+async def test_pinned_writers_slow_down_after_errors_of_unknown_outcome(tmp_path, autojump_clock):
+    _, records = await used(
+        Table("set"), tmp_path, seconds=5, finish=False
+    )  # it has no table, so all calls fail at once
+    assert len([record for record in records if record["type"] == "info" and record["process"] % 16 >= 4]) <= 9 * 11
+
+
+# --- eventual consistency ---
+
+
+class Replicated(Table):
+    """Each node applies an add at once, and the others ``lag_s`` later."""
+
+    def __init__(self, model, lag_s):
+        super().__init__(model)
+        self.lag_s, self.adds = lag_s, defaultdict(list)
+
+    async def ask(self, connection, f, key, value):
+        await trio.sleep(0.01)
+        now = trio.current_time()
+        if f == "add":
+            return self.adds[key].append((connection, now, value))
+        assert f == "read"
+        seen = [value for node, at, value in self.adds[key] if node == connection or at + self.lag_s <= now]
+        return sum(seen) if self.model == "eventual-counter" else seen
+
+
+@pytest.mark.parametrize(
+    ("model", "lag_s", "anomaly"),
+    [
+        ("eventual-set", 10, ""),
+        ("eventual-counter", 10, ""),
+        ("eventual-set", 1000, "lost-write"),
+        ("eventual-counter", 1000, "undercount"),
+    ],
+)
+async def test_final_reads_wait_for_slow_replicas_but_not_forever(model, lag_s, anomaly, tmp_path, autojump_clock):
+    found, records = await used(Replicated(model, lag_s), tmp_path, seconds=1)
+    assert (found.verdict, found.anomaly) == ("invalid" if anomaly else "valid", anomaly), found
+    assert {one["value"]["node"] for one in records if (one["f"], one["type"]) == ("final-read", "ok")} == {1, 2, 3}
+
+
+def history_of(path, steps):
+    """Each step is an operation on one key, its value or reply, and the node."""
+    with path.open("wb") as stream:
+        recorder = Recorder(stream, lanes=1, clock_ns=iter(range(0, 10**12, 10**9)).__next__)
+        for f, value, node in steps:
+            request = Request(f, "a", value if f == "add" else None).recorded
+            recorder.invoke(0, f, request)
+            recorder.complete(0, "ok", {"request": request, "reply": None if f == "add" else value, "node": node})
+    return path
+
+
+def test_a_stale_read_is_no_violation_if_the_final_reads_did_not_happen(tmp_path):
+    run = system_run(Table("eventual-set"), tmp_path, io.BytesIO(), model="eventual-set")
+    history_of(run.folder.history, [("add", 1, 1), ("read", [], 2)])
+    checked = check_history(run.folder.history, 60, "eventual-set", "key")
+    assert run.findings(checked).history_check.verdict == "unknown"
+    run._has_read_everything = True
+    assert run.findings(checked).history_check.verdict == "invalid"
+
+
+# --- lost writes ---
+
+ADDS = [("add", 1, 1), ("add", 2, 1), ("add", 3, 2)]
+
+
+@pytest.mark.parametrize("order", [1, -1])
+@pytest.mark.parametrize(
+    ("reads", "output"),
+    [
+        ([[1, 2, 3], [1, 2, 3]], ""),
+        ([[1, 3], [1, 3]], "1 of 3 acknowledged adds is missing"),
+        (
+            [[1, 2, 3], [3]],
+            "2 of 3 acknowledged adds are missing on at least one node (the replicas diverged: node 2 lacks 2 that "
+            "node 1 has)",
+        ),
+        (
+            [[1], [3]],
+            "3 of 3 acknowledged adds are missing on at least one node (the replicas diverged: node 1 lacks 1 that "
+            "node 2 has, node 2 lacks 1 that node 1 has, no node has the other 1)",
+        ),
+    ],
+)
+def test_diverged_replicas_are_named_whichever_was_read_last(reads, output, order, tmp_path):
+    finals = [("read", elements, node) for node, elements in enumerate(reads, 1)][::order]
+    assert lost_writes(history_of(tmp_path / "h", [*ADDS, *finals])).partition(";")[0] == output
+
+
+def test_a_node_that_was_last_read_during_the_run_has_lost_nothing(tmp_path):
+    steps = [ADDS[0], ("read", [], 3), *ADDS[1:], ("read", [1, 2, 3], 1)]
+    assert lost_writes(history_of(tmp_path / "h", steps)) == ""
+
+
+# --- workloads without keys ---
+
+
+class Lists(Table):
+    """Executes a transaction at once or, if not ``is_atomic``, step by step."""
+
+    is_atomic = True
+
+    async def ask(self, connection, f, key, value):
+        assert (f, key) == ("txn", None)
+        await trio.sleep(0.01)
+        for step in value:
+            if not self.is_atomic:
+                await trio.sleep(0.02)
+            if step[0] == "append":
+                self.rows[step[1]].append(step[2])
+            else:
+                step[2] = list(self.rows[step[1]])
+        return value
+
+
+@pytest.mark.parametrize("is_atomic", [True, False])
+async def test_transactions_are_checked_and_every_list_is_read_at_the_end(is_atomic, tmp_path, autojump_clock):
+    system = Lists("list-append")
+    system.rows, system.is_atomic = defaultdict(list), is_atomic
+    found, records = await used(system, tmp_path)
+    assert (found.verdict, found.guarantee) == ("valid" if is_atomic else "invalid", "serializability"), found
+    last = {step[1]: step[2] for one in records if one["type"] == "ok" for step in one["value"]["reply"]}
+    assert last == system.rows
+
+
+async def test_a_built_in_model_takes_its_options_and_plain_values(tmp_path, autojump_clock):
+    class Counting(Workload):
+        operations, model, partition_by = ("add", "read"), "counter", ""
+
+        def generate(self, client):
+            return Request("add", value=1) if client.rng.getrandbits(1) else Request("read")
+
+    class Counter(Table):
+        total = 100
+
+        def workload(self):
+            return Counting()
+
+        async def ask(self, connection, f, key, value):
+            await trio.sleep(0.001)
+            self.total += value or 0
+            return self.total if f == "read" else None
+
+    assert (await used(Counter(), tmp_path, seconds=1, initial="100"))[0].verdict == "valid"
+    assert (await used(Counter(), tmp_path, seconds=1))[0].verdict == "invalid"
+
+
+def test_the_level_to_check_is_an_option(tmp_path):
+    adapter = tmp_path / "mine.py"
+    adapter.write_text(OWN.read_text().replace('"highest"', '"list-append"').replace("Writes()", "super().workload()"))
+
+    def check_options(*options):
+        return params_for(RunParams(seed=1, faults=()), str(adapter), "", options).check_options
+
+    assert check_options() == {"level": "serializable"}
+    assert check_options("level=read-committed") == {"level": "read-committed"}
+    with pytest.raises(SystemUnusable, match=r"cannot be checked.*'best'") as raised:
+        check_options("level=best")
+    assert raised.value.option == "--option"
+
+
+@pytest.mark.parametrize(
+    ("expected", "found", "status"),
+    [
+        ("invalid: only G2-item", ["G2-item"], 0),
+        ("invalid: only G2-item", ["G2-item", "G-single"], 1),
+        ("invalid: G-single", ["G2-item", "G-single"], 0),
+        ("invalid: G-single", ["G2-item"], 3),
+        ("invalid: G-single", [], 3),
+    ],
+)
+def test_an_expected_verdict_can_name_the_anomaly(expected, found, status):
+    record = {"verdict": "invalid" if found else "valid", "core": [1, 2], "violations": dict.fromkeys(found, 1)}
+    assert expected_verdicts.status_of(record, expected) == status
+
+
+# --- runs ---
+
+
+def harness_run(out, *arguments):
+    command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--seed", "1", "--faults", "none"]
+    command += ["--out", str(out), *arguments]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    assert (out / "latest").exists(), done.stderr
+    return json.loads((out / "latest" / "verdict.json").read_text()), done.stdout
+
+
+@pytest.mark.long
+def test_a_run_with_an_adapters_own_workload_and_model(tmp_path):
+    adapter = Path(shutil.copy(OWN, tmp_path))
+    record, terminal = harness_run(tmp_path, "--system", str(adapter), "--duration", "2", "--no-report")
+    assert (record["verdict"], record["problems"]) == ("invalid", []), record
+    assert record["system"]["options"] == own_params().drawn_options
+    assert "size=163" in terminal
+    again = re.search("telegraft (check .*)", (tmp_path / "latest" / "replay.txt").read_text())[1].split()
+    checked = subprocess.run([sys.executable, "-P", "-m", "impl.cli.app", *again], capture_output=True, check=False)
+    assert checked.returncode == 1, checked.stderr
+    adapter.unlink()
+    assert "size=163" in write_report(tmp_path / "latest").read_text()
+
+
+@pytest.mark.long
+@pytest.mark.skipif(bool(PostgreSQL().missing()), reason=PostgreSQL().missing())
+def test_postgresql_at_read_committed_is_not_serializable():
+    with TemporaryDirectory() as name:
+        out = Path(name)
+        out.chmod(0o755)  # as root, the server runs as another user
+        options = ["--model", "list-append", "--option", "isolation=read-committed", "--nodes", "1", "--rate", "500"]
+        record, terminal = harness_run(out, "--system", "postgresql", "--duration", "3", *options)
+        assert "G-single" in record["violations"], record
+        assert "G-single" in terminal
+        assert "G-single" in (out / "latest" / "report.html").read_text()
