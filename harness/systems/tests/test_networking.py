@@ -197,7 +197,7 @@ async def test_udp_ports_must_be_among_the_ports(names, tmp_path):
 def test_a_port_that_nobody_has_bound_yet_is_not_given_to_another_process():
     (port,) = ports.free_ports(1)
     code = f"from harness.cluster import ports as p; p.LOWEST_PORT = {port}; p.ephemeral_start = lambda: {port + 1}"
-    other = subprocess.run([sys.executable, "-c", f"{code}; p.free_ports(1)"], capture_output=True, check=False)
+    other = subprocess.run([sys.executable, "-P", "-c", f"{code}; p.free_ports(1)"], capture_output=True, check=False)
     assert b"fewer than 1 ports are free" in other.stderr
 
 
