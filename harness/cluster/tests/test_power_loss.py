@@ -274,7 +274,7 @@ def test_nothing_is_lost_while_another_process_writes(power, home, monkeypatch):
 
 async def test_a_node_that_uses_io_uring_ends_the_run(power, home):
     body = PRELUDE + "raw('io_uring_setup', 0, 0); print('ready', flush=True); libc.pause()"
-    node = SupervisedNode(1, home.parent / "log", lambda: [[sys.executable, "-c", body]], is_ready_line=bool)
+    node = SupervisedNode(1, home.parent / "log", lambda: [[sys.executable, "-P", "-c", body]], is_ready_line=bool)
     node.power_loss, cluster = power, SupervisedCluster({1: node})
     try:
         await cluster.start()
