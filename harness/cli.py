@@ -108,7 +108,8 @@ StateMachine = Annotated[
     typer.Option("--state-machine", exists=True, dir_okay=False, help="A program for the nodes to replicate."),
 ]
 Jobs = Annotated[
-    int | None, typer.Option("--jobs", min=1, max=512, help="Runs to execute in parallel.", show_default="all cores")
+    int | None,
+    typer.Option("--jobs", min=1, max=512, help="Runs to execute in parallel.", show_default="enough for all cores"),
 ]
 Minutes = Annotated[float | None, typer.Option("--minutes", help="Run fresh seeds for this long instead.")]
 Scheduler = Annotated[

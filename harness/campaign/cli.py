@@ -8,7 +8,7 @@ import random
 import re
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 from importlib.util import find_spec
@@ -18,7 +18,7 @@ from typing import Any
 import msgspec
 import typer
 
-from harness.campaign.processes import P, R, Results, Runner
+from harness.campaign.processes import Jobs, P, R, Results, Runner
 from harness.campaign.seeds import BaseSummary
 from impl.runtime.output import ERROR, EXIT_INTERRUPTED, EXIT_USAGE, print_error, print_result
 from linearizability.ci_report import CheckResult, write_ci_reports
@@ -61,7 +61,7 @@ def usable_cores() -> int:
 
 
 def choose_runner(
-    local: Callable[..., Results[P, R]], jobs: int, scheduler: str | None, program: str, **options: Any
+    local: Callable[..., Results[P, R]], jobs: Jobs, scheduler: str | None, program: str, **options: Any
 ) -> Runner[P, R]:
     """Return the function that runs plans with ``local``, here or on a Dask cluster. Raises ``BadParameter``."""
     if scheduler is None:
@@ -115,6 +115,16 @@ def failure_lines(summary: BaseSummary) -> Iterator[str]:
         yield f"{name}: {plural(count, 'seed')}, first {first.seed}"
         yield from (f"  {line}" for line in f"{first.detail}\n{first.traceback}".splitlines())
         yield f"  replay: {first.replay}\n"
+
+
+def total_lines(summary: BaseSummary, rows: Mapping[str, str], *, report: bool) -> Iterator[str]:
+    """Yield the rows that are not empty, and then how to repeat the campaign and where its files are."""
+    page = f"{summary.run_dir}/report.html" if report else ""
+    return labeled({**rows, "repeat": summary.replay, "run folder": summary.run_dir, "report": page})
+
+
+def labeled(rows: Mapping[str, str]) -> Iterator[str]:
+    return (f"{name:12}{text}" for name, text in rows.items() if text)
 
 
 def conclude(

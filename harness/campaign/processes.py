@@ -53,9 +53,12 @@ Results = Generator[tuple[P, R | NoResult], None, None]
 
 Runner = Callable[[Iterable[P]], Results[P, R]]
 
+Jobs = int | Callable[[], int]
+"""How many plans run at a time, or a function that returns the current number."""
+
 
 def run_in_processes(
-    plans: Iterable[P], jobs: int, server: ForkServer, supervise: Callable[[P, Connection], R | NoResult]
+    plans: Iterable[P], jobs: Jobs, server: ForkServer, supervise: Callable[[P, Connection], R | NoResult]
 ) -> Results[P, R]:
     """Run up to ``jobs`` plans at a time, each by a call of ``supervise`` in its supervisor.
 
@@ -66,8 +69,8 @@ def run_in_processes(
     results: dict[Connection, R | NoResult] = {}
     try:
         while True:
-            running = len(started) - len(results)
-            for plan in islice(remaining, min(jobs - running, LOOKAHEAD * jobs - len(started))):
+            limit, running = jobs() if callable(jobs) else jobs, len(started) - len(results)
+            for plan in islice(remaining, max(min(limit - running, LOOKAHEAD * limit - len(started)), 0)):
                 started.append((plan, server.submit(partial(supervise, plan))))
             if not started:
                 return

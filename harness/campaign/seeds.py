@@ -109,7 +109,7 @@ def load_summary(folder: Path, kind: type[S]) -> S:
     """Load a campaign's verdict.json. Raises ``NotARunFolder``."""
     file = RunFolder(folder, folder).verdict
     try:
-        return msgspec.convert(json.loads(file.read_bytes()), kind)
+        return msgspec.convert(json.loads(file.read_bytes()), kind, str_keys=True)
     except FileNotFoundError:
         raise NotARunFolder(f"{folder} has no {file.name}; `telegraft harness replay` of a plan writes one") from None
     except (OSError, ValueError, RecursionError) as error:

@@ -15,17 +15,17 @@ import math
 import shlex
 import shutil
 import time
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from statistics import median
 
 import msgspec
 from msgspec.structs import replace
 
 from harness.campaign.processes import NoResult, Results, Runner, RunnerError
+from harness.campaign.real.pace import Pace
 from harness.campaign.real.processes import RunOutcome, RunPlan
 from harness.campaign.real.shrink import RunShrinker, faults_of
 from harness.campaign.real.suspects import read_timeline, suspects
@@ -33,14 +33,13 @@ from harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, r
 from harness.run.params import RunParams
 from harness.run.run_folder import COUNTEREXAMPLE, RunFolder, update_symlink
 from harness.run.summary import headline
+from harness.systems.registry import SystemUnusable
 from linearizability.report.formatting import plural
 
-OVERHEAD_S = 8.0
-"""The assumed time of a run beyond its duration: start, final reads and check. Finished runs correct the estimate."""
+WRAP_UP_S = 12.0
+"""The part of the budget that is left for starting this program, stopping canceled runs and writing the reports."""
 
-PACE_SAMPLES = 8
-
-FRESH_RUNS = 6
+FRESH_RUNS = 10
 """How many runs measure how often the shrunk schedule reproduces."""
 
 RESERVED_SHARE = 1 / 3
@@ -94,21 +93,20 @@ class Campaign:
 
 @dataclass
 class CampaignRun:
-    """Executes a campaign with ``runner``, which runs ``jobs`` plans at a time, and records it in ``folder``."""
+    """Executes a campaign with ``runner``, and records it in ``folder``."""
 
     campaign: Campaign
     runner: Runner[RunPlan, RunOutcome]
-    jobs: int
+    pace: Pace
     folder: RunFolder
     show: Callable[[Summary, str], None] = lambda summary, activity: None
     clock: Callable[[], float] = time.monotonic
-    _paces: deque[float] = field(default_factory=lambda: deque(maxlen=PACE_SAMPLES))
     _kinds: Counter[str] = field(default_factory=Counter)
     _first: tuple[RunPlan, RunOutcome] | None = None
 
     def run(self) -> Summary:
         campaign, started = self.campaign, self.clock()
-        self._deadline, params = started + campaign.budget_s, campaign.params_of(campaign.seeds[0])
+        self._deadline, params = started + campaign.budget_s - WRAP_UP_S, campaign.params_of(campaign.seeds[0])
         self.summary = summary = Summary(
             first_seed=campaign.seeds[0], bug=params.bug, system=params.system_name, run_dir=str(self.folder.path)
         )
@@ -122,16 +120,17 @@ class CampaignRun:
         summary.duration_s = self.clock() - started
         return summary
 
-    def _estimate_s(self, plan: RunPlan, choose: Callable[[Iterable[float]], float] = median) -> float:
-        return choose(self._paces or [1.0]) * (plan.params.duration_s + OVERHEAD_S)
-
     def _plans(self) -> Iterator[RunPlan]:
-        """Yield the runs that should end in time. They are never cut short, which could hide a violation."""
-        campaign = self.campaign
+        """Yield the runs that should end in time. One that does not is canceled, and its seed is unknown."""
+        campaign, deadline = self.campaign, time.time() + self._deadline - self.clock()
         for seed in campaign.seeds:
-            plan = RunPlan(campaign.params_of(seed), self.folder.path, campaign.report, campaign.is_remote)
+            try:
+                params = campaign.params_of(seed)
+            except SystemUnusable as error:
+                raise RunnerError(f"seed {seed} cannot be run: {error}") from None
+            plan = RunPlan(params, self.folder.path, campaign.report, campaign.is_remote, deadline=deadline)
             reserved_s = min(campaign.shrink_s, campaign.budget_s * RESERVED_SHARE) if self._first else 0
-            if seed != campaign.seeds[0] and self.clock() + self._estimate_s(plan, max) + reserved_s > self._deadline:
+            if seed != campaign.seeds[0] and self.clock() + self.pace.longest_s(plan) + reserved_s > self._deadline:
                 return
             yield plan
 
@@ -139,7 +138,7 @@ class CampaignRun:
         with closing(self.runner(plans)) as results:
             for plan, result in results:
                 if isinstance(result, RunOutcome):
-                    self._paces.append(result.elapsed_s / (plan.params.duration_s + OVERHEAD_S))
+                    self.pace.add(plan, result)
                     for file, content in result.files.items():
                         file.parent.mkdir(parents=True, exist_ok=True)
                         file.write_bytes(content)
@@ -156,7 +155,7 @@ class CampaignRun:
             return
         record, kind = result.record, next(iter(result.violations), result.record["verdict"])
         operations = sum(tally["ok"] + tally["fail"] + tally["unknown"] for tally in record["operations"].values())
-        summary.count_work(record["faults"], operations, record["machine"].get("processor_s", 0.0))
+        summary.count_work(record["faults"], operations, result.cpu_s)
         self._kinds[kind] += 1
         is_kept = self._kinds[kind] <= RUNS_KEPT
         replay = _replay_command(result.folder) if is_kept else self.campaign.command(range(seed, seed + 1))
@@ -179,8 +178,8 @@ class CampaignRun:
         plan = replace(plan, out=self.folder.path / "shrink", report=False, deadline=time.time() + left_s)
 
         def fits(candidate: RunPlan, best: RunPlan) -> bool:
-            reserved_s = min(math.ceil(FRESH_RUNS / self.jobs) * self._estimate_s(best), left_s * RESERVED_SHARE)
-            return self.clock() + self._estimate_s(candidate) + reserved_s <= deadline
+            fresh_s = math.ceil(FRESH_RUNS / self.pace.jobs()) * self.pace.typical_s(best)
+            return self.clock() + self.pace.typical_s(candidate) + min(fresh_s, left_s * RESERVED_SHARE) <= deadline
 
         def show(activity: str) -> None:
             self.show(self.summary, f"shrunk to {plural(len(faults_of(shrinker.best.plan)), 'fault')}, {activity}")
@@ -191,7 +190,7 @@ class CampaignRun:
             try:
                 shrinker.run(left_s, lambda: show(plural(shrinker.trials, "trial")))
                 best = shrinker.best.plan
-                repeats = (best for _ in range(FRESH_RUNS) if self.clock() + self._estimate_s(best) <= deadline)
+                repeats = (best for _ in range(FRESH_RUNS) if self.clock() + self.pace.typical_s(best) <= deadline)
                 with closing(self._run(repeats)) as results:
                     for _, result in results:
                         if isinstance(result, RunOutcome):

@@ -11,11 +11,13 @@ import typer
 
 from harness import report as run_report
 from harness.campaign.cli import choose_runner, conclude, describe_seeds, progress, progress_display, usable_cores
-from harness.campaign.real.campaign import OVERHEAD_S, Campaign, CampaignRun
+from harness.campaign.real.campaign import WRAP_UP_S, Campaign, CampaignRun
+from harness.campaign.real.pace import OVERHEAD_S, Pace
 from harness.campaign.real.processes import FORK_SERVER, RunOutcome, run_plans
 from harness.campaign.real.report import detail_lines, write_report
 from harness.campaign.real.suspects import read_timeline
 from harness.run.run_folder import CAMPAIGN_FILE, RunFolder, load_params, load_schedule, mark_latest, new_folder
+from harness.systems.registry import SystemUnusable
 from impl.runtime.output import ERROR, print_error
 from impl.runtime.shutdown import sigterm_as_interrupt
 
@@ -31,12 +33,16 @@ def execute_campaign(
     markdown: Path | None = None,
 ) -> int:
     """Run a campaign, print the verdict, and return the exit code. Raises ``BadParameter``."""
-    params, jobs = campaign.params_of(campaign.seeds[0]), jobs or usable_cores()
-    if campaign.budget_s < (run_s := params.duration_s + OVERHEAD_S):
-        message = f"one run takes about {run_s:g} s; allow more time, or use a shorter --duration"
+    try:
+        params = campaign.params_of(campaign.seeds[0])
+    except SystemUnusable as error:
+        raise typer.BadParameter(str(error), param_hint=error.option) from None
+    pace = Pace(jobs or usable_cores(), adapts=jobs is None and scheduler is None)
+    if campaign.budget_s < (run_s := params.duration_s + OVERHEAD_S + WRAP_UP_S):
+        message = f"a campaign of one run takes about {run_s:g} s; allow more time, or use a shorter --duration"
         raise typer.BadParameter(message, param_hint="--minutes")
     program = params.system_name if params.system_name.endswith(".py") else getattr(params, "state_machine", "")
-    runner = choose_runner(run_plans, jobs, scheduler, program, tasks_per_thread=1)  # a queued run would end late
+    runner = choose_runner(run_plans, pace.jobs, scheduler, program, tasks_per_thread=1)  # a queued run would end late
     try:
         if scheduler is None:
             FORK_SERVER.start()  # before the signal mask changes, which nodes would inherit
@@ -44,9 +50,10 @@ def execute_campaign(
         (folder.path / CAMPAIGN_FILE).write_text(f"{params.system_name}\n")
         mark_latest(folder)
         if not campaign.recorded:
-            ERROR.write_line(f"running {describe_seeds(campaign.seeds, campaign.budget_s, jobs, scheduler)}")
+            what = describe_seeds(campaign.seeds, campaign.budget_s, pace.jobs(), scheduler)
+            ERROR.write_line(f"running {what}{'' if jobs or scheduler else ' or more'}")
         with sigterm_as_interrupt(), progress_display() as show:
-            running = CampaignRun(campaign, runner, jobs, folder, lambda *state: show(progress(*state)))
+            running = CampaignRun(campaign, runner, pace, folder, lambda *state: show(progress(*state)))
             summary = running.run()
         FORK_SERVER.stop()  # waits for the nodes of canceled runs
         running.remove_other_runs()

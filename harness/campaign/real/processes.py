@@ -5,6 +5,7 @@ from __future__ import annotations
 import ctypes
 import math
 import os
+import resource
 import shutil
 import signal
 import sys
@@ -19,9 +20,10 @@ from typing import Any
 
 import msgspec
 import trio
+from msgspec.structs import replace
 from rich.console import Console
 
-from harness.campaign.processes import ForkServer, NoResult, Results, call_in_child, run_in_processes
+from harness.campaign.processes import ForkServer, Jobs, NoResult, Results, call_in_child, run_in_processes
 from harness.run.display import PlainLines
 from harness.run.params import RunParams
 from harness.run.runner import run
@@ -53,6 +55,7 @@ class RunOutcome(msgspec.Struct, frozen=True):
     folder: Path
     record: dict[str, Any]
     elapsed_s: float = 0.0
+    cpu_s: float = 0.0  # of the harness, the nodes and the checker
     files: dict[Path, bytes] = {}
 
     @property
@@ -62,7 +65,7 @@ class RunOutcome(msgspec.Struct, frozen=True):
         return list(self.record.get("violations") or [self.record["class"] or "violation"]) if is_invalid else []
 
 
-def run_plans(plans: Iterable[RunPlan], jobs: int) -> Results[RunPlan, RunOutcome]:
+def run_plans(plans: Iterable[RunPlan], jobs: Jobs) -> Results[RunPlan, RunOutcome]:
     """Execute up to ``jobs`` runs at a time, and yield each with its result, in order."""
     return run_in_processes(plans, jobs, FORK_SERVER, _supervise)
 
@@ -84,7 +87,13 @@ def _supervise(plan: RunPlan, caller: Connection) -> RunOutcome | NoResult:
             with suppress(ProcessLookupError):
                 os.kill(orphan, signal.SIGKILL)
         os.wait()
-    return result
+    if isinstance(result, NoResult):
+        is_late = time.time() >= plan.deadline
+        return (
+            NoResult("it was canceled at the time limit; use a shorter --duration or more time") if is_late else result
+        )
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return replace(result, cpu_s=usage.ru_utime + usage.ru_stime)
 
 
 def _execute(plan: RunPlan) -> RunOutcome:
@@ -94,4 +103,4 @@ def _execute(plan: RunPlan) -> RunOutcome:
     if plan.is_remote:  # everything but the nodes' data
         files = {file: file.read_bytes() for file in (*folder.glob("*"), *folder.glob("*/*")) if file.is_file()}
         shutil.rmtree(folder, ignore_errors=True)
-    return RunOutcome(folder, result.record, time.monotonic() - started, files)
+    return RunOutcome(folder, result.record, time.monotonic() - started, files=files)

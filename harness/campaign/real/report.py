@@ -8,7 +8,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 from harness.campaign import report
-from harness.campaign.cli import failure_lines
+from harness.campaign.cli import failure_lines, labeled, total_lines
 from harness.campaign.real.campaign import Reproduction, Summary
 from harness.campaign.seeds import load_summary
 from linearizability.report import sections
@@ -22,7 +22,7 @@ def detail_lines(summary: Summary, *, report: bool) -> Iterator[str]:
         yield from (example.shrinking, "", _heading(example), *(f"  {fault}" for fault in example.faults))
         yield f"{example.detail}\n"
         rows = {"schedule": example.schedule, "replay": example.replay, "its report": example.report}
-        yield "".join(f"{name:12}{text}\n" for name, text in rows.items() if text)
+        yield from (*labeled(rows), "")
     yield from failure_lines(summary)
     for lost in summary.without_result:
         yield f"unknown: seed {lost.seed}: {lost.reason}\n  replay: {lost.replay}\n"
@@ -33,11 +33,8 @@ def detail_lines(summary: Summary, *, report: bool) -> Iterator[str]:
         "faults": f"{summary.faults:,}",
         "operations": f"{summary.operations:,}",
         "time": f"{summary.duration_s:,.0f} s",
-        "repeat": summary.replay,
-        "run folder": summary.run_dir,
-        "report": f"{summary.run_dir}/report.html" if report else "",
     }
-    yield from (f"{name:12}{text}" for name, text in rows.items() if text)
+    yield from total_lines(summary, rows, report=report)
 
 
 def _heading(example: Reproduction) -> str:
@@ -59,6 +56,7 @@ def write_report(folder: Path) -> Path:
         body = note(example.shrinking) + f"<p>{escaped(_heading(example))}</p>"
         body += f"<ol>{''.join(f'<li>{escaped(fault)}</li>' for fault in example.faults)}</ol>"
         body += f"""<p class="reason">{escaped(example.detail)} {link("Open this run’s report.", example.folder)}</p>"""
+        body += sections.copyable("schedule", "schedule", example.schedule)
         html += section("reproduction", "Counterexample", body + sections.copyable("replay", "replay", example.replay))
     if lost := summary.without_result:
         body = "".join(f'<p class="reason"><b>Seed {one.seed}:</b> {escaped(one.reason)}</p>' for one in lost)

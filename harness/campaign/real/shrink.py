@@ -3,9 +3,10 @@
 Runs take seconds, so there is time for only a few dozen. The first candidates are therefore guesses: the faults just
 before the violation, moved to the start of a short run. Everything but the schedule and the duration stays the same.
 
-A candidate that reproduces the violation is run again, and replaces the plan only after ``CONFIRMING_HITS``. The result
-is the smallest candidate that is not much less reliable than the most reliable one. Choosing it by its hits biases
-their count, so the reported rate comes from fresh runs.
+A candidate that reproduces the violation is run again, and replaces the plan only after ``CONFIRMING_HITS``. A single
+hit still shows that so few faults suffice, so large candidates are skipped afterwards. The result is the smallest
+candidate that is not much less reliable than the most reliable one. Choosing it by its hits biases their count, so the
+reported rate comes from fresh runs.
 """
 
 from __future__ import annotations
@@ -19,15 +20,16 @@ from msgspec.structs import replace
 
 from harness.campaign.processes import Runner
 from harness.campaign.real.processes import RunOutcome, RunPlan
+from harness.campaign.real.suspects import MAX_SUSPECTS
 from harness.campaign.shrink import BaseShrinker, without_chunks
 from harness.faults.family import FaultPlan
 from harness.faults.schedule import LEAD_IN_S, draw_schedule
 
 CONFIRMING_HITS = 3
-CONFIRMING_ATTEMPTS = 5
+CONFIRMING_ATTEMPTS = 8
 
-EXTRA_ATTEMPTS = 2
-"""A candidate gets one more attempt for each time that it fits into the original run again, up to this many."""
+SMALL_ATTEMPTS = 3
+"""How many times as many attempts a candidate of at most ``MAX_SUSPECTS`` faults gets. It gives the bug few chances."""
 
 MIN_RELATIVE_RELIABILITY = 0.25
 
@@ -94,7 +96,7 @@ class RunShrinker(BaseShrinker[RunPlan, RunOutcome]):
         ]
         super().__init__(plan, outcome, runner, passes)
         self.violation = outcome.violations[0]
-        self._duration_s, self._fits = plan.params.duration_s, fits
+        self._fits = fits
         self._scores = {repr(plan.params): Score(plan, 1, [outcome])}
 
     @property
@@ -108,9 +110,12 @@ class RunShrinker(BaseShrinker[RunPlan, RunOutcome]):
         return [score for score in scores if score.reliability >= floor]
 
     def attempts(self, candidate: RunPlan, count: int) -> list[RunPlan]:
-        extra = min(int(self._duration_s // candidate.params.duration_s) - 1, EXTRA_ATTEMPTS)
-        is_smaller = size(candidate) < size(self.plan)
-        return [replace(candidate, attempt=attempt) for attempt in range(count + extra) if is_smaller]
+        faults, present = ({fault.index for fault in faults_of(plan)} for plan in (candidate, self.plan))
+        is_simpler = len(faults) < len(present) or (faults == present and size(candidate) < size(self.plan))
+        if not is_simpler or len(faults) > max(len(faults_of(self.best.plan)), MAX_SUSPECTS):
+            return []
+        count *= SMALL_ATTEMPTS if 0 < len(faults) <= MAX_SUSPECTS else 1
+        return [replace(candidate, attempt=attempt) for attempt in range(count)]
 
     def accepts(self, plan: RunPlan, outcome: RunOutcome) -> bool:
         score = self._scores.setdefault(repr(plan.params), Score(plan))
@@ -121,7 +126,8 @@ class RunShrinker(BaseShrinker[RunPlan, RunOutcome]):
 
     def confirms(self, plan: RunPlan) -> bool:
         score = self._scores[repr(plan.params)]
-        with closing(self.failing(self.attempts(plan, CONFIRMING_ATTEMPTS))) as hits:
+        attempts = (replace(plan, attempt=attempt) for attempt in range(CONFIRMING_ATTEMPTS))
+        with closing(self.failing(attempts)) as hits:
             while len(score.hits) < CONFIRMING_HITS and next(hits, None):
                 pass
         return len(score.hits) >= CONFIRMING_HITS and score in self._reliable()

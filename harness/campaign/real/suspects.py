@@ -61,11 +61,12 @@ def suspects(params: RunParams, timeline: Timeline) -> Iterator[Sequence[FaultPl
     """
     total = len(timeline.faults)
     first, last = min(timeline.started_before, default=total), max(timeline.started_before, default=total)
-    # A write is lost in the fault during or after it. The read that shows the loss may follow all faults.
-    anchors = [(last, 0), (first, 0), (first, 1)] if last < total else [(first, 0), (first, 1), (last, 0)]
+    # A write is lost in the fault during or after it, or while a node recovers from the one before.
+    near_write = [(first, 0), (first, -1), (first, 1)]
+    anchors = [(last, 0), *near_write] if last < total else [*near_write, (last, 0)]  # a final read points at no fault
     removing = [fault for fault in timeline.faults if params.families[fault.family].removes_nodes]
     for size in range(1, MAX_SUSPECTS + 1):
         for started, more in anchors:
             end = sum(fault in removing for fault in timeline.faults[:started]) + more
-            yield removing[:end][-size:]
+            yield removing[: max(end, 1)][-size:]
         yield timeline.faults[: anchors[0][0]][-size:]

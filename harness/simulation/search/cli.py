@@ -14,6 +14,7 @@ from harness.campaign.cli import (
     failure_lines,
     progress,
     progress_display,
+    total_lines,
     usable_cores,
 )
 from harness.run.run_folder import NotARunFolder, mark_latest, new_folder
@@ -104,10 +105,7 @@ def _details(summary: Summary, plan: Plan | None, *, report: bool) -> Iterator[s
         "time": f"{summary.simulated_s:,.0f} s simulated in {summary.duration_s:,.1f} s ({summary.cpu_s:,.1f} s CPU)",
         "coverage": _coverage(summary),
         "digest": "" if plan else summary.digest,
-        "repeat": summary.replay,
-        "run folder": summary.run_dir,
-        "report": f"{summary.run_dir}/report.html" if report else "",
     }
     if plan and summary.counterexample and summary.counterexample.shrinking:
         rows |= dict.fromkeys(("faults", "operations", "time"), "")  # they describe the plan before shrinking
-    yield from (f"{name:12}{text}" for name, text in rows.items() if text)
+    yield from total_lines(summary, rows, report=report)

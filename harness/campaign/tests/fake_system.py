@@ -1,0 +1,63 @@
+"""A runner that starts no processes: a rule decides each run's verdict, and time is virtual."""
+
+import json
+import random
+
+from harness.campaign.processes import NoResult
+from harness.campaign.real.campaign import Campaign, CampaignRun
+from harness.campaign.real.pace import OVERHEAD_S, Pace
+from harness.campaign.real.processes import RunOutcome
+from harness.campaign.real.shrink import faults_of
+from harness.run.params import SystemParams
+from harness.run.run_folder import new_folder
+
+
+def params_of(seed):
+    drawn = {"size": str(seed)}
+    return SystemParams(seed=seed, name="run", adapter="fake", model="set", operations=("add",), drawn_options=drawn)
+
+
+class FakeSystem:
+    """``rule(plan, rng)`` returns "valid", "unknown", "crash", or a violation and the index of the fault before it."""
+
+    def __init__(self, rule, luck=0):
+        self.rule, self.rng = rule, random.Random(luck)
+        self.now_s, self.plans = 0.0, []
+
+    def run(self, plans):
+        for plan in plans:
+            self.plans.append(plan)
+            self.now_s += (elapsed_s := plan.params.duration_s + OVERHEAD_S)
+            result = self.rule(plan, self.rng)
+            yield plan, NoResult("its process died") if result == "crash" else self._record(plan, result, elapsed_s)
+
+    def _record(self, plan, result, elapsed_s):
+        violation, after = ("", None) if isinstance(result, str) else result
+        events = [{"process": "cluster", "f": "leader", "value": {"node": 1}}]
+        for fault in faults_of(plan):
+            value = {"phase": "start", "nodes": fault.order[: fault.count], "description": f"{fault.family} <b>"}
+            events.append({"process": "nemesis", "f": fault.family, "value": value})
+            if fault.index == after:
+                events += [{"process": 0, "f": "add", "value": None, "index": index} for index in (7, 8)]
+        folder = new_folder(plan.out, f"{plan.params.name}", len(self.plans))
+        folder.history.write_text("".join(json.dumps(event) + "\n" for event in events))
+        record = {
+            "verdict": "invalid" if violation else result,
+            "reason": "the reason",
+            "class": violation,
+            "violations": {violation: 1} if violation else {},
+            "core": [7],
+            "operations": {"add": {"ok": 5, "fail": 0, "unknown": 0}},
+            "faults": {"kill": len(faults_of(plan))},
+        }
+        return RunOutcome(folder.path, record, elapsed_s)
+
+    def campaign(self, out, seeds, **options):
+        """Run a campaign, and return its summary."""
+        campaign = Campaign(params_of, lambda seeds: f"run {seeds[0]}..{seeds[-1]}", seeds, **options)
+        folder = new_folder(out, "campaign", seeds[0])
+        running = CampaignRun(campaign, self.run, Pace(1), folder, clock=lambda: self.now_s)
+        summary = running.run()
+        running.remove_other_runs()
+        folder.write_json(folder.verdict, summary)
+        return summary

@@ -1,0 +1,131 @@
+"""``telegraft harness run --seeds`` and the test helper, from the options to real processes."""
+
+import json
+import re
+import shlex
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from harness.campaign.processes import NoResult
+from harness.campaign.real import cli as campaign_cli
+from harness.campaign.real.processes import FORK_SERVER, RunPlan, run_plans
+from harness.campaign.testing import assert_valid_under_faults
+from harness.cli import harness_app
+from harness.run.params import RunParams
+from harness.simulation.search.tests.test_processes import wait_until
+from harness.systems.registry import params_for
+from harness.systems.tests import small_system
+
+STORE = small_system.__file__
+
+
+@pytest.fixture
+def campaign_of(monkeypatch):
+    """Return a function that parses options of ``harness run``, and returns their campaign without running it."""
+    campaigns = []
+    monkeypatch.setattr(campaign_cli, "execute_campaign", lambda campaign, **_: campaigns.append(campaign) or 0)
+
+    def parse(*options):
+        result = CliRunner().invoke(harness_app, ["run", *options])
+        assert result.exit_code == 0, result.output
+        return campaigns.pop()
+
+    return parse
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        "--faults kill,partition --targets leader,all --fault-duration 1..2 --fault-ports client",
+        "--unsynced-loss random --option bug=memory --nodes 5 --rate 3 --keep-going --no-shrink",
+        "--schedule {schedule} --duration 12",
+    ],
+)
+def test_the_repeat_command_runs_the_same_seeds_with_the_same_options(campaign_of, tmp_path, options):
+    (schedule := tmp_path / "my faults.json").write_text('[{"family": "kill"}]')
+    words = [word.format(schedule=schedule) for word in options.split()]
+    first = campaign_of("--minutes", "5", "--system", STORE, *words)
+    second = campaign_of(*shlex.split(first.command(first.seeds[:3]))[3:])
+    seed = first.seeds[2]
+    assert (second.seeds, second.params_of(seed)) == (first.seeds[:3], first.params_of(seed))
+    assert (second.keep_going, second.shrink_s) == (first.keep_going, first.shrink_s)
+
+
+def test_minutes_draws_fresh_seeds(campaign_of):
+    assert len({campaign_of("--minutes", "5").seeds[0] for _ in range(3)}) > 1
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ("--seeds 1..2 --seed 1", "cannot be combined"),
+        ("--seeds 1..2 --minutes 5", "cannot be combined"),
+        ("--seeds 5..2", "did you mean 2..5"),
+        ("--minutes 0.5", "takes about 50 s"),
+        ("--jobs 2", "require --seeds or --minutes"),
+        ("--seeds 1 --scheduler nowhere", "expected an address"),
+    ],
+)
+def test_wrong_options_are_usage_errors(tmp_path, options, message):
+    result = CliRunner().invoke(harness_app, ["run", "--out", str(tmp_path), *options.split()])
+    assert result.exit_code == 2
+    assert message in re.sub(r"[\s│]+", " ", result.output)
+    assert not list(tmp_path.iterdir())
+
+
+def processes_using(folder):
+    listing = subprocess.run(["ps", "-eww", "-o", "args"], capture_output=True, text=True, check=True).stdout
+    return [line for line in listing.splitlines() if str(folder) in line]
+
+
+def nodes_using(folder):
+    return [line for line in processes_using(folder) if "small_store.py" in line]
+
+
+@pytest.mark.long
+def test_the_helper_fails_with_the_path_of_the_report(tmp_path):
+    options = {"bug": "cache"}
+    with pytest.raises(AssertionError, match="INVALID: seed 1 failed") as failure:
+        assert_valid_under_faults(small_system.SmallStore, options=options, out=tmp_path, duration=2, faults="none")
+    report = Path(re.search(r"^report +(.+)$", str(failure.value), re.MULTILINE)[1])
+    assert "Open this run" in report.read_text()
+    assert not processes_using(tmp_path)
+
+
+@pytest.mark.long
+def test_ctrl_c_ends_parallel_runs_and_their_nodes(tmp_path):
+    command = [sys.executable, "-P", "-m", "impl", "harness", "run", "--system", STORE, "--out", str(tmp_path)]
+    command += ["--seeds", "1..9", "--jobs", "2", "--nodes", "1", "--duration", "600", "--faults", "none", "--json"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
+        try:
+            wait_until(lambda: len(nodes_using(tmp_path)) == 2)
+        finally:
+            process.send_signal(signal.SIGINT)
+        summary = json.loads(process.communicate()[0])
+    assert (process.returncode, summary["verdict"], summary["seeds"]) == (130, "unknown", 0)
+    assert not processes_using(tmp_path)
+
+
+@pytest.mark.long
+def test_a_run_that_reaches_the_deadline_has_no_result(tmp_path):
+    params = params_for(RunParams(seed=1, duration_s=600, nodes=1, faults=()), STORE, "", [], chose_faults=True)
+    try:
+        [(_, result)] = run_plans([RunPlan(params, tmp_path, deadline=time.time() + 3)], 1)
+        assert not processes_using(tmp_path)
+    finally:
+        FORK_SERVER.stop()
+    assert isinstance(result, NoResult)
+    assert "canceled at the time limit" in result.reason
+
+
+def test_the_helper_rejects_what_it_cannot_pass_on(tmp_path):
+    with pytest.raises(ValueError, match="consecutive seeds"):
+        assert_valid_under_faults(STORE, seeds=range(1, 9, 2), out=tmp_path)
+    with pytest.raises(ValueError, match="top level of a module"):
+        assert_valid_under_faults(type("Local", (), {"__qualname__": "test.Local"}), out=tmp_path)
