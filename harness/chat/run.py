@@ -31,6 +31,7 @@ from harness.run.checker_process import HistoryCheck
 from harness.run.display import Display
 from harness.run.node_status import NodeView, StatusObserver
 from harness.run.params import RunParams
+from harness.run.recorded_calls import PINNED_WRITERS
 from harness.run.run_folder import RunFolder
 from harness.run.runner import Run
 from harness.run.verdict import Findings, SanityRow
@@ -153,6 +154,7 @@ class ChatRun(Run[Cluster]):
         users, urls, timeout_s = self.users, cluster.client_urls(), ATTEMPT_TIMEOUT_S * self.time_scale
         async with Service(urls, params.clients, timeout_s, tls=cluster.tls, credentials=users.credentials) as service:
             await users.set_up(service, params)
+            users.workload.pinned_writers = PINNED_WRITERS if params.faults else 0
             if self.params.sessions:
                 await users.add_visitors({name: 1 for name in CALLS if name not in UNRECORDABLE}, VISITS_PER_S)
             async with self._open_to_guests(users.workload, cluster), trio.open_nursery() as nursery:
