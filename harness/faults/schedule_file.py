@@ -9,7 +9,7 @@ from typing import Annotated, Any
 
 import msgspec
 
-from harness.faults.family import TARGETS, Family, FaultPlan
+from harness.faults.family import TARGETS, Family, FaultPlan, group_sizes
 from harness.faults.schedule import GAP_S, LEAD_IN_S, ScheduleParams, fault_length_s
 from harness.randomness import substream
 
@@ -119,6 +119,8 @@ def _check(plan: FaultPlan, params: ScheduleParams) -> None:
         raise ValueError(f"it is for {len(plan.order)} nodes, not {params.nodes}; pass --nodes {len(plan.order)}")
     if sorted(plan.order) != list(range(1, params.nodes + 1)) or not 1 <= plan.count <= params.nodes:
         raise ValueError(f"`order` must list each node once, and `count` must be from 1 to {params.nodes}")
+    if family.exclusive and plan.count > (minority := group_sizes(params.nodes)["minority"]):
+        raise ValueError(f"{plan.family} may hit only a minority; name at most {minority} of the {params.nodes} nodes")
     if plan.start_ms < 0 or plan.duration_ms <= 0:
         raise ValueError("its start must not be negative, and its duration must be positive")
     if plan.end_ms > params.duration_s * 1000:

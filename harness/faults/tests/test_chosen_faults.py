@@ -182,6 +182,7 @@ RECORDED = json.loads(draw_schedule(system()).encode())["faults"][0]
         ([{"family": "kill", "target": "all", "nodes": [1]}], "keep one"),
         ([{"family": "kill", "nodes": [1, 1]}], "distinct numbers from 1 to 3"),
         ([{"family": "kill", "nodes": [4]}], "distinct numbers from 1 to 3"),
+        ([{"family": "corrupt-file", "nodes": [1, 2]}], "at most 1 of the 3 nodes"),
         ([{"family": "kill", "kind": "hard"}], "kill has no kinds"),
         ([{"family": "partition", "kind": "half"}], "invalid kind 'half'"),
         ([{"family": "partial-partition", "kind": "half"}], "invalid kind 'half'"),
