@@ -13,7 +13,7 @@ import typer
 
 from harness.faults.registry import FAMILIES
 from harness.faults.schedule_file import InvalidSchedule, read_schedule
-from harness.run.params import ALL_FAULTS, DEFAULT_FAULTS, RunParams
+from harness.run.params import ALL_FAULTS, DEFAULT_FAULTS, RunParams, SystemParams
 
 if TYPE_CHECKING:
     from harness.run.runner import Run
@@ -64,6 +64,13 @@ def with_schedule_file(params: RunParams, schedule: Path | None) -> RunParams:
         params = params.with_schedule(read_schedule(schedule, params)) if schedule else params
     except InvalidSchedule as error:
         raise typer.BadParameter(str(error), param_hint="--schedule") from None
+    if schedule and isinstance(params, SystemParams):
+        from harness.systems.registry import load
+
+        on_disk = [name for name in params.faults if params.families[name].requires == "disk"]
+        if on_disk and not load(params.adapter).capabilities.disk_faults:
+            message = f"this system does not support {', '.join(on_disk)}; remove these faults from {schedule}"
+            raise typer.BadParameter(message, param_hint="--schedule")
     if params.lose_unsynced and params.faults and KILLING_FAULTS.isdisjoint(params.faults):
         source = "--schedule" if schedule else "--faults"
         message = f"--lose-unsynced requires the kill fault, but {source} has only {', '.join(params.faults)}"
