@@ -36,6 +36,7 @@ from harness.run.params import (
 )
 from harness.run_options import (
     campaign_command,
+    params_of_seed,
     parse_fault_duration,
     parse_faults,
     run_class,
@@ -349,16 +350,15 @@ def run_command(
             )
         except SystemUnusable as error:
             raise typer.BadParameter(str(error), param_hint=error.option) from None
-    params = with_schedule_file(params, schedule)
     if not is_campaign:
+        params = with_schedule_file(params, schedule)
         raise typer.Exit(execute_run(params, out, json=json, report=not no_report, junit=junit, markdown=markdown))
     from harness.campaign.cli import choose_seeds
     from harness.campaign.real.campaign import Campaign
     from harness.campaign.real.cli import execute_campaign
-    from harness.systems.registry import with_seed
 
     campaign = Campaign(
-        partial(with_seed, params),
+        partial(params_of_seed, params, schedule),
         partial(campaign_command, context),
         *choose_seeds(seeds, minutes),
         shrink_s=0 if no_shrink else REAL_SHRINK_S,

@@ -78,6 +78,16 @@ def with_schedule_file(params: RunParams, schedule: Path | None) -> RunParams:
     return params
 
 
+def params_of_seed(params: RunParams, schedule: Path | None, seed: int) -> RunParams:
+    """Return what ``--seed`` would give: the seed also draws the system's options, and completes the schedule file."""
+    from harness.systems.registry import SystemUnusable, with_seed
+
+    try:
+        return with_schedule_file(with_seed(params, seed), schedule)
+    except SystemUnusable as error:
+        raise typer.BadParameter(str(error), param_hint=error.option) from None
+
+
 def campaign_command(context: typer.Context, seeds: range) -> str:
     """Return the command that runs ``seeds`` with the options of the running command, except those for its output."""
     words = ["telegraft", "harness", "run", "--seeds", f"{seeds[0]}..{seeds[-1]}"]

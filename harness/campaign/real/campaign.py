@@ -22,6 +22,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import msgspec
+import typer
 from msgspec.structs import replace
 
 from harness.campaign.processes import NoResult, Results, Runner, RunnerError
@@ -33,7 +34,6 @@ from harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, r
 from harness.run.params import RunParams
 from harness.run.run_folder import COUNTEREXAMPLE, RunFolder, update_symlink
 from harness.run.summary import headline
-from harness.systems.registry import SystemUnusable
 from linearizability.report.formatting import plural
 
 WRAP_UP_S = 12.0
@@ -80,7 +80,7 @@ class Summary(BaseSummary, kw_only=True):
 class Campaign:
     """The seeds to run and their options. ``budget_s`` covers the search and the shrinking."""
 
-    params_of: Callable[[int], RunParams]
+    params_of: Callable[[int], RunParams]  # raises ``BadParameter``
     command: Callable[[range], str]  # returns the command that runs these seeds
     seeds: range
     budget_s: float = math.inf
@@ -107,6 +107,7 @@ class CampaignRun:
     def run(self) -> Summary:
         campaign, started = self.campaign, self.clock()
         self._deadline, params = started + campaign.budget_s - WRAP_UP_S, campaign.params_of(campaign.seeds[0])
+        self._name = params.name
         self.summary = summary = Summary(
             first_seed=campaign.seeds[0], bug=params.bug, system=params.system_name, run_dir=str(self.folder.path)
         )
@@ -126,7 +127,7 @@ class CampaignRun:
         for seed in campaign.seeds:
             try:
                 params = campaign.params_of(seed)
-            except SystemUnusable as error:
+            except typer.BadParameter as error:
                 raise RunnerError(f"seed {seed} cannot be run: {error}") from None
             plan = RunPlan(params, self.folder.path, campaign.report, campaign.is_remote, deadline=deadline)
             reserved_s = min(campaign.shrink_s, campaign.budget_s * RESERVED_SHARE) if self._first else 0
@@ -211,12 +212,11 @@ class CampaignRun:
         """Remove the folders of canceled runs, and those of all trials but the counterexample."""
         example = self.summary.counterexample
         kept = {*self.summary.folders.values(), example.folder if example else ""}
-        name = self.campaign.params_of(self.campaign.seeds[0]).name
         for out in (self.folder.path, self.folder.path / "shrink"):
-            for path in (out / "latest", *(out / name).glob("*")):
+            for path in (out / "latest", *(out / self._name).glob("*")):
                 if path.is_symlink():
                     path.unlink()
-                elif str(path) not in kept and path.name != name:
+                elif str(path) not in kept and path.name != self._name:
                     shutil.rmtree(path, ignore_errors=True)
 
 

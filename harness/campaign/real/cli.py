@@ -17,7 +17,6 @@ from harness.campaign.real.processes import FORK_SERVER, RunOutcome, run_plans
 from harness.campaign.real.report import detail_lines, write_report
 from harness.campaign.real.suspects import read_timeline
 from harness.run.run_folder import CAMPAIGN_FILE, RunFolder, load_params, load_schedule, mark_latest, new_folder
-from harness.systems.registry import SystemUnusable
 from impl.runtime.output import ERROR, print_error
 from impl.runtime.shutdown import sigterm_as_interrupt
 
@@ -33,10 +32,7 @@ def execute_campaign(
     markdown: Path | None = None,
 ) -> int:
     """Run a campaign, print the verdict, and return the exit code. Raises ``BadParameter``."""
-    try:
-        params = campaign.params_of(campaign.seeds[0])
-    except SystemUnusable as error:
-        raise typer.BadParameter(str(error), param_hint=error.option) from None
+    params = campaign.params_of(campaign.seeds[0])
     pace = Pace(jobs or usable_cores(), adapts=jobs is None and scheduler is None)
     if campaign.budget_s < (run_s := params.duration_s + OVERHEAD_S + WRAP_UP_S):
         message = f"a campaign of one run takes about {run_s:g} s; allow more time, or use a shorter --duration"
