@@ -32,21 +32,17 @@ GO_MARK = b"\xff Go buildinf:"
 SECONDS = struct.Struct("=q")
 
 
-def compile_shared_library(source: str, folder: Path, purpose: str) -> Path:
-    """Compile the C file ``source`` of this package into a shared library in ``folder``, and return its path.
-    If ``LD_PRELOAD`` cannot name that folder, the library is a temporary file instead.
-
-    On failure, raise ``FaultUnsupported`` with a message that says what the library is needed for (``purpose``).
-    """
+def _compile_library(folder: Path) -> Path:
+    """Compile ``stepped_clock.c`` into ``folder``, or to a temporary file if ``LD_PRELOAD`` cannot name that folder."""
     compiler = shutil.which("gcc") or shutil.which("cc")
     if compiler is None:
-        raise FaultUnsupported(f"to {purpose}, the harness compiles a small library: install gcc")
-    library = folder / Path(source).with_suffix(".so")
-    with as_file(files("harness.cluster") / source) as path:
+        raise FaultUnsupported("to step clocks, the harness compiles a small library: install gcc")
+    library = folder / "stepped_clock.so"
+    with as_file(files("harness.cluster") / "stepped_clock.c") as path:
         command = [compiler, "-O2", "-shared", "-fPIC", "-o", str(library), str(path)]
         done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode != 0:
-        raise FaultUnsupported(f"{compiler} cannot compile the library to {purpose}: {done.stderr.strip()}")
+        raise FaultUnsupported(f"{compiler} cannot compile the library to step clocks: {done.stderr.strip()}")
     return _move_to_plain_path(library) if NOT_IN_PRELOAD.search(str(library.resolve())) else library
 
 
@@ -93,7 +89,7 @@ class SteppedClock:
     @staticmethod
     def compile_library(folder: Path) -> Path:
         """Compile the clock-shifting library into ``folder`` and return its path. Raises ``FaultUnsupported``."""
-        return compile_shared_library("stepped_clock.c", folder, "step clocks")
+        return _compile_library(folder)
 
     def __init__(self, path: Path, library: Path) -> None:
         self._path = path.resolve()

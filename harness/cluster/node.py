@@ -26,7 +26,6 @@ from harness.cluster.fault_interface import FaultUnsupported, NodeFailed
 from harness.cluster.ld_preload import SteppedClock, merge_environments
 from harness.cluster.links import Links
 from harness.cluster.power_loss import PowerLoss
-from harness.cluster.unsynced_writes import Journal
 from impl.runtime.supervisor import (
     POLL_S,
     REAP_TIMEOUT_S,
@@ -90,7 +89,6 @@ class SupervisedNode:
         self.disk = DiskControl(log_path.with_suffix(".disk"))
         self.clock: SteppedClock | None = None  # set if faults step the clock
         self.power_loss: PowerLoss | None = None  # set if a kill discards unsynced writes
-        self.journal: Journal | None = None  # to be removed with its last use
         self.writes_lost = 0
         self._directory = directory
         self._is_ready_line = is_ready_line
@@ -142,8 +140,6 @@ class SupervisedNode:
                 await trio.to_thread.run_sync(self.power_loss.begin)
             except FaultUnsupported as error:
                 raise NodeFailed(f"node {self.node_id}: {error}") from error
-        if self.journal is not None:
-            environment = merge_environments(environment, await trio.to_thread.run_sync(self.journal.begin))
         if self.clock is not None:
             environment = merge_environments(environment, self.clock.environment)
         for command in commands:
@@ -178,11 +174,6 @@ class SupervisedNode:
             await self._kill()
             if was_up and self.power_loss is not None:
                 self.writes_lost += await trio.to_thread.run_sync(self.power_loss.discard_unsynced)
-            if was_up and self.journal is not None:
-                try:
-                    self.writes_lost += await trio.to_thread.run_sync(self.journal.undo)
-                except FaultUnsupported as error:
-                    self.failures.append(f"node {self.node_id} could not discard its unsynced writes: {error}")
 
     async def _kill(self) -> None:
         self.note_crash()
@@ -267,7 +258,7 @@ class SupervisedNode:
 
     def _signal(self, number: signal.Signals, processes: Iterable[Process] | None = None) -> None:
         # With power loss, no child may go on writing while the unsynced writes are rolled back.
-        descendants = not self._graceful or self.power_loss is not None or self.journal is not None
+        descendants = not self._graceful or self.power_loss is not None
         send_signal(self.processes if processes is None else processes, number, descendants=descendants)
         while number == signal.SIGKILL and self._groups:
             with contextlib.suppress(ProcessLookupError, PermissionError):
@@ -331,8 +322,6 @@ class SupervisedCluster(Generic[N]):
         for node in self.nodes.values():
             if node.power_loss is not None:
                 node.power_loss.close()
-            if node.journal is not None:
-                node.journal.remove()
             if node.clock is not None:
                 node.clock.remove()
 

@@ -364,8 +364,8 @@ class Run(ABC, Generic[C]):
     def _power_loss_problems(self) -> list[str]:
         """Describe why ``--lose-unsynced`` could not be applied to some node, or had no effect on any."""
         nodes = self.cluster.nodes if self.cluster else {}
-        tracked = {number: one for number, node in nodes.items() if (one := node.journal or node.power_loss)}
-        problems = [f"node {n}: {one.describe_problem()}" for n, one in tracked.items() if getattr(one, "problem", "")]
+        tracked = {number: node.power_loss for number, node in nodes.items() if node.power_loss is not None}
+        problems = [f"node {n}: {one.describe_problem()}" for n, one in tracked.items() if one.problem]
         if problems or not tracked or not self.recorder.tallies or any(one.has_seen_writes for one in tracked.values()):
             return problems
         return [

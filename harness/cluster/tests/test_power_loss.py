@@ -81,11 +81,17 @@ never = put("never", b"data")
 both = put("both", b"0123456789")
 os.fsync(both)
 os.pwrite(both, b"xxxx", 2)
-os.write(both, b"more")
+os.writev(both, [b"mo", b"re"])
 os.truncate("old", 2)
+os.write(put("at-once", b"syn", os.O_APPEND | os.O_DSYNC), b"ced")
+moved = put("draft", b"moved")
+os.fdatasync(moved)
+os.write(moved, b" and more")
+os.rename("draft", "moved")
 """
-    assert lose(power, home, body) == 3
-    assert files(home) == {"both": b"0123456789", "never": b"", "old": b"before the start"}
+    assert lose(power, home, body) == 4
+    kept = {"both": b"0123456789", "never": b"", "old": b"before the start", "at-once": b"synced", "moved": b"moved"}
+    assert files(home) == kept
     assert power.has_seen_writes
 
 
@@ -134,6 +140,10 @@ def test_sync_keeps_every_file(power, home):
         "m = mmap.mmap(os.open('f', os.O_RDWR), 0); m[:] = b'new'",
         "m = mmap.mmap(os.open('f', os.O_RDWR), 0); m[:] = b'new'; "
         "raw('msync', ctypes.addressof(ctypes.c_char.from_buffer(m)), 3, 1)",  # MS_ASYNC
+        "f = os.open('f', os.O_RDWR); m = mmap.mmap(f, 0); m[:] = b'new'; m.close(); os.close(f)",
+        "libc.fopen.restype = ctypes.c_void_p; f = ctypes.c_void_p(libc.fopen(b'f', b'a')); "
+        "libc.fputs(b'new', f); libc.fclose(f)",
+        "os.spawnve(os.P_WAIT, '/bin/sh', ['sh', '-c', 'echo new > f'], {})",
         "libc.sync_file_range(put('f', b'new'), ctypes.c_long(0), ctypes.c_long(0), 7)",
         "put('f', b'new'); sync_directory()",
         "os.fsync(put('../g', b'new')); os.rename('../g', 'f')",
@@ -145,6 +155,13 @@ def test_unsynced_changes_are_lost(body, power, home):
     (home / "f").write_bytes(b"old")
     assert lose(power, home, body) == 1
     assert files(home) == {"f": b"old"}
+
+
+@pytest.mark.parametrize("change", ["access=mmap.ACCESS_READ)", "access=mmap.ACCESS_COPY); m[:] = b'new'"])
+def test_a_mapping_that_stores_no_data_is_not_a_write(change, power, home):
+    (home / "f").write_bytes(b"old")
+    assert lose(power, home, f"m = mmap.mmap(os.open('f', os.O_RDWR), 0, {change}") == 0
+    assert (files(home), power.problem, power.has_seen_writes) == ({"f": b"old"}, "", False)
 
 
 def test_a_file_that_is_renamed_without_a_sync_of_its_data_is_empty(power, home):

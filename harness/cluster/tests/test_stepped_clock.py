@@ -152,3 +152,9 @@ def test_a_program_that_does_not_see_the_steps_is_named(tmp_path):
                 assert output in clock.bypass_reason([program.pid])
             finally:
                 program.kill()
+
+
+def test_without_a_compiler_the_advice_is_to_install_one(tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(FaultUnsupported, match="install gcc"):
+        SteppedClock.compile_library(tmp_path)
