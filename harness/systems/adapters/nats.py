@@ -1,8 +1,12 @@
-"""Adapter for a NATS JetStream key-value bucket that is replicated on every node, using nats-py.
+"""Adapter for a NATS JetStream key-value bucket or stream that is replicated on every node, using nats-py.
 
 JetStream reads are not linearizable: a deposed stream leader still serves them from local state. Each read is therefore
 confirmed by a conditional write of the same value. The option ``leader-reads`` skips that write. With ``direct-reads``,
 any replica responds, which is the default for key-value clients.
+
+The ``set`` model uses a plain stream with one subject per key. An add is an acknowledged publish. A read publishes a
+marker and consumes the subject up to it, so it is never stale. A client creates the stream if it is missing, as
+applications do: a power loss can erase it, and reads must then succeed to show what is gone.
 """
 
 from __future__ import annotations
@@ -10,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import threading
 import time
+import uuid
 from collections.abc import Coroutine, Mapping, Sequence
 from contextlib import closing, suppress
 from functools import cache
@@ -19,6 +24,8 @@ from harness.systems.adapters import executables
 from harness.systems.system import HOST, NotDone, Site, System
 
 BUCKET = "tested"
+STREAM = "sets"
+MARKER = b"marker "
 
 CONNECT_TIMEOUT_S = 0.9
 TIMEOUT_S = 1.8
@@ -33,25 +40,31 @@ PLACEMENT_TIMEOUT_S = 50.0
 class Nats(System):
     name = "nats"
     ports = ("client", "route")
-    models = ("cas-register", "register", "kv")
+    models = ("cas-register", "register", "kv", "set")
     options: ClassVar[Mapping[str, str]] = {
         "leader-reads": "the stream leader serves reads without a confirming write, so they may be stale",
         "direct-reads": "any replica serves reads, which may be stale",
+        "sync-always": "sync every write (NATS 2.10 or newer), not every two minutes",
     }
-    expected: ClassVar[Mapping[str, str]] = {"": "valid", "direct-reads": "invalid"}
+    expected: ClassVar[Mapping[str, str]] = {"": "valid", "sync-always": "valid", "direct-reads": "invalid"}
     fault_s = (6.0, 10.0)
+
+    @property
+    def _stream_name(self) -> str:
+        return STREAM if self.model == "set" else f"KV_{BUCKET}"
 
     def commands(self, site: Site) -> Sequence[Sequence[str]]:
         routes = ", ".join(
             f'"nats://{HOST}:{other.advertise["route"]}"' for node, other in site.sites.items() if node != site.node
         )
+        sync = ", sync_interval: always" if self.is_on("sync-always") else ""
         configuration = site.directory / "nats.conf"
         configuration.write_text(
             f"""
 server_name: n{site.node}
 listen: "{HOST}:{site.bind["client"]}"
 client_advertise: "{HOST}:{site.advertise["client"]}"
-jetstream {{ store_dir: "data", max_file_store: 1GB }}
+jetstream {{ store_dir: "data", max_file_store: 1GB{sync} }}
 cluster {{
     name: tested
     listen: "{HOST}:{site.bind["route"]}"
@@ -63,7 +76,7 @@ cluster {{
         return [[executables.find("nats-server", "/usr/sbin"), "--config", str(configuration)]]
 
     def is_healthy(self, sites: Mapping[int, Site]) -> bool:
-        """Return whether JetStream is up on every node and the bucket, if it exists, has all replicas current."""
+        """Return whether JetStream is up on every node and the stream, if it exists, has all replicas current."""
         for site in sites.values():
             with closing(Connection(site.bind["client"])) as connection:
                 connection.run(connection.stream.account_info())
@@ -71,11 +84,11 @@ cluster {{
         return replicas is None or (len(replicas) == len(sites) - 1 and all(replica.current for replica in replicas))
 
     def _replicas(self, connection: Connection) -> list[Any] | None:
-        """Return the follower replicas of the JetStream stream that stores the bucket, or None without a bucket."""
+        """Return the follower replicas of the stream that stores the data, or None if it does not exist."""
         from nats.js.errors import NotFoundError
 
         try:
-            cluster = connection.run(connection.stream.stream_info(f"KV_{BUCKET}")).cluster
+            cluster = connection.run(connection.stream.stream_info(self._stream_name)).cluster
         except NotFoundError:
             return None
         return cluster.replicas or [] if cluster.leader else []
@@ -83,7 +96,7 @@ cluster {{
     def leader(self, sites: Mapping[int, Site]) -> int | None:
         for site in sites.values():
             with suppress(Exception), closing(Connection(site.bind["client"])) as connection:  # the node may be down
-                if named := connection.run(connection.stream.stream_info(f"KV_{BUCKET}")).cluster.leader:
+                if named := connection.run(connection.stream.stream_info(self._stream_name)).cluster.leader:
                     return int(named.removeprefix("n"))
         return None
 
@@ -96,7 +109,10 @@ cluster {{
             end_s = time.monotonic() + PLACEMENT_TIMEOUT_S
             while True:
                 try:
-                    connection.run(connection.stream.create_key_value(config))
+                    if self.model == "set":
+                        connection.run(_ensure_stream(connection, len(sites)))
+                    else:
+                        connection.run(connection.stream.create_key_value(config))
                     return
                 except APIError as error:
                     if error.err_code != NO_PEERS or time.monotonic() > end_s:
@@ -106,7 +122,10 @@ cluster {{
     def connect(self, site: Site) -> Any:
         connection = Connection(site.advertise["client"])
         try:
-            connection.bucket = connection.run(connection.stream.key_value(BUCKET))
+            if self.model == "set":
+                connection.run(_ensure_stream(connection, len(site.sites)))
+            else:
+                connection.bucket = connection.run(connection.stream.key_value(BUCKET))
         except BaseException:
             connection.close()
             raise
@@ -117,9 +136,15 @@ cluster {{
 
     def ask(self, connection: Connection, f: str, key: str, value: Any) -> Any:
         from nats.errors import NoRespondersError
+        from nats.js.errors import NoStreamResponseError
 
         confirms = not (self.is_on("leader-reads") or self.is_on("direct-reads"))
         try:
+            if f == "add":
+                connection.run(connection.stream.publish(f"{STREAM}.{key}", str(value).encode()))
+                return None
+            if self.model == "set":
+                return connection.run(_read_set(connection, f"{STREAM}.{key}"))
             if f in ("read", "get"):
                 text = _exchange(connection, key, {}, confirms=confirms)
                 return text if f == "get" else int(text) if text else None
@@ -127,7 +152,7 @@ cluster {{
                 old, new = map(str, value)
                 return _exchange(connection, key, {old: new}, confirms=confirms) == old
             connection.run(connection.bucket.put(key, str(value).encode()))
-        except NoRespondersError as error:  # no subscriber received the request
+        except (NoRespondersError, NoStreamResponseError) as error:  # no subscriber received the request
             raise NotDone("no responders") from error
         return None
 
@@ -138,6 +163,34 @@ cluster {{
 
     def version(self) -> str:
         return executables.version(executables.find("nats-server", "/usr/sbin"), "--version")
+
+
+async def _ensure_stream(connection: Connection, replicas: int) -> None:
+    from nats.js.errors import NotFoundError
+
+    try:
+        await connection.stream.stream_info(STREAM)
+    except NotFoundError:
+        await connection.stream.add_stream(name=STREAM, subjects=[f"{STREAM}.*"], num_replicas=replicas)
+
+
+async def _read_set(connection: Connection, subject: str) -> list[int]:
+    """Return the numbers that precede a new marker. Raise if a message is lost on its way from the stream."""
+    marker, inbox = MARKER + uuid.uuid4().hex.encode(), connection.client.new_inbox()
+    await connection.stream.publish(subject, marker)
+    subscription = await connection.client.subscribe(inbox)
+    try:
+        settings = {"ack_policy": "none", "mem_storage": True, "num_replicas": 1}
+        await connection.stream.add_consumer(STREAM, deliver_subject=inbox, filter_subject=subject, **settings)
+        bodies: list[bytes] = []
+        while marker not in bodies[-1:]:
+            message = await subscription.next_msg(TIMEOUT_S)
+            bodies.append(message.data)
+            if message.metadata.sequence.consumer != len(bodies):
+                raise ConnectionError(f"delivery {len(bodies)} of the consumer did not arrive")
+    finally:
+        await subscription.unsubscribe()
+    return [int(body) for body in bodies if not body.startswith(MARKER)]
 
 
 def _read(connection: Connection, key: str) -> tuple[str, int]:
@@ -175,8 +228,8 @@ class Connection:
         import nats
 
         options = {"allow_reconnect": False, "connect_timeout": CONNECT_TIMEOUT_S, "error_cb": _ignore_error}
-        self._connection = self.run(nats.connect(f"nats://{HOST}:{port}", **options))
-        self.stream = self._connection.jetstream(timeout=TIMEOUT_S)
+        self.client = self.run(nats.connect(f"nats://{HOST}:{port}", **options))
+        self.stream = self.client.jetstream(timeout=TIMEOUT_S)
         self.bucket: Any = None
 
     def run(self, coroutine: Coroutine[Any, Any, Any]) -> Any:
@@ -187,7 +240,7 @@ class Connection:
             future.cancel()
 
     def close(self) -> None:
-        self.run(self._connection.close())
+        self.run(self.client.close())
 
 
 async def _ignore_error(error: Exception) -> None:
