@@ -88,7 +88,7 @@ class Etcd(System):
     async def _statuses(self, sites: Mapping[int, Site]) -> dict[int, Any]:
         """Return the status of each node that responds."""
         found = {}
-        async with httpx2.AsyncClient(timeout=STATUS_TIMEOUT_S, trust_env=False) as http:
+        async with _client(STATUS_TIMEOUT_S) as http:
             for node, site in sites.items():
                 with suppress(httpx2.HTTPError):
                     answer = await http.post(f"http://{HOST}:{site.bind['client']}/v3/maintenance/status", json={})
@@ -96,8 +96,7 @@ class Etcd(System):
         return found
 
     async def connect(self, site: Site) -> httpx2.AsyncClient:
-        address = f"http://{HOST}:{site.advertise['client']}"
-        http = httpx2.AsyncClient(base_url=address, timeout=REQUEST_TIMEOUT_S, trust_env=False)
+        http = _client(REQUEST_TIMEOUT_S, f"http://{HOST}:{site.advertise['client']}")
         try:
             (await http.get("/version")).raise_for_status()  # opens the connection that the requests then use
         except BaseException:
@@ -159,9 +158,14 @@ class Etcd(System):
         return executables.version(executables.find("etcd"), "--version")
 
 
+def _client(timeout_s: float, base_url: str = "") -> httpx2.AsyncClient:
+    """Return a client for plain HTTP. Loading the unused CA certificates would block the event loop for 30 ms."""
+    return httpx2.AsyncClient(base_url=base_url, timeout=timeout_s, trust_env=False, verify=False)
+
+
 async def _administer(site: Site, method: str, timeout_s: float = REQUEST_TIMEOUT_S, **body: Any) -> Any:
     """Send a request directly to the node, and return the response."""
-    async with httpx2.AsyncClient(timeout=timeout_s, trust_env=False) as http:
+    async with _client(timeout_s) as http:
         answer = await http.post(f"http://{HOST}:{site.bind['client']}/v3/{method}", json=body)
     if answer.is_error:
         raise httpx2.HTTPError(f"{method} on node {site.node}: {answer.text.strip()}")
