@@ -39,6 +39,8 @@ class AdapterFault:
     ``removes_node``."""
     by_default: bool = False
     """Whether ``--faults all`` includes the fault."""
+    retries: bool = False
+    """Whether ``start`` is polled like ``recovered``, so that it outlasts a kill or a partition of its node."""
 
 
 class AdapterFamily(NodeFamily):
@@ -59,7 +61,7 @@ class AdapterFamily(NodeFamily):
         declared = self._declared
         for number in hit:
             async with _killed_afterwards(target.cluster.nodes[number]) if declared.restarts_node else nullcontext():
-                if await target.call_adapter(declared.start, number, False) is False:
+                if await target.call_adapter(declared.start, number, declared.retries) is False:
                     raise FaultMissed(f"`{declared.start}` of the adapter returned False")
 
     async def heal(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
@@ -85,4 +87,4 @@ async def _killed_afterwards(node: Any) -> AsyncIterator[None]:
     finally:
         with trio.CancelScope(shield=True):
             await node.kill()
-        node.may_exit = could_exit
+        node.may_exit, node.crashed = could_exit, ""

@@ -71,7 +71,10 @@ async def executed(*plans, failing=""):
 
     async def call_adapter(method, node, poll):
         down = [n for n, one in cluster.nodes.items() if one.state == "down"]
+        assert not cluster.nodes[node].crashed
         calls.append((method, poll, down, cluster.nodes[node].may_exit))
+        if method == "remove":
+            cluster.nodes[node].crashed = "exited"
         if method == failing:
             raise FaultMissed("refused")
 
@@ -108,10 +111,14 @@ from harness.systems import AdapterFault
 from harness.systems.tests.test_recovery import Table
 
 class Maintained(Table):
-    faults = (AdapterFault("flush", "flush", heal="rest"), AdapterFault("jam", "jam"), AdapterFault("idle", "idle"))
+    faults = (AdapterFault("flush", "flush", heal="rest", retries=True), *(AdapterFault(n, n) for n in ("jam", "idle")))
+    refusals = [ConnectionError()]
 
     def flush(self, site):
+        if self.refusals:
+            raise self.refusals.pop()
         (site.directory / "flushed").touch()
+        return True
 
     async def rest(self, site):
         (site.directory / "flushed").rename(site.directory / "rested")
@@ -143,3 +150,12 @@ def test_faults_of_an_adapter_reach_the_verdict_and_the_report(tmp_path, monkeyp
     report = (tmp_path / "latest/report.html").read_text()
     assert "flush on node 1" in report
     assert "&lt;b&gt;stuck" in report
+
+
+def test_a_schedule_with_faults_that_the_system_lacks_is_rejected(tmp_path):
+    (tmp_path / "adapter.py").write_text(ADAPTER)
+    (tmp_path / "faults.json").write_text('[{"family": "flush"}, {"family": "disk-full"}]')
+    arguments = ["run", "--system", str(tmp_path / "adapter.py"), "--schedule", str(tmp_path / "faults.json")]
+    result = CliRunner().invoke(harness_app, [*arguments, "--out", str(tmp_path)], env={"COLUMNS": "300"})
+    assert result.exit_code == 2
+    assert "does not support disk-full;" in result.output

@@ -51,8 +51,8 @@ class Etcd(System):
     expected: ClassVar[Mapping[str, str]] = {"": "valid", "serializable": "invalid"}
     faults = (
         AdapterFault("member", "remove_member", heal="add_member", recovered="has_joined", restarts_node=True),
-        AdapterFault("compact", "compact"),
-        AdapterFault("defragment", "defragment"),
+        AdapterFault("compact", "compact", retries=True),
+        AdapterFault("defragment", "defragment", retries=True),
     )
     data_files = ("data/member/wal/*.wal", "data/member/snap/*.snap")  # the database has no checksums
 
@@ -142,14 +142,16 @@ class Etcd(System):
         """Return whether the node serves a linearizable read, for which it must have caught up."""
         return bool(await _administer(site, "kv/range", key=encoded(JOINED)))
 
-    async def compact(self, site: Site) -> None:
+    async def compact(self, site: Site) -> bool:
         """Discard all old revisions, on every node."""
         revision = (await _administer(site, "kv/range", key=encoded(JOINED)))["header"]["revision"]
         await _administer(site, "kv/compaction", MAINTENANCE_TIMEOUT_S, revision=revision, physical=True)
+        return True
 
-    async def defragment(self, site: Site) -> None:
+    async def defragment(self, site: Site) -> bool:
         """Rewrite the node's database file."""
         await _administer(site, "maintenance/defragment", MAINTENANCE_TIMEOUT_S)
+        return True
 
     def missing(self) -> str:
         return "" if executables.find("etcd") else INSTALL_HINT
