@@ -252,18 +252,19 @@ class Inference:
     def _link_real_time(self, committed: list[int]) -> None:
         """Add a chain of helper nodes, one for each run of returns without a call between them."""
         edges = self.edges[REALTIME] = []
-        operations, helper = self.operations, None
-        returns = sorted([(ret, number) for number in committed if (ret := operations[number].ret) is not None])
-        returns.reverse()
+        returned = {number: ret for number in committed if (ret := self.operations[number].ret) is not None}
+        by_return = iter(sorted(returned, key=returned.__getitem__))
+        first, helper = next(by_return, None), None
         for number in committed:
-            call = operations[number].call
-            if returns and returns[-1][0] < call:
+            call = self.operations[number].call
+            if first is not None and returned[first] < call:
                 if helper is not None:
                     edges.append((helper, self.nodes))
                 helper = self.nodes
                 self.nodes += 1
-                while returns and returns[-1][0] < call:
-                    edges.append((returns.pop()[1], helper))
+                while first is not None and returned[first] < call:
+                    edges.append((first, helper))
+                    first = next(by_return, None)
             if helper is not None:
                 edges.append((helper, number))
 

@@ -133,17 +133,12 @@ def _replays(inferred: Inference, order: Sequence[int], tick: Callable[[], None]
     for position, node in enumerate(order):
         turn[node] = position
     for key in ticking(list(inferred.keys.values()), tick):
-        # An append has a time of (turn, step), and a read comes just before the step that is recorded with it.
-        width = len(key.writers) + 1
-        appends = {
-            turn[writer] * width + step: element
-            for step, (element, writer) in enumerate(key.writers.items())
-            if writer in inferred.committed
-        }
-        times, longest = sorted(appends), key.order or ()
-        if [appends[time] for time in times[: len(longest)]] != list(longest):
+        turns = {element: turn[writer] for element, writer in key.writers.items() if writer in inferred.committed}
+        final, longest = sorted(turns, key=turns.__getitem__), list(key.order or ())
+        if final[: len(longest)] != longest:
             return False
-        for reader, values, step in key.reads:  # each is a prefix of the longest
-            if bisect_left(times, turn[reader] * width + step) != len(values):
+        times = sorted(turns.values())
+        for reader, values, _ in key.reads:  # each is a prefix of the longest, and ends with the reader's own appends
+            if bisect_left(times, turn[reader]) != len(values) and not (values and turns[values[-1]] == turn[reader]):
                 return False
     return True
