@@ -32,6 +32,9 @@ from linearizability.transactions.sentences import excerpt, show
 from linearizability.transactions.steps import Key, Read, group_by_key
 from linearizability.values import PLAIN, as_key
 
+MANY_STEPS = 16
+"""From this many steps on one key, the work on it is worth a look at the deadline."""
+
 
 class Example(NamedTuple):
     """One occurrence of an anomaly: the numbers of its transactions, and a sentence."""
@@ -48,7 +51,7 @@ class Inference:
     """
 
     def __init__(self, operations: Sequence[Operation], form: int, tick: Callable[[], None]) -> None:
-        self.operations = operations
+        self.operations, self.tick = operations, tick
         self.keys = group_by_key(operations, tick)
         self.nodes = len(operations)
         self.edges: Edges = {WW: [], WR: [], RW: []}
@@ -112,10 +115,17 @@ class Inference:
             and elements <= key.writers.keys()
             and self._failed.isdisjoint(map(key.writers.__getitem__, order))
             and all(values == order[: len(values)] for _, values, _ in key.reads if values)
+            and not any(  # in Python, True == 1
+                type(values[at]) is bool
+                for at in map(order.index, elements & {0, 1})
+                for _, values, _ in key.reads
+                if len(values) > at
+            )
         )
 
     def _clean(self, key: Key, read: Read) -> Read | None:
         """Return a read without the elements of failed transactions, or None if it has garbage or a duplicate."""
+        self.tick()
         reader, raw, appended = read
         values = raw if PLAIN.issuperset(map(type, raw)) else [as_key(element) for element in raw]
         writers = list(map(key.writers.get, values))
@@ -159,13 +169,15 @@ class Inference:
         updaters: dict[tuple[Any, ...], int] = {}  # by what they saw
         last_readers: list[int] = []
         previous_reader, previous = -1, key.order or ()
-        for reader, values, appended in key.reads:
+        for reader, values, appended in key.reads if len(key.reads) < MANY_STEPS else ticking(key.reads, self.tick):
             if reader in appenders:
                 start = end = appended
                 while start and writers[start - 1] == reader:
                     start -= 1
                 while end < len(writers) and writers[end] == reader:
                     end += 1
+                if end - start >= MANY_STEPS:
+                    self.tick()
                 others = self._without_own(key, reader, values, elements[start:appended], elements[appended:end])
                 if others is None:
                     continue

@@ -15,7 +15,7 @@ from linearizability.transactions.cycles import Cycle, find_cycles
 from linearizability.transactions.graph import peel, without_nodes
 from linearizability.transactions.inference import Inference
 from linearizability.transactions.levels import DEFAULT_LEVEL, KNOWN_LEVELS, LEVELS, Anomaly
-from linearizability.transactions.sentences import describe_transaction, explain_edge, show
+from linearizability.transactions.sentences import describe_transaction, explain_cycle, show
 from linearizability.transactions.steps import APPEND, function_of
 from linearizability.values import as_key
 from linearizability.verdict import Decision, Verdict
@@ -104,10 +104,7 @@ class ListAppend(Model[Lists]):
         if first in cycles:
             shortest = min(cycles[first], key=lambda cycle: (len(cycle), cycle))
             involved = tuple(node for node, _ in shortest)
-            cycle = tuple(
-                explain_edge(operations, inferred.keys, node, after, kind)
-                for (node, kind), after in zip(shortest, (*involved[1:], involved[0]), strict=True)
-            )
+            cycle = tuple(explain_cycle(operations, inferred.keys, shortest, inferred.tick))
             details = " ".join(edge.sentence for edge in cycle[:MAX_EDGES_IN_REASON])
             if len(cycle) > MAX_EDGES_IN_REASON:
                 details += f" The cycle has {len(cycle):,} edges in all."

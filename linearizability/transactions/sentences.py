@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterator, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
+from functools import cache
 from itertools import pairwise
 from typing import Any
 
 from linearizability.history import Operation
 from linearizability.model import NO_REPLY
+from linearizability.transactions.cycles import Cycle
 from linearizability.transactions.levels import PROCESS, REALTIME, RW, WR, WW
 from linearizability.transactions.steps import APPEND, Key, function_of, is_answered, request_of
 from linearizability.values import as_key, literal, shorten
@@ -41,65 +44,72 @@ def describe_transaction(op: Operation) -> str:
     return ("; ".join(parts) or "no steps") + ("" if is_answered(op) else f" ({NO_REPLY[op.outcome]})")
 
 
-def explain_edge(
-    operations: Sequence[Operation], keys: Mapping[Hashable, Key], source: int, target: int, kind: str
-) -> Dependency:
-    """Return an edge of the graph with the evidence for it, which the graph does not store."""
-    before, after = operations[source], operations[target]
-    first, second = f"T{before.index}", f"T{after.index}"
-    if kind == PROCESS:
-        sentence = f"{first} came before {second} in process {before.process}"
-    elif kind == REALTIME:
-        sentence = f"{first} returned before {second} was called"
-    else:
-        shared = (keys[as_key(name)] for _, name, _ in request_of(before))
-        sentence = next(text for key in shared for text in _EVIDENCE[kind](key, source, target, first, second))
-    return Dependency(before.index, after.index, kind, sentence + ".")
+def explain_cycle(
+    operations: Sequence[Operation], keys: Mapping[Hashable, Key], cycle: Cycle, tick: Callable[[], None]
+) -> Iterator[Dependency]:
+    """Yield the edges of a cycle with the evidence for each, which the graph does not store."""
+    evidence = cache(lambda name: _Evidence(keys[name], operations))
+    for (source, kind), (target, _) in pairwise((*cycle, cycle[0])):
+        tick()
+        before, after = operations[source], operations[target]
+        if kind == PROCESS:
+            sentence = f"T{before.index} came before T{after.index} in process {before.process}"
+        elif kind == REALTIME:
+            sentence = f"T{before.index} returned before T{after.index} was called"
+        else:
+            explain = {WW: _Evidence.overwrites, WR: _Evidence.observations, RW: _Evidence.misses}[kind]
+            names = dict.fromkeys(as_key(name) for _, name, _ in request_of(before))
+            sentence = next(text for name in names for text in explain(evidence(name), source, target))
+        yield Dependency(before.index, after.index, kind, sentence + ".")
 
 
-def _overwrites(key: Key, source: int, target: int, first: str, second: str) -> Iterator[str]:
-    if not key.order:
-        return
-    for one, other in pairwise(key.order):
-        if (key.writers[one], key.writers[other]) == (source, target):
-            yield f"{first} appended {show(one)} to key {show(key.name)}, and {second} appended {show(other)} next"
-    if key.writers[key.order[-1]] == source:
-        for element in _unread(key, target):
-            yield (
-                f"{first} appended {show(key.order[-1])} to key {show(key.name)}, which ends the longest list read, so "
-                f"{second} appended {show(element)} later"
-            )
+class _Evidence:
+    """The steps on one key by transaction, so that a long cycle is explained in linear time.
 
+    The public methods yield the sentences that justify an edge of one kind from ``source`` to ``target``.
+    """
 
-def _observations(key: Key, source: int, target: int, first: str, second: str) -> Iterator[str]:
-    for values, seen in _reads(key, target):
-        if seen and key.writers[values[seen - 1]] == source:
-            yield (
-                f"{first} appended {show(values[seen - 1])} to key {show(key.name)}, and {second} saw it in "
-                f"{excerpt(values, seen - 1)}"
-            )
+    def __init__(self, key: Key, operations: Sequence[Operation]) -> None:
+        self.operations, self.key, self.writers, self.order = operations, show(key.name), key.writers, key.order or ()
+        self.positions = {element: at for at, element in enumerate(self.order)}
+        self.appends: defaultdict[int, list[Hashable]] = defaultdict(list)
+        self.read_lengths: defaultdict[int, list[int]] = defaultdict(list)
+        for element, writer in key.writers.items():
+            self.appends[writer].append(element)
+        for reader, values, _ in key.reads if key.order is not None else ():
+            self.read_lengths[reader].append(len(values))
 
+    def overwrites(self, source: int, target: int) -> Iterator[str]:
+        for one in filter(self.positions.__contains__, self.appends[source]):
+            start = f"{self._name(source)} appended {show(one)} to key {self.key}"
+            is_last = self.positions[one] == len(self.order) - 1
+            for other in self._next(self.positions[one] + 1, target):
+                link, when = ("which ends the longest list read, so", "later") if is_last else ("and", "next")
+                yield f"{start}, {link} {self._name(target)} appended {show(other)} {when}"
 
-def _misses(key: Key, source: int, target: int, first: str, second: str) -> Iterator[str]:
-    for values, seen in _reads(key, source):
-        for element in (key.order or ())[seen : seen + 1] or _unread(key, target):
-            if key.writers[element] == target:
-                yield (
-                    f"{first} read key {show(key.name)} as {excerpt(values)}, without the {show(element)} that "
-                    f"{second} appended"
-                )
+    def observations(self, source: int, target: int) -> Iterator[str]:
+        for values, seen in self._reads(target):
+            if seen and self.writers[values[seen - 1]] == source:
+                start = f"{self._name(source)} appended {show(values[seen - 1])} to key {self.key}"
+                yield f"{start}, and {self._name(target)} saw it in {excerpt(values, seen - 1)}"
 
+    def misses(self, source: int, target: int) -> Iterator[str]:
+        for values, seen in self._reads(source):
+            for element in self._next(seen, target):
+                start = f"{self._name(source)} read key {self.key} as {excerpt(values)}"
+                yield f"{start}, without the {show(element)} that {self._name(target)} appended"
 
-_EVIDENCE = {WW: _overwrites, WR: _observations, RW: _misses}
+    def _name(self, transaction: int) -> str:
+        return f"T{self.operations[transaction].index}"
 
+    def _reads(self, reader: int) -> Iterator[tuple[Sequence[Any], int]]:
+        """Yield the lists that a transaction read, each with the length before its own elements."""
+        for length in self.read_lengths[reader]:
+            values = self.order[:length]
+            yield values, next((at for at, each in enumerate(values) if self.writers[each] == reader), length)
 
-def _reads(key: Key, transaction: int) -> Iterator[tuple[Sequence[Any], int]]:
-    """Yield the lists that a transaction read from an ordered key, each with the length before its own elements."""
-    for reader, values, _ in key.reads if key.order is not None else ():
-        if reader == transaction:
-            values = (key.order or ())[: len(values)]
-            yield values, next((at for at, each in enumerate(values) if key.writers[each] == reader), len(values))
-
-
-def _unread(key: Key, transaction: int) -> list[Hashable]:
-    return [each for each, writer in key.writers.items() if writer == transaction and each not in (key.order or ())]
+    def _next(self, length: int, writer: int) -> list[Hashable]:
+        """Return the elements of ``writer`` that count as next after the first ``length`` of the order."""
+        if length == len(self.order):
+            return [element for element in self.appends[writer] if element not in self.positions]
+        return [self.order[length]] if self.writers[self.order[length]] == writer else []

@@ -1,0 +1,150 @@
+"""Checks the name, the weakest level and the explanation of each anomaly, and the limits of a check."""
+
+from __future__ import annotations
+
+from itertools import count
+
+import pytest
+
+from linearizability import Verdict, check
+from linearizability.transactions import list_append
+from linearizability.transactions.levels import FORBIDDEN_FROM
+from linearizability.transactions.list_append import ListAppend
+from linearizability.transactions.tests.notation import checked, concurrent, history
+from linearizability.transactions.tests.stores import run_store, transaction
+
+LADDER = RU, RC, SI, SER = "read-uncommitted", "read-committed", "snapshot-isolation", "serializable"
+
+ANOMALIES = {
+    "G0": ("x+1 y+1 | x+2 y+2 | x=12 y=21", RU, "T1 appended 2 to key 'y', and T0 appended 1 next"),
+    "garbage-read": ("x+1 | x=19", RU, "T1 read key 'x' as [1, 9], but no transaction appended 9"),
+    "duplicate-element": ("x+1 | x=11", RU, "T1 read key 'x' as [1, 1], which repeats 1"),
+    "incompatible-order": ("x+1 | x+2 | x=12 | x=2", RU, "T3 read key 'x' as [2] and T2 read it as [1, 2]"),
+    "internal-inconsistency": ("x+1 x=", RU, "T0 read key 'x' as [], which does not end with its own appends [1]"),
+    "future-read": ("x=1 x+1", RU, "T0 read key 'x' as [1] before it appended 1"),
+    "reordered-append": ("x+1 x+2 | x=21", RU, "T0 appended 1 and then 2, but T1 read key 'x' as [2, 1]"),
+    "G1a": ("x+1 ! | x=1", RC, "T0 appended 1 and failed, but T1 read key 'x' as [1]"),
+    "G1b": ("x+1 x+2 | x=1", RC, "T1 saw key 'x' as [1], but T0 appended 2 after 1"),
+    "G1c": ("x+1 y=2 | y+2 x=1", RC, "T0 appended 1 to key 'x', and T1 saw it in [1]"),
+    "G-single": ("x+1 y+2 | x=1 y=", SI, "T1 read key 'y' as [], without the 2 that T0 appended"),
+    "G-nonadjacent": ("x+1 | y+2 | x=1 y= | x= y=2", SI, "T3 read key 'x' as [], without the 1 that T0 appended"),
+    "lost-update": ("x= x+1 | x= x+2", SI, "T0 and T1 both saw key 'x' as [], and both appended to it"),
+    "non-repeatable-read": ("x+1 | x= x=1", SI, "T1 read key 'x' as [], without the 1 that T0 appended"),
+    "G2-item": ("x= y+1 | y= x+2", SER, "T0 read key 'x' as [], without the 2 that T1 appended"),
+}
+
+
+@pytest.mark.parametrize("name", FORBIDDEN_FROM)
+def test_an_anomaly_is_forbidden_from_its_level_on(name: str) -> None:
+    text, weakest, sentence = ANOMALIES[name]
+    for level in LADDER[: LADDER.index(weakest)]:
+        result = checked(text, level)
+        assert result.verdict is Verdict.VALID
+        assert name in result.allowed_anomalies
+    for level in (*LADDER[LADDER.index(weakest) :], f"strong-session-{weakest}", "strict-serializable"):
+        result = checked(text, level)
+        assert (result.verdict, result.weakest_violated) == (Verdict.INVALID, weakest)
+        assert name in result.anomalies
+        assert result.anomaly == ("G-single" if name == "non-repeatable-read" else name)  # which is such a cycle
+        assert sentence in result.reason
+
+
+def test_a_stale_read_needs_the_order_that_shows_it() -> None:
+    for order, anomaly, weakest, passes, sentence in (
+        ("process", "G-single-process", f"strong-session-{SI}", SER, "T0 came before T1 in process 0."),
+        ("realtime", "G-single-realtime", f"strong-{SI}", f"strong-session-{SER}", "T0 returned before T1 was called."),
+    ):
+        result = checked("x+1 | x=", order=order)
+        assert (result.anomaly, result.weakest_violated) == (anomaly, weakest)
+        assert result.cycle[0] == (0, 1, order, sentence)
+        assert checked("x+1 | x=", passes, order).verdict is Verdict.VALID
+
+
+def test_equal_instants_are_concurrent() -> None:
+    for call, verdict in ((5, Verdict.VALID), (6, Verdict.INVALID)):
+        operations = [transaction(0, [["append", "x", 1]], 0, 5, 0), transaction(1, [["r", "x", []]], call, 9, 1)]
+        assert check(ListAppend(), operations).verdict is verdict
+
+
+def test_a_transaction_without_a_reply_commits_late_or_never_but_as_a_whole() -> None:
+    assert checked("x+1 ? | x= | x=1", order="realtime").verdict is Verdict.VALID
+    assert checked("x+1 y+2 ? | x= y=").verdict is Verdict.VALID
+    assert checked("x+1 y+2 ? | x=1 y=").anomaly == "G-single"
+
+
+def test_an_aborted_read_hides_no_write_cycle() -> None:
+    assert checked("x+1 y+1 | x+2 y+2 | x+3 ! | x=132 y=21", RU).anomaly == "G0"
+
+
+def test_levels_that_do_not_imply_each_other_are_both_named() -> None:
+    result = checked("x= y+1 | y= x+2 | z=3 | z+3", order="realtime")
+    assert "the weakest levels violated are serializable and strong-read-committed" in result.reason
+
+
+def test_an_append_that_nobody_read_follows_the_longest_read() -> None:
+    sentence = "T0 appended 1 to key 'x', which ends the longest list read, so T1 appended 2 later."
+    assert checked("x+1 y=3 | x+2 y+3 | x=1").cycle[0] == (0, 1, "ww", sentence)
+
+
+def test_the_shortest_cycle_is_shown() -> None:
+    result = checked("a+1 c=1 | b+1 a=1 | c+1 b=1 | x+1 y=1 | y+1 x=1")
+    assert [edge[:3] for edge in result.cycle] == [(3, 4, "wr"), (4, 3, "wr")]
+    assert [op.index for op in result.core] == [3, 4]
+    assert result.anomalies == {"G1c": 2}
+
+
+def test_snapshot_isolation_says_when_it_is_not_complete() -> None:
+    hidden = "x+1 y= z+1 | x+2 z= y+1"  # write skew, but whichever appended to x first was not concurrent
+    result = checked(hidden, SI)
+    assert result.verdict is Verdict.VALID
+    assert "not complete: no read shows the order of the last appends to key 'x'" in result.reason
+    assert {checked(f"{hidden} | x={order}", SI).anomaly for order in ("12", "21")} == {"G-single"}
+    assert checked("x+1 | x+2 | x=12", SI).reason.startswith("snapshot isolation holds")
+
+
+def test_a_history_that_shows_nothing_says_so() -> None:
+    assert checked("x+1 | x+2").verdict is Verdict.UNKNOWN
+    assert checked("x+1 | y=").warnings == (list_append.NOTHING_OBSERVED,)
+
+
+def test_true_is_not_the_element_1() -> None:
+    operations = concurrent([[["append", "x", 1]], [["r", "x", [1]]], [["r", "x", [True]]]])
+    assert check(ListAppend(), operations).anomaly == "garbage-read"
+
+
+@pytest.mark.parametrize("text", ["x+1 | x=1", "x= | x+1", "x+1 | x+2 | x=12"])
+def test_a_wrong_serial_order_is_not_valid(text: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(list_append, "peel", lambda nodes, *_: [1, 0, *range(2, nodes)])
+    assert "failed its replay" in check(ListAppend(SER), history(text)).reason
+
+
+@pytest.mark.parametrize(("store", "anomaly"), [(SER, None), (SI, "G2-item"), (RC, "G-single")])
+def test_a_simulated_database_keeps_its_level_and_no_more(store: str, anomaly: str | None) -> None:
+    operations = run_store(1, 1_000, store, clients=5)
+    assert check(ListAppend(f"strong-{store}"), operations).verdict is Verdict.VALID
+    assert check(ListAppend(), operations).anomaly == anomaly
+
+
+def write_cycle(size: int) -> list[list[list[object]]]:
+    """Return transactions that form one cycle along a single list."""
+    transactions: list[list[list[object]]] = [[["append", "x", n]] for n in range(size)]
+    transactions[0].append(["r", "y", [1]])
+    transactions[-1].append(["append", "y", 1])
+    return [*transactions, [["r", "x", list(range(size))]]]
+
+
+@pytest.mark.parametrize(
+    "transactions",
+    [
+        write_cycle(500),
+        [[["r", "x", [0.5]]]] * 500,
+        [[step for n in range(500) for step in (["append", "x", n], ["r", "x", []])]],
+    ],
+    ids=["long cycle", "garbage reads", "long transaction"],
+)
+def test_the_deadline_interrupts_the_work_on_one_key(transactions: list[object]) -> None:
+    operations = concurrent(transactions)
+    assert check(ListAppend(), operations).verdict is Verdict.INVALID
+    result = check(ListAppend(), operations, deadline_s=400, clock=count().__next__)  # a second for each look
+    assert result.verdict is Verdict.UNKNOWN
+    assert "the deadline of 400 s was reached" in result.reason

@@ -1,0 +1,153 @@
+"""Runs the ``check`` command on list-append histories: its output, its errors, the guide and published files."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from linearizability import check, formats
+from linearizability.command import Arguments, run
+from linearizability.report.cycle import MAX_EDGES
+from linearizability.tests.test_corpora import CORPORA, PROJECT
+from linearizability.transactions.levels import FORBIDDEN_FROM
+from linearizability.transactions.list_append import ListAppend
+from linearizability.transactions.tests.notation import write
+from linearizability.transactions.tests.stores import run_store
+from linearizability.verdict import ExitCode
+
+Capture = pytest.CaptureFixture[str]
+
+APPEND, READ = [["append", "x", 1]], [["r", "x", None]]
+
+PUBLISHED = {
+    "elle/histories/huge-scc.edn": ("serializable", "strong-snapshot-isolation", "G-single-realtime"),
+    "elle/histories/si-without-g-single.edn": ("snapshot-isolation", "serializable", "G2-item"),
+    "elle/histories/paper-example.edn": ("read-committed", "snapshot-isolation", "G-single"),
+    "elle-cli/histories/elle/paper-example.edn": ("read-committed", "snapshot-isolation", "G-single"),
+    "elle-cli/histories/elle/paper-example.json": ("read-committed", "snapshot-isolation", "G-single"),
+    "elle-cli/histories/elle/list-append-gh-30.edn": ("read-committed", "serializable", "G2-item"),
+}
+"""By file: a level that holds, the weakest that is violated, and the anomaly."""
+
+
+@pytest.mark.parametrize("name", PUBLISHED)
+def test_a_published_history_has_its_known_verdict(name: str, capsys: Capture) -> None:
+    if not (CORPORA / name).is_file():
+        with capsys.disabled():
+            print(f"\nnote: no history at {CORPORA / name}, nothing compared; TELEGRAFT_CORPORA names the folder")
+        return
+    holds, violated, anomaly = PUBLISHED[name]
+    recorded = formats.read(CORPORA / name)
+    operations = recorded.operations + recorded.failed
+    assert check(ListAppend(holds), operations).verdict == "valid"
+    result = check(ListAppend(violated), operations)
+    assert (result.verdict, result.weakest_violated, result.anomaly) == ("invalid", violated, anomaly)
+
+
+def test_the_guide_shows_the_real_output_and_every_anomaly(tmp_path: Path, capsys: Capture) -> None:
+    guide = (PROJECT / "docs" / "transactions.md").read_text(encoding="utf-8")
+    path = tmp_path / "skew.jsonl"
+    path.write_text("\n".join(re.findall(r'^    ({"process".*)', guide, re.MULTILINE)))
+    assert run(Arguments(path, "list-append", level="serializable")) is ExitCode.INVALID
+    assert [line for line in capsys.readouterr().out.splitlines()[1:] if line and f"    {line}\n" not in guide] == []
+    assert run(Arguments(path, "list-append", level="snapshot-isolation")) is ExitCode.VALID
+    assert "Found, but allowed by snapshot isolation: G2-item." in capsys.readouterr().out
+    assert [name for name in FORBIDDEN_FROM if f"| `{name}` |" not in guide] == []
+
+
+def ring(keys: list[Any]) -> list[Any]:
+    """Return transactions each of which misses the append of the next."""
+    return [[["r", key, None], ["append", keys[at - 1], 1]] for at, key in enumerate(keys)]
+
+
+def test_the_page_draws_the_cycle_and_keeps_keys_as_text(tmp_path: Path, capsys: Capture) -> None:
+    path, out = write(tmp_path / "h.jsonl", ring(["<img src=x>\x1b[2J", "y"])), tmp_path / "report.html"
+    assert run(Arguments(path, "list-append", level="serializable", out=out, as_json=True)) is ExitCode.INVALID
+    printed, page = capsys.readouterr(), out.read_text(encoding="utf-8")
+    reported = json.loads(printed.out)
+    assert (reported["level"], reported["weakest_violated"]) == ("serializable", "serializable")
+    assert [(edge["source"], edge["target"], edge["kind"]) for edge in reported["cycle"]] == [
+        (0, 1, "rw"),
+        (1, 0, "rw"),
+    ]
+    drawing = page.partition('<ol class="cycle">')[2].partition("</ol>")[0]
+    assert drawing.count("<li>") == drawing.count("without the 1") == 2
+    assert "&lt;img src=x&gt;" in drawing
+    assert "<img src=x>" not in page
+    assert "\x1b" not in page + printed.err
+    assert "--level serializable" in page
+
+
+def test_a_long_cycle_is_drawn_in_part(tmp_path: Path, capsys: Capture) -> None:
+    run(Arguments(write(tmp_path / "h.jsonl", ring(list(range(100)))), "list-append"))
+    out = capsys.readouterr().out
+    assert "a cycle of 100 transactions" in out
+    assert out.count("| rw: ") == MAX_EDGES - 1
+    assert f"{100 - MAX_EDGES + 1} edges are not shown" in out
+
+
+def test_failed_transactions_reach_the_check(tmp_path: Path, capsys: Capture) -> None:
+    path = write(tmp_path / "h.jsonl", [APPEND, READ], [APPEND, [["r", "x", [1]]]], ["fail", "ok"])
+    assert run(Arguments(path, "list-append")) is ExitCode.INVALID
+    assert "violated by G1a" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("call", "reply", "cause"),
+    [
+        (7, 7, "txn has the value 7, which is not a transaction"),
+        ([["r", "x"]], [["r", "x"]], "the step ['r', 'x'] is not a list of three values"),
+        ([["w", "x", 1]], [["w", "x", 1]], "the step ['w', 'x', 1] is neither append nor r"),
+        (APPEND, APPEND, "it appends 1 to key 'x' as operation 0 did"),
+        ([["append", "y", 1]] * 2, [["append", "y", 1]] * 2, "it appends 1 to key 'y' twice"),
+        (READ, None, "the reply null does not match the call"),
+        (READ, [["r", "y", []]], "the reply has ['r', 'y', []] where the call has ['r', 'x', null]"),
+        ([["append", "x", 2]], [["append", "x", 3]], "the reply has ['append', 'x', 3] where the call has"),
+        (READ, [["r", "x", "12"]], "the read of key 'x' returned '12', which is not a list"),
+    ],
+)
+def test_a_malformed_transaction_is_named(call: Any, reply: Any, cause: str, tmp_path: Path, capsys: Capture) -> None:
+    path = write(tmp_path / "h.jsonl", [APPEND, call], [APPEND, reply])
+    assert run(Arguments(path, "list-append")) is ExitCode.USAGE
+    assert f"h.jsonl, line 2: operation 1: {cause}" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("options", "cause"),
+    [
+        ({"level": "cursor-stability"}, "unknown level 'cursor-stability'. Known levels: read-uncommitted"),
+        ({"level": "serializable", "model": "register"}, "--level applies only to the model list-append"),
+        ({"partition": "0"}, "--partition does not apply"),
+        ({"follow": True}, "--follow checks only linearizability"),
+    ],
+)
+def test_an_option_that_does_not_apply_is_named(options: Any, cause: str, tmp_path: Path, capsys: Capture) -> None:
+    path = write(tmp_path / "h.jsonl", [APPEND, READ])
+    assert run(Arguments(path, **{"model": "list-append"} | options)) is ExitCode.USAGE
+    assert cause in capsys.readouterr().err
+
+
+def test_the_output_does_not_depend_on_the_hash_seed(tmp_path: Path) -> None:
+    committed = [op.output for op in run_store(2, 300, "read-committed", clients=5) if op.outcome == "ok"]
+    named = [
+        [[f, f"k{key}", [*map(str, value)] if f == "r" else str(value)] for f, key, value in steps]
+        for steps in committed
+    ]
+    appended = {(key, value) for steps in named for f, key, value in steps if f == "append"}
+    for step in (step for steps in named for step in steps if step[0] == "r"):
+        step[2] = [value for value in step[2] if (step[1], value) in appended]
+    path, outputs = write(tmp_path / "h.jsonl", named), set()
+    for seed in ("1", "2"):
+        command = [sys.executable, "-m", "linearizability", str(path), "--model", "list-append", "--json", "--explain"]
+        environment = os.environ | {"PYTHONHASHSEED": seed}
+        done = subprocess.run(command, env=environment, cwd=PROJECT, capture_output=True, text=True, check=False)
+        assert json.loads(done.stdout)["cycle"]
+        outputs.add(re.sub(r'"seconds": [^,]+', "", done.stdout))
+    assert len(outputs) == 1
