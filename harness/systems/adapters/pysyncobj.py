@@ -41,8 +41,8 @@ class PySyncObj(System):
         "library": "=FOLDER: use the version that `pip install --target FOLDER pysyncobj==VERSION` installed",
     }
     option_ranges: ClassVar[Mapping[str, Sequence[str]]] = {
-        "compact-entries": ("10", "20", "50", "100", "500", "5000"),
-        "state-kib": ("0", "256", "1024", "4096"),
+        "compact-entries": ("10", "20", "50", "100", "200", "500", "5000"),
+        "state-kib": ("0", "64", "128", "256", "512", "1024"),
     }
     expected: ClassVar[Mapping[str, str]] = {"": "", "local-reads": "invalid"}  # see docs/findings.md
     fault_s = (4.0, 6.0)  # the library gives up a silent connection after 3.5 s

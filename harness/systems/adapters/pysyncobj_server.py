@@ -11,16 +11,22 @@ import json
 import random
 import socket
 import sys
+import time
 from collections.abc import Callable
 from contextlib import suppress
+from pathlib import Path
 from threading import Thread
 from typing import Any
 
 COMMAND_TIMEOUT_S = 60.0
 """The longest timeout that a client can have. It ends the threads that wait for commands that the library dropped."""
 
-RECONNECT_S = 0.5
-"""The library's default of 5 s would keep a node disconnected until after the next fault has started."""
+ROLES = ("follower", "candidate", "leader")
+
+JOURNAL = Path("journal")
+
+MAX_RESTART_DELAY_S = 0.5
+"""Machines that fail together do not return at the same instant, and the order decides which nodes connect first."""
 
 Handler = Callable[[str, str, Any], dict[str, Any]]
 
@@ -46,25 +52,28 @@ def start_node(given: argparse.Namespace) -> Handler:
     from pysyncobj import FAIL_REASON, SyncObj, SyncObjConf, SyncObjException, replicated  # after --library
 
     class Store(SyncObj):  # type: ignore[misc]  # PySyncObj has no types
-        def __init__(self, conf: Any) -> None:
+        def __init__(self) -> None:
+            conf = SyncObjConf(
+                bindAddress=given.bind,
+                journalFile=str(JOURNAL),
+                fullDumpFile="snapshot",
+                logCompactionMinEntries=given.compact_entries,
+                onStateChanged=self.log_role,
+            )
             padding = random.Random(0).randbytes(given.state_kib * 1024)  # random, because snapshots are compressed
             super().__init__(given.address, given.peers, conf)
             # Snapshots hold the attributes set from here on. The library's thread may already have loaded one.
             self.__dict__.setdefault("data", {})
             self.padding = padding
 
+        def log_role(self, old: int, new: int) -> None:
+            print(f"{time.time():.3f} {ROLES[new]} in term {self._getTerm()}", flush=True)
+
         @replicated  # type: ignore[untyped-decorator]
         def submit(self, f: str, key: str, value: Any) -> Any:
             return execute(self.data, given.model, f, key, value)
 
-    conf = SyncObjConf(
-        bindAddress=given.bind,
-        journalFile="journal",
-        fullDumpFile="snapshot",
-        logCompactionMinEntries=given.compact_entries,
-        connectionRetryTime=RECONNECT_S,
-    )
-    store = Store(conf)
+    store = Store()
     reasons = {code: name for name, code in vars(FAIL_REASON).items() if name.isupper()}
 
     def respond(f: str, key: str, value: Any) -> dict[str, Any]:
@@ -109,6 +118,8 @@ def main() -> None:
 
         print(VERSION)
         return
+    if JOURNAL.exists():
+        time.sleep(random.uniform(0, MAX_RESTART_DELAY_S))
     respond = start_node(given)
     host, port = given.listen.split(":")
     with socket.create_server((host, int(port))) as listener:
