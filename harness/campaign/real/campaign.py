@@ -203,7 +203,8 @@ class CampaignRun:
                 problem = f" Shrinking stopped: {error}."
         example = _reproduction(shrinker.best.plan, shrinker.best.hits[0], shrinker.violation, len(faults_of(plan)))
         example.trials, example.reproduced, example.runs = shrinker.trials, sum(fresh), len(fresh)
-        example.shrinking = _describe_shrinking(example, shrinker.is_done) + problem
+        is_smaller = shrinker.best.plan is not plan
+        example.shrinking = _describe_shrinking(example, is_smaller=is_smaller, is_done=shrinker.is_done) + problem
         self.summary.counterexample = example
         with suppress(ValueError):  # a recorded run is elsewhere
             update_symlink(self.folder.path / COUNTEREXAMPLE, str(Path(example.folder).relative_to(self.folder.path)))
@@ -251,10 +252,11 @@ def _reproduction(plan: RunPlan, outcome: RunOutcome, violation: str, original_f
     )
 
 
-def _describe_shrinking(example: Reproduction, is_done: bool) -> str:
+def _describe_shrinking(example: Reproduction, *, is_smaller: bool, is_done: bool) -> str:
     text = f"Seed {example.seed} was not shrunk."
     if example.trials:
-        text = f"Seed {example.seed} shrunk from {plural(example.original_faults, 'fault')} to {len(example.faults)}"
+        change = f"shrunk from {plural(example.original_faults, 'fault')} to {len(example.faults)}"
+        text = f"Seed {example.seed} {change if is_smaller else 'did not shrink'}"
         text += f" in {plural(example.trials, 'trial')}."
     if example.runs:
         text += (

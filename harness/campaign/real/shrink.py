@@ -26,7 +26,7 @@ from harness.faults.family import FaultPlan
 from harness.faults.schedule import LEAD_IN_S, draw_schedule
 
 CONFIRMING_HITS = 3
-CONFIRMING_ATTEMPTS = 8
+CONFIRMING_ATTEMPTS = 6
 
 SMALL_ATTEMPTS = 3
 """How many times as many attempts a candidate of at most ``MAX_SUSPECTS`` faults gets. It gives the bug few chances."""
@@ -76,6 +76,14 @@ def with_faults(plan: RunPlan, faults: Iterable[FaultPlan]) -> RunPlan:
     return replace(plan, params=params.model_copy(update=update), attempt=0)
 
 
+def candidates(plan: RunPlan, schedules: Iterable[Iterable[FaultPlan]]) -> Iterator[RunPlan]:
+    """Yield the plan with each schedule, and only then repeat the small ones, so that a bad guess costs one run."""
+    plans = [with_faults(plan, faults) for faults in schedules]
+    yield from plans
+    for attempt in range(1, SMALL_ATTEMPTS):
+        yield from (replace(each, attempt=attempt) for each in plans if 0 < len(faults_of(each)) <= MAX_SUSPECTS)
+
+
 class RunShrinker(BaseShrinker[RunPlan, RunOutcome]):
     """Tries ``guesses`` first. ``fits(plan, best)`` says if there is time to run ``plan`` and then measure ``best``."""
 
@@ -88,11 +96,10 @@ class RunShrinker(BaseShrinker[RunPlan, RunOutcome]):
         fits: Callable[[RunPlan, RunPlan], bool],
     ) -> None:
         passes: list[Callable[[RunPlan], Iterable[RunPlan]]] = [
-            lambda plan: (with_faults(plan, moved_earlier(faults)) for faults in guesses),
-            lambda plan: (with_faults(plan, moved_earlier(faults)) for faults in without_chunks(faults_of(plan))),
-            lambda plan: [with_faults(plan, moved_earlier(faults_of(plan)))],
+            lambda plan: candidates(plan, map(moved_earlier, guesses)),
+            lambda plan: candidates(plan, map(moved_earlier, (*without_chunks(faults_of(plan)), faults_of(plan)))),
             # Some violations need the state that builds up before the faults.
-            lambda plan: (with_faults(plan, faults) for faults in (*guesses, *without_chunks(faults_of(plan)))),
+            lambda plan: candidates(plan, (*guesses, *without_chunks(faults_of(plan)))),
         ]
         super().__init__(plan, outcome, runner, passes)
         self.violation = outcome.violations[0]
@@ -114,8 +121,7 @@ class RunShrinker(BaseShrinker[RunPlan, RunOutcome]):
         is_simpler = len(faults) < len(present) or (faults == present and size(candidate) < size(self.plan))
         if not is_simpler or len(faults) > max(len(faults_of(self.best.plan)), MAX_SUSPECTS):
             return []
-        count *= SMALL_ATTEMPTS if 0 < len(faults) <= MAX_SUSPECTS else 1
-        return [replace(candidate, attempt=attempt) for attempt in range(count)]
+        return [replace(candidate, attempt=candidate.attempt + SMALL_ATTEMPTS * more) for more in range(count)]
 
     def accepts(self, plan: RunPlan, outcome: RunOutcome) -> bool:
         score = self._scores.setdefault(repr(plan.params), Score(plan))
@@ -126,7 +132,7 @@ class RunShrinker(BaseShrinker[RunPlan, RunOutcome]):
 
     def confirms(self, plan: RunPlan) -> bool:
         score = self._scores[repr(plan.params)]
-        attempts = (replace(plan, attempt=attempt) for attempt in range(CONFIRMING_ATTEMPTS))
+        attempts = (replace(plan, attempt=-1 - attempt) for attempt in range(CONFIRMING_ATTEMPTS))  # not those above
         with closing(self.failing(attempts)) as hits:
             while len(score.hits) < CONFIRMING_HITS and next(hits, None):
                 pass

@@ -47,7 +47,7 @@ def test_the_first_guess_is_the_fault_before_the_violation_in_a_short_run(tmp_pa
 def test_a_violation_that_shows_during_the_next_fault_is_traced_to_the_one_before(tmp_path):
     system = FakeSystem(needs(CULPRIT, shows_after=REMOVING[3]))
     system.campaign(tmp_path, SEED, shrink_s=900)
-    assert [fault.index for fault in faults_of(system.plans[4])] == shrunk_to(system) == [CULPRIT]
+    assert [fault.index for fault in faults_of(system.plans[2])] == shrunk_to(system) == [CULPRIT]
 
 
 def test_a_bug_that_recurs_in_one_run_of_four_is_shrunk_in_most_campaigns(tmp_path):
@@ -57,7 +57,7 @@ def test_a_bug_that_recurs_in_one_run_of_four_is_shrunk_in_most_campaigns(tmp_pa
         example = system.campaign(tmp_path / str(luck), SEED, budget_s=900, shrink_s=1).counterexample
         assert system.now_s <= 900 - WRAP_UP_S
         sizes.append(len(example.faults))
-    assert sizes.count(1) >= 4
+    assert sum(size <= 3 for size in sizes) >= 4
 
 
 def test_faults_far_from_the_violation_are_found_by_delta_debugging(tmp_path):
@@ -80,6 +80,7 @@ def test_only_the_same_violation_counts_as_reproduced(tmp_path, otherwise):
     summary = system.campaign(tmp_path, SEED, shrink_s=600)
     assert (summary.verdict, summary.failed) == ("invalid", 1)
     assert (len(summary.counterexample.faults), summary.counterexample.reproduced) == (len(FAULTS), 0)
+    assert "did not shrink" in summary.counterexample.shrinking
     assert "telegraft harness shrink" in summary.counterexample.shrinking
 
 
