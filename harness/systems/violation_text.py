@@ -31,6 +31,9 @@ NODES_SHOWN = 3
 VALUE_CHARACTERS = 40
 """Truncation length for requests and replies, since a set may have thousands of elements."""
 
+TRANSACTION_CHARACTERS = 160
+"""The same for a transaction, whose steps are all part of the evidence."""
+
 ENDINGS = {"fail": "not done", "info": "no answer"}
 
 
@@ -155,7 +158,7 @@ def contradiction_lines(history: Path, core: Collection[int]) -> list[str]:
                 calls[record["process"]] = record
             elif record["process"] in calls:
                 call, details = calls.pop(record["process"]), record["value"]
-                ending = ENDINGS.get(record["type"]) or f"answered {_short(details['reply'])}"
+                ending = ENDINGS.get(record["type"]) or f"answered {_short(call['f'], details['reply'])}"
                 found.append(
                     f"{_describe_call(call)} to {record['time'] / 1e9:.3f} s, node {details['node']}: {ending}"
                 )
@@ -164,10 +167,10 @@ def contradiction_lines(history: Path, core: Collection[int]) -> list[str]:
 
 def _describe_call(call: Mapping[str, Any]) -> str:
     f, key, value = Request.from_record(call["f"], call["value"])
-    request = f + ("" if value is None else f" {_short(value)}") + ("" if key is None else f" of key {key}")
+    request = f + ("" if value is None else f" {_short(f, value)}") + ("" if key is None else f" of key {key}")
     return f"#{call['index']} {request}, from {call['time'] / 1e9:.3f}"
 
 
-def _short(value: Any) -> str:
-    text = json.dumps(value)
-    return text if len(text) <= VALUE_CHARACTERS else f"{text[:VALUE_CHARACTERS]}..."
+def _short(f: str, value: Any) -> str:
+    text, limit = json.dumps(value), TRANSACTION_CHARACTERS if f == "txn" else VALUE_CHARACTERS
+    return text if len(text) <= limit else f"{text[:limit]}..."
