@@ -113,6 +113,25 @@ async def test_an_early_set_up_that_never_succeeds_names_its_error(retry, output
         await run._set_up(cluster, retry=retry)
 
 
+async def test_recovery_leaves_out_a_node_that_rejected_a_damaged_file(tmp_path, autojump_clock):
+    class Two(Table):
+        async def is_healthy(self, sites):
+            return 3 not in sites
+
+        async def connect(self, site):
+            if site.node == 3:
+                raise ConnectionRefusedError
+            return site.node
+
+    system = Two()
+    await system.set_up(SITES)
+    run = system_run(system, tmp_path, io.BytesIO())
+    nodes = {node: SimpleNamespace(state="up", crashed=node == 3) for node in SITES}
+    workload = KeyedWorkload(run.params, run.recorder, lambda n: SystemCaller(system, SITES, n), system.workload())
+    await run._check_recovery(workload, SimpleNamespace(sites=SITES, nodes=nodes, serving={1, 2}))
+    assert run.liveness == ""
+
+
 # --- pinned writers ---
 
 
@@ -126,7 +145,7 @@ async def test_writes_stay_pending_at_a_node_that_does_not_answer(model, tmp_pat
                 raise NotDone
             is_write = f not in ("read", "get", "dequeue") and (f != "txn" or any(s[0] == "append" for s in value))
             self.pending += is_write
-            if trio.current_time() > 10:  # after several timeouts
+            if trio.current_time() > 6:  # after several timeouts
                 self.most_late = max(self.most_late, self.pending)
             try:
                 await trio.sleep_forever()
@@ -148,9 +167,9 @@ async def test_writes_stay_pending_at_a_node_that_does_not_answer(model, tmp_pat
             call=lambda *call, node, **more: (fixed if node else free).call(*call, node=node, **more)
         )
 
-    params = RunParams(seed=1, clients=4, rate_per_client=5)
+    params = RunParams(seed=1, clients=4, rate_per_client=8)
     clients = KeyedWorkload(params, Recorder(stream, lanes=4), caller_of, workload, pinned_writers=PINNED_WRITERS)
-    with trio.move_on_after(40):
+    with trio.move_on_after(20):
         await clients.run()
     assert system.most_late == PINNED_WRITERS
 
@@ -159,7 +178,7 @@ async def test_pinned_writers_slow_down_after_errors_of_unknown_outcome(tmp_path
     _, records = await used(
         Table("set"), tmp_path, seconds=5, finish=False
     )  # it has no table, so all calls fail at once
-    assert len([record for record in records if record["type"] == "info" and record["process"] % 16 >= 4]) <= 9 * 11
+    assert 9 < len([one for one in records if one["type"] == "info" and one["process"] % 16 >= 4]) <= 9 * 11
 
 
 # --- eventual consistency ---

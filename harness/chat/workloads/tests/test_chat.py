@@ -86,6 +86,31 @@ async def test_clients_keep_the_pace(autojump_clock: trio.testing.MockClock) -> 
     assert 0.6 * paced < recorder.operations_completed < 1.3 * paced
 
 
+async def test_pinned_writers_keep_sending_to_a_node_that_does_not_answer(
+    autojump_clock: trio.testing.MockClock, tmp_path: Path
+) -> None:
+    class Deposed(SpecifiedService):
+        late_sends = 0
+
+        async def call(self, f: str, request: Value, *, node: int | None, timeout_s: float) -> Completion:
+            if node != 3:
+                return await super().call(f, request, node=node, timeout_s=timeout_s)
+            self.late_sends += f == "send" and trio.current_time() > 2 * timeout_s
+            await trio.sleep(timeout_s)
+            return Completion("info", {"request": request, "error": "unknown", "detail": ""})
+
+    service, path = Deposed(), tmp_path / "history.jsonl"
+    with path.open("wb") as stream:
+        recorder = Recorder(stream, lanes=PARAMS.clients, clock_ns=lambda: round(trio.current_time() * 1e9))
+        workload = ChatWorkload(PARAMS, recorder, service.caller_of)
+        await workload.set_up()
+        workload.mix, workload.pinned_writers = {"read_new": 1}, 3
+        with trio.move_on_after(4 * workload.timeout_s):
+            await workload.run()
+    assert service.late_sends >= 3
+    assert check_history(path, 60, "chat").verdict == "valid"
+
+
 async def test_repeated_sends_get_the_stored_response(autojump_clock: trio.testing.MockClock) -> None:
     _, history, _ = await recorded(SpecifiedService())
     answers: dict[str, list[dict[str, Any]]] = {}
