@@ -186,9 +186,9 @@ def families(run: RecordedRun) -> str:
 
 
 def fault_notes(run: RecordedRun) -> str:
-    """Render a table of what individual faults did, or why they were missed; "" if there are no such notes."""
-    notes = run.verdict.fault_notes
-    return table([Column("fault notes", "words")], [[text] for text in notes]) if notes else ""
+    """Render what individual faults did, or why they were missed; "" if there are no such notes."""
+    notes = "".join(map(sections.statement, run.verdict.fault_notes))
+    return f'<h3>Fault notes</h3><div class="reason">{notes}</div>' if notes else ""
 
 
 def coverage(run: RecordedRun) -> str:
