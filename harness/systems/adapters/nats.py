@@ -5,8 +5,8 @@ confirmed by a conditional write of the same value. The option ``leader-reads`` 
 any replica responds, which is the default for key-value clients.
 
 The ``set`` model uses a plain stream with one subject per key. An add is an acknowledged publish. A read publishes a
-marker and consumes the subject up to it, so it is never stale. A client creates the stream if it is missing, as
-applications do: a power loss can erase it, and reads must then succeed to show what is gone.
+marker and consumes the subject up to it, so it is never stale. A power loss can erase the stream itself, so a read
+that finds no stream creates it again, and later reads show what is gone.
 """
 
 from __future__ import annotations
@@ -48,6 +48,7 @@ class Nats(System):
     }
     expected: ClassVar[Mapping[str, str]] = {"": "valid", "sync-always": "valid", "direct-reads": "invalid"}
     fault_s = (6.0, 10.0)
+    _nodes = 0  # known after set_up
 
     @property
     def _stream_name(self) -> str:
@@ -104,6 +105,7 @@ cluster {{
         from nats.js.api import KeyValueConfig
         from nats.js.errors import APIError
 
+        self._nodes = len(sites)
         config = KeyValueConfig(bucket=BUCKET, replicas=len(sites), direct=self.is_on("direct-reads"))
         with closing(Connection(sites[min(sites)].bind["client"])) as connection:
             end_s = time.monotonic() + PLACEMENT_TIMEOUT_S
@@ -122,9 +124,7 @@ cluster {{
     def connect(self, site: Site) -> Any:
         connection = Connection(site.advertise["client"])
         try:
-            if self.model == "set":
-                connection.run(_ensure_stream(connection, len(site.sites)))
-            else:
+            if self.model != "set":
                 connection.bucket = connection.run(connection.stream.key_value(BUCKET))
         except BaseException:
             connection.close()
@@ -153,6 +153,8 @@ cluster {{
                 return _exchange(connection, key, {old: new}, confirms=confirms) == old
             connection.run(connection.bucket.put(key, str(value).encode()))
         except (NoRespondersError, NoStreamResponseError) as error:  # no subscriber received the request
+            if self.model == "set" and f == "read":
+                connection.run(_ensure_stream(connection, self._nodes))
             raise NotDone("no responders") from error
         return None
 
@@ -179,17 +181,15 @@ async def _read_set(connection: Connection, subject: str) -> list[int]:
     marker, inbox = MARKER + uuid.uuid4().hex.encode(), connection.client.new_inbox()
     await connection.stream.publish(subject, marker)
     subscription = await connection.client.subscribe(inbox)
-    try:
-        settings = {"ack_policy": "none", "mem_storage": True, "num_replicas": 1}
-        await connection.stream.add_consumer(STREAM, deliver_subject=inbox, filter_subject=subject, **settings)
-        bodies: list[bytes] = []
-        while marker not in bodies[-1:]:
-            message = await subscription.next_msg(TIMEOUT_S)
-            bodies.append(message.data)
-            if message.metadata.sequence.consumer != len(bodies):
-                raise ConnectionError(f"delivery {len(bodies)} of the consumer did not arrive")
-    finally:
-        await subscription.unsubscribe()
+    settings = {"ack_policy": "none", "mem_storage": True, "num_replicas": 1}
+    await connection.stream.add_consumer(STREAM, deliver_subject=inbox, filter_subject=subject, **settings)
+    bodies: list[bytes] = []
+    while marker not in bodies[-1:]:
+        message = await subscription.next_msg(TIMEOUT_S)
+        bodies.append(message.data)
+        if message.metadata.sequence.consumer != len(bodies):
+            raise ConnectionError(f"delivery {len(bodies)} of the consumer did not arrive")
+    await subscription.unsubscribe()  # after an error, the harness closes the connection
     return [int(body) for body in bodies if not body.startswith(MARKER)]
 
 
