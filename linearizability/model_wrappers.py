@@ -9,11 +9,12 @@ from typing import Any
 
 from linearizability.fast_check import FastCheck, FastResult, Monitor, decided
 from linearizability.history import Operation
-from linearizability.model import Model, name_of
+from linearizability.model import Accessed, Model, name_of
 from linearizability.search.step_cache import reject_ok_state_pairs, validate_step_result
 from linearizability.search.witness import replay_error
 from linearizability.subclass_overrides import (
     about_of,
+    accesses_of,
     built_in_wrapper,
     fast_whole_of,
     is_invalidated,
@@ -94,6 +95,9 @@ class ModelWrapper(Model[Any]):
 
     def prepares(self, unknown: Operation, other: Operation) -> bool:
         return not is_valid_for_step(self.model, type(self.model).prepares) or self.model.prepares(unknown, other)
+
+    def accesses(self, operation: Operation) -> Accessed | None:
+        return accesses_of(self.model, operation)
 
     def describe_operation(self, operation: Operation) -> str:
         return self.model.describe_operation(operation)

@@ -1,9 +1,9 @@
 """Disables the inherited optimizations of a subclass that overrides a built-in model's ``init`` or ``step``.
 
 Fast checks, online checks and monitors hard-code their model's rules and never call ``step``, so they are *invalidated*
-for a subclass with other rules, such as a lossy queue. The hints ``about``, ``leads_to`` and ``prepares`` are
-invalidated too. Partitioning by key or element is still inherited, because ``init`` and ``step`` work on the state of
-one partition.
+for a subclass with other rules, such as a lossy queue. The hints ``about``, ``accesses``, ``leads_to`` and
+``prepares`` are invalidated too. Partitioning by key or element is still inherited, because ``init`` and ``step`` work
+on the state of one partition.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 
 from linearizability.fast_check import FastCheck, Monitor, decided
 from linearizability.history import Operation
-from linearizability.model import Model
+from linearizability.model import Accessed, Model
 
 Method = TypeVar("Method")
 
@@ -81,6 +81,11 @@ def online_of(model: Model[Any]) -> Monitor | None:
 def about_of(model: Model[Any], operation: Operation) -> tuple[Hashable, int] | None:
     """Return ``model.about(operation)``; None if the model inherits that method but overrides the rules behind it."""
     return None if is_invalidated(model, type(model).about) else model.about(operation)
+
+
+def accesses_of(model: Model[Any], operation: Operation) -> Accessed | None:
+    """Return ``model.accesses(operation)``; None if a subclass overrode the rules behind it."""
+    return None if is_invalidated(model, type(model).accesses) else model.accesses(operation)
 
 
 def monitor_of(model: Model[Any]) -> Monitor | None:

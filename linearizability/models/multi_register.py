@@ -12,7 +12,7 @@ from typing import Any, TypeAlias
 
 from linearizability.fast_check import Monitor
 from linearizability.history import UNKNOWN, Operation
-from linearizability.model import WHOLE, Model, outcome_suffix
+from linearizability.model import WHOLE, Accessed, Model, outcome_suffix
 from linearizability.models.initial_value_matching import match_keys, match_values, require_initial
 from linearizability.models.operation_parsing import invalid_value, is_word, parse_request, reject_reply
 from linearizability.monitors.last_writes import Access, LastWrites
@@ -92,6 +92,12 @@ class MultiRegister(Model[Values]):
             return True
         is_overwritten = written.keys() <= rewritten.keys()
         return not is_overwritten and bool(rewritten.keys() & (written.keys() | _observed(unknown).keys()))
+
+    def accesses(self, operation: Operation) -> Accessed:
+        seen = _observed(operation)
+        if not self.step(frozenset(seen.items()), operation.input, operation.output):
+            seen[operation.input[1][0][1]] = object()  # it contradicts itself, so it needs a value that nobody writes
+        return seen, _written(operation)
 
     def describe_operation(self, operation: Operation) -> str:
         seen = iter(() if operation.output is UNKNOWN else operation.output)

@@ -1,8 +1,9 @@
 """The general linearizability search for any model: exact, and exponential in the worst case.
 
 There are two independent engines, so that tests can compare them: ``just_in_time`` (the default) and ``wing_gong`` (the
-published algorithm without refinements). ``witness`` replays every order that they find. ``minimal_core`` and
-``state_before_violation`` explain an invalid history. ``frontier`` and ``resumed_search`` support growing histories.
+published algorithm without refinements). ``guided_search`` and ``read_sources`` extend the first for transactions on
+registers. ``witness`` replays every order found. ``minimal_core`` and ``state_before_violation`` explain an invalid
+history. ``frontier`` and ``resumed_search`` support growing histories.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from typing import Any, Protocol, TypeAlias
 from linearizability.history import Operation
 from linearizability.limits import Limits
 from linearizability.model import Model, ModelError
-from linearizability.search.just_in_time import Search
+from linearizability.search.guided_search import GuidedSearch
 from linearizability.search.wing_gong import WingGong
 from linearizability.verdict import Verdict
 
@@ -53,7 +54,7 @@ class Engine(Protocol):
 EngineType: TypeAlias = Callable[[Model[Any], Sequence[Operation], Limits], Engine]
 
 ENGINES: dict[str, EngineType] = {
-    "just-in-time": Search,
+    "just-in-time": GuidedSearch,
     "wing-gong-lowe": WingGong,
 }
 

@@ -32,7 +32,8 @@ from linearizability.history import OK, Operation, Outcome, by_call
 from linearizability.limits import Exhausted, Limits
 from linearizability.model import Model
 from linearizability.search.frontier import Frontier, feed
-from linearizability.search.just_in_time import UNLIMITED_MOVES, Search
+from linearizability.search.guided_search import GuidedSearch
+from linearizability.search.just_in_time import UNLIMITED_MOVES
 from linearizability.search.step_cache import CachingSteps, Steps
 from linearizability.verdict import Verdict
 
@@ -107,7 +108,7 @@ def locate_violation(
     A search that prunes by looking ahead needs this extra step. Raise ``Exhausted`` only at the deadline or memory cap.
     """
     with suppress(Exhausted):
-        search = Search(model, operations, limits.for_subtask(budget))
+        search = GuidedSearch(model, operations, limits.for_subtask(budget))
         search.run(UNLIMITED_MOVES)
         if search.verdict is Verdict.INVALID:
             search.locate()
@@ -196,7 +197,7 @@ def _one_order(
             break
         offending = earlier
     with suppress(Exhausted):
-        search = Search(model, next(_prefix_variants(operations, offending)), limits.for_subtask(budget))
+        search = GuidedSearch(model, next(_prefix_variants(operations, offending)), limits.for_subtask(budget))
         search.run(UNLIMITED_MOVES)
         if search.verdict is Verdict.VALID:
             return offending, search.order()
