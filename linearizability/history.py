@@ -20,7 +20,7 @@ import enum
 import math
 from collections import Counter
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from operator import attrgetter
 from typing import Any, Final, TypeAlias
 
@@ -74,7 +74,7 @@ class HistoryError(CheckError):
         self.advice = advice
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, init=False)
 class Operation:
     """One call by the client ``process``.
 
@@ -91,9 +91,33 @@ class Operation:
     output: Any = UNKNOWN
     outcome: Outcome = Outcome.OK
 
+    def __init__(
+        self,
+        index: int,
+        process: Process,
+        call: int,
+        ret: int | None,
+        input: Any,
+        output: Any = UNKNOWN,
+        outcome: Outcome = Outcome.OK,
+    ) -> None:
+        # Setting the slots directly is much faster than the method that a frozen dataclass generates.
+        _set_index(self, index)
+        _set_process(self, process)
+        _set_call(self, call)
+        _set_ret(self, ret)
+        _set_input(self, input)
+        _set_output(self, output)
+        _set_outcome(self, outcome)
+
     def precedes(self, other: Operation) -> bool:
         """Return whether this operation returned strictly before ``other`` was called."""
         return self.ret is not None and self.ret < other.call
+
+
+_set_index, _set_process, _set_call, _set_ret, _set_input, _set_output, _set_outcome = (
+    vars(Operation)[field.name].__set__ for field in fields(Operation)
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -59,7 +59,6 @@ NOT_REPEATED: Final = object()
 """Marks a completion that does not repeat the request. None would be a valid request."""
 
 NO_NUMBER = (None, -1)
-BOTH = {"index": True, "time": True}
 UNITS = {"index": "", "time": ", in nanoseconds"}
 
 SHOWN_CHARACTERS = 60
@@ -138,17 +137,25 @@ class RecordReader(ABC):
         if type(process) is not int or type(f) is not str or not f or kind not in TYPES:
             process, kind, f = self._parse_required(line, found)
         is_client = type(process) is int
-        index, time, previous = found.get("index"), found.get("time"), self._previous
-        if self._clients_have == BOTH and type(index) is type(time) is int and index > previous["index"] and time >= 0:
-            previous["index"], previous["time"] = index, time  # as in nearly all records
+        index, time, have, previous = found.get("index"), found.get("time"), self._clients_have, self._previous
+        # Nearly all records continue as the first began. Those cases are inlined, because reading is mostly this.
+        if type(index) is int and have.get("index") and index > previous["index"]:
+            previous["index"] = index
+        elif index is None and have.get("index") is False:
+            index = self._count
         else:
             index = self._parse_number(line, found, "index", is_client)
+        if type(time) is int and have.get("time") and time >= 0:
+            previous["time"] = time
+        elif time is None and have.get("time") is False:
+            time = self._count
+        else:
             time = self._parse_number(line, found, "time", is_client)
         value = found.get("value")
         self._count += 1
         self._last = (index, time, process, kind, f, value, line, found.get("utc"))
-        if self._clients_have:
-            self.next_instant = time if self._clients_have["time"] else self._count
+        if have:
+            self.next_instant = time if have["time"] else self._count
         if not is_client:
             (self._observations if process == CLUSTER else self._faults).append(Record(*self._last))
             self.is_over = process == CLUSTER and f == END_OF_RUN

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -37,8 +37,12 @@ def figures(*, quick: bool, rounds: int, log: Log) -> Iterator[Figure]:
     shape = QUICK if quick else SHAPE
     with tempfile.TemporaryDirectory(prefix="telegraft-reading-") as folder:
         as_json, as_edn = Path(folder) / "history.jsonl", Path(folder) / "history.edn"
-        log("parsing a history: list-append")
-        yield _against_loads(as_json, QUICK if quick else TRANSACTIONS, rounds)
+        for name, subject, size in (
+            ("list-append", ListAppend(), TRANSACTIONS),
+            ("cas-register", SUBJECTS["cas-register"](), SHAPE),
+        ):
+            log(f"parsing JSON Lines: {name}")
+            yield _against_loads(name, history(subject, QUICK if quick else size), as_json, rounds)
         for model in MODELS:
             log(f"parsing a history: {model}")
             lines = json_lines(_history(model, shape))
@@ -51,12 +55,12 @@ def figures(*, quick: bool, rounds: int, log: Log) -> Iterator[Figure]:
             yield Figure(f"{model}, parsing EDN / JSON Lines", edn_s / json_s, "", target=TARGET_RATIO, detail=detail)
 
 
-def _against_loads(path: Path, shape: Shape, rounds: int) -> Figure:
-    """Write a history of transactions to ``path``, and compare reading it with only decoding its lines."""
-    path.write_text("".join(json_lines(history(ListAppend(), shape))), encoding="utf-8")
+def _against_loads(model: str, operations: Sequence[Operation], path: Path, rounds: int) -> Figure:
+    """Write a history to ``path``, and compare reading it with only decoding its lines."""
+    path.write_text("".join(json_lines(operations)), encoding="utf-8")
     read_s, loads_s = medians((_parse_s, _loads_s), lambda measure: measure(path), rounds).values()
-    size = f"{shape.operations:,} transactions, {path.stat().st_size / 1e6:.0f} MB"
-    name, detail = "list-append, parsing JSON Lines / json.loads", f"{size}: {read_s:.2f} s and {loads_s:.2f} s"
+    size = f"{len(operations):,} operations, {path.stat().st_size / 1e6:.0f} MB"
+    name, detail = f"{model}, parsing JSON Lines / json.loads", f"{size}: {read_s:.2f} s and {loads_s:.2f} s"
     return Figure(name, read_s / loads_s, "", target=TARGET_RATIO_TO_LOADS, detail=detail)
 
 

@@ -34,7 +34,8 @@ def test_explanations_are_measured_against_their_target():
 def test_parsing_is_measured_against_its_target():
     found = figures("--only", "reading")
     assert found["cas-register, parsing EDN / JSON Lines"]["bound"] == 1.5
-    assert found["list-append, parsing JSON Lines / json.loads"]["bound"] == 2
+    for model in ("list-append", "cas-register"):
+        assert found[f"{model}, parsing JSON Lines / json.loads"]["bound"] == 2
 
 
 @pytest.mark.long
