@@ -33,6 +33,7 @@ LIST = Path(__file__).parents[1] / "tests" / "public_surface.txt"
 
 MODULES = (
     "telegraft.harness.systems",
+    "telegraft.harness.systems.adapters.postgresql",
     "impl.client.client",
     "impl.client.errors",
     "impl.chat.commands",
