@@ -13,7 +13,7 @@ from harness.campaign.real.campaign import Reproduction, Summary
 from harness.campaign.seeds import load_summary
 from linearizability.report import sections
 from linearizability.report.formatting import escaped, plural
-from linearizability.report.html_document import note, section, write_atomically
+from linearizability.report.html_document import section, sentence, write_atomically
 
 
 def detail_lines(summary: Summary, *, report: bool) -> Iterator[str]:
@@ -53,9 +53,10 @@ def write_report(folder: Path) -> Path:
         return f'<a href="{quote(target)}">{escaped(text)}</a>' if run_dir and (folder / target).exists() else ""
 
     if example := summary.counterexample:
-        body = note(example.shrinking) + f"<p>{escaped(_heading(example))}</p>"
-        body += f"<ol>{''.join(f'<li>{escaped(fault)}</li>' for fault in example.faults)}</ol>"
-        body += f"""<p class="reason">{escaped(example.detail)} {link("Open this run’s report.", example.folder)}</p>"""
+        body = f'<p class="reason">{escaped(example.shrinking)}</p><p>{escaped(_heading(example))}</p>'
+        body += f"<ul>{''.join(f'<li>{escaped(fault)}</li>' for fault in example.faults)}</ul>"
+        body += f'<p class="reason">{escaped(sentence(example.detail))}</p>'
+        body += f"<p>{link('Open this run’s report', example.folder)}</p>"
         body += sections.copyable("schedule", "schedule", example.schedule)
         html += section("reproduction", "Counterexample", body + sections.copyable("replay", "replay", example.replay))
     if lost := summary.without_result:
@@ -63,6 +64,7 @@ def write_report(folder: Path) -> Path:
         html += section("unknown", f"Unknown: {plural(len(lost), 'seed')}", body)
     if links := list(filter(None, (link(f"seed {seed}", run_dir) for seed, run_dir in summary.folders.items()))):
         html += section("runs", "Reports of single runs", f"<p>{', '.join(links)}</p>")
-    page = report.render(summary, "campaign", f"campaign on {summary.system}", ("time", summary.duration_s), html)
+    brand = f"campaign on {Path(summary.system).name}"
+    page = report.render(summary, "campaign", brand, ("time", summary.duration_s), html)
     write_atomically(folder / "report.html", page)
     return folder / "report.html"
