@@ -19,7 +19,7 @@ from typing import Any
 
 import distributed
 
-from harness.campaign.processes import LOOKAHEAD, NoResult, P, R, Results, Runner, RunnerError
+from harness.campaign.processes import LOOKAHEAD, NoResult, P, R, Results, Runner, RunnerError, take_finished
 from harness.campaign.versions import differences, versions
 
 TIMEOUT_S = 10.0
@@ -35,7 +35,13 @@ TASKS_PER_THREAD = 2
 
 
 def run_plans_on_cluster(
-    plans: Iterable[P], address: str, local: Runner[P, R], program: str = "", tasks_per_thread: int = TASKS_PER_THREAD
+    plans: Iterable[P],
+    address: str,
+    local: Runner[P, R],
+    program: str = "",
+    tasks_per_thread: int = TASKS_PER_THREAD,
+    *,
+    ordered: bool = True,
 ) -> Results[P, R]:
     """Run each plan with ``local`` on a worker of the scheduler at ``address``. Raises ``RunnerError``.
 
@@ -65,9 +71,7 @@ def run_plans_on_cluster(
             with suppress(TimeoutError), client.as_current():
                 for future in distributed.wait(unfinished, POLL_S, "FIRST_COMPLETED").done:
                     results[future] = _fetch(client, future, expected, program)
-            while started and started[0][1] in results:
-                plan, future = started.popleft()
-                yield plan, results.pop(future)
+            yield from take_finished(started, results, ordered=ordered)
     except (OSError, asyncio.CancelledError, concurrent.futures.CancelledError, distributed.client.ClosedClientError):
         raise RunnerError(f"lost the connection to the Dask scheduler at {address}; see its log") from None
     finally:

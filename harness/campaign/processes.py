@@ -19,7 +19,7 @@ import sys
 import threading
 import traceback
 from collections import deque
-from collections.abc import Callable, Generator, Iterable, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
@@ -49,7 +49,7 @@ class RunnerError(Exception):
 
 
 Results = Generator[tuple[P, R | NoResult], None, None]
-"""Plans, each with its result, in the order in which they were given. Closing cancels the running ones."""
+"""Plans, each with its result, by default in the order in which they were given. Closing cancels the running ones."""
 
 Runner = Callable[[Iterable[P]], Results[P, R]]
 
@@ -58,7 +58,12 @@ Jobs = int | Callable[[], int]
 
 
 def run_in_processes(
-    plans: Iterable[P], jobs: Jobs, server: ForkServer, supervise: Callable[[P, Connection], R | NoResult]
+    plans: Iterable[P],
+    jobs: Jobs,
+    server: ForkServer,
+    supervise: Callable[[P, Connection], R | NoResult],
+    *,
+    ordered: bool = True,
 ) -> Results[P, R]:
     """Run up to ``jobs`` plans at a time, each by a call of ``supervise`` in its supervisor.
 
@@ -78,12 +83,21 @@ def run_in_processes(
                 assert isinstance(connection, Connection)
                 with connection:
                     results[connection] = _receive(connection) or NoResult("the process that supervised it died")
-            while started and started[0][1] in results:
-                plan, connection = started.popleft()
-                yield plan, results.pop(connection)
+            yield from take_finished(started, results, ordered=ordered)
     finally:
         for _, connection in started:
             connection.close()
+
+
+def take_finished(started: deque[tuple[P, Any]], results: dict[Any, R], *, ordered: bool) -> Iterator[tuple[P, R]]:
+    """Remove and yield the plans whose handles have a result; if ``ordered``, up to the first unfinished one."""
+    for entry in list(started):
+        plan, handle = entry
+        if handle in results:
+            started.remove(entry)
+            yield plan, results.pop(handle)
+        elif ordered:
+            return
 
 
 def _receive(connection: Connection) -> Any:

@@ -1,7 +1,7 @@
 """Adds up the results of a campaign's seeds, and decides the verdict.
 
-Results are added in seed order, so the summary does not depend on how many processes or machines ran them. A failure
-makes a campaign ``invalid``. It is ``valid`` only if every seed has a result.
+A failure makes a campaign ``invalid``. It is ``valid`` only if every seed has a result. A simulation's results arrive
+in seed order, so its summary does not depend on how many processes or machines ran them.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class BaseSummary(msgspec.Struct, kw_only=True):
     reason: str = "the campaign did not finish"
     first_seed: int
     seeds: int = 0
-    """How many consecutive seeds ran."""
+    """How many seeds ran; consecutive ones, unless a campaign of real runs ended early."""
     bug: str = ""
     state_machine: str = ""
     failures: list[FailedSeed] = []

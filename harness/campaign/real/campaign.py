@@ -102,6 +102,7 @@ class CampaignRun:
     show: Callable[[Summary, str], None] = lambda summary, activity: None
     clock: Callable[[], float] = time.monotonic
     _kinds: Counter[str] = field(default_factory=Counter)
+    _last_seed: int = 0
     _first: tuple[RunPlan, RunOutcome] | None = None
 
     def run(self) -> Summary:
@@ -114,7 +115,7 @@ class CampaignRun:
         recorded = campaign.recorded
         results = ((plan, recorded) for plan in self._plans()) if recorded else self._run(self._plans())
         run_seeds(summary, results, self._add, self.folder, keep_going=campaign.keep_going)
-        summary.replay = campaign.command(campaign.seeds[: summary.seeds or 1])
+        summary.replay = campaign.command(range(campaign.seeds[0], max(self._last_seed, campaign.seeds[0]) + 1))
         self.folder.write_json(self.folder.verdict, summary)
         if self._first:
             self._explain(*self._first)
@@ -150,6 +151,7 @@ class CampaignRun:
 
     def _add(self, plan: RunPlan, result: RunOutcome | NoResult) -> None:
         summary, seed = self.summary, plan.params.seed
+        self._last_seed = max(self._last_seed, seed)  # earlier seeds may still be running
         if isinstance(result, NoResult):
             command = self.campaign.command(range(seed, seed + 1))
             summary.without_result.append(SeedWithoutResult(seed, result.reason, command))

@@ -38,7 +38,8 @@ def execute_campaign(
         message = f"a campaign of one run takes about {run_s:g} s; allow more time, or use a shorter --duration"
         raise typer.BadParameter(message, param_hint="--minutes")
     program = params.system_name if params.system_name.endswith(".py") else getattr(params, "state_machine", "")
-    runner = choose_runner(run_plans, pace.jobs, scheduler, program, tasks_per_thread=1)  # a queued run would end late
+    # One task per thread of a Dask worker, because a queued run would end late.
+    runner = choose_runner(run_plans, pace.jobs, scheduler, program, tasks_per_thread=1, ordered=False)
     try:
         if scheduler is None:
             FORK_SERVER.start()  # before the signal mask changes, which nodes would inherit

@@ -66,8 +66,8 @@ class RunOutcome(msgspec.Struct, frozen=True):
 
 
 def run_plans(plans: Iterable[RunPlan], jobs: Jobs) -> Results[RunPlan, RunOutcome]:
-    """Execute up to ``jobs`` runs at a time, and yield each with its result, in order."""
-    return run_in_processes(plans, jobs, FORK_SERVER, _supervise)
+    """Execute up to ``jobs`` runs at a time, and yield each as it ends, so that a stalled one hides no violation."""
+    return run_in_processes(plans, jobs, FORK_SERVER, _supervise, ordered=False)
 
 
 def warm_up() -> None:

@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 import time
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -113,13 +114,17 @@ def test_ctrl_c_ends_parallel_runs_and_their_nodes(tmp_path):
 
 
 @pytest.mark.long
-def test_a_run_that_reaches_the_deadline_has_no_result(tmp_path):
+def test_a_run_that_reaches_its_deadline_has_no_result_and_waits_for_no_earlier_one(tmp_path):
     params = params_for(RunParams(seed=1, duration_s=600, nodes=1, faults=()), STORE, "", [], chose_faults=True)
+    plans = [RunPlan(params, tmp_path / str(limit_s), deadline=time.time() + limit_s) for limit_s in (120, 3)]
     try:
-        [(_, result)] = run_plans([RunPlan(params, tmp_path, deadline=time.time() + 3)], 1)
-        assert not processes_using(tmp_path)
+        with closing(run_plans(plans, 2)) as results:
+            plan, result = next(results)
+            assert not processes_using(plan.out)
     finally:
         FORK_SERVER.stop()
+    assert plan is plans[1]
+    assert not processes_using(tmp_path)
     assert isinstance(result, NoResult)
     assert "canceled at the time limit" in result.reason
 
