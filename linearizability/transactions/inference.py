@@ -32,7 +32,7 @@ from linearizability.transactions.sentences import excerpt, show
 from linearizability.transactions.steps import Key, Read, group_by_key
 from linearizability.values import PLAIN, as_key
 
-MANY_STEPS = 16
+MANY_STEPS = 128
 """From this many steps on one key, the work on it is worth a look at the deadline."""
 
 
@@ -95,7 +95,7 @@ class Inference:
         ordered_writers = list(map(key.writers.__getitem__, order))
         self.committed.update(ordered_writers)
         self.edges[WW] += [edge for edge in pairwise(ordered_writers) if edge[0] != edge[1]]
-        following = {one: other for (one, a), (other, b) in pairwise(key.writers.items()) if a == b}
+        following = {one: other for one, other in pairwise(key.writers) if key.writers[one] == key.writers[other]}
         positions = dict(zip(order, range(len(order)), strict=True)) if following else {}
         for one, other in following.items():
             if other in positions and positions.get(one, len(order)) > positions[other]:
@@ -109,18 +109,15 @@ class Inference:
         """Return whether all reads are prefixes of ``order``, whose elements are distinct and may have committed."""
         if not PLAIN.issuperset(map(type, order)):
             return False
-        elements = set(order)
-        return (
-            len(elements) == len(order)
-            and elements <= key.writers.keys()
-            and self._failed.isdisjoint(map(key.writers.__getitem__, order))
-            and all(values == order[: len(values)] for _, values, _ in key.reads if values)
-            and not any(  # in Python, True == 1
-                type(values[at]) is bool
-                for at in map(order.index, elements & {0, 1})
-                for _, values, _ in key.reads
-                if len(values) > at
-            )
+        elements, writers = set(order), map(key.writers.__getitem__, order)
+        if len(elements) < len(order) or not elements <= key.writers.keys() or not self._failed.isdisjoint(writers):
+            return False
+        for _, values, _ in key.reads:
+            if values and values != order[: len(values)]:
+                return False
+        return not any(  # in Python, True == 1
+            bool in {type(values[at]) for _, values, _ in key.reads if len(values) > at}
+            for at in map(order.index, elements & {0, 1})
         )
 
     def _clean(self, key: Key, read: Read) -> Read | None:

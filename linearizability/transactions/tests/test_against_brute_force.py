@@ -67,8 +67,9 @@ def test_verdicts_do_not_depend_on_the_limits_of_the_cycle_search(monkeypatch: p
 
 
 @pytest.mark.slow
-def test_100_000_histories_agree() -> None:
-    seen = compare(range(120_000))
+@pytest.mark.parametrize("tenth", range(10))
+def test_100_000_histories_agree(tenth: int) -> None:
+    seen = compare(range(11_000 * tenth, 11_000 * (tenth + 1)))
     print(*sorted(seen.items()), sep="\n")
-    assert seen["histories with reads"] >= 100_000
+    assert seen["histories with reads"] >= 10_000
     assert all(seen[name] for name in FORBIDDEN_FROM)

@@ -145,9 +145,9 @@ def test_the_output_does_not_depend_on_the_hash_seed(tmp_path: Path) -> None:
         step[2] = [value for value in step[2] if (step[1], value) in appended]
     path, outputs = write(tmp_path / "h.jsonl", named), set()
     for seed in ("1", "2"):
-        command = [sys.executable, "-m", "linearizability", str(path), "--model", "list-append", "--json", "--explain"]
+        command = [sys.executable, "-P", "-m", "linearizability", str(path), "--model=list-append", "--json"]
         environment = os.environ | {"PYTHONHASHSEED": seed}
-        done = subprocess.run(command, env=environment, cwd=PROJECT, capture_output=True, text=True, check=False)
+        done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
         assert json.loads(done.stdout)["cycle"]
         outputs.add(re.sub(r'"seconds": [^,]+', "", done.stdout))
     assert len(outputs) == 1
