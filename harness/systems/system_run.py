@@ -140,7 +140,7 @@ class SystemRun(Run[SystemCluster]):
                 if error is None and (answer or not poll):
                     return answer
                 last = _describe_call(method, answer, error)
-                if not poll or cluster.nodes[node].crashed:
+                if not poll or (cluster.nodes[node].crashed and not cluster.nodes[node].may_exit):
                     break
                 await trio.sleep(POLL_S)
         raise FaultMissed(last)

@@ -4,8 +4,11 @@ import io
 import itertools
 import json
 import sys
+from contextlib import nullcontext
+from types import SimpleNamespace
 
 import pytest
+import trio
 from typer.testing import CliRunner
 
 from harness.cli import harness_app
@@ -18,6 +21,7 @@ from harness.faults.tests.test_nemesis import plan, target
 from harness.recorder import Recorder
 from harness.run.run_folder import load_params
 from harness.run.runner import Run
+from harness.systems.system_run import SystemRun
 from harness.systems.tests.test_recovery import VALID
 
 MEMBER = AdapterFault("member", "remove", heal="add", recovered="has_joined", restarts_node=True)
@@ -104,6 +108,21 @@ async def test_a_fault_that_fails_to_start_is_missed_and_healed(autojump_clock):
 async def test_a_fault_that_fails_to_heal_is_a_problem(method, autojump_clock):
     nemesis, _ = await executed(plan("member", "one"), failing=method)
     assert nemesis.problems == ["member on node 2 could not be healed: refused"]
+
+
+@pytest.mark.parametrize(("may_exit", "attempts"), [(True, 3), (False, 1)])
+async def test_polling_outlasts_only_an_expected_exit_of_the_node(may_exit, attempts, autojump_clock):
+    calls = []
+
+    async def compact(site):
+        calls.append(site)
+        return len(calls) == 3
+
+    run = SimpleNamespace(system=SimpleNamespace(patience_s=60, compact=compact), machine=trio)
+    cluster = SimpleNamespace(sites={1: "site"}, nodes={1: SimpleNamespace(crashed="exited", may_exit=may_exit)})
+    with nullcontext() if may_exit else pytest.raises(FaultMissed, match="returned False"):
+        await SystemRun._call_fault_method(run, cluster, "compact", 1, True)
+    assert len(calls) == attempts
 
 
 ADAPTER = """
