@@ -61,6 +61,10 @@ NOT_REPEATED: Final = object()
 NO_NUMBER = (None, -1)
 UNITS = {"index": "", "time": ", in nanoseconds"}
 
+MANY_RECORDS = 50_000
+"""From this size on, reading bypasses the young generations of the garbage collector. That also restarts its counters,
+so if every file did it, a program that reads many would never collect its own garbage."""
+
 SHOWN_CHARACTERS = 60
 """The most characters of a bad line or value that an error shows."""
 
@@ -310,8 +314,8 @@ def read_stream(new_reader: Callable[[str], RecordReader], file: IO[bytes], sour
         reader.take(line, text)
     reader.finish()
     history = reader.history()
-    if not gc.get_freeze_count():  # move the new objects to the oldest generation, which spares two scans of them all
-        gc.freeze()
+    if history.records >= MANY_RECORDS and not gc.get_freeze_count():
+        gc.freeze()  # with the next line, moves all objects to the oldest generation, which spares two scans of them
         gc.unfreeze()
     return history
 

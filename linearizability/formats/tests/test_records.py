@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import gc
 import random
+import weakref
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -11,6 +13,7 @@ import pytest
 
 from linearizability import History, HistoryError, Outcome, Verdict, check, formats
 from linearizability.history import UNKNOWN
+from linearizability.limits import gc_paused
 from linearizability.models import find
 from linearizability.tests.histories import SUBJECTS, draw
 from linearizability.tests.layouts import LAYOUTS, LOGS
@@ -163,3 +166,17 @@ def test_other_records_need_their_name_and_process(tmp_path: Path, text: str, fa
     path.write_text(text)
     with pytest.raises(HistoryError, match=fault):
         formats.read(path)
+
+
+def test_reading_many_files_does_not_stop_garbage_collection(tmp_path: Path) -> None:
+    class Node:
+        def __init__(self) -> None:
+            self.next = self
+
+    path = tmp_path / "history.jsonl"
+    path.write_text('{"type": "invoke", "process": 0, "f": "read"}\n')
+    with gc_paused():  # so that the cycle is still young after the read
+        reference = weakref.ref(Node())
+        formats.read(path)
+        gc.collect(0)
+    assert reference() is None
