@@ -54,12 +54,8 @@ class EventualSet(Set):
     def decide(self, operations: Sequence[Operation], tick: Callable[[], None]) -> Decision:
         history = adds_and_reads(operations, _normalize, tick)
         found = list(_impossible_elements(history, tick))
-        missed: set[Hashable] = set()
-        lost: dict[Hashable, _Violation] = {}
-        for read, absent, known in _absences(history, tick):
-            missed |= absent
-            if read.index in history.final:
-                lost |= {each: _Violation(LOST, each, read, known[each]) for each in absent - lost.keys()}
+        missed = _absences(history, history.reads, tick).keys()
+        lost = _absences(history, [read for read in history.reads if read.index in history.final], tick)
         found += lost.values()
 
         added = {op.input[1] for op in history.adds if op.outcome is not FAIL}
@@ -107,20 +103,25 @@ def _impossible_elements(history: AddsAndReads, tick: Callable[[], None]) -> Ite
 
 
 def _absences(
-    history: AddsAndReads, tick: Callable[[], None]
-) -> Iterator[tuple[Operation, set[Hashable], Mapping[Hashable, Operation]]]:
-    """Yield each read, the known elements that it lacks, and the operation by which each element became known."""
-    added = {op.input[1] for op in history.adds if op.outcome is not FAIL}
+    history: AddsAndReads, reads: Sequence[Operation], tick: Callable[[], None]
+) -> dict[Hashable, _Violation]:
+    """Map each element that one of ``reads`` lacks although it was known to the first such read."""
+    unknown = {op.input[1] for op in history.adds if op.outcome is not FAIL}
     returns = sorted([op for op in history.adds if op.outcome is OK] + history.reads, key=returned_at)
-    known: dict[Hashable, Operation] = {}
+    expected: dict[Hashable, Operation] = {}  # known and never missed, each with the operation that made it known
+    absent: dict[Hashable, _Violation] = {}
     position = 0
-    for read in history.reads:
+    for read in reads:
         while (op := returns[position]).precedes(read):  # ends at the read's own return, if not before
-            elements = {op.input[1]} if op.input[0] == "add" else op.output.difference(known) & added
-            known |= {element: op for element in elements if element not in known}
+            elements = unknown & ({op.input[1]} if op.input[0] == "add" else op.output)
+            unknown -= elements
+            expected |= dict.fromkeys(elements, op)
             position += 1
         tick()
-        yield read, known.keys() - read.output, known
+        if missing := expected.keys() - read.output:
+            absent |= {each: _Violation(LOST, each, read, expected[each]) for each in missing}
+            expected = {each: op for each, op in expected.items() if each not in missing}
+    return absent
 
 
 def _sentence(found: _Violation) -> str:

@@ -105,6 +105,19 @@ def test_the_deadline_gives_unknown() -> None:
     assert result.verdict is Verdict.UNKNOWN
 
 
+def test_an_element_that_was_missed_is_not_sought_in_later_reads() -> None:
+    hashed = count()
+
+    class Element:
+        def __hash__(self) -> int:
+            next(hashed)
+            return id(self)
+
+    result = check(find("eventual-set"), in_sequence([add(Element()) for _ in range(300)] + [read([])] * 300))
+    assert result.anomalies == {"lost-write": 300}
+    assert next(hashed) < 100 * 300
+
+
 def keyed(key: str, *calls: Call) -> list[Call]:
     return [(f, {"key": key, "value": value}, output, outcome) for f, value, output, outcome in calls]
 
