@@ -21,6 +21,7 @@ from linearizability.limits import ticking
 from linearizability.model import INITIAL, WHOLE
 from linearizability.models.counter import Counter, normalize
 from linearizability.models.final_reads import (
+    ASSUMED_FINAL,
     EVENTUAL_CONSISTENCY,
     NO_FINAL_READ,
     adds_and_reads,
@@ -55,6 +56,8 @@ class EventualCounter(Counter):
                 text = f"{name} read {read.output}, but the adds allow only {expected}"
                 wrong.append(("undercount" if read.output < low else "overcount", read, text))
         allowed = ("stale-read",) if stale else ()
+        depends_on_final = self.allows_stale_reads and (stale or any(op.index in history.final for _, op, _ in wrong))
+        warnings = (ASSUMED_FINAL,) if depends_on_final and history.is_assumed else ()
         if wrong:
             anomaly, read, text = wrong[0]
             counts = dict(Counts(each[0] for each in wrong))
@@ -66,6 +69,7 @@ class EventualCounter(Counter):
                 anomaly,
                 read,
                 counts,
+                warnings,
                 core_is_minimal=False,
                 allowed_anomalies=allowed,
             )
@@ -73,7 +77,7 @@ class EventualCounter(Counter):
             return Decision(Verdict.UNKNOWN, NO_FINAL_READ)
         summary = f"Reads: {len(history.reads):,}, of which {stale:,} stale"
         reason = f"{self.guarantee} holds: every read is within its bounds. {summary}"
-        return Decision(Verdict.VALID, reason, allowed_anomalies=allowed)
+        return Decision(Verdict.VALID, reason, warnings=warnings, allowed_anomalies=allowed)
 
 
 class CounterBounds(EventualCounter):

@@ -21,6 +21,7 @@ from typing import NamedTuple
 from linearizability.history import FAIL, OK, Operation, by_call
 from linearizability.model import WHOLE
 from linearizability.models.final_reads import (
+    ASSUMED_FINAL,
     EVENTUAL_CONSISTENCY,
     NO_FINAL_READ,
     AddsAndReads,
@@ -66,18 +67,21 @@ class EventualSet(Set):
             f"{len(added - stable - lost.keys()):,} never read"
         )
         allowed = ("stale-read",) if stale else ()
+        warnings = (ASSUMED_FINAL,) if missed and history.is_assumed else ()
         if not found and not history.is_complete:
             return Decision(Verdict.UNKNOWN, f"{NO_FINAL_READ}. {summary}")
         if not found:
             reason = f"{self.guarantee} holds: the final reads have every acknowledged element. {summary}"
-            return Decision(Verdict.VALID, reason, allowed_anomalies=allowed)
+            return Decision(Verdict.VALID, reason, warnings=warnings, allowed_anomalies=allowed)
         first = min(found, key=lambda each: (by_call(each.read), by_call(each.evidence or each.read), repr(each[:2])))
         counts = {first.anomaly: 0} | dict(sorted(Counter(each.anomaly for each in found).items()))
         core = tuple(sorted(filter(None, (first.evidence, first.read)), key=by_call))
         reason = f"{self.guarantee} is violated: {_sentence(first)}. {summary}"
         if len(lost) > 1:
             reason += f". Lost: {shorten(literal(sorted_for_display(lost)))}"
-        return Decision(Verdict.INVALID, reason, core, first.anomaly, first.read, counts, allowed_anomalies=allowed)
+        return Decision(
+            Verdict.INVALID, reason, core, first.anomaly, first.read, counts, warnings, allowed_anomalies=allowed
+        )
 
 
 def _normalize(op: Operation) -> Operation:

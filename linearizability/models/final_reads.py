@@ -1,7 +1,7 @@
 """Finds the final reads of an eventually consistent object: those that must reflect every acknowledged add.
 
 The checker cannot know how long a system needs to converge, so the recorder says when it has. Reads recorded as
-``final-read`` are final. In a history without any, the read that was called last is final, if it was called after
+``final-read`` are final. In a history without any, the last answered read is final, if it was called after
 every acknowledged add had returned. Without an answered final read after the last acknowledged add, a lost add looks
 like a slow one, so the verdict cannot be valid.
 """
@@ -26,15 +26,22 @@ NO_FINAL_READ = (
     "Stop the adds, wait until the system has converged, and read once more"
 )
 
+ASSUMED_FINAL = (
+    "no read is recorded as final-read, so the last one was taken as final and all others were allowed to be stale. "
+    "Record each read that follows convergence as final-read; Maelstrom's :final? is ignored"
+)
+
 
 class AddsAndReads(NamedTuple):
     """All ``adds`` and the answered ``reads``, in call order, and the indices of the ``final`` reads. ``is_complete``
-    means that one of those was called after every acknowledged add had returned."""
+    means that one of those was called after every acknowledged add had returned, and ``is_assumed`` that it was not
+    recorded as final."""
 
     adds: list[Operation]
     reads: list[Operation]
     final: set[int]
     is_complete: bool
+    is_assumed: bool
 
 
 def as_plain_read(op: Operation) -> Operation:
@@ -55,9 +62,10 @@ def adds_and_reads(
             reads.append(op)
             tick()  # a read may be long
     last_ack = max(map(returned_at, (op for op in adds if op.outcome is OK)), default=-math.inf)
-    final = {op.index for op in operations if op.input[0] == FINAL_READ}
-    final = final or {op.index for op in reads[-1:] if op.call > last_ack}
-    return AddsAndReads(adds, reads, final, any(op.index in final and op.call > last_ack for op in reads))
+    marked = {op.index for op in operations if op.input[0] == FINAL_READ}
+    final = marked or {op.index for op in reads[-1:] if op.call > last_ack}
+    is_complete = any(op.index in final and op.call > last_ack for op in reads)
+    return AddsAndReads(adds, reads, final, is_complete, is_assumed=is_complete and not marked)
 
 
 def returned_at(op: Operation) -> float:

@@ -16,6 +16,7 @@ import pytest
 from linearizability import UNKNOWN, HistoryError, Operation, Outcome, Verdict, check
 from linearizability.__main__ import main
 from linearizability.models import find
+from linearizability.models.final_reads import ASSUMED_FINAL
 from linearizability.models.keyed import Keyed
 
 OK, FAIL, INFO = Outcome.OK, Outcome.FAIL, Outcome.UNKNOWN
@@ -81,6 +82,15 @@ def test_set_examples(calls: list[Call], verdict: str, anomalies: dict[str, int]
 def test_counter_examples(calls: list[Call], eventual: str, bounded: str) -> None:
     results = [check(find(name), in_sequence(calls)) for name in ("eventual-counter", "counter-bounds")]
     assert [result.anomaly or result.verdict for result in results] == [eventual, bounded]
+
+
+@pytest.mark.parametrize(("name", "stale", "fresh"), [("eventual-set", [], [1]), ("eventual-counter", 0, 1)])
+def test_a_verdict_that_depends_on_an_assumed_final_read_warns(name: str, stale: Any, fresh: Any) -> None:
+    def warnings(*reads: Call) -> tuple[str, ...]:
+        return check(find(name), in_sequence([add(1), *reads])).warnings
+
+    assert warnings(read(stale), read(fresh)) == warnings(read(fresh), read(stale)) == (ASSUMED_FINAL,)
+    assert warnings(read(fresh)) == warnings(read(stale), final(fresh)) == warnings(final(stale)) == ()
 
 
 def test_initial_values_count() -> None:
