@@ -116,16 +116,19 @@ def test_the_deadline_gives_unknown() -> None:
 
 
 def test_an_element_that_was_missed_is_not_sought_in_later_reads() -> None:
-    hashed = count()
+    comparisons = count()
 
-    class Element:
+    class Colliding:
         def __hash__(self) -> int:
-            next(hashed)
-            return id(self)
+            return 0
 
-    result = check(find("eventual-set"), in_sequence([add(Element()) for _ in range(300)] + [read([])] * 300))
-    assert result.anomalies == {"lost-write": 300}
-    assert next(hashed) < 100 * 300
+        def __eq__(self, other: object) -> bool:
+            next(comparisons)
+            return self is other
+
+    result = check(find("eventual-set"), in_sequence([add(Colliding()), *[read([Colliding()])] * 300]))
+    assert result.anomalies == {"lost-write": 1, "phantom": 1}
+    assert next(comparisons) < 100
 
 
 def keyed(key: str, *calls: Call) -> list[Call]:
