@@ -30,10 +30,13 @@ from linearizability.transactions.graph import Edges
 from linearizability.transactions.levels import PROCESS, REALTIME, RW, SESSION, STRONG, WR, WW
 from linearizability.transactions.sentences import excerpt, show
 from linearizability.transactions.steps import Key, Read, group_by_key
-from linearizability.values import PLAIN, as_key
+from linearizability.values import as_key
 
 MANY_STEPS = 128
 """From this many steps on one key, the work on it is worth a look at the deadline."""
+
+SELF_KEYED = frozenset((int, str))
+"""The types of elements that ``as_key`` leaves as they are."""
 
 
 class Example(NamedTuple):
@@ -107,7 +110,7 @@ class Inference:
 
     def _is_regular(self, key: Key, order: Sequence[Any]) -> bool:
         """Return whether all reads are prefixes of ``order``, whose elements are distinct and may have committed."""
-        if not PLAIN.issuperset(map(type, order)):
+        if not SELF_KEYED.issuperset(map(type, order)):
             return False
         elements, writers = set(order), map(key.writers.__getitem__, order)
         if len(elements) < len(order) or not elements <= key.writers.keys() or not self._failed.isdisjoint(writers):
@@ -124,7 +127,7 @@ class Inference:
         """Return a read without the elements of failed transactions, or None if it has garbage or a duplicate."""
         self.tick()
         reader, raw, appended = read
-        values = raw if PLAIN.issuperset(map(type, raw)) else [as_key(element) for element in raw]
+        values = raw if SELF_KEYED.issuperset(map(type, raw)) else [as_key(element) for element in raw]
         writers = list(map(key.writers.get, values))
         if None in writers:
             at = writers.index(None)

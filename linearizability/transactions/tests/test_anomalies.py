@@ -107,6 +107,12 @@ def test_a_history_that_shows_nothing_says_so() -> None:
     assert checked("x+1 | y=").warnings == (list_append.NOTHING_OBSERVED,)
 
 
+@pytest.mark.parametrize("element", [None, False, 0.5, "", [1, None], {"a": 1}])
+def test_any_value_is_an_element(element: object) -> None:
+    appended = [["append", "x", 1], ["append", "x", element]]
+    assert check(ListAppend(), concurrent([appended, [["r", "x", [1, element]]]])).verdict is Verdict.VALID
+
+
 def test_true_is_not_the_element_1() -> None:
     operations = concurrent([[["append", "x", 1]], [["r", "x", [1]]], [["r", "x", [True]]]])
     assert check(ListAppend(), operations).anomaly == "garbage-read"
