@@ -154,7 +154,7 @@ class _Search:
             farther: list[tuple[int, int]] = []
             for here in frontier:  # helper nodes join it during the loop, because they add nothing to the length
                 node, state = here
-                if self.work > stop:
+                if self.work + len(self.successors[node]) > stop:  # a helper node may lead to every transaction
                     return None
                 self.work += len(self.successors[node])
                 for target, kind in self.successors[node]:

@@ -7,7 +7,7 @@ from itertools import count
 import pytest
 
 from linearizability import Verdict, check
-from linearizability.transactions import list_append
+from linearizability.transactions import cycles, list_append
 from linearizability.transactions.levels import FORBIDDEN_FROM
 from linearizability.transactions.list_append import ListAppend
 from linearizability.transactions.tests.notation import checked, concurrent, history
@@ -129,6 +129,16 @@ def test_a_simulated_database_keeps_its_level_and_no_more(store: str, anomaly: s
     operations = run_store(1, 1_000, store, clients=5)
     assert check(ListAppend(f"strong-{store}"), operations).verdict is Verdict.VALID
     assert check(ListAppend(), operations).anomaly == anomaly
+
+
+def test_a_store_that_loses_every_append_takes_bounded_work(monkeypatch: pytest.MonkeyPatch) -> None:
+    searches, walks = [], cycles._Search.walks
+    monkeypatch.setattr(cycles._Search, "walks", lambda self: searches.append(self) or walks(self))
+    monkeypatch.setattr(cycles, "MAX_WORK", 5_000)
+    steps = [["r", "x", []] if n % 2 else ["append", "x", n] for n in range(1_000)]
+    operations = [transaction(n, [step], 2 * n, 2 * n + 1, n % 5) for n, step in enumerate(steps)]
+    assert check(ListAppend(), operations).anomaly == "G-single-process"
+    assert max(search.work for search in searches) < 64 * len(operations)
 
 
 def write_cycle(size: int) -> list[list[list[object]]]:
