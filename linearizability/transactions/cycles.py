@@ -9,10 +9,11 @@ miss a further kind or a shorter cycle. It always finds a cycle for each level t
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from math import inf
 from typing import NamedTuple, TypeAlias
 
+from linearizability.history import OK, Operation, Process
 from linearizability.limits import ticking
 from linearizability.transactions.graph import Edges, on_cycles, on_snapshot_cycles
 from linearizability.transactions.levels import ORDER_EDGES, PROCESS, REALTIME, RW, WR, WW, Anomaly
@@ -86,6 +87,29 @@ def find_cycles(edges: Edges, transactions: int, form: int, tick: Callable[[], N
         for anomaly, cycles in found.items()
         if not any(other.base == anomaly.base and other.form < anomaly.form for other in found)
     }
+
+
+def with_session_shortcuts(cycle: Cycle, operations: Sequence[Operation]) -> Cycle:
+    """Replace each path between two transactions of a process by one edge; the graph links only neighbors.
+
+    The edges that name the cycle are kept.
+    """
+    naming = RW if any(kind == RW for _, kind in cycle) else WR
+    path: dict[int, str] = {}
+    earliest: dict[Process, int] = {}  # since the last naming edge
+    for node, kind in cycle:
+        op = operations[node]
+        first = earliest.get(op.process, -1)
+        if first in path and first < node:
+            while path.popitem()[0] != first:
+                pass
+            path[first] = PROCESS
+        elif op.outcome is OK:
+            earliest[op.process] = node
+        path[node] = kind
+        if kind == naming:
+            earliest.clear()
+    return tuple(path.items())
 
 
 def _without(edges: Edges, kind: str) -> Edges:

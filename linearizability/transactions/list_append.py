@@ -11,7 +11,7 @@ from linearizability.history import UNKNOWN, Operation
 from linearizability.limits import gc_paused, ticking
 from linearizability.model import Model, ModelError
 from linearizability.transactions import levels
-from linearizability.transactions.cycles import Cycle, find_cycles
+from linearizability.transactions.cycles import Cycle, find_cycles, with_session_shortcuts
 from linearizability.transactions.graph import peel, without_nodes
 from linearizability.transactions.inference import Inference
 from linearizability.transactions.levels import DEFAULT_LEVEL, KNOWN_LEVELS, LEVELS, Anomaly
@@ -102,7 +102,10 @@ class ListAppend(Model[Lists]):
         """Return the decision for the anomalies ``counts``, with an example of the first."""
         operations, first, weakest = inferred.operations, next(iter(counts)), levels.weakest_violated(counts)
         if first in cycles:
-            shortest = min(cycles[first], key=lambda cycle: (len(cycle), cycle))
+            examples = cycles[first]
+            if first.form == levels.SESSION:
+                examples = {with_session_shortcuts(cycle, operations) for cycle in examples}
+            shortest = min(examples, key=lambda cycle: (len(cycle), cycle))
             involved = tuple(node for node, _ in shortest)
             cycle = tuple(explain_cycle(operations, inferred.keys, shortest, inferred.tick))
             details = " ".join(edge.sentence for edge in cycle[:MAX_EDGES_IN_REASON])

@@ -32,6 +32,7 @@ def compare(seeds: range) -> Counter[str]:
                 assert (result.verdict is Verdict.UNKNOWN) != has_reads, where
                 if result.verdict is Verdict.INVALID:
                     assert form + base not in satisfied, where
+                    assert_is_cycle(result, history)
                     weakest = result.weakest_violated.replace("strict-", "strong-")
                     assert weakest not in satisfied, where
                     if base != "snapshot-isolation" and "serializable" not in weakest:
@@ -44,6 +45,14 @@ def compare(seeds: range) -> Counter[str]:
                 elif has_reads and base == "serializable":
                     assert_is_serial(model, result.partitions[0].witness, history, form)
     return seen
+
+
+def assert_is_cycle(result, history) -> None:
+    if result.cycle:
+        assert cycles.classify(tuple((edge.source, edge.kind) for edge in result.cycle)).name == result.anomaly
+    for edge in result.cycle:
+        if form := {"process": "strong-session-", "realtime": "strong-"}.get(edge.kind):
+            assert must_precede(history[edge.source], history[edge.target], form)
 
 
 def assert_is_serial(model, order, history, form) -> None:

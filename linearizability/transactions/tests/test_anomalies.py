@@ -93,6 +93,18 @@ def test_the_shortest_cycle_is_shown() -> None:
     assert result.anomalies == {"G1c": 2}
 
 
+@pytest.mark.parametrize(
+    ("text", "anomaly", "edges"),
+    [
+        ("x+1 | x=1 y+1 | y=1 | z+1 | x=", "G-single-process", [(0, 4, "process"), (4, 0, "rw")]),
+        ("x=1 | y+1 | z+1 | x+1", "G1c-process", [(0, 3, "process"), (3, 0, "wr")]),
+    ],
+)
+def test_a_cycle_skips_the_rest_of_a_session(text: str, anomaly: str, edges: list[object]) -> None:
+    result = checked(text, order="process")
+    assert (result.anomaly, [edge[:3] for edge in result.cycle]) == (anomaly, edges)
+
+
 def test_snapshot_isolation_says_when_it_is_not_complete() -> None:
     hidden = "x+1 y= z+1 | x+2 z= y+1"  # write skew, but whichever appended to x first was not concurrent
     result = checked(hidden, SI)
