@@ -142,9 +142,10 @@ class Record:
 class History:
     """The contents of one recording.
 
-    ``operations`` are the checker's input: ok, unknown and pending ones, in call order. ``failed`` ones, ``faults``
-    (process ``nemesis``) and ``observations`` (process ``cluster``) are kept for reports only. ``records`` is the
-    number of records read. ``counts_lines`` means that the file has no times, so instants are line or record numbers.
+    ``operations`` are the checker's input: ok, unknown and pending ones, in call order. ``failed`` ones matter only
+    to a model with a ``guarantee``. ``faults`` (process ``nemesis``) and ``observations`` (process ``cluster``) are
+    kept for reports. ``records`` is the number of records read. ``counts_lines`` means that the file has no times, so
+    instants are line or record numbers.
     """
 
     source: str

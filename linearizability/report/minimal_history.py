@@ -78,7 +78,8 @@ class _NotJson(Exception):
 def reproduction(model: Model[Any], history: History, result: Result) -> Reproduction | None:
     """Return a small history with the violation of ``result``; None if none is found or can be written."""
     core = {op.index for op in result.core}
-    recorded = [op for op in history.operations if op.index in core]
+    operations = _relevant(model, history)
+    recorded = [op for op in operations if op.index in core]
     if not recorded or len(recorded) > MAX_OPERATIONS:
         return None
     trials = _Trials(model, core, result.anomaly)
@@ -88,7 +89,7 @@ def reproduction(model: Model[Any], history: History, result: Result) -> Reprodu
         if alone is not None and alone.is_same:
             return alone
         end = max(max(op.call, op.ret or 0) for op in recorded)
-        past = [op for op in history.operations if op.call <= end]
+        past = [op for op in operations if op.call <= end]
         prefix = trials.check(past) if len(past) <= MAX_OPERATIONS else None
         updates = [op for op in past if op.index not in core and not trials.only_reads(op)]
         recent = (updates[-count:] for count in LAST_TRIED if count < len(updates))
@@ -101,6 +102,11 @@ def reproduction(model: Model[Any], history: History, result: Result) -> Reprodu
         if prefix is not None and prefix.anomaly == result.anomaly:
             return replace(prefix, is_same=True)
     return alone
+
+
+def _relevant(model: Model[Any], history: History) -> Sequence[Operation]:
+    """Return the operations that the model checks. Failed ones matter only to a ``guarantee``."""
+    return sorted(history.operations + history.failed, key=by_call) if model.guarantee else history.operations
 
 
 def _sources(core: Sequence[Operation], updates: Sequence[Operation]) -> tuple[list[Operation], list[Operation]]:
@@ -186,14 +192,14 @@ class _Trials:
             path = Path(folder) / "history.jsonl"
             path.write_text(lines, encoding="utf-8")
             try:
-                parsed = jsonl.read(path).operations
+                parsed = _relevant(self.model, jsonl.read(path))
                 result = self._run(parsed, explain=True)
             except CheckError:
                 self.left -= len(operations)
                 return None
         if result.verdict is not Verdict.INVALID:
             return None
-        given = sorted((op for op in operations if op.outcome is not Outcome.FAIL), key=by_call)
+        given = sorted((op for op in operations if self.model.guarantee or op.outcome is not Outcome.FAIL), key=by_call)
         blamed = {op.index for op in result.core}
         named = {old.index: new for new, old in zip(parsed, given, strict=True) if new.index in blamed}
         is_same = result.anomaly == self.anomaly and (

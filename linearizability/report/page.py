@@ -46,11 +46,9 @@ def render(model: Model[Any], history: History, result: Result, command: str = "
     """Return the report as an HTML document. ``command`` is the check command shown for reproducing a violation."""
     view = _view(model, history, result)
     logs, has_core = _logs(model, history, result), bool(result.core)
-    violations = result.anomalies
-    if result.verdict is Verdict.INVALID and not result.guarantee:
-        violations = count_by_class(model, history.operations, result)
+    is_invalid = result.verdict is Verdict.INVALID
     main = [
-        banner(view, result, violations),
+        banner(view, result, count_by_class(model, history.operations, result) if is_invalid else {}),
         contradiction(model, view, result, command),
         partitions(model, result),
         section("operations", "Operations", sections.operations_table(view)),

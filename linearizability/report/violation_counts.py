@@ -50,7 +50,7 @@ def count_by_class(
 
     At the deadline or the memory limit, return the counts so far.
     """
-    if result.anomalies:
+    if result.guarantee:
         return dict(result.anomalies)
     counts: Counter[str] = Counter()
     first, core = result.anomaly, {op.index for op in result.core}

@@ -95,8 +95,9 @@ def test_a_long_cycle_is_drawn_in_part(tmp_path: Path, capsys: Capture) -> None:
 
 def test_failed_transactions_reach_the_check(tmp_path: Path, capsys: Capture) -> None:
     path = write(tmp_path / "h.jsonl", [APPEND, READ], [APPEND, [["r", "x", [1]]]], ["fail", "ok"])
-    assert run(Arguments(path, "list-append")) is ExitCode.INVALID
+    assert run(Arguments(path, "list-append", out=tmp_path / "report.html")) is ExitCode.INVALID
     assert "violated by G1a" in capsys.readouterr().out
+    assert "A history of 2 operations with this" in (tmp_path / "report.html").read_text(encoding="utf-8")
 
 
 @pytest.mark.parametrize(
