@@ -287,10 +287,10 @@ def _json_report(
     if result.guarantee:
         reported["guarantee"] = result.guarantee
         reported["anomalies"] = dict(result.anomalies)
+        reported["allowed_anomalies"] = list(result.allowed_anomalies)
     if isinstance(model, ListAppend):
         reported["level"] = model.level.name
         reported["weakest_violated"] = result.weakest_violated
-        reported["allowed_anomalies"] = list(result.allowed_anomalies)
         reported["cycle"] = [edge._asdict() for edge in result.cycle]
     if result.warnings:
         reported["warnings"] = list(result.warnings)

@@ -82,8 +82,10 @@ class Recording:
         if result.verdict is Verdict.VALID:
             return None
         if result.verdict is Verdict.UNKNOWN:
-            return f"not known to be linearizable ({describe_check(result)}): {result.progress}"
-        lines = [f"not linearizable ({describe_check(result)})", result.reason]
+            claim = f"keep {result.guarantee}" if result.guarantee else "be linearizable"
+            return f"not known to {claim} ({describe_check(result)}): {result.progress}"
+        finding = f"violates {result.guarantee}" if result.guarantee else "not linearizable"
+        lines = [f"{finding} ({describe_check(result)})", result.reason]
         if result.core:
             lines += ["", *_draw_timeline(result.core, self.model.describe_operation)]
         return "\n".join(lines)

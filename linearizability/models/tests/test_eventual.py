@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from itertools import combinations, count
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -18,6 +19,8 @@ from linearizability.__main__ import main
 from linearizability.models import find
 from linearizability.models.final_reads import ASSUMED_FINAL
 from linearizability.models.keyed import Keyed
+from linearizability.recording import Recording
+from linearizability.report.minimal_history import to_json_lines
 
 OK, FAIL, INFO = Outcome.OK, Outcome.FAIL, Outcome.UNKNOWN
 
@@ -238,3 +241,19 @@ def test_the_command_and_the_report_name_the_guarantee(
     for text in (capsys.readouterr().out, page.read_text()):
         assert words in text
         assert "linearizable" not in text
+
+
+def test_json_lists_the_allowed_anomalies(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    file = tmp_path / "history.jsonl"
+    file.write_text(to_json_lines(in_sequence([add(1), read([]), final([1])]))[0])
+    assert main([str(file), "--model", "eventual-set", "--json"]) == 0
+    assert json.loads(capsys.readouterr().out)["allowed_anomalies"] == ["stale-read"]
+
+
+def test_a_recording_names_the_guarantee() -> None:
+    recording = Recording("eventual-set")
+    forgetful = recording.of(SimpleNamespace(add=lambda element: None, read=list))
+    forgetful.add(1)
+    assert (recording.failure() or "").startswith("not known to keep eventual consistency")
+    forgetful.read()
+    assert (recording.failure() or "").startswith("violates eventual consistency")
