@@ -9,6 +9,7 @@ import sys
 from collections.abc import Callable
 from importlib.metadata import EntryPoint, entry_points
 from importlib.util import module_from_spec, spec_from_file_location
+from pkgutil import resolve_name
 from typing import Any
 
 from linearizability.model import Model, ModelError
@@ -88,27 +89,28 @@ def find(name: str, *, replies: str = "", level: str = "") -> Model[Any]:
         raise ModelError(f"--level applies only to the model {ListAppend.name}, not to {name!r}. Omit it")
     if built_in := BUILT_IN.get(name) or OTHER_GUARANTEES.get(name):
         return built_in()
-    external = EntryPoint(name, name, GROUP) if ":" in name else _external().get(name)
-    if external is None:
+    external = _external().get(name)
+    if external is None and ":" not in name:
         raise ModelError(f"unknown model {name!r}. Known models: {', '.join(names())}")
+    source = name if external is None else external.value
     try:
-        model = _load(external)()
+        model = (_load(name) if external is None else external.load())()
     except Exception as error:
         raise ModelError(
-            f"model {name!r} could not be loaded from {external.value}: {type(error).__name__}: {error}. "
+            f"model {name!r} could not be loaded from {source}: {type(error).__name__}: {error}. "
             "Fix or reinstall the package that provides it"
         ) from error
     if not isinstance(model, Model):
-        raise ModelError(f"model {name!r}: {external.value} returned {type(model).__name__}, which is not a Model")
+        raise ModelError(f"model {name!r}: {source} returned {type(model).__name__}, which is not a Model")
     return model
 
 
-def _load(point: EntryPoint) -> Any:
-    """Return the object of an entry point, whose module may also be the path of a Python file."""
-    file, _, name = point.value.rpartition(":")
+def _load(reference: str) -> Any:
+    """Return the object ``FILE.py:NAME`` or ``MODULE:NAME``."""
+    file, _, name = reference.rpartition(":")
     spec = spec_from_file_location(f"_model_file_{file.encode().hex()}", file) if file.endswith(".py") else None
     if spec is None or spec.loader is None:
-        return point.load()
+        return resolve_name(reference)
     module = sys.modules[spec.name] = module_from_spec(spec)  # dataclasses look their module up by name
     spec.loader.exec_module(module)
     return getattr(module, name)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from importlib.metadata import EntryPoint
+from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
@@ -227,3 +228,14 @@ def test_inconsistent_operations_are_rejected(operations: list[Operation], messa
 def test_no_key_is_none() -> None:
     assert class_key(None) is not None
     assert class_key(None) == class_key(None) != class_key((None,))
+
+
+def test_a_model_is_found_by_its_file_or_module(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(models, "EntryPoint", None)  # its value must name a module, not a path
+    file = tmp_path / "my models.py"
+    file.write_text("from linearizability.models.counter import Counter\nclass Mine(Counter):\n    name = 'mine'\n")
+    assert find(f"{file}:Mine").name == "mine"
+    assert find("linearizability.models.counter:Counter").name == "counter"
+    for name in (f"{file}:Other", f"{tmp_path}/none.py:Mine", "no such:thing"):
+        with pytest.raises(ModelError, match="could not be loaded"):
+            find(name)
