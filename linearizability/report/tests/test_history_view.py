@@ -100,6 +100,13 @@ def test_the_oldest_of_equal_faults_ends_first_and_one_may_never_end() -> None:
     assert [(fault.start, fault.end) for fault in pairing.faults()] == [(1, 5), (2, None), (7, None)]
 
 
+def test_a_fault_without_details_is_named_once() -> None:
+    pairing = FaultPairing()
+    pairing.add(1, "start", "isolated")
+    pairing.add(2, "stop", None)
+    assert [fault.label for fault in pairing.faults()] == ["start: isolated", "stop"]
+
+
 def test_a_leader_that_is_seen_again_still_leads() -> None:
     found = leaderships([(0, "a", 1), (3, "a", 1), (4, "b", 2)], 9)
     assert [(leader.node, leader.start, leader.end) for leader in found] == [("a", 0, 4), ("b", 4, 9)]
