@@ -18,6 +18,8 @@ MS_SYNC = 4
 AT_FDCWD = -100
 PATH_MAX = 4096
 
+OWN_MOUNTS = "/proc/self/ns/mnt"
+
 RULES: Rules = {
     **dict.fromkeys(("fsync", "fdatasync", "sync", "syncfs", "io_setup", "io_uring_setup")),
     "msync": (2, MS_SYNC),
@@ -43,8 +45,16 @@ def descriptor_path(call: Call) -> Path:
     return Path(f"/proc/{call.thread}", "cwd" if number == AT_FDCWD else f"fd/{number}")
 
 
+def _require_same_paths(call: Call) -> None:
+    """Raise ``OSError`` if a path may name another file for the caller than for this process."""
+    caller = f"/proc/{call.thread}"
+    if os.readlink(f"{caller}/root") != "/" or not os.path.samefile(f"{caller}/ns/mnt", OWN_MOUNTS):
+        raise OSError("it uses msync, O_SYNC or O_DSYNC in a chroot or another mount namespace; run it without one")
+
+
 def mapped_paths(call: Call) -> Iterator[Path]:
     """Yield the paths of the files that are mapped in the address range of an ``msync``."""
+    _require_same_paths(call)
     start, length = call.arguments[:2]
     for line in Path(f"/proc/{call.thread}/maps").read_bytes().split(b"\n")[:-1]:
         addresses, *_, name = line.split(maxsplit=5)
@@ -61,6 +71,7 @@ def path_opened_for_sync(call: Call) -> Path | None:
             flags = int.from_bytes(os.pread(memory.fileno(), 8, flags), "little")
         if not flags & O_DSYNC:
             return None
+        _require_same_paths(call)
         if flags & O_TMPFILE:
             raise OSError("a file without a name (O_TMPFILE) was opened with O_SYNC or O_DSYNC")
         name = os.fsdecode(os.pread(memory.fileno(), PATH_MAX, address).partition(b"\0")[0])

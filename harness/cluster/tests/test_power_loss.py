@@ -282,6 +282,13 @@ def test_nothing_is_lost_if_syncs_cannot_be_tracked(body, reason, power, home, m
         power.begin()
 
 
+@pytest.mark.parametrize("body", [MAPPED + "m.flush()", "put('f', b'data', os.O_DSYNC)"])
+def test_nothing_is_lost_if_the_paths_of_syncs_belong_to_another_mount_namespace(body, power, home, monkeypatch):
+    monkeypatch.setattr(sync_calls, "OWN_MOUNTS", "/proc/self/ns/net")  # creating a namespace may need privileges
+    assert lose(power, home, body) == 0
+    assert "another mount namespace" in power.problem
+
+
 def test_nothing_is_lost_while_another_process_writes(power, home, monkeypatch):
     monkeypatch.setattr(power_loss, "WRITERS_TIMEOUT_S", 0)
     with (home / "f").open("wb"):
