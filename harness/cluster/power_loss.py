@@ -75,7 +75,7 @@ class PowerLoss:
                 raise OSError("its file system has no birth times; choose another one with --out")
             self._watcher = TreeWatcher(self._directory)
             self._resources.callback(self._close_watcher)
-            self._began_ns = file_tree.file_clock_ns()
+            self._all_synced_ns = file_tree.file_clock_ns()  # older files may be durable anywhere
             had_seen_writes = self.has_seen_writes
             self._sync_names(with_contents=True)
             self.has_seen_writes = had_seen_writes
@@ -122,6 +122,7 @@ class PowerLoss:
                     if not self._sync_file(path) and path.is_relative_to(self._directory):  # it has lost that name
                         self._sync_names(with_contents=True)
             case "sync" | "syncfs":
+                self._all_synced_ns = time.time_ns()
                 self._sync_names(with_contents=True)
             case "pwritev2":
                 self._add_write_through(sync_calls.descriptor_path(call))
@@ -182,7 +183,7 @@ class PowerLoss:
 
     def _is_moved_in(self, file: FileId) -> bool:
         """Return whether a file may have durable content from the time when it was outside the directory."""
-        return file not in self._synced and (file in self._synced_elsewhere or file.born_ns < self._began_ns)
+        return file not in self._synced and (file in self._synced_elsewhere or file.born_ns < self._all_synced_ns)
 
     def _record(self, path: Path) -> None:
         """Take a file's current content as durable."""

@@ -116,6 +116,7 @@ IOVEC = "d = ctypes.create_string_buffer(b'data'); v = struct.pack('PN', ctypes.
         IOVEC + "raw('pwritev2', put('f', b''), v, 1, 0, 0, 2)",
         "f = put('f', b'data')\nif not os.fork():\n  os.fsync(f); os._exit(0)\nos.wait()",
         "os.fsync(put('../f', b'data')); os.rename('../f', 'f'); sync_directory()",
+        "put('../f', b'data'); raw('syncfs', os.open('/proc', 0)); os.rename('../f', 'f'); sync_directory()",
         "os.fsync(put('f', b'data')); os.rename('f', '../f'); sync_directory(); os.link('../f', 'f'); sync_directory()",
         "os.fsync(put('g', b'data')); os.rename('g', 'f'); sync_directory()",
         "os.fsync(put('g', b'data')); os.rename('g', 'f'); os.fsync(put('../other', b''))",
