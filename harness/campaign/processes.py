@@ -122,11 +122,12 @@ class ForkServer:
                 return
             self.stop()
             self._requests, theirs = socket.socketpair()
-            program = f"import {__name__} as server; server.serve({theirs.fileno()}, {self._warm_up!r})"
+            # Not in PYTHONPATH, which the programs under test would inherit, even those of another Python.
+            program = f"import sys; sys.path[:] = {list(map(os.path.abspath, sys.path))!r}; "
+            program += f"import {__name__} as server; server.serve({theirs.fileno()}, {self._warm_up!r})"
             with theirs:
                 self._process = subprocess.Popen(
                     [sys.executable, "-P", "-c", program],
-                    env=os.environ | {"PYTHONPATH": os.pathsep.join(map(os.path.abspath, sys.path))},
                     stdin=subprocess.PIPE,  # never written to: its end tells every supervisor to stop
                     stdout=subprocess.DEVNULL,
                     pass_fds=[theirs.fileno()],

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
@@ -70,9 +71,11 @@ async def check_in_subprocess(
     """
     arguments = [str(history), str(deadline_s), model, partition_by, json.dumps(dict(options or {}))]
     command = [sys.executable, "-P", "-m", "harness.run.checker_process", *arguments]
+    # An adapter may have extended the import path to reach its model.
+    environment = os.environ | {"PYTHONPATH": os.pathsep.join(map(os.path.abspath, sys.path))}
     started = trio.current_time()
     with move_on_after(deadline_s + GRACE_S):
-        done = await trio.run_process(command, capture_stdout=True, capture_stderr=True, check=False)
+        done = await trio.run_process(command, capture_stdout=True, capture_stderr=True, check=False, env=environment)
         return parse_checker_output(done, trio.current_time() - started)
     seconds = trio.current_time() - started
     return HistoryCheck(

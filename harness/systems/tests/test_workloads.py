@@ -17,7 +17,7 @@ import trio
 from harness.recorder import Recorder
 from harness.report import write_report
 from harness.run.built_in_workloads import WORKLOADS
-from harness.run.checker_process import check_history
+from harness.run.checker_process import check_history, check_in_subprocess
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.params import RunParams
 from harness.run.recorded_calls import PINNED_WRITERS, SetUpFailed
@@ -267,6 +267,13 @@ def test_diverged_replicas_are_named_whichever_was_read_last(reads, output, orde
 def test_a_node_that_was_last_read_during_the_run_has_lost_nothing(tmp_path):
     steps = [ADDS[0], ("read", [], 3), *ADDS[1:], ("read", [1, 2, 3], 1)]
     assert lost_writes(history_of(tmp_path / "h", steps)) == ""
+
+
+async def test_the_checker_finds_a_model_on_a_path_that_the_adapter_added(tmp_path, monkeypatch):
+    (tmp_path / "own_models.py").write_text("from harness.systems.tests.small_workload import Highest")
+    monkeypatch.syspath_prepend(tmp_path)
+    history = history_of(tmp_path / "h", [("read", 0, 1)])
+    assert (await check_in_subprocess(history, 60, "own_models:Highest", "key")).verdict == "valid"
 
 
 # --- workloads without keys ---
