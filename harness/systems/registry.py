@@ -234,6 +234,9 @@ def _option_ranges(adapter: type[System]) -> Mapping[str, Sequence[object]]:
 def _checker(workload: Workload, chosen: Mapping[str, str]) -> Checker:
     """Return the arguments with which another process can check the workload's history."""
     model = workload.model
+    has_final_reads = workload.settle_s > 0 and type(workload).read_request is not Workload.read_request
+    if str(model).startswith("eventual-") and not has_final_reads:
+        raise TypeError(f"{model} needs `read_request` and a positive `settle_s`, or a stale read looks like a loss")
     if not isinstance(model, str):
         if not isinstance(model, type) or model.__qualname__ != model.__name__:
             raise TypeError(f"`model` must be a name, or a class at the top level of a module, not {model!r}")

@@ -85,6 +85,8 @@ def test_each_seed_draws_options_and_explicit_ones_win():
         ("return Writes()", "return Writes", "must return an instance of a subclass of Workload"),
         ("    model = Highest\n", "", "`workload` of mine failed: AttributeError.*'model'"),
         ("model = Highest", "model = Highest()", "`model` must be a name, or a class at the top level"),
+        ("model = Highest", "model = 'eventual-set'; settle_s = 1", "eventual-set needs `read_request` and a"),
+        ("model = Highest", "model = 'eventual-counter'; read_request = print", "and a positive `settle_s`"),
         ("model = Highest", "model = 'lowest'", "cannot be checked: unknown model 'lowest'"),
         ("model = Highest", "model = 'bank'; check_options = {'speed': '1'}", "unknown check option 'speed'"),
     ],
