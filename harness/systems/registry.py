@@ -148,6 +148,9 @@ def params_for(
             raise SystemUnusable(f"{system} does not exist")
         system = str(path)
     adapter = load(system)
+    for name in ("faults", "data_files"):
+        if not isinstance(declared := getattr(adapter, name), tuple | list):
+            raise SystemUnusable(f"`{name}` of the adapter must be a tuple, not {declared!r}; is a comma missing?")
     model = model or adapter.models[0]
     supported = [name for name in adapter.models if name in WORKLOADS or adapter.workload is not System.workload]
     if model not in supported:

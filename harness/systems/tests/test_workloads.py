@@ -81,6 +81,8 @@ def test_each_seed_draws_options_and_explicit_ones_win():
     [
         ('("red", "green", "blue")', '{"red", "green"}', r"option_ranges\['color'\] must be a non-empty tuple"),
         ('("red", "green", "blue")', '"red"', "must be a non-empty tuple"),
+        ("set_up_first = True", "data_files = ('data/*')", "`data_files` of the adapter must be a tuple"),
+        ("set_up_first = True", "faults = None", "`faults` of the adapter must be a tuple"),
         ("range(1000)", "()", "must be a non-empty tuple"),
         ("return Writes()", "return Writes", "must return an instance of a subclass of Workload"),
         ("    model = Highest\n", "", "`workload` of mine failed: AttributeError.*'model'"),
