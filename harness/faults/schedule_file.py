@@ -40,6 +40,7 @@ class Entry(msgspec.Struct, forbid_unknown_fields=True):
 def read_schedule(path: Path, params: ScheduleParams) -> tuple[FaultPlan, ...]:
     """Return the faults in the file, in the order in which they start. Raises ``InvalidSchedule``."""
     plans: list[FaultPlan] = []
+    indices: set[int] = set()
     for index, fields in enumerate(_read_entries(path)):
         try:
             if "start_ms" in fields:
@@ -48,11 +49,12 @@ def read_schedule(path: Path, params: ScheduleParams) -> tuple[FaultPlan, ...]:
                 after_s = plans[-1].end_ms / 1000 + GAP_S[1] if plans else LEAD_IN_S
                 plan = _plan(msgspec.convert(fields, Entry), index, after_s, params)
             _check(plan, params)
-            if any(plan.index == earlier.index for earlier in plans):
+            if plan.index in indices:
                 raise ValueError(f"an earlier fault also has the index {plan.index}; give each its own")
         except ValueError as error:
             raise InvalidSchedule(f"{path}, fault {index + 1}: {error}") from None
         plans.append(plan)
+        indices.add(plan.index)
     return tuple(sorted(plans, key=lambda plan: plan.start_ms))
 
 

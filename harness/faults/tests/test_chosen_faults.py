@@ -207,3 +207,9 @@ def test_a_run_with_an_empty_schedule_is_judged_like_any_other():
     calm = {"faults": {}, "leader_changes": 0, "faults_under_load": 0, "succeeded_under_faults": 0}
     assert verdict(findings(**calm), params)[0] == "valid"
     assert verdict(findings(**calm, history_check=HistoryCheck("invalid", "stale")), params) == ("invalid", "stale")
+
+
+@pytest.mark.parametrize(("started", "word"), [(1, "unknown"), (2, "valid")])
+def test_a_run_that_ends_before_its_supplied_schedule_is_unknown(started, word):
+    params = RunParams(seed=1).with_schedule([plan("kill", "one"), plan("kill", "all", index=1, start_ms=9000)])
+    assert verdict(findings(faults={"kill": started}), params)[0] == word
