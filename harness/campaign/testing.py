@@ -44,7 +44,7 @@ def assert_valid_under_faults(
     if isinstance(seeds, range) and (seeds.step != 1 or not seeds):
         raise ValueError(f"Invalid seeds {seeds!r}; expected one or more consecutive seeds")
     folder = Path(out).absolute()
-    seeds = 1 if seeds is None and "minutes" not in flags else seeds
+    seeds = 1 if seeds is None and flags.get("minutes") is None else seeds
     flags |= {
         "system": _write_adapter(system, folder) if isinstance(system, type) else os.fspath(system),
         "seeds": f"{seeds[0]}..{seeds[-1]}" if isinstance(seeds, range) else seeds,

@@ -1,13 +1,14 @@
 """``telegraft harness run --seeds`` and the test helper, from the options to real processes."""
 
 import json
+import os
 import re
 import shlex
 import signal
 import subprocess
 import sys
 import time
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
@@ -81,8 +82,11 @@ def test_wrong_options_are_usage_errors(tmp_path, options, message):
 
 
 def processes_using(folder):
-    listing = subprocess.run(["ps", "-eww", "-o", "args"], capture_output=True, text=True, check=True).stdout
-    return [line for line in listing.splitlines() if str(folder) in line]
+    commands = []
+    for process in filter(str.isdigit, os.listdir("/proc")):
+        with suppress(OSError):  # it has exited
+            commands.append(os.fsdecode(Path("/proc", process, "cmdline").read_bytes()))
+    return [command for command in commands if str(folder) in command]
 
 
 def nodes_using(folder):
@@ -134,3 +138,11 @@ def test_the_helper_rejects_what_it_cannot_pass_on(tmp_path):
         assert_valid_under_faults(STORE, seeds=range(1, 9, 2), out=tmp_path)
     with pytest.raises(ValueError, match="top level of a module"):
         assert_valid_under_faults(type("Local", (), {"__qualname__": "test.Local"}), out=tmp_path)
+
+
+def test_the_helper_runs_seed_1_if_seeds_and_minutes_are_none(monkeypatch):
+    def run(command, **_):
+        return subprocess.CompletedProcess(command, 0, json.dumps({"command": command}))
+
+    monkeypatch.setattr(subprocess, "run", run)
+    assert "--seeds=1" in assert_valid_under_faults(STORE, seeds=None, minutes=None)["command"]
