@@ -23,8 +23,9 @@ from harness.chat.run import ChatRun
 from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, Service, failed
 from harness.randomness import substream
 from harness.recorder import Value
+from harness.run.built_in_workloads import MIXES
 from harness.run.checker_process import HistoryCheck
-from harness.run.keyed_workload import MIXES, KeyedWorkload
+from harness.run.keyed_workload import KeyedWorkload
 from harness.run.node_status import StatusObserver
 from harness.run.params import CustomParams, RunParams
 from harness.run.recorded_calls import PINNED_WRITERS, Completion

@@ -18,7 +18,7 @@ from contextlib import suppress
 from importlib.resources import as_file, files
 from pathlib import Path
 
-from harness.cluster.fault_interface import FaultUnsupported as FaultUnsupported
+from harness.cluster.fault_interface import FaultUnsupported
 
 PRELOAD = "LD_PRELOAD"
 
@@ -30,20 +30,6 @@ GO_MARK = b"\xff Go buildinf:"
 
 
 SECONDS = struct.Struct("=q")
-
-
-def _compile_library(folder: Path) -> Path:
-    """Compile ``stepped_clock.c`` into ``folder``, or to a temporary file if ``LD_PRELOAD`` cannot name that folder."""
-    compiler = shutil.which("gcc") or shutil.which("cc")
-    if compiler is None:
-        raise FaultUnsupported("to step clocks, the harness compiles a small library: install gcc")
-    library = folder / "stepped_clock.so"
-    with as_file(files("harness.cluster") / "stepped_clock.c") as path:
-        command = [compiler, "-O2", "-shared", "-fPIC", "-o", str(library), str(path)]
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        raise FaultUnsupported(f"{compiler} cannot compile the library to step clocks: {done.stderr.strip()}")
-    return _move_to_plain_path(library) if NOT_IN_PRELOAD.search(str(library.resolve())) else library
 
 
 def _move_to_plain_path(library: Path) -> Path:
@@ -88,8 +74,20 @@ class SteppedClock:
 
     @staticmethod
     def compile_library(folder: Path) -> Path:
-        """Compile the clock-shifting library into ``folder`` and return its path. Raises ``FaultUnsupported``."""
-        return _compile_library(folder)
+        """Compile the clock-shifting library and return its path. Raises ``FaultUnsupported``.
+
+        It goes into ``folder``, or into a temporary file if ``LD_PRELOAD`` cannot name that folder.
+        """
+        compiler = shutil.which("gcc") or shutil.which("cc")
+        if compiler is None:
+            raise FaultUnsupported("to step clocks, the harness compiles a small library: install gcc")
+        library = folder / "stepped_clock.so"
+        with as_file(files("harness.cluster") / "stepped_clock.c") as path:
+            command = [compiler, "-O2", "-shared", "-fPIC", "-o", str(library), str(path)]
+            done = subprocess.run(command, capture_output=True, text=True, check=False)
+        if done.returncode != 0:
+            raise FaultUnsupported(f"{compiler} cannot compile the library to step clocks: {done.stderr.strip()}")
+        return _move_to_plain_path(library) if NOT_IN_PRELOAD.search(str(library.resolve())) else library
 
     def __init__(self, path: Path, library: Path) -> None:
         self._path = path.resolve()

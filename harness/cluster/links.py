@@ -47,14 +47,10 @@ class Links:
         """The address at which clients reach each node."""
         return {target: address for (source, target, _), address in self.addresses.items() if source == CLIENTS}
 
-    @property
-    def port_names(self) -> set[str]:
-        return {port for _, _, port in self.routes}
-
     def _to_ports(self, ports: Collection[str]) -> list[tuple[tuple[int, int], Link]]:
         """Return the links to these ports (empty: to all), each with its source and target."""
-        if unknown := set(ports) - self.port_names:
-            raise ValueError(f"unknown port {min(unknown)!r}; expected one of {', '.join(sorted(self.port_names))}")
+        if unknown := set(ports) - (names := {port for _, _, port in self.routes}):
+            raise ValueError(f"unknown port {min(unknown)!r}; expected one of {', '.join(sorted(names))}")
         return [((i, j), link) for (i, j, port), link in self.routes.items() if not ports or port in ports]
 
     def between_nodes(self, ports: Collection[str] = ()) -> list[tuple[tuple[int, int], Link]]:

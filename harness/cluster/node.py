@@ -325,7 +325,7 @@ class SupervisedCluster(Generic[N]):
             if node.clock is not None:
                 node.clock.remove()
 
-    async def check_preloads(self) -> None:
+    async def check_fault_support(self) -> None:
         """Raise ``FaultUnsupported`` if power loss or clock steps cannot be applied to some node."""
         for number, node in self.nodes.items():
             if node.power_loss is not None and node.power_loss.problem:

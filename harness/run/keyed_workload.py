@@ -15,8 +15,6 @@ import trio
 
 from harness.randomness import substream
 from harness.recorder import Recorder
-from harness.run.built_in_workloads import MIXES as MIXES
-from harness.run.built_in_workloads import Mix as Mix
 from harness.run.params import RunParams
 from harness.run.recorded_calls import (
     FINAL_READ_TIMEOUT_S,

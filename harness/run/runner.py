@@ -292,7 +292,7 @@ class Run(ABC, Generic[C]):
                 update={"operation_timeout_s": self.params.operation_timeout_s * self.time_scale}
             )
             await self.run_clients(cluster, params)
-            await cluster.check_preloads()  # again: some systems write nothing before clients do
+            await cluster.check_fault_support()  # again: a node may have started other processes
             self.enter("stopping the nodes")
             watchers.cancel_scope.cancel()
 
@@ -310,7 +310,7 @@ class Run(ABC, Generic[C]):
     async def work(self, workload: Workload, cluster: C) -> None:
         """Run the workload while injecting the scheduled faults, then resume or restart all nodes."""
         assert self.observer is not None
-        await cluster.check_preloads()
+        await cluster.check_fault_support()
         began = self.view.workload_began = trio.current_time()
         self.enter(f"{self.activity} under faults" if self.schedule.faults else self.activity)
         try:

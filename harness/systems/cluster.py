@@ -1,4 +1,4 @@
-"""Builds the cluster of any ``System``: ports, proxies, supervised nodes and the libraries that faults need."""
+"""Builds the cluster of any ``System``: ports, proxies, supervised nodes and what faults need."""
 
 from __future__ import annotations
 
@@ -40,8 +40,8 @@ async def prepare(
 ) -> SystemCluster:
     """Create a cluster in ``directory``/nodes and open its links, without starting it.
 
-    With ``lose_unsynced`` a kill discards unsynced writes, and with ``step_clocks`` faults can step the nodes' clocks;
-    both raise ``FaultUnsupported`` if this machine cannot do it. ``traces`` is the folder for the nodes' traces.
+    With ``lose_unsynced`` a kill discards unsynced writes. With ``step_clocks`` faults can step the nodes' clocks, and
+    a missing compiler raises ``FaultUnsupported``. ``traces`` is the folder for the nodes' traces.
 
     ``dedicated_proxies`` gives each link its own address (``Site.peer_proxies``), which works on every platform. It
     suits systems that have one client port and one peer port, and take a separate peer list on each node.

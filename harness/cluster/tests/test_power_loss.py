@@ -304,7 +304,7 @@ async def test_a_node_that_uses_io_uring_ends_the_run(power, home):
     try:
         await cluster.start()
         with pytest.raises(FaultUnsupported, match=r"node 1: --lose-unsynced is not supported .* io_uring"):
-            await cluster.check_preloads()
+            await cluster.check_fault_support()
     finally:
         await cluster.stop()
 

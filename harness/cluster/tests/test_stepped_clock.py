@@ -11,7 +11,8 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from harness.cluster.ld_preload import GO_MARK, FaultUnsupported, SteppedClock, merge_environments
+from harness.cluster.fault_interface import FaultUnsupported
+from harness.cluster.ld_preload import GO_MARK, SteppedClock, merge_environments
 from harness.cluster.node import SupervisedCluster
 from harness.faults.clock_step import STEPS_S
 from harness.faults.family import FaultPlan, Target
@@ -111,7 +112,7 @@ async def test_a_run_refuses_to_step_clocks_that_its_system_does_not_read(tmp_pa
     with pytest.raises(
         FaultUnsupported, match=r"--faults clock-step is not supported .* node 1: \S+ did not load the preloaded"
     ):
-        await SupervisedCluster({1: node}).check_preloads()
+        await SupervisedCluster({1: node}).check_fault_support()
 
 
 WAITS = """

@@ -20,7 +20,8 @@ from harness.chat.plugin_run import Digests, KeyValueCaller
 from harness.chat.workloads.client_calls import Service
 from harness.randomness import substream
 from harness.recorder import Value
-from harness.run.keyed_workload import KeyedWorkload, Mix
+from harness.run.built_in_workloads import Mix
+from harness.run.keyed_workload import KeyedWorkload
 from harness.run.recorded_calls import Completion
 from harness.run.verdict import NOT_DETERMINISTIC
 from harness.simulation.cluster.clients import HEALTHY_TIMEOUTS_S, Clients

@@ -23,9 +23,10 @@ from harness.cli import harness_app
 from harness.faults.schedule import draw_schedule
 from harness.recorder import Recorder
 from harness.report import write_report
+from harness.run.built_in_workloads import MIXES
 from harness.run.checker_process import HistoryCheck, check_history
 from harness.run.display import Display
-from harness.run.keyed_workload import MIXES, KeyedWorkload
+from harness.run.keyed_workload import KeyedWorkload
 from harness.run.params import DEFAULT_FAULTS, RunParams
 from harness.run.run_folder import create, load_params
 from harness.run.summary import show
