@@ -131,7 +131,8 @@ class PlainLines(Display):
         self._next_line_s = view.elapsed_s + PLAIN_LINE_EVERY_S
         done = view.recorder.operations_completed
         leader = view.observer.leader() if view.observer is not None else None
-        self._print_line(view, f"{done} operations, {view.rate:.0f}/s, leader: node {leader or 'unknown'}")
+        leading = f", leader: node {leader or 'unknown'}" if leader or getattr(view.params, "has_leader", True) else ""
+        self._print_line(view, f"{done} operations, {view.rate:.0f}/s{leading}")
 
     def _print_line(self, view: View, text: str) -> None:
         self._console.print(f"{view.now_s:6.1f} s  {text}", markup=False, highlight=False, soft_wrap=True)

@@ -21,7 +21,7 @@ from harness.run.checker_process import check_history, check_in_subprocess
 from harness.run.keyed_workload import KeyedWorkload
 from harness.run.params import RunParams
 from harness.run.recorded_calls import PINNED_WRITERS, SetUpFailed
-from harness.systems import NotDone, Request, Workload, expected_verdicts
+from harness.systems import NotDone, Request, System, Workload, expected_verdicts
 from harness.systems.adapter_calls import SystemCaller
 from harness.systems.adapters.postgresql import PostgreSQL
 from harness.systems.registry import SystemUnusable, params_for, with_seed
@@ -398,3 +398,10 @@ def test_postgresql_at_read_committed_is_not_serializable():
         assert "G-single" in record["violations"], record
         assert "G-single" in terminal
         assert "G-single" in (out / "latest" / "report.html").read_text()
+
+
+@pytest.mark.parametrize("elects", [False, True])
+def test_only_an_adapter_without_a_leader_may_omit_the_method(elects):
+    methods = dict.fromkeys(("commands", "is_healthy", "connect", "ask"), print)
+    adapter = type("Mine", (System,), methods | {"has_leader": elects})
+    assert adapter.__abstractmethods__ == ({"leader"} if elects else set())
