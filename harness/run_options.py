@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 
 KILLING_FAULTS = frozenset({"kill", "rolling-restart", "corrupt-file"})
 
+LINK_FAULTS = frozenset({"partition", "partial-partition", "slow-link", "client-link"})
+
 NOT_REPEATED = frozenset({"seeds", "minutes", "scheduler", "json", "junit", "markdown"})
 
 
@@ -71,6 +73,14 @@ def with_schedule_file(params: RunParams, schedule: Path | None) -> RunParams:
         if on_disk and not load(params.adapter).capabilities.disk_faults:
             message = f"this system does not support {', '.join(on_disk)}; remove these faults from {schedule}"
             raise typer.BadParameter(message, param_hint="--schedule")
+    if "corrupt-file" in params.faults and params.nodes < (needed := FAMILIES["corrupt-file"].min_nodes):
+        message = f"corrupt-file damages only a minority, so it needs at least {needed} nodes, not {params.nodes}"
+        raise typer.BadParameter(message, param_hint="--nodes")
+    if params.fault_ports and LINK_FAULTS.isdisjoint(params.faults):
+        message = f"it affects only link faults; add one of {', '.join(sorted(LINK_FAULTS))}"
+        raise typer.BadParameter(message, param_hint="--fault-ports")
+    if (params.targets or params.fault_duration_s) and not params.faults:
+        raise typer.BadParameter("--targets and --fault-duration require faults", param_hint="--faults")
     if params.lose_unsynced and params.faults and KILLING_FAULTS.isdisjoint(params.faults):
         source = "--schedule" if schedule else "--faults"
         message = f"--lose-unsynced requires the kill fault, but {source} has only {', '.join(params.faults)}"

@@ -25,7 +25,7 @@ class InvalidSchedule(ValueError):
     """The schedule cannot be read, or does not fit the run."""
 
 
-class Entry(msgspec.Struct, forbid_unknown_fields=True):
+class Entry(msgspec.Struct):
     """One fault of a hand-written schedule."""
 
     family: str
@@ -45,6 +45,8 @@ def read_schedule(path: Path, params: ScheduleParams) -> tuple[FaultPlan, ...]:
         try:
             if "start_ms" in fields:
                 plan = msgspec.convert(fields, FaultPlan)
+            elif unknown := fields.keys() - (keys := Entry.__struct_fields__):
+                raise ValueError(f"unknown key {min(unknown)!r}; expected any of {', '.join(keys)}")
             else:
                 after_s = plans[-1].end_ms / 1000 + GAP_S[1] if plans else LEAD_IN_S
                 plan = _plan(msgspec.convert(fields, Entry), index, after_s, params)

@@ -105,9 +105,12 @@ class RunParams(BaseModel):
             raise ValueError(f"invalid target {unknown[0]!r}; expected any of {', '.join(TARGETS)}")
         shortest_s, longest_s = self.fault_duration_s or FAULT_S
         if not MIN_FAULT_S <= shortest_s <= longest_s <= MAX_DURATION_S:
-            raise ValueError(f"invalid fault duration A..B; expected {MIN_FAULT_S} <= A <= B <= {MAX_DURATION_S:g}")
+            expected = f"A..B with {MIN_FAULT_S} <= A <= B <= {MAX_DURATION_S:g}"
+            raise ValueError(f"invalid fault duration {shortest_s:g}..{longest_s:g}; expected {expected}")
         if self.fault_duration_s and shortest_s > (room_s := fault_room_s(self.duration_s)):
-            raise ValueError(f"this run has room for faults of at most {room_s:g} s; use a longer --duration")
+            raise ValueError(
+                f"this run has room for a --fault-duration of at most {room_s:g} s; use a longer --duration"
+            )
         if self.secured and not self.sessions:
             raise ValueError("secured requires sessions, because the nodes reject requests without a token")
         return self

@@ -160,6 +160,9 @@ def params_for(
             "--model",
         )
     chosen = {name: value or "true" for name, _, value in (option.partition("=") for option in options)}
+    for name, values in _option_ranges(adapter).items():
+        if name in options and str(values[0]).lower() not in ("true", "false"):
+            raise SystemUnusable(f"{name} needs a value, as in {name}={values[0]}", "--option")
     if strange := [name for name in params.fault_ports if name not in adapter.ports]:
         raise SystemUnusable(
             f"unknown port {strange[0]!r}; expected any of {', '.join(adapter.ports)}", "--fault-ports"

@@ -173,7 +173,7 @@ RECORDED = json.loads(draw_schedule(system()).encode())["faults"][0]
         ({"family": "kill"}, "a JSON list such as"),
         ([{}], "fault 1: .*`family`"),
         ([{"family": "kill"}, {"family": "kil"}], "fault 2: unknown fault family 'kil'; expected one of kill, "),
-        ([{"family": "kill", "at": 3}], "unknown field `at`"),
+        ([{"family": "kill", "at": 3}], "unknown key 'at'; expected any of family, start_s, duration_s"),
         ([{"family": "kill", "start_s": "3"}], "got `str`.*start_s"),
         ([{"family": "kill", "start_s": 1e300}], "start_s"),
         ([{"family": "kill", "duration_s": 0}], "duration must be positive"),

@@ -12,7 +12,7 @@ from harness.chat.workloads.chat import KINDS
 from harness.recorder import Tally
 from harness.run.checker_process import HistoryCheck, parse_checker_output
 from harness.run.params import RunParams
-from harness.run.verdict import Findings, anomaly_of, decide, sanity_rows, verdict_record
+from harness.run.verdict import Findings, anomaly_of, decide, missed_faults, sanity_rows, verdict_record
 
 PARAMS = RunParams(seed=1)
 
@@ -143,3 +143,8 @@ def test_unreadable_checker_output_is_unknown(stdout: bytes) -> None:
     history_check = parse_checker_output(died, 1.0)
     assert history_check.verdict == "unknown"
     assert "out of memory" in history_check.reason
+
+
+def test_a_longer_run_is_advised_only_if_the_workload_began() -> None:
+    assert "longer --duration" in missed_faults(findings(faults_missed=["partition"]))
+    assert "longer --duration" not in missed_faults(findings(faults_missed=["partition"], operations={}))

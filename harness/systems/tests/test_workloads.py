@@ -76,6 +76,11 @@ def test_each_seed_draws_options_and_explicit_ones_win():
     assert with_seed(RunParams(seed=1), 2) == RunParams(seed=2)
 
 
+def test_a_drawn_option_that_is_given_without_a_value_is_rejected():
+    with pytest.raises(SystemUnusable, match="color needs a value, as in color=red"):
+        own_params("color")
+
+
 @pytest.mark.parametrize(
     ("old", "new", "output"),
     [
