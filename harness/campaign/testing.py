@@ -43,6 +43,8 @@ def assert_valid_under_faults(
     __tracebackhide__ = True
     if isinstance(seeds, range) and (seeds.step != 1 or not seeds):
         raise ValueError(f"Invalid seeds {seeds!r}; expected one or more consecutive seeds")
+    if not isinstance(options or {}, Mapping):
+        raise ValueError(f"Invalid options {options!r}; expected a dictionary of names and values")
     folder = Path(out).absolute()
     seeds = 1 if seeds is None and flags.get("minutes") is None else seeds
     flags |= {
@@ -55,12 +57,15 @@ def assert_valid_under_faults(
     command = [sys.executable, "-P", "-m", "impl", "harness", "run"]
     command += [f"--option={name}={value}" for name, value in (options or {}).items()]
     for name, value in flags.items():
-        text = ",".join(map(str, value)) if isinstance(value, Sequence) and not isinstance(value, str) else value
+        separator = ".." if name == "fault_duration" else ","
+        text = separator.join(map(str, value)) if isinstance(value, Sequence) and not isinstance(value, str) else value
         if value is not None and value is not False:
             command.append(f"--{name.replace('_', '-')}{'' if value is True else f'={text}'}")
     done = subprocess.run(command, capture_output=True, text=True, check=False, preexec_fn=parent_death_hook())
+    if done.returncode == EXIT_USAGE:
+        raise ValueError(done.stderr.split("Error: ", 1)[-1].strip())  # without the command's usage lines
     if done.returncode:
-        raise (ValueError if done.returncode == EXIT_USAGE else AssertionError)(done.stderr.strip())
+        raise AssertionError(done.stderr.strip())
     summary: dict[str, Any] = json.loads(done.stdout)
     return summary
 

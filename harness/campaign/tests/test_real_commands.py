@@ -136,6 +136,10 @@ def test_a_run_that_reaches_its_deadline_has_no_result_and_waits_for_no_earlier_
 def test_the_helper_rejects_what_it_cannot_pass_on(tmp_path):
     with pytest.raises(ValueError, match="consecutive seeds"):
         assert_valid_under_faults(STORE, seeds=range(1, 9, 2), out=tmp_path)
+    with pytest.raises(ValueError, match="expected a dictionary"):
+        assert_valid_under_faults(STORE, options=["bug=cache"], out=tmp_path)
+    with pytest.raises(ValueError, match=r"^Invalid value: invalid fault duration 4\.\.2;"):
+        assert_valid_under_faults(STORE, fault_duration=(4, 2), out=tmp_path)
     with pytest.raises(ValueError, match="top level of a module"):
         assert_valid_under_faults(type("Local", (), {"__qualname__": "test.Local"}), out=tmp_path)
 
