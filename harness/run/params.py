@@ -285,7 +285,9 @@ class SystemParams(RunParams):
             taken.add(fault.name)
             for method in (fault.start, *filter(None, (fault.heal, fault.recovered))):
                 if not callable(getattr(adapter, str(method), None)):
-                    raise ValueError(f"the fault {fault.name} must name a method of the adapter, not {method!r}")
+                    raise ValueError(
+                        f"the fault {fault.name} must name, in a string, a method of the adapter, not {method!r}"
+                    )
         params = self.model_copy(update={"adapter_faults": tuple(declared)})
         params._check_families(name for name in named if name != ALL_FAULTS)
         chosen = [fault.name for fault in declared if fault.name in named or (fault.by_default and ALL_FAULTS in named)]

@@ -148,19 +148,15 @@ def params_for(
             raise SystemUnusable(f"{system} does not exist")
         system = str(path)
     adapter = load(system)
-    for name in ("faults", "data_files"):
-        if not isinstance(declared := getattr(adapter, name), tuple | list):
-            raise SystemUnusable(f"`{name}` of the adapter must be a tuple, not {declared!r}; is a comma missing?")
+    _check_attributes(adapter)
     model = model or adapter.models[0]
     supported = [name for name in adapter.models if name in WORKLOADS or adapter.workload is not System.workload]
     if model not in supported:
         where = f"The adapter's attribute `models` lists those it supports, out of {', '.join(WORKLOADS)}"
-        raise SystemUnusable(
-            f"unsupported model {model!r}; expected one of {', '.join(supported)}. {where}, or its own `workload`",
-            "--model",
-        )
+        expected = f"; expected one of {', '.join(supported)}" if supported else ""
+        raise SystemUnusable(f"unsupported model {model!r}{expected}. {where}, or its own `workload`", "--model")
     chosen = {name: value or "true" for name, _, value in (option.partition("=") for option in options)}
-    for name, values in _option_ranges(adapter).items():
+    for name, values in adapter.option_ranges.items():
         if name in options and str(values[0]).lower() not in ("true", "false"):
             raise SystemUnusable(f"{name} needs a value, as in {name}={values[0]}", "--option")
     if strange := [name for name in params.fault_ports if name not in adapter.ports]:
@@ -206,7 +202,7 @@ def with_seed(params: P, seed: int) -> P:
     adapter = load(params.adapter)
     drawn = {  # each from a generator of its own, so that setting one option does not change the others
         name: str(substream(seed, "option", name).choice(values))
-        for name, values in _option_ranges(adapter).items()
+        for name, values in adapter.option_ranges.items()
         if name not in params.options
     }
     system = create(params.adapter, params.model, drawn | params.options)
@@ -214,6 +210,8 @@ def with_seed(params: P, seed: int) -> P:
         workload = system.workload()
         if not isinstance(workload, Workload):
             raise TypeError(f"it must return an instance of a subclass of Workload, not {workload!r}")
+        if isinstance(workload.operations, str):
+            raise TypeError(f"`operations` must be a tuple of names, not {workload.operations!r}")
         operations, checker = tuple(workload.operations), _checker(workload, system.chosen)
     known = _describe_options(adapter, workload.check_options)
     if unknown := [name for name in params.options if name not in known]:
@@ -229,12 +227,21 @@ def with_seed(params: P, seed: int) -> P:
     )
 
 
-def _option_ranges(adapter: type[System]) -> Mapping[str, Sequence[object]]:
-    """Return the adapter's ``option_ranges``. Raises ``SystemUnusable`` if a seed cannot draw from one."""
+def _check_attributes(adapter: type[System]) -> None:
+    """Raise ``SystemUnusable`` if a class attribute has the wrong form."""
+    for name in ("faults", "data_files"):
+        if not isinstance(declared := getattr(adapter, name), tuple | list):
+            raise SystemUnusable(f"`{name}` of the adapter must be a tuple, not {declared!r}; is a comma missing?")
+    match adapter.fault_s:
+        case (int() | float() as shortest_s, int() | float() as longest_s) if 0 <= shortest_s <= longest_s:
+            pass
+        case wrong:
+            raise SystemUnusable(f"`fault_s` of the adapter must be (shortest, longest) in seconds, not {wrong!r}")
+    if not isinstance(adapter.option_ranges, Mapping):
+        raise SystemUnusable(f"`option_ranges` of the adapter must be a dictionary, not {adapter.option_ranges!r}")
     for name, values in adapter.option_ranges.items():
         if isinstance(values, str) or not isinstance(values, Sequence) or not values:  # a set has no fixed order
             raise SystemUnusable(f"option_ranges[{name!r}] must be a non-empty tuple, list or range, not {values!r}")
-    return adapter.option_ranges
 
 
 def _checker(workload: Workload, chosen: Mapping[str, str]) -> Checker:
