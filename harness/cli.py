@@ -39,6 +39,7 @@ from harness.run_options import (
     params_of_seed,
     parse_fault_duration,
     parse_faults,
+    parse_targets,
     run_class,
     split_names,
     validated_params,
@@ -244,7 +245,9 @@ def run_command(
             "does not fire, the verdict is unknown.",
         ),
     ] = ALL_FAULTS,
-    targets: Annotated[str, typer.Option("--targets", help=f"Whom faults hit; any of {','.join(TARGETS)}.")] = "",
+    targets: Annotated[
+        str | None, typer.Option("--targets", help=f"Whom faults hit; any of {','.join(TARGETS)}.")
+    ] = None,
     fault_duration: Annotated[
         str, typer.Option("--fault-duration", metavar="A..B", help="The shortest and longest fault, in seconds.")
     ] = "",
@@ -324,7 +327,7 @@ def run_command(
         rate_per_client=rate,
         faults=wanted,
         named_faults=tuple(name for name in wanted if name in split_names(faults)),
-        targets=split_names(targets),
+        targets=parse_targets(targets),
         fault_duration_s=parse_fault_duration(fault_duration),
         fault_ports=split_names(fault_ports),
         lose_unsynced=lose_unsynced or unsynced_loss is not None,

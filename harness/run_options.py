@@ -11,14 +11,13 @@ from typing import TYPE_CHECKING, Any
 import pydantic
 import typer
 
+from harness.faults.family import TARGETS, group_sizes
 from harness.faults.registry import FAMILIES
 from harness.faults.schedule_file import InvalidSchedule, read_schedule
-from harness.run.params import ALL_FAULTS, DEFAULT_FAULTS, RunParams, SystemParams
+from harness.run.params import ALL_FAULTS, DEFAULT_FAULTS, RUNS, RunParams, SystemParams
 
 if TYPE_CHECKING:
     from harness.run.runner import Run
-
-KILLING_FAULTS = frozenset({"kill", "rolling-restart", "corrupt-file"})
 
 LINK_FAULTS = frozenset({"partition", "partial-partition", "slow-link", "client-link"})
 
@@ -36,6 +35,12 @@ def parse_faults(names: Sequence[str], *, has_adapter: bool) -> tuple[tuple[str,
         message = f"unknown fault family {unknown[0]!r}; expected one of {', '.join(FAMILIES)}, all, none"
         raise typer.BadParameter(message, param_hint="--faults")
     return tuple(name for name in FAMILIES if name in names or (ALL_FAULTS in names and name in DEFAULT_FAULTS)), others
+
+
+def parse_targets(text: str | None) -> tuple[str, ...]:
+    if text is not None and not split_names(text):
+        raise typer.BadParameter(f"it is empty; expected any of {', '.join(TARGETS)}", param_hint="--targets")
+    return split_names(text or "")
 
 
 def parse_fault_duration(text: str) -> tuple[float, float] | None:
@@ -81,7 +86,12 @@ def with_schedule_file(params: RunParams, schedule: Path | None) -> RunParams:
         raise typer.BadParameter(message, param_hint="--fault-ports")
     if (params.targets or params.fault_duration_s) and not params.faults:
         raise typer.BadParameter("--targets and --fault-duration require faults", param_hint="--faults")
-    if params.lose_unsynced and params.faults and KILLING_FAULTS.isdisjoint(params.faults):
+    sizes = group_sizes(params.nodes)
+    too_large = [name for name in params.targets if sizes.get(name, 1) > sizes["minority"]]
+    if too_large and all(params.families[name].exclusive for name in params.faults):
+        message = f"{', '.join(params.faults)} may hit only a minority; remove {too_large[0]}, or add another fault"
+        raise typer.BadParameter(message, param_hint="--targets")
+    if params.lose_unsynced and params.faults and not params.kills_nodes:
         source = "--schedule" if schedule else "--faults"
         message = f"--lose-unsynced requires the kill fault, but {source} has only {', '.join(params.faults)}"
         raise typer.BadParameter(message, param_hint="--lose-unsynced")
@@ -107,6 +117,25 @@ def campaign_command(context: typer.Context, seeds: range) -> str:
             for each in value if isinstance(value, list | tuple) else [value]:
                 words += option.opts[:1] if each is True else [option.opts[0], str(each)]
     return shlex.join(words)
+
+
+def schedule_command(params: RunParams, schedule: Path, seeds: str) -> str:
+    """Return the command that runs ``seeds`` with a schedule file, and with every other option that still applies."""
+    changes = {
+        "name": "run",
+        "targets": (),
+        "fault_duration_s": None,
+        "fault_ports": () if LINK_FAULTS.isdisjoint(params.faults) else params.fault_ports,
+        "lose_unsynced": params.lose_unsynced and params.kills_nodes,
+    }
+    words = shlex.split(params.model_copy(update=changes).replay_command(RUNS))
+    replacements = {"--name": [], "--seed": ["--seeds", seeds], "--faults": ["--schedule", str(schedule)]}
+    if not replacements.keys() <= set(words):  # a scripted scenario takes no schedule
+        return ""
+    for flag, replacement in replacements.items():
+        at = words.index(flag)
+        words[at : at + 2] = replacement
+    return shlex.join([*words, "--no-shrink"])
 
 
 def run_class(params: RunParams) -> type[Run[Any]]:

@@ -55,7 +55,7 @@ def _banner(summary: BaseSummary, time: tuple[str, float]) -> str:
         ("CPU time", duration(summary.cpu_s * 1e9)),
         *([("injected bug", summary.bug)] if summary.bug else []),
     ]
-    repeat = sections.copyable("repeat", "repeat", summary.replay)
+    repeat = '<p class="more">Repeat the campaign:</p>' + sections.copyable("", "repeat", summary.replay)
     return sections.banner(summary.verdict, headline, [summary.headline()], facts, repeat)
 
 

@@ -170,7 +170,7 @@ class PluginRun(ChatRun):
         return found
 
     def verdict_extras(self) -> dict[str, Any]:
-        return super().verdict_extras() | {"programs_killed": self.programs_killed}
+        return super().verdict_extras() | {"programs_killed": self.programs_killed, "pinned_writers": PINNED_WRITERS}
 
     async def run_clients(self, cluster: Cluster, params: RunParams) -> None:
         urls, timeout_s = cluster.client_urls(), params.operation_timeout_s

@@ -52,6 +52,7 @@ class AdapterFamily(NodeFamily):
         self._declared = declared
         self.name = declared.name
         self.exclusive = declared.removes_node or declared.restarts_node
+        self.kills = declared.restarts_node
         self.track = None if self.exclusive else TRACK
 
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:

@@ -15,13 +15,14 @@ from pathlib import Path
 
 import trio
 
-from harness.faults.family import Draw, FaultMissed, FaultPlan, NodeFamily, Target, format_nodes
+from harness.faults.family import Draw, FaultMissed, FaultPlan, NodeFamily, Target, describe_kill, format_nodes
 
 BLOCK_BYTES = 2**20
 
 
 class CorruptFile(NodeFamily):
     name = "corrupt-file"
+    kills = True
     min_nodes = 3
     exclusive = True
     variants = ("bit-flip", "truncate")
@@ -40,7 +41,7 @@ class CorruptFile(NodeFamily):
 
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
         damage = "bit flip in" if plan.kind == "bit-flip" else "truncation of"
-        return f"kill -9 and {damage} a file of {format_nodes(hit, target) if hit else 'no node'}"
+        return f"{describe_kill(target)} and {damage} a file of {format_nodes(hit, target) if hit else 'no node'}"
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
         if not hit:

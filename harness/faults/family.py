@@ -26,6 +26,8 @@ Aim: TypeAlias = Literal["leader", "follower", "anyone"]
 TARGETS = ("leader", "follower", "minority", "majority", "all")
 """The choices of ``--targets``."""
 
+POWER_LOSS = "power loss"
+
 
 class FaultMissed(Exception):
     """A fault did not take effect. The message says why."""
@@ -106,6 +108,11 @@ def format_nodes(nodes: tuple[int, ...], target: Target) -> str:
     return f"nodes {', '.join(names[:-1])} and {names[-1]}"
 
 
+def describe_kill(target: Target) -> str:
+    """Return what a kill is in this run: a power loss if the nodes lose their unsynced writes."""
+    return POWER_LOSS if any(node.power_loss for node in target.cluster.nodes.values()) else "kill -9"
+
+
 @dataclass(frozen=True)
 class Track:
     """A timeline with one fault per time window, parallel to other timelines. Fault types that share it take turns."""
@@ -129,6 +136,8 @@ class Family(ABC):
     """The smallest cluster in which the family has an effect. A single node has no peer links."""
     exclusive: bool = False
     """Whether its faults must not overlap other faults that take nodes out of the quorum, or hit a majority."""
+    kills: bool = False
+    """Whether its faults kill nodes, which ``--lose-unsynced`` turns into a power loss."""
     variants: ClassVar[tuple[str, ...]] = ()
     """The values of ``FaultPlan.kind``, if the kind selects what the fault does."""
 

@@ -11,17 +11,18 @@ from contextlib import suppress
 
 import trio
 
-from harness.faults.family import FaultPlan, NodeFamily, Target, format_nodes
+from harness.faults.family import FaultPlan, NodeFamily, Target, describe_kill, format_nodes
 
 
 class Kill(NodeFamily):
     name = "kill"
+    kills = True
     by_default = True
     kinds = ("one", "minority", "majority", "some", "all")
     leader_share = 0.5  # without it two of three kills hit a follower
 
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
-        return f"kill -9 of {format_nodes(hit, target)}"
+        return f"{describe_kill(target)} of {format_nodes(hit, target)}"
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         async with trio.open_nursery() as nursery:

@@ -9,13 +9,14 @@ import random
 
 import trio
 
-from harness.faults.family import Draw, Family, FaultPlan, Target, format_nodes
+from harness.faults.family import Draw, Family, FaultPlan, Target, describe_kill, format_nodes
 
 DOWN_SHARE = 1 / 3
 
 
 class RollingRestart(Family):
     name = "rolling-restart"
+    kills = True
 
     def draw(self, rng: random.Random, nodes: int) -> Draw:
         return Draw("all", rng.choice(("leader", "follower")), nodes)  # the leader first, or last
@@ -24,7 +25,7 @@ class RollingRestart(Family):
         return Draw("all", super().aimed(kind, target, nodes).aim, nodes)
 
     def describe(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> str:
-        return f"kill -9 and restart of {format_nodes(hit, target)}, one after the other"
+        return f"{describe_kill(target)} and restart of {format_nodes(hit, target)}, one after the other"
 
     async def start(self, plan: FaultPlan, hit: tuple[int, ...], target: Target) -> None:
         turn_s = plan.duration_ms / 1000 / len(hit)

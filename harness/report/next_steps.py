@@ -29,7 +29,19 @@ def next_steps(run: RecordedRun) -> str:
     """Render the "Next steps" section as HTML, or return "" unless the verdict is invalid."""
     if run.verdict.verdict != "invalid":
         return ""
-    return section("next-steps", "Next steps", f'<ol class="steps">{_traces(run)}{_logs(run)}</ol>')
+    return section("next-steps", "Next steps", f'<ol class="steps">{_syncs(run)}{_traces(run)}{_logs(run)}</ol>')
+
+
+def _syncs(run: RecordedRun) -> str:
+    """Render the advice for a run in which power loss discarded something."""
+    if not run.verdict.unsynced_writes_lost:
+        return ""
+    return (
+        "<li><p>Look for a missing <code>fsync</code>: at each power loss, the nodes lost writes that they had not "
+        "synced. Before it acknowledges a write, a node must sync the data, and also the directory of a new or renamed "
+        "file. It must sync a file before renaming it over another. If runs without <code>--lose-unsynced</code> and "
+        "<code>--unsynced-loss</code> also show the violation, it has another cause.</p></li>"
+    )
 
 
 def _traces(run: RecordedRun) -> str:

@@ -79,7 +79,8 @@ def banner(run: RecordedRun) -> str:
     clients = {run.lane_of[op.process] for op in run.operations}
     facts += [("clients", count(len(clients))), ("faults", count(len(run.faults)))]
     changes = verdict.leader_changes if verdict.leader_changes is not None else max(len(run.leaders) - 1, 0)
-    facts.append(("leader changes", count(changes)))
+    if verdict.has_leader:
+        facts.append(("leader changes", count(changes)))
     duration_ns = run.end if verdict.duration_s is None else verdict.duration_s * 1e9
     facts.append(("duration", duration(duration_ns)))
     if verdict.check_s is not None:

@@ -129,12 +129,15 @@ class Verdict(BaseModel):
     guarantee: str = ""  # what was checked, if not linearizability
     cycle: list[Dependency] = Field(default_factory=list)  # among the transactions of ``core``
     leader_changes: int | None = None
+    has_leader: bool = True
+    pinned_writers: int = Field(default=0, ge=0)  # per node
     seed: int | str | None = None
     run_dir: str | None = None
     check_s: float | None = None
     duration_s: float | None = None
     reason: str | None = None
     lost: str = ""  # describes lost acknowledged writes: the count, and the node that acknowledged them
+    unsynced_writes_lost: int = 0  # pages and names that power loss rolled back
     violation: str | None = Field(default=None, alias="class")
     anomaly: str = ""  # more specific than the class, where the model has no classes
     violations: dict[str, int] = Field(default_factory=dict)  # lower bounds, by class
@@ -180,8 +183,18 @@ class RecordedRun(HistoryView):
         clients = params.get("clients")
         known = clients if type(clients) is int and clients > 0 else None
         super().__init__(history, *self.group_operations(history), known)
+        if known and verdict.pinned_writers:
+            self._separate_pinned_writers(known)
         named = set(verdict.core) if verdict.verdict == "invalid" else set()  # only an invalid verdict has a core
         self.core = [op for op in self.operations if op.index in named]
+
+    def _separate_pinned_writers(self, clients: int) -> None:
+        """Give each pinned writer a lane after the clients', because its operations overlap those of its client."""
+        callers = clients * (1 + self.verdict.pinned_writers)
+        slots = {p: divmod(p % callers, clients)[::-1] for p in self.lane_of if isinstance(p, int)}  # client, slot
+        writers = sorted({(client, slot) for client, slot in slots.values() if slot})
+        self.lane_of |= {p: len(self.lanes) + writers.index(slot) for p, slot in slots.items() if slot in writers}
+        self.lanes += tuple(f"writer {client + 1}.{slot}" for client, slot in writers)
 
     @property
     def name(self) -> str:

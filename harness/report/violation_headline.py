@@ -8,6 +8,8 @@ from typing import Any
 from linearizability.report import headline
 from linearizability.report.headline import NO_FAULT_YET, counts_sentence, split_reason
 
+POWER_LOSS_HINT = "Power loss discarded unsynced writes in this run, so the cause may be a missing fsync."
+
 
 def title(record: Mapping[str, Any]) -> str:
     """Return the lower-case name of the violation in a verdict.json, also if an earlier release wrote the file."""
@@ -22,9 +24,10 @@ def statements(record: Mapping[str, Any]) -> list[str]:
     else:
         fired = ", ".join(f"{family} {times}" for family, times in record.get("faults", {}).items() if times)
         faults = f"The time of the violation is not known. Faults in this run: {fired}." if fired else NO_FAULT_YET
-    if ", during: " in lost:  # it names the faults itself
+    if ", during: " in lost or ", before: " in lost:  # it names the faults itself
         faults = ""
-    return list(filter(None, [lost or reason, counts_sentence(record.get("violations", {})), faults]))
+    power_loss = POWER_LOSS_HINT if record.get("unsynced_writes_lost") else ""
+    return list(filter(None, [lost or reason, counts_sentence(record.get("violations", {})), faults, power_loss]))
 
 
 def details(record: Mapping[str, Any]) -> str:

@@ -69,6 +69,10 @@ class View:
             return f"{now_s:.0f} s"
         return f"{now_s:.0f} of {now_s - elapsed_s + self.planned_s:.0f} s"
 
+    @property
+    def has_leader(self) -> bool:
+        return getattr(self.params, "has_leader", True)
+
     def sample(self) -> None:
         """Record the current time and number of completed operations, from which ``rate`` computes the throughput."""
         now = trio.current_time()
@@ -131,7 +135,10 @@ class PlainLines(Display):
         self._next_line_s = view.elapsed_s + PLAIN_LINE_EVERY_S
         done = view.recorder.operations_completed
         leader = view.observer.leader() if view.observer is not None else None
-        leading = f", leader: node {leader or 'unknown'}" if leader or getattr(view.params, "has_leader", True) else ""
+        leading = ", no leader known" if view.has_leader else ""
+        if leader and leading:
+            state = view.cluster.nodes[leader].state if view.cluster is not None else "up"
+            leading = f", leader: node {leader}" if state == "up" else f", last leader: node {leader} ({state})"
         self._print_line(view, f"{done} operations, {view.rate:.0f}/s{leading}")
 
     def _print_line(self, view: View, text: str) -> None:
@@ -169,8 +176,8 @@ class LiveDisplay(Display):
         done, ok = view.recorder.operations_completed, view.recorder.operations_succeeded
         fail = sum(tally.fail for tally in view.recorder.tallies.values())
         counts = Text.assemble((f"{done}", "bold"), " operations  ", (f"{view.rate:.0f}", "bold"), "/s")
-        counts.append(f"   ok {ok}  not done {fail}  unknown {done - ok - fail}")
-        if view.observer is not None:
+        counts.append(f"   ok {ok}  fail {fail}  unknown {done - ok - fail}")
+        if view.observer is not None and view.has_leader:
             counts.append(f"   leader changes {view.observer.leader_changes}")
         events = Text()
         for at_s, text, color in view.events:

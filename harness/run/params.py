@@ -154,6 +154,11 @@ class RunParams(BaseModel):
         return tuple(name for name in self.faults if name in self.named_faults or name not in implied)
 
     @property
+    def kills_nodes(self) -> bool:
+        """Whether one of the selected fault families kills nodes."""
+        return any(self.families[name].kills for name in self.faults)
+
+    @property
     def planned_s(self) -> float | None:
         """The workload's duration in seconds, or None if the run follows a scripted scenario."""
         return self.duration_s

@@ -358,6 +358,7 @@ class Run(ABC, Generic[C]):
             interrupted=self.interrupted,
             faults_under_load=self.nemesis.faults_under_load if self.nemesis is not None else 0,
             succeeded_under_faults=self.succeeded_under_faults,
+            succeeded_before_kill=self.nemesis.succeeded_before_kill if self.nemesis is not None else 0,
             machine=self.machine.record(),
         )
 

@@ -67,12 +67,7 @@ async def prepare(
 
 
 def _create_sites(system: System, home: Path, nodes: int, traces: Path | None) -> dict[int, Site]:
-    """Choose the addresses and ports of each node. Raises ``NodeFailed`` if the adapter's ports are inconsistent."""
-    if not set(system.udp_ports) <= set(system.ports):
-        raise NodeFailed(
-            f"`udp_ports` of the adapter is {system.udp_ports!r}; expected a tuple of names from `ports` "
-            f"({', '.join(system.ports)})"
-        )
+    """Choose the addresses and ports of each node."""
     reserved = free_ports(len(system.ports) * (1 if system.own_addresses else 2 * nodes))
     ports = cycle(reserved)  # with own addresses, all nodes and proxies get the same ports
     sites: dict[int, Site] = {}

@@ -9,6 +9,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from difflib import get_close_matches
 from importlib.metadata import EntryPoint, entry_points
 from importlib.util import module_from_spec, spec_from_file_location
 from pathlib import Path
@@ -22,11 +23,15 @@ from harness.run.params import OPTIONAL_FAULTS, SYSTEM_FAULTS, Checker, RunParam
 from harness.run.workload import Workload
 from harness.systems.adapter_calls import MODULE, describe_error
 from harness.systems.system import System
+from impl.runtime.output import ERROR
 from linearizability.history import CheckError
 
 P = TypeVar("P", bound=RunParams)
 
 GROUP = "telegraft.systems"
+
+MIN_SIMILARITY = 0.85
+"""Names that are at least this similar differ in about one letter."""
 
 BUILT_IN = {
     "chat": "harness.chat.system:Chat",
@@ -148,6 +153,8 @@ def params_for(
             raise SystemUnusable(f"{system} does not exist")
         system = str(path)
     adapter = load(system)
+    for warning in misspellings(adapter):
+        ERROR.write_line(f"warning: {warning}")
     _check_attributes(adapter)
     model = model or adapter.models[0]
     supported = [name for name in adapter.models if name in WORKLOADS or adapter.workload is not System.workload]
@@ -163,6 +170,8 @@ def params_for(
         raise SystemUnusable(
             f"unknown port {strange[0]!r}; expected any of {', '.join(adapter.ports)}", "--fault-ports"
         )
+    if not adapter.has_leader and (roles := [name for name in params.targets if name in ("leader", "follower")]):
+        raise SystemUnusable(f"{display_name(system)} has no {roles[0]}; use minority, majority or all", "--targets")
     if params.trace and not adapter.capabilities.traces:
         raise SystemUnusable(f"{display_name(system)} does not record traces", "--trace")
     possible = [
@@ -185,11 +194,12 @@ def params_for(
         fault_s=adapter.fault_s,
         has_leader=adapter.has_leader,
     )
-    try:
-        described = described.with_adapter_faults(adapter, adapter.faults, adapter_faults)
-    except ValueError as error:
-        raise SystemUnusable(str(error), "--faults") from error
-    return with_seed(described, params.seed)
+    for named, at_fault in (((), "--system"), (adapter_faults, "--faults")):  # first the declarations alone
+        try:
+            complete = described.with_adapter_faults(adapter, adapter.faults, named)
+        except ValueError as error:
+            raise SystemUnusable(str(error), at_fault) from error
+    return with_seed(complete, params.seed)
 
 
 def with_seed(params: P, seed: int) -> P:
@@ -227,11 +237,23 @@ def with_seed(params: P, seed: int) -> P:
     )
 
 
+def misspellings(adapter: type[System]) -> Iterator[str]:
+    """Describe each name in the adapter that is nearly that of an attribute of ``System`` which it does not set."""
+    own = {name for base in adapter.__mro__ if base not in System.__mro__ for name in vars(base)}
+    unset = [name for name in vars(System) if name not in own and not name.startswith("_")]
+    for name in sorted(own - vars(System).keys()):
+        if not name.startswith("_") and (meant := get_close_matches(name, unset, 1, MIN_SIMILARITY)):
+            yield f"the harness does not use `{name}` of the adapter; did you mean `{meant[0]}`?"
+
+
 def _check_attributes(adapter: type[System]) -> None:
     """Raise ``SystemUnusable`` if a class attribute has the wrong form."""
-    for name in ("faults", "data_files"):
+    for name in ("faults", "data_files", "udp_ports"):
         if not isinstance(declared := getattr(adapter, name), tuple | list):
             raise SystemUnusable(f"`{name}` of the adapter must be a tuple, not {declared!r}; is a comma missing?")
+    if any(name not in adapter.ports for name in adapter.udp_ports):
+        expected = f"a tuple of names from `ports` ({', '.join(adapter.ports)})"
+        raise SystemUnusable(f"`udp_ports` of the adapter is {adapter.udp_ports!r}; expected {expected}")
     match adapter.fault_s:
         case (int() | float() as shortest_s, int() | float() as longest_s) if 0 <= shortest_s <= longest_s:
             pass

@@ -311,6 +311,7 @@ class SystemRun(Run[SystemCluster]):
         named = {"name": system.name or registry.display_name(self.params.adapter), "version": self._version}
         more = {"model": self.params.model, "options": self.params.all_options, "uncut": list(system.uncut)}
         details: dict[str, Any] = {"system": named | more, **self._check_details}
+        details |= {"has_leader": self.params.has_leader, "pinned_writers": PINNED_WRITERS}
         if self.smoke_test is not None:
             details["adapter"] = msgspec.to_builtins(self.smoke_test)
         return details | super().verdict_extras()

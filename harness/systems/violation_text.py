@@ -10,6 +10,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from harness.faults.family import POWER_LOSS
+from harness.faults.registry import FAMILIES
 from harness.run.params import RunParams
 from harness.run.workload import FINAL_READ, Request
 from linearizability import Operation, Outcome, models
@@ -81,9 +83,20 @@ def lost_writes(history: Path) -> str:
     else:
         share = "all" if len(worst) == len(lost) else f"{len(worst):,}"
         message += f"{share} of them were acknowledged by {who} between {worst[0].at_s:.1f} and {worst[-1].at_s:.1f} s"
-    recording = HistoryView(recorded)
-    faults = faults_at(recording.faults, [write.operation for write in worst], recording.origin).active
-    return f"{message}, during: {'; '.join(faults)}" if faults else message
+    # The first and the last write of an episode may just touch a fault that the others do not.
+    return message + _faults_around(worst[len(worst) // 2].operation, HistoryView(recorded))
+
+
+def _faults_around(write: Operation, recording: HistoryView) -> str:
+    """Return clauses that name the faults during a lost write, and the next kill if that may have erased it."""
+    active = faults_at(recording.faults, [write], recording.origin).active
+    clauses = f", during: {'; '.join(active)}" if active else ""
+    for fault in recording.faults:
+        if fault.start > recording.ticks(write.ret or 0) and fault.family in FAMILIES and FAMILIES[fault.family].kills:
+            if fault.description.startswith(POWER_LOSS) or not active:
+                clauses += f", before: {fault.description} at {fault.start / 1e9:.1f} s"
+            break
+    return clauses
 
 
 def _name(node: int | None) -> str:

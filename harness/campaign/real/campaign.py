@@ -34,6 +34,7 @@ from harness.campaign.seeds import BaseSummary, FailedSeed, SeedWithoutResult, r
 from harness.run.params import RunParams
 from harness.run.run_folder import COUNTEREXAMPLE, RunFolder, update_symlink
 from harness.run.summary import headline
+from harness.run_options import schedule_command
 from linearizability.report.formatting import plural
 
 WRAP_UP_S = 12.0
@@ -41,6 +42,9 @@ WRAP_UP_S = 12.0
 
 FRESH_RUNS = 10
 """How many runs measure how often the shrunk schedule reproduces."""
+
+RETEST_SEEDS = "1..20"
+"""The seeds that test a fix. A violation that recurs in one run of five is missed by 1% of such campaigns."""
 
 RESERVED_SHARE = 1 / 3
 """The most time that a search leaves for shrinking, and shrinking for the fresh runs."""
@@ -66,6 +70,8 @@ class Reproduction(msgspec.Struct, kw_only=True):
     folder: str
     schedule: str
     replay: str
+    retest: str = ""  # the command that tests a fix
+    shrink: str = ""  # the command that continues an unfinished shrinking
     report: str = ""
 
 
@@ -206,7 +212,8 @@ class CampaignRun:
         example = _reproduction(shrinker.best.plan, shrinker.best.hits[0], shrinker.violation, len(faults_of(plan)))
         example.trials, example.reproduced, example.runs = shrinker.trials, sum(fresh), len(fresh)
         is_smaller = shrinker.best.plan is not plan
-        example.shrinking = _describe_shrinking(example, is_smaller=is_smaller, is_done=shrinker.is_done) + problem
+        example.shrinking = _describe_shrinking(example, is_smaller=is_smaller) + problem
+        example.shrink = "" if shrinker.is_done else shlex.join(["telegraft", "harness", "shrink", example.folder])
         self.summary.counterexample = example
         with suppress(ValueError):  # a recorded run is elsewhere
             update_symlink(self.folder.path / COUNTEREXAMPLE, str(Path(example.folder).relative_to(self.folder.path)))
@@ -239,22 +246,31 @@ def _detail(outcome: RunOutcome) -> str:
 
 def _reproduction(plan: RunPlan, outcome: RunOutcome, violation: str, original_faults: int) -> Reproduction:
     timeline = read_timeline(plan.params, outcome)
-    faults = zip(timeline.faults, timeline.descriptions, strict=True)
+    faults = [
+        f"{_interval(span_s)} (planned: {_interval([fault.start_ms / 1000, fault.end_ms / 1000])}): {text}"
+        for fault, span_s, text in zip(timeline.faults, timeline.spans_s, timeline.descriptions, strict=True)
+    ]
+    schedule = RunFolder(plan.out, outcome.folder).schedule
     return Reproduction(
         seed=plan.params.seed,
         property=violation,
         detail=_detail(outcome),
-        faults=[f"{fault.start_ms / 1000:.1f} s to {fault.end_ms / 1000:.1f} s: {text}" for fault, text in faults],
+        faults=faults,
         original_faults=original_faults,
         duration_s=plan.params.duration_s,
         options=getattr(plan.params, "all_options", {}),
         folder=str(outcome.folder),
-        schedule=str(RunFolder(plan.out, outcome.folder).schedule),
+        schedule=str(schedule),
         replay=_replay_command(outcome.folder),
+        retest=schedule_command(plan.params.with_schedule(faults_of(plan)), schedule, RETEST_SEEDS),
     )
 
 
-def _describe_shrinking(example: Reproduction, *, is_smaller: bool, is_done: bool) -> str:
+def _interval(times_s: list[float]) -> str:
+    return " to ".join(f"{at_s:.1f} s" for at_s in times_s)
+
+
+def _describe_shrinking(example: Reproduction, *, is_smaller: bool) -> str:
     text = f"Seed {example.seed} was not shrunk."
     if example.trials:
         change = f"shrunk from {plural(example.original_faults, 'fault')} to {len(example.faults)}"
@@ -266,5 +282,4 @@ def _describe_shrinking(example: Reproduction, *, is_smaller: bool, is_done: boo
         )
     elif example.trials:
         text += " How often the schedule reproduces the violation was not measured."
-    advice = f" To shrink it{' further' * bool(example.trials)}: telegraft harness shrink {shlex.quote(example.folder)}"
-    return text if is_done else text + advice
+    return text

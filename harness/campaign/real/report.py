@@ -13,15 +13,25 @@ from harness.campaign.real.campaign import Reproduction, Summary
 from harness.campaign.seeds import load_summary
 from linearizability.report import sections
 from linearizability.report.formatting import escaped, plural
-from linearizability.report.html_document import section, sentence, write_atomically
+from linearizability.report.html_document import note, section, sentence, write_atomically
+
+TIMES = "Times are those of the history. Planned times omit the nodes' start, and delays from load or slow recovery."
+
+COPYABLE = {
+    "schedule": "Schedule file",
+    "replay": "Replay it once",
+    "retest": "Test a fix",
+    "shrink": "Shrink it further",
+}
 
 
 def detail_lines(summary: Summary, *, report: bool) -> Iterator[str]:
     """Yield the lines below the verdict: the counterexample, the seeds that are not valid, and the totals."""
     if example := summary.counterexample:
         yield from (example.shrinking, "", _heading(example), *(f"  {fault}" for fault in example.faults))
-        yield f"{example.detail}\n"
-        rows = {"schedule": example.schedule, "replay": example.replay, "its report": example.report}
+        yield from (example.detail, *([TIMES] if example.faults else []), "")
+        rows = {"schedule": example.schedule, "replay": example.replay, "test a fix": example.retest}
+        rows |= {"shrink": example.shrink, "its report": example.report}
         yield from (*labeled(rows), "")
     yield from failure_lines(summary)
     for lost in summary.without_result:
@@ -39,9 +49,8 @@ def detail_lines(summary: Summary, *, report: bool) -> Iterator[str]:
 
 def _heading(example: Reproduction) -> str:
     options = "".join(f", {name}={value}" for name, value in example.options.items())
-    return (
-        f"{example.property} in a run of {example.duration_s:g} s with {plural(len(example.faults), 'fault')}{options}:"
-    )
+    faults = plural(len(example.faults), "fault")
+    return f"{example.property} in a run planned for {example.duration_s:g} s with {faults}{options}:"
 
 
 def write_report(folder: Path) -> Path:
@@ -56,9 +65,12 @@ def write_report(folder: Path) -> Path:
         body = f'<p class="reason">{escaped(example.shrinking)}</p><p>{escaped(_heading(example))}</p>'
         body += f"<ul>{''.join(f'<li>{escaped(fault)}</li>' for fault in example.faults)}</ul>"
         body += f'<p class="reason">{escaped(sentence(example.detail))}</p>'
+        body += note(TIMES) if example.faults else ""
         body += f"<p>{link('Open this run’s report', example.folder)}</p>"
-        body += sections.copyable("schedule", "schedule", example.schedule)
-        html += section("reproduction", "Counterexample", body + sections.copyable("replay", "replay", example.replay))
+        for name, label in COPYABLE.items():  # headings, because captions are hidden on a phone
+            if text := getattr(example, name):
+                body += f"<h3>{label}</h3>{sections.copyable('', name, text)}"
+        html += section("reproduction", "Counterexample", body)
     if lost := summary.without_result:
         body = "".join(f'<p class="reason"><b>Seed {one.seed}:</b> {escaped(one.reason)}</p>' for one in lost)
         html += section("unknown", f"Unknown: {plural(len(lost), 'seed')}", body)

@@ -25,6 +25,8 @@ class Timeline:
 
     faults: list[FaultPlan] = field(default_factory=list)
     descriptions: list[str] = field(default_factory=list)
+    spans_s: list[list[float]] = field(default_factory=list)
+    """When each fault really started and, if it did, ended, by the clock of the history."""
     started_before: list[int] = field(default_factory=list)
     """For each operation that proves the violation, how many faults had started when it ended."""
 
@@ -34,6 +36,7 @@ def read_timeline(params: RunParams, outcome: RunOutcome) -> Timeline:
     timeline, planned, core = Timeline(), list(draw_schedule(params).faults), set(outcome.record["core"])
     leader: int | None = None
     open_core: set[int] = set()  # processes with a pending operation of the core
+    open_spans: dict[tuple[str, ...], list[float]] = {}  # by family and nodes
     with RunFolder(outcome.folder, outcome.folder).history.open("rb") as history:
         for event in map(msgspec.json.decode, history):
             process, value = event["process"], event["value"]
@@ -46,6 +49,10 @@ def read_timeline(params: RunParams, outcome: RunOutcome) -> Timeline:
                         fault = replace(fault, aim="leader" if leader in value["nodes"] else "follower")
                     timeline.faults.append(fault)
                     timeline.descriptions.append(value["description"])
+                    timeline.spans_s.append([event["time"] / 1e9])
+                    open_spans[event["f"], *value["nodes"]] = timeline.spans_s[-1]
+            elif process == NEMESIS:
+                open_spans.pop((event["f"], *value.get("nodes", ())), []).append(event["time"] / 1e9)
             elif process in open_core:
                 open_core.remove(process)
                 timeline.started_before.append(len(timeline.faults))

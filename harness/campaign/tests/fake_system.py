@@ -11,6 +11,9 @@ from harness.campaign.real.shrink import faults_of
 from harness.run.params import SystemParams
 from harness.run.run_folder import new_folder
 
+STRETCH = 3
+"""How many times later than planned the faults start and end."""
+
 
 def params_of(seed):
     drawn = {"size": str(seed)}
@@ -36,7 +39,8 @@ class FakeSystem:
         events = [{"process": "cluster", "f": "leader", "value": {"node": 1}}]
         for fault in faults_of(plan):
             value = {"phase": "start", "nodes": fault.order[: fault.count], "description": f"{fault.family} <b>"}
-            events.append({"process": "nemesis", "f": fault.family, "value": value})
+            start = {"process": "nemesis", "f": fault.family, "value": value, "time": STRETCH * fault.start_ms * 10**6}
+            events += [start, start | {"value": value | {"phase": "end"}, "time": STRETCH * fault.end_ms * 10**6}]
             if fault.index == after:
                 events += [{"process": 0, "f": "add", "value": None, "index": index} for index in (7, 8)]
         folder = new_folder(plan.out, f"{plan.params.name}", len(self.plans))

@@ -9,7 +9,7 @@ from harness.campaign.real.pace import MAX_JOBS, Pace
 from harness.campaign.real.processes import RunOutcome, RunPlan
 from harness.campaign.real.report import detail_lines, write_report
 from harness.campaign.real.shrink import faults_of
-from harness.campaign.tests.fake_system import FakeSystem, params_of
+from harness.campaign.tests.fake_system import STRETCH, FakeSystem, params_of
 
 SEED = range(1, 2)
 FAULTS = faults_of(RunPlan(params_of(1), Path()))
@@ -81,7 +81,9 @@ def test_only_the_same_violation_counts_as_reproduced(tmp_path, otherwise):
     assert (summary.verdict, summary.failed) == ("invalid", 1)
     assert (len(summary.counterexample.faults), summary.counterexample.reproduced) == (len(FAULTS), 0)
     assert "did not shrink" in summary.counterexample.shrinking
-    assert "telegraft harness shrink" in summary.counterexample.shrinking
+    assert f"shrink      telegraft harness shrink {summary.counterexample.folder}" in detail_lines(
+        summary, report=False
+    )
 
 
 def test_the_reported_rate_counts_only_fresh_runs(tmp_path):
@@ -135,6 +137,10 @@ def test_the_report_shows_the_counterexample_as_text(tmp_path):
     assert f"{FAULTS[CULPRIT].family} &lt;b&gt;" in page
     assert summary.counterexample.replay in page
     assert summary.counterexample.schedule in page
+    assert f'<h3>Test a fix</h3><div class="replay"><code id="retest">{summary.counterexample.retest}<' in page
+    assert f"--schedule {summary.counterexample.schedule} " in summary.counterexample.retest
+    end_s = 2 + FAULTS[CULPRIT].duration_ms / 1000
+    assert f"<li>6.0 s to {STRETCH * end_s:.1f} s (planned: 2.0 s to {end_s:.1f} s): " in page
     assert Path(summary.run_dir, "counterexample").resolve() == Path(summary.counterexample.folder)
     assert len(list(Path(summary.run_dir, "shrink", "run").iterdir())) == 1
 

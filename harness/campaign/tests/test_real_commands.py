@@ -8,7 +8,7 @@ import signal
 import subprocess
 import sys
 import time
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 import pytest
@@ -19,7 +19,10 @@ from harness.campaign.real import cli as campaign_cli
 from harness.campaign.real.processes import FORK_SERVER, RunPlan, run_plans
 from harness.campaign.testing import assert_valid_under_faults
 from harness.cli import harness_app
+from harness.faults.schedule import draw_schedule
 from harness.run.params import RunParams
+from harness.run_options import schedule_command
+from harness.simulation.search.tests.test_dask_cluster import DaskCluster
 from harness.simulation.search.tests.test_processes import wait_until
 from harness.systems.registry import params_for
 from harness.systems.tests import small_system
@@ -44,7 +47,7 @@ def campaign_of(monkeypatch):
 @pytest.mark.parametrize(
     "options",
     [
-        "--faults kill,partition --targets leader,all --fault-duration 1..2 --fault-ports client",
+        "--faults kill,partition --targets minority,all --fault-duration 1..2 --fault-ports client",
         "--unsynced-loss random --option bug=memory --nodes 5 --rate 3 --keep-going --no-shrink",
         "--schedule {schedule} --duration 12",
     ],
@@ -57,6 +60,23 @@ def test_the_repeat_command_runs_the_same_seeds_with_the_same_options(campaign_o
     seed = first.seeds[2]
     assert (second.seeds, second.params_of(seed)) == (first.seeds[:3], first.params_of(seed))
     assert (second.keep_going, second.shrink_s) == (first.keep_going, first.shrink_s)
+
+
+@pytest.mark.parametrize(
+    ("options", "family", "dropped"),
+    [
+        (f"--system {STORE} --unsynced-loss random --option bug=memory --nodes 5 --clients 3 --rate 4", "kill", {}),
+        (f"--system {STORE} --fault-ports client --lose-unsynced", "partition", {"lose_unsynced": False}),
+        (f"--system {STORE} --fault-ports client --targets all", "kill", {"fault_ports": (), "targets": ()}),
+        ("--name demo --sessions --bug stale-read --duration 20", "pause", {"name": "run"}),
+    ],
+)
+def test_the_command_that_tests_a_fix_keeps_every_option_that_applies(campaign_of, tmp_path, options, family, dropped):
+    params = campaign_of("--seeds", "1", *options.split()).params_of(1)
+    shrunk = params.with_schedule(fault for fault in draw_schedule(params).faults if fault.family == family)
+    (schedule := tmp_path / "my schedule.json").write_bytes(draw_schedule(shrunk).encode())
+    again = campaign_of(*shlex.split(schedule_command(shrunk, schedule, "1..20"))[3:])
+    assert (again.seeds, again.params_of(1)) == (range(1, 21), shrunk.model_copy(update=dropped))
 
 
 def test_minutes_draws_fresh_seeds(campaign_of):
@@ -131,6 +151,23 @@ def test_a_run_that_reaches_its_deadline_has_no_result_and_waits_for_no_earlier_
     assert not processes_using(tmp_path)
     assert isinstance(result, NoResult)
     assert "canceled at the time limit" in result.reason
+
+
+@pytest.mark.long
+def test_a_dask_worker_executes_a_run_and_sends_back_its_files(tmp_path):
+    options = ["--system", STORE, "--seeds", "1", "--nodes", "1", "--duration", "2", "--faults", "none", "--json"]
+    with ExitStack() as exit_stack:
+        cluster = DaskCluster(tmp_path, exit_stack)
+        cluster.start_worker("worker")
+        cluster.wait_for_log("Register worker", 1)
+        options += ["--scheduler", cluster.address, "--out", str(tmp_path / "runs")]
+        result = CliRunner().invoke(harness_app, ["run", *options])
+    assert result.exit_code == 0, result.output
+    folder = Path(json.loads(result.stdout)["folders"]["1"])
+    assert json.loads((folder / "verdict.json").read_text())["operations"]["read"]["ok"] > 0
+    assert all((folder / name).is_file() for name in ("history.jsonl", "report.html", "nodes/1.log"))
+    assert "Receive client connection" in (tmp_path / "scheduler.log").read_text()
+    assert not nodes_using(tmp_path)
 
 
 def test_the_helper_rejects_what_it_cannot_pass_on(tmp_path):

@@ -7,11 +7,13 @@ import shlex
 from pathlib import Path
 
 import pytest
+import trio
 from typer.testing import CliRunner
 
 from harness import cli
 from harness.chat.run import ChatRun
 from harness.faults.nemesis import Nemesis
+from harness.faults.registry import FAMILIES
 from harness.faults.schedule import GAP_S, Schedule, draw_schedule, fault_interval
 from harness.faults.tests.test_nemesis import plan, target
 from harness.faults.tests.test_optional_families import params as system_params
@@ -120,3 +122,30 @@ def test_every_family_is_scheduled_where_the_duration_allows(params):
         assert {fault.family for fault in full} == set(params.faults) & set(QUORUM)
         gaps_ms = [later.start_ms - one.end_ms for one, later in itertools.pairwise(full)]
         assert all(gap_ms < 0 or gap_ms >= GAP_S[0] * 1000 - 2 for gap_ms in gaps_ms)  # < 0: a nested fault
+
+
+@pytest.mark.parametrize("family", ["kill", "rolling-restart", "corrupt-file"])
+def test_a_kill_that_loses_unsynced_writes_is_called_a_power_loss(family):
+    here, fault = target(), plan(family, "bit-flip")
+    assert FAMILIES[family].describe(fault, (1,), here).startswith("kill -9 ")
+    here.cluster.nodes[1].power_loss = object()
+    assert FAMILIES[family].describe(fault, (1,), here).startswith("power loss ")
+
+
+@pytest.mark.parametrize(("reply_s", "verdict"), [(0.5, "valid"), (4, "valid"), (6, "unknown"), (9, "unknown")])
+async def test_power_loss_before_any_success_proves_nothing(reply_s, verdict, tmp_path, autojump_clock):
+    params = RunParams(seed=1, faults=("kill", "pause"), lose_unsynced=True)
+    starts = (("kill", 1000), ("kill", 5000), ("pause", 10_000))
+    plans = tuple(plan(family, "one", index=at_ms, start_ms=at_ms) for family, at_ms in starts)
+    schedule, recorder = Schedule(1, 15, plans), Recorder(io.BytesIO(), lanes=1)
+    run = ChatRun(params, schedule, create(tmp_path, params, schedule), recorder, Display())
+    run.nemesis = Nemesis(schedule, target(), recorder)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(run.nemesis.run)
+        await trio.sleep(reply_s)
+        recorder.invoke(0, "send", {})
+        recorder.complete(0, "ok", {})
+    found = findings(succeeded_before_kill=run.findings(findings().history_check).succeeded_before_kill)
+    record = verdict_record(params, found, run_dir="x", replay="y", duration_s=15)
+    assert record["verdict"] == verdict
+    assert ("too few operations that succeeded before a power loss" in record["reason"]) == (verdict == "unknown")

@@ -143,3 +143,14 @@ def test_a_duplicate_is_identified_by_its_transaction(tmp_path: Path) -> None:
         assert "transaction txn-2\n" in shown or ">transaction txn-2<" in shown
         assert "transaction txn-2 at 2 and 4" in shown
         assert "txn-3" not in shown[: shown.find('id="run-data"')]
+
+
+@pytest.mark.parametrize("lost", [0, 2])
+def test_a_violation_after_power_loss_points_to_a_missing_sync(tmp_path: Path, lost: int) -> None:
+    page = violation(tmp_path, unsynced_writes_lost=lost)
+    assert ("Power loss discarded unsynced writes" in page) == ("Look for a missing <code>fsync" in page) == bool(lost)
+
+
+@pytest.mark.parametrize("has_leader", [True, False])
+def test_leader_changes_are_counted_only_with_a_leader(tmp_path: Path, has_leader: bool) -> None:
+    assert ("leader changes<" in violation(tmp_path, has_leader=has_leader)) == has_leader

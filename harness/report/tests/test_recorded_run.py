@@ -66,6 +66,15 @@ def test_a_client_keeps_its_lane_under_new_process_numbers(tmp_path: Path) -> No
     assert lanes(read_run(folder)) == clients, "the numbers tell how many there are"
 
 
+def test_each_pinned_writer_has_a_lane_of_its_own(tmp_path: Path) -> None:
+    history = History()
+    for process in (0, 1, 2, 6, 8, 10):  # with 2 clients and 3 writers per node, a caller's numbers are 8 apart
+        history.add(process, process, "invoke", "list_chats", {"actor": "1"})
+    run = read_run(history.write(tmp_path, pinned_writers=3))
+    assert run.lanes == ("client 0", "client 1", "writer 1.1", "writer 1.3")
+    assert run.lane_of == {0: 0, 1: 1, 2: 2, 6: 3, 8: 0, 10: 2}
+
+
 def test_faults_are_paired_by_family_kind_and_nodes(tmp_path: Path) -> None:
     history = History()
     history.fault(10, "start", "kill", [1])

@@ -5,16 +5,18 @@ from __future__ import annotations
 import io
 import json
 import re
-from typing import Any
+from types import SimpleNamespace
+from typing import Any, cast
 
 import pytest
 import trio
 import trio.testing
 from rich.console import Console
 
+from harness.faults.tests.test_nemesis import target
 from harness.recorder import Recorder
 from harness.run.display import FAULT_COLOR, LiveDisplay, PlainLines, View
-from harness.run.params import RunParams
+from harness.run.params import RunParams, SystemParams
 from harness.run.summary import show
 
 RECORD: dict[str, Any] = {
@@ -179,3 +181,22 @@ async def test_the_rate_is_that_of_the_last_second(autojump_clock: trio.testing.
         seen.sample()
         await trio.sleep(0.1)
     assert seen.rate == pytest.approx(50, rel=0.1)
+
+
+@pytest.mark.parametrize(
+    ("has_leader", "leader", "state", "ending"),
+    [
+        (True, 2, "up", "/s, leader: node 2"),
+        (True, 2, "down", "/s, last leader: node 2 (down)"),
+        (True, None, "up", "/s, no leader known"),
+        (False, None, "up", "/s"),
+    ],
+)
+async def test_progress_names_only_a_running_leader(has_leader: bool, leader: Any, state: Any, ending: str) -> None:
+    stream, seen = io.StringIO(), view()
+    seen.params = SystemParams(seed=1, adapter="x", model="set", operations=(), has_leader=has_leader)
+    seen.workload_began, seen.cluster = trio.current_time(), cast("Any", target().cluster)
+    seen.observer = cast("Any", SimpleNamespace(leader=lambda: leader))
+    cast("Any", seen.cluster).nodes[2].state = state
+    PlainLines(Console(file=stream)).refresh(seen)
+    assert stream.getvalue().endswith(f"{ending}\n")

@@ -218,3 +218,12 @@ def test_different_instants_print_differently(gap_ns: int, began: str) -> None:
     reason = judged([*earlier, replace(write, ret=at), replace(read, call=at + gap_ns, ret=2 * at)]).reason
     assert f"which began at {began}" in reason
     assert " 0.000 ms" not in reason
+
+
+@pytest.mark.parametrize("has_leader", [True, False])
+def test_the_summary_has_the_reports_outcomes_and_leader_changes_only_with_a_leader(has_leader: bool) -> None:
+    found = Findings(HistoryCheck("valid", "fine"), {}, {}, 0)
+    record = verdict_record(RunParams(seed=1), found, run_dir="x", replay="y", duration_s=1)
+    show(record | {"has_leader": has_leader}, Console(file=(stream := io.StringIO()), width=200))
+    assert ("\nleader changes" in stream.getvalue()) == has_leader
+    assert "  fail  unknown" in stream.getvalue()

@@ -59,7 +59,7 @@ def test_a_kind_that_never_succeeded_is_a_doubt(kind: str) -> None:
     [
         ({"faults_under_load": 0}, "faults injected while clients were active: 0 of at least 1"),
         ({"succeeded_under_faults": 99}, "operations that succeeded under faults: 99 of at least 100"),
-        ({"leader_changes": 0}, "leader changes"),
+        ({"leader_changes": 0}, "leader changes: 0 of at least 1 (try another seed or a longer --duration)"),
         ({"markers_moved": 0}, "read marker moves: 0 of at least 1"),
         ({"told": {"events": 48, "socket": 1}}, "messages delivered to subscribers: 49 of at least 50"),
         ({"told": {"events": 800, "socket": 0}}, "messages delivered by /v1/socket: 0 of at least 1"),

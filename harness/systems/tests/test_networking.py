@@ -11,7 +11,6 @@ import pytest
 import trio
 
 from harness.cluster import ports
-from harness.cluster.fault_interface import NodeFailed
 from harness.systems import shared_proxies
 from harness.systems.cluster import prepare
 from harness.systems.registry import load
@@ -184,14 +183,6 @@ async def test_two_clusters_share_no_address(tmp_path):
     async with running(Scripted(), tmp_path / "a", 2) as one, running(Scripted(), tmp_path / "b", 2) as other:
         sites = [*one.sites.values(), *other.sites.values()]
         assert len({HOST, *(host for site in sites for host in (site.bind_host, site.advertise_host))}) == 9
-
-
-@pytest.mark.parametrize("names", [("serf",), "gossip"])
-async def test_udp_ports_must_be_among_the_ports(names, tmp_path):
-    system = Gossip()
-    system.udp_ports = names
-    with pytest.raises(NodeFailed, match=r"expected a tuple of names from `ports` \(client, gossip\)"):
-        await prepare(system, tmp_path, 1)
 
 
 def test_a_port_that_nobody_has_bound_yet_is_not_given_to_another_process():

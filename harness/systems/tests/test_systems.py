@@ -556,6 +556,29 @@ def test_lost_writes_are_reported_first(tmp_path):
     assert check_history(history, 60, "set", "key").verdict == "invalid"
 
 
+@pytest.mark.parametrize(
+    ("active", "kill", "ending"),
+    [
+        (False, "kill -9", "3.5 s, before: kill -9 at 3.0 s"),
+        (True, "kill -9", "4.0 s, during: delay"),
+        (True, "power loss", "4.0 s, during: delay, before: power loss at 3.5 s"),
+    ],
+)
+def test_lost_writes_are_not_during_a_kill_that_only_the_last_one_touches(active, kill, ending, tmp_path):
+    with (history := tmp_path / "history.jsonl").open("wb") as stream:
+        recorder = Recorder(stream, lanes=1, clock_ns=iter(range(0, 10**12, 10**9 // 2)).__next__)
+        if active:
+            recorder.nemesis("slow-link", {"phase": "start", "description": "delay"})
+        for value in (1, 2, 3):
+            recorder.invoke(0, "add", request := {"key": "a", "value": value})
+            if value == 3:
+                recorder.nemesis("kill", {"phase": "start", "description": kill})
+            recorder.complete(0, "ok", {"request": request, "reply": None, "node": 1})
+        recorder.invoke(0, "read", {"key": "a"})
+        recorder.complete(0, "ok", {"request": {"key": "a"}, "reply": [], "node": 1})
+    assert lost_writes(history).endswith(ending)
+
+
 @pytest.mark.parametrize("model", MIXES)
 async def test_clients_use_the_operations_of_the_model(model, tmp_path, autojump_clock):
     """One right object, behind every node."""

@@ -13,7 +13,9 @@ from types import SimpleNamespace
 
 import pytest
 import trio
+from typer.testing import CliRunner
 
+from harness.cli import harness_app
 from harness.recorder import Recorder
 from harness.report import write_report
 from harness.run.built_in_workloads import WORKLOADS
@@ -24,7 +26,7 @@ from harness.run.recorded_calls import PINNED_WRITERS, SetUpFailed
 from harness.systems import NotDone, Request, System, Workload, expected_verdicts
 from harness.systems.adapter_calls import SystemCaller
 from harness.systems.adapters.postgresql import PostgreSQL
-from harness.systems.registry import SystemUnusable, params_for, with_seed
+from harness.systems.registry import BUILT_IN, SystemUnusable, load, misspellings, params_for, with_seed
 from harness.systems.tests.test_recovery import Table, system_run
 from harness.systems.tests.test_systems import PATIENCE_S, SITES
 from harness.systems.violation_text import lost_writes
@@ -88,6 +90,8 @@ def test_a_drawn_option_that_is_given_without_a_value_is_rejected():
         ('("red", "green", "blue")', '"red"', "must be a non-empty tuple"),
         ("set_up_first = True", "data_files = ('data/*')", "`data_files` of the adapter must be a tuple"),
         ("set_up_first = True", "faults = None", "`faults` of the adapter must be a tuple"),
+        ("set_up_first = True", "udp_ports = 'client'", "`udp_ports` of the adapter must be a tuple"),
+        ("set_up_first = True", "udp_ports = ('serf',)", r"expected a tuple of names from `ports` \(client\)"),
         ("set_up_first = True", "fault_s = 3", r"`fault_s` of the adapter must be \(shortest, longest\)"),
         ("set_up_first = True", "fault_s = (4, 2)", r"`fault_s` of the adapter must be \(shortest, longest\)"),
         ("set_up_first = True", "option_ranges = ['a']", "`option_ranges` of the adapter must be a dictionary"),
@@ -107,6 +111,35 @@ def test_a_mistake_in_the_adapter_is_named_before_the_run(old, new, output, tmp_
     (tmp_path / "mine.py").write_text(OWN.read_text().replace(old, new))
     with pytest.raises(SystemUnusable, match=output):
         params_for(RunParams(seed=1, faults=()), str(tmp_path / "mine.py"), "", [])
+
+
+DRAIN = "from harness.systems import AdapterFault as F; faults = (F('drain', {}, removes_node=True),); del F"
+
+
+@pytest.mark.parametrize(
+    ("attribute", "options", "message"),
+    [
+        (DRAIN.format("print"), "", "--system: the fault drain must name"),
+        (DRAIN.format("'close'"), "--faults drian", "--faults: unknown fault family"),
+        (DRAIN.format("'close'"), "--faults drain --targets all", "--targets: drain may hit only a minority"),
+        ("has_leader = False", "--targets all,leader", "--targets: mine has no leader"),
+        ("", "--targets=", "--targets: it is empty"),
+    ],
+)
+def test_a_usage_error_names_the_option_at_fault(attribute, options, message, tmp_path):
+    (tmp_path / "mine.py").write_text(OWN.read_text().replace("set_up_first = True", attribute))
+    words = ["run", "--system", str(tmp_path / "mine.py"), "--out", str(tmp_path), *options.split()]
+    result = CliRunner().invoke(harness_app, words)
+    assert (result.exit_code, message in re.sub(r"[\s│]+", " ", result.output)) == (2, True), result.output
+
+
+def test_a_misspelled_attribute_gives_a_warning_and_other_names_do_not(tmp_path, capfd):
+    attributes = "own_adresses = True; option_range = port = retries = _udp_ports = 1"  # it sets the plurals too
+    (tmp_path / "mine.py").write_text(OWN.read_text().replace("set_up_first = True", attributes))
+    params_for(RunParams(seed=1, faults=()), str(tmp_path / "mine.py"), "", [])
+    expected = "warning: the harness does not use `own_adresses` of the adapter; did you mean `own_addresses`?\n"
+    assert capfd.readouterr().err == expected
+    assert not [warning for name in BUILT_IN for warning in misspellings(load(name))]
 
 
 # --- set_up before health ---
