@@ -198,6 +198,7 @@ def call_in_child(
     """Call ``function`` in a forked process. Return its result, and the exit code and CPU time of that process.
 
     It is killed early if standard input or one of ``callers`` closes, ``grace_s`` after a SIGTERM if that is given.
+    A result that arrives within that time counts.
     """
     reader, writer = Pipe(duplex=False)
     supervisor = os.getpid()
@@ -218,7 +219,8 @@ def call_in_child(
         if not has_ended:
             if grace_s:
                 os.kill(child, signal.SIGTERM)
-                reader.poll(grace_s)
+                if reader.poll(grace_s):
+                    result = _receive(reader) or result
             os.kill(child, signal.SIGKILL)
     _, status, usage = os.wait4(child, 0)
     code = os.waitstatus_to_exitcode(status)

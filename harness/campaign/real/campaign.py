@@ -37,7 +37,7 @@ from harness.run.summary import headline
 from harness.run_options import schedule_command
 from linearizability.report.formatting import plural
 
-WRAP_UP_S = 12.0
+WRAP_UP_S = 15.0
 """The part of the budget that is left for starting this program, stopping canceled runs and writing the reports."""
 
 FRESH_RUNS = 10
@@ -129,7 +129,7 @@ class CampaignRun:
         return summary
 
     def _plans(self) -> Iterator[RunPlan]:
-        """Yield the runs that should end in time. One that does not is canceled, and its seed is unknown."""
+        """Yield the runs that should end in time. One that does not is canceled, and is unknown or invalid."""
         campaign, deadline = self.campaign, time.time() + self._deadline - self.clock()
         for seed in campaign.seeds:
             try:

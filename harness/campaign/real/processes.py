@@ -34,8 +34,8 @@ from impl.runtime.supervisor import children_of
 TIMEOUT_S, TIMEOUT_PER_DURATION = 900.0, 60
 """A run is given up after the first plus the second times its duration. Its phases have lower limits of their own."""
 
-STOP_GRACE_S = 3.0
-"""Time for a canceled run to stop its nodes cleanly."""
+STOP_GRACE_S = 6.0
+"""Time for a canceled run to stop its nodes cleanly and check its history so far."""
 
 
 class RunPlan(msgspec.Struct, frozen=True):
@@ -96,9 +96,11 @@ def _supervise(plan: RunPlan, caller: Connection) -> RunOutcome | NoResult:
     return replace(result, cpu_s=usage.ru_utime + usage.ru_stime)
 
 
-def _execute(plan: RunPlan) -> RunOutcome:
+def _execute(plan: RunPlan) -> RunOutcome | NoResult:
     started, display = time.monotonic(), PlainLines(Console(quiet=True))
     result = trio.run(partial(run, plan.params, plan.out, display, run_class(plan.params), report=plan.report))
+    if result.interrupted and result.record["verdict"] != "invalid":
+        return NoResult(f"it was stopped after {time.monotonic() - started:.0f} s")
     folder, files = result.folder.path, {}
     if plan.is_remote:  # everything but the nodes' data
         files = {file: file.read_bytes() for file in (*folder.glob("*"), *folder.glob("*/*")) if file.is_file()}

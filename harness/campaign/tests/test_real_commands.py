@@ -89,7 +89,7 @@ def test_minutes_draws_fresh_seeds(campaign_of):
         ("--seeds 1..2 --seed 1", "cannot be combined"),
         ("--seeds 1..2 --minutes 5", "cannot be combined"),
         ("--seeds 5..2", "did you mean 2..5"),
-        ("--minutes 0.5", "takes about 50 s"),
+        ("--minutes 0.5", "takes about 53 s"),
         ("--jobs 2", "require --seeds or --minutes"),
         ("--seeds 1 --scheduler nowhere", "expected an address"),
     ],

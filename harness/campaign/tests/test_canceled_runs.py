@@ -1,0 +1,34 @@
+"""A run that is canceled, for example because its cluster never recovers, still reports a violation."""
+
+import signal
+import sys
+from multiprocessing import Pipe
+from types import SimpleNamespace
+
+import pytest
+
+from harness.campaign.processes import NoResult, call_in_child
+from harness.campaign.real import processes
+from harness.run.params import RunParams
+
+
+def test_the_result_that_a_child_sends_after_sigterm_counts(monkeypatch):
+    (caller, cancel), (stdin, _open_end) = Pipe(duplex=False), Pipe(duplex=False)
+    monkeypatch.setattr(sys, "stdin", stdin)
+
+    def work_until_stopped():
+        signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+        cancel.send(None)
+        signal.sigwait({signal.SIGTERM})
+        return "checked so far"
+
+    assert call_in_child(work_until_stopped, "the run", 120, [caller], grace_s=120)[0] == "checked so far"
+
+
+@pytest.mark.parametrize(("verdict", "expected"), [("invalid", processes.RunOutcome), ("unknown", NoResult)])
+def test_an_interrupted_run_has_a_result_only_if_it_found_a_violation(verdict, expected, monkeypatch, tmp_path):
+    async def interrupted_run(*arguments, report):
+        return SimpleNamespace(folder=SimpleNamespace(path=tmp_path), record={"verdict": verdict}, interrupted=True)
+
+    monkeypatch.setattr(processes, "run", interrupted_run)
+    assert isinstance(processes._execute(processes.RunPlan(RunParams(seed=1), tmp_path)), expected)
