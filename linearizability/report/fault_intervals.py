@@ -34,7 +34,7 @@ class Fault:
     def label(self) -> str:
         """A one-line description of the fault."""
         action = self.description or " ".join([self.kind, ", ".join(self.nodes)]).strip()
-        return action if action == self.family else f"{self.family}: {action}"
+        return action if action.split(" ")[0] == self.family else f"{self.family}: {action}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -35,7 +35,7 @@ def test_every_named_operation_and_the_reason_are_on_the_page(tmp_path: Path) ->
     assert "“first”" not in drawing, "other operations are not drawn"
     assert drawing.count('marker-end="url(#head)"') == 1
     assert "747 ms later" in drawing
-    assert "partition: partition of [2]" in drawing
+    assert "partition of [2]" in drawing
     assert "leader: node 3, term 4" in drawing
     assert f'<span>Violation: stale read.</span></h1><p class="more">{REASON}</p>' in page
     assert page.count(REASON) == 1

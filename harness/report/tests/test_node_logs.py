@@ -49,13 +49,13 @@ def test_lines_are_grouped_by_node_between_events(tmp_path: Path) -> None:
     first = [(3_000, "long before"), (16_000, "lost the others"), (22_500, "follows 2"), (30_000, "long after")]
     second = [(16_500, '{"ts": "12:00", "msg": "leads", "term": 2}'), (20_002, "took 7 ms"), (20_004, "took 12 ms")]
     assert cells(run_with(tmp_path, {1: first, 2: second})) == [
-        "| partition: partition of [1]",
+        "| partition of [1]",
         "lost the others",
         "leads term=2",
         "| #1 send is called #1 send ends #3 read is called",
         "",
         "took 7 ms and 1 similar",
-        "| #3 read ends healed: partition: partition of [1]",
+        "| #3 read ends healed: partition of [1]",
         "follows 2",
         "",
     ]

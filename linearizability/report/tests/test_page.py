@@ -193,7 +193,8 @@ def test_large_timestamps_are_shown_relative_to_the_first_record() -> None:
     assert "Times on this page are relative to the first record, at 1,700,000,000,123,456,789 ns." in shown
     assert "1700000000" not in shown[: shown.index('id="reproduction"')], "nor does the drawing"
     drawing = shown[shown.index('<svg class="core"') : shown.index("</svg>", shown.index('<svg class="core"'))]
-    assert "kill: kill 1" in drawing
+    assert "kill 1" in drawing
+    assert "kill: kill" not in drawing
 
 
 def test_many_partitions_are_listed_with_invalid_ones_first() -> None:
