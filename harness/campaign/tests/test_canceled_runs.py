@@ -1,28 +1,35 @@
 """A run that is canceled, for example because its cluster never recovers, still reports a violation."""
 
-import signal
+import subprocess
 import sys
-from multiprocessing import Pipe
 from types import SimpleNamespace
 
 import pytest
 
-from harness.campaign.processes import NoResult, call_in_child
+from harness.campaign.processes import NoResult
 from harness.campaign.real import processes
 from harness.run.params import RunParams
 
+STOPPED_CHILD = """
+import signal, sys
+from multiprocessing import Pipe
+from harness.campaign.processes import call_in_child
 
-def test_the_result_that_a_child_sends_after_sigterm_counts(monkeypatch):
-    (caller, cancel), (stdin, _open_end) = Pipe(duplex=False), Pipe(duplex=False)
-    monkeypatch.setattr(sys, "stdin", stdin)
+(caller, cancel), (sys.stdin, open_end) = Pipe(duplex=False), Pipe(duplex=False)
 
-    def work_until_stopped():
-        signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
-        cancel.send(None)
-        signal.sigwait({signal.SIGTERM})
-        return "checked so far"
+def work_until_stopped():
+    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+    cancel.send(None)
+    signal.sigwait({signal.SIGTERM})
+    return "checked so far"
 
-    assert call_in_child(work_until_stopped, "the run", 120, [caller], grace_s=120)[0] == "checked so far"
+print(call_in_child(work_until_stopped, "the run", 120, [caller], grace_s=120)[0])
+"""
+
+
+def test_the_result_that_a_child_sends_after_sigterm_counts():
+    command = [sys.executable, "-P", "-c", STOPPED_CHILD]  # pytest's process has threads, so it must not fork
+    assert subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout == "checked so far\n"
 
 
 @pytest.mark.parametrize(("verdict", "expected"), [("invalid", processes.RunOutcome), ("unknown", NoResult)])
