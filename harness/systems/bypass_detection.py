@@ -34,9 +34,6 @@ UNKNOWN = 0
 
 DNS_PORT = 53
 
-ARRIVAL_LAG_S = 0.01
-"""Allowance for the time between sending a datagram over loopback and its timestamp."""
-
 
 class Bypass(NamedTuple):
     source: int
@@ -141,7 +138,8 @@ class BypassDetector:
                 if arrival_s is None or arrival_s == before.get(end.inode):
                     continue
                 delivered_s = self._delivered_s.get((node, end.port))
-                if delivered_s is None or delivered_s + ARRIVAL_LAG_S < arrival_s < asked_s:  # later: not recorded
+                # Over loopback, a datagram is stamped before its send call returns. After asked_s: not recorded.
+                if delivered_s is None or delivered_s < arrival_s < asked_s:
                     yield Bypass(UNKNOWN, node, udp_socket(end.port))
 
 

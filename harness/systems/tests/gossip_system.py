@@ -7,8 +7,10 @@ import sys
 import threading
 import time
 
+ROUND_S = 0.05
 
-def serve(host, client_port, gossip_port, peers):
+
+def serve(host, client_port, gossip_port, peers, phase_s):
     sets, lock = {}, threading.Lock()
     gossip = socket.socket(type=socket.SOCK_DGRAM)
     gossip.bind((host, gossip_port))
@@ -35,7 +37,7 @@ def serve(host, client_port, gossip_port, peers):
     while True:
         for peer in peers:
             gossip.sendto(json.dumps(merge({})).encode(), tuple(peer))
-        time.sleep(0.05)
+        time.sleep(ROUND_S - (time.time() - phase_s) % ROUND_S)
 
 
 if __name__ == "__main__":
@@ -61,7 +63,8 @@ class Gossip(System):
             for peer in site.sites.values()
             if peer is not site
         ]
-        settings = json.dumps([site.bind_host, site.bind["client"], site.bind["gossip"], peers])
+        phase_s = 0.004 if leaks else 0  # a leak is hardest to notice just after a proxied datagram
+        settings = json.dumps([site.bind_host, site.bind["client"], site.bind["gossip"], peers, phase_s])
         return [[sys.executable, "-I", "-S", __file__, settings]]
 
     def is_healthy(self, sites):
