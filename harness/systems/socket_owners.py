@@ -45,7 +45,7 @@ _UNIX_ANSWER = struct.Struct("=4xI8x")  # the inode; attributes follow
 _ATTRIBUTE = struct.Struct("=HH")  # length, type
 UNIX_NAME, UNIX_PEER = 0, 2
 
-SYS_PIDFD_GETFD = 438
+SYS_PIDFD_OPEN, SYS_PIDFD_GETFD = 434, 438  # some builds of Python, such as conda-forge's, lack os.pidfd_open
 SIOCGSTAMP = 0x8906
 
 RECEIVE_BYTES = 1 << 16
@@ -174,17 +174,19 @@ def last_arrival_s(pid: int, descriptor: int) -> float | None:
     The kernel records arrivals only once it has been asked. For an earlier datagram, it takes the time of the call."""
     try:
         with ExitStack() as closing:
-            closing.callback(os.close, process := os.pidfd_open(pid))
-            copy = ctypes.CDLL(None, use_errno=True).syscall(SYS_PIDFD_GETFD, process, descriptor, 0)
-            if copy < 0:
-                raise OSError(ctypes.get_errno(), "pidfd_getfd")
-            closing.callback(os.close, copy)
+            closing.callback(os.close, process := _system_call(SYS_PIDFD_OPEN, pid, 0))
+            closing.callback(os.close, copy := _system_call(SYS_PIDFD_GETFD, process, descriptor, 0))
             seconds, microseconds = _TIMEVAL.unpack(fcntl.ioctl(copy, SIOCGSTAMP, bytes(_TIMEVAL.size)))
     except OSError as error:  # ENOENT: no timestamp. The others: the process or the socket is gone
         return None if error.errno in (errno.ENOENT, errno.ESRCH, errno.EBADF, errno.ENOTTY) else math.inf
-    except AttributeError:  # this Python was built without pidfd_open
-        return math.inf
     return float(seconds + microseconds / 1e6)
+
+
+def _system_call(number: int, *arguments: int) -> int:
+    result: int = ctypes.CDLL(None, use_errno=True).syscall(number, *arguments)
+    if result < 0:
+        raise OSError(ctypes.get_errno(), f"system call {number} failed")
+    return result
 
 
 def descriptors(processes: Iterable[int]) -> dict[int, tuple[int, int]]:
