@@ -247,8 +247,17 @@ async def _ignore_error(error: Exception) -> None:
     """Ignore connection errors, which pending calls raise as well."""
 
 
+def _log_unexpected(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    """Drop the errors of calls that have timed out: nats-py turns a cancellation into an error, which nobody awaits."""
+    from nats.errors import Error
+
+    if not isinstance(context.get("exception"), Error):
+        loop.default_exception_handler(context)
+
+
 @cache
 def _loop() -> asyncio.AbstractEventLoop:
     loop = asyncio.new_event_loop()
+    loop.set_exception_handler(_log_unexpected)
     threading.Thread(target=loop.run_forever, name="nats", daemon=True).start()
     return loop

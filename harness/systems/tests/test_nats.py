@@ -9,7 +9,7 @@ import trio
 
 from harness.systems import registry
 from harness.systems.adapter_calls import SystemClient, call_adapter
-from harness.systems.adapters.nats import Nats
+from harness.systems.adapters.nats import Nats, _loop
 from harness.systems.cluster import prepare
 
 PATIENCE_S = 240
@@ -46,6 +46,13 @@ async def read_before_and_after_a_power_loss(folder, sync_always):
             await client.aclose()
             await cluster.stop()
             nursery.cancel_scope.cancel()
+
+
+def test_a_call_that_fails_after_its_timeout_prints_only_unexpected_errors(caplog):
+    closed = pytest.importorskip("nats.errors", reason="nats-py is in the `systems` extra").ConnectionClosedError
+    for error in (closed, KeyError):
+        _loop().create_future().set_exception(error())
+    assert [record.exc_info[0] for record in caplog.records] == [KeyError]
 
 
 @pytest.mark.long
