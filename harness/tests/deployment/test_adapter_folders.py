@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 import sys
+from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
@@ -11,6 +12,9 @@ import pytest
 from harness.systems.registry import load
 from harness.systems.tests.test_run_folder_names import AWKWARD
 from harness.tests.test_local_cluster import PATIENCE_S
+
+SCHEDULE = [{"family": "kill", "target": "all", "start_s": start_s, "duration_s": 1} for start_s in (3, 10)]
+"""Short and early: the only node needs seconds to recover on a busy machine, and must then serve enough operations."""
 
 
 @pytest.mark.deploy
@@ -20,8 +24,11 @@ def test_a_server_survives_power_losses_in_a_folder_with_an_awkward_name(system)
         pytest.skip(missing)
     with TemporaryDirectory() as folder:
         os.chmod(folder, 0o755)  # under root, PostgreSQL runs as another user
+        schedule = Path(folder, "schedule.json")
+        schedule.write_text(json.dumps(SCHEDULE))
         command = [sys.executable, "-P", "-m", "impl.cli.app", "harness", "run", "--json", "--no-report"]
-        command += ["--system", system, "--nodes", "1", "--faults", "kill", "--lose-unsynced", "--seed", "1"]
-        command += ["--duration", "12", "--out", f"{folder}/{AWKWARD}/{'long' * 50}"]
+        command += ["--system", system, "--nodes", "1", "--schedule", str(schedule), "--lose-unsynced", "--seed", "1"]
+        command += ["--duration", "25", "--out", f"{folder}/{AWKWARD}/{'long' * 50}"]
         record = json.loads(subprocess.run(command, capture_output=True, timeout=PATIENCE_S, check=False).stdout)
-    assert (record["verdict"], record["problems"], record["crashes"]) == ("valid", [], [])
+    assert (record["verdict"], record["problems"], record["crashes"]) == ("valid", [], []), record["reason"]
+    assert record["faults"] == {"kill": len(SCHEDULE)}
