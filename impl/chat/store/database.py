@@ -512,6 +512,8 @@ def _validate_and_configure(database: Database, path: str | Path, origin: Origin
     connection.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
     with database.atomic():
         mentions.rebuild_if_stale(connection)
+    if is_empty:  # sync the schema: if a power loss erased it, the node could not start on a full disk
+        connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()
     connection.execute("PRAGMA temp_store = MEMORY")
 
 

@@ -3,11 +3,14 @@
 import shutil
 import sqlite3
 from contextlib import closing
+from functools import partial
 from random import Random
 
 import pytest
 
+from harness.chat.faulty_disk import FaultyConnection
 from harness.simulation.cluster.database_files import lose_unsynced_commits
+from impl.chat.store.database import open_database
 
 
 @pytest.mark.parametrize("checkpointed", [0, 3, 6])
@@ -33,3 +36,14 @@ def test_only_the_commits_after_the_last_checkpoint_can_be_lost(checkpointed, tm
                 assert connection.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
                 counts.add(connection.execute("SELECT count(*) FROM texts").fetchone()[0])
     assert (min(counts), max(counts)) == (checkpointed, 6)
+
+
+def test_a_new_database_opens_on_a_full_disk_after_a_power_loss(tmp_path):
+    (live := tmp_path / "live").mkdir()
+    with closing(open_database(live / "chat.db").conn):
+        copies = [shutil.copytree(live, tmp_path / str(seed)) for seed in range(10)]
+    for seed, copy in enumerate(copies):
+        lose_unsynced_commits(copy, Random(seed))
+        database = open_database(copy / "chat.db", connect=partial(FaultyConnection, lambda: True, None))
+        with closing(database.conn) as connection:
+            assert connection.execute("SELECT applied_index FROM progress").fetchall() == [(0,)]
