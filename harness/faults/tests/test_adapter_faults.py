@@ -104,6 +104,21 @@ async def test_a_fault_that_fails_to_start_is_missed_and_healed(autojump_clock):
     assert nemesis.notes == ["member on node 2 (leader) (missed: refused)"]
 
 
+async def test_a_retried_fault_counts_if_it_succeeds_between_two_kills_of_its_node(autojump_clock):
+    cluster = target().cluster
+
+    async def call_adapter(method, node, poll):
+        while cluster.nodes[node].state == "down":
+            await trio.sleep(0.01)
+
+    kills = [plan("kill", "one", index=i, start_ms=at, duration_ms=1000) for i, at in ((1, 0), (2, 1500))]
+    schedule = Schedule(1, 4, (*kills, plan("compact", "one", start_ms=500, duration_ms=1500)))
+    here, recorder = Target(cluster, lambda: 2, call_adapter=call_adapter), Recorder(io.BytesIO(), lanes=1)
+    nemesis = Nemesis(schedule, here, recorder, families=declaring().families)
+    await nemesis.run()
+    assert nemesis.effective == {"kill", "compact"}
+
+
 @pytest.mark.parametrize("method", ["add", "has_joined"])
 async def test_a_fault_that_fails_to_heal_is_a_problem(method, autojump_clock):
     nemesis, _ = await executed(plan("member", "one"), failing=method)
