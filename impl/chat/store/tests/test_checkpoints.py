@@ -92,9 +92,9 @@ def test_the_wal_does_not_grow_for_ever_if_nobody_makes_checkpoints(machine, tmp
 
 
 def test_the_wal_is_restarted_after_a_checkpoint(machine):
-    tables_bytes = machine.statistics().wal_bytes  # the first checkpoint copies these, too
+    empty_bytes = machine.statistics().database_bytes  # no single entry changes as many pages
     for entry in the_log():
         machine.apply([entry])
         machine.checkpoint()
-        assert machine.statistics().wal_bytes < tables_bytes + 50_000
+        assert machine.statistics().wal_bytes < empty_bytes
     assert machine.digest() == digest_after(the_log(), LENGTH)
