@@ -138,7 +138,8 @@ class BypassDetector:
                 if arrival_s is None or arrival_s == before.get(end.inode):
                     continue
                 delivered_s = self._delivered_s.get((node, end.port))
-                # Over loopback, a datagram is stamped before its send call returns. After asked_s: not recorded.
+                # Over loopback, a datagram is stamped before its send call returns.
+                # A stamp later than asked_s means that the kernel did not record the arrival.
                 if delivered_s is None or delivered_s < arrival_s < asked_s:
                     yield Bypass(UNKNOWN, node, udp_socket(end.port))
 

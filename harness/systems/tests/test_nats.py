@@ -3,6 +3,7 @@
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -48,9 +49,9 @@ async def read_before_and_after_a_power_loss(folder, sync_always):
             nursery.cancel_scope.cancel()
 
 
-def test_a_call_that_fails_after_its_timeout_prints_only_unexpected_errors(caplog):
-    closed = pytest.importorskip("nats.errors", reason="nats-py is in the `systems` extra").ConnectionClosedError
-    for error in (closed, KeyError):
+def test_a_call_that_fails_after_its_timeout_prints_only_unexpected_errors(caplog, monkeypatch):
+    monkeypatch.setitem(sys.modules, "nats.errors", SimpleNamespace(Error=ConnectionError))  # nats-py is optional
+    for error in (ConnectionResetError, KeyError):
         _loop().create_future().set_exception(error())
     assert [record.exc_info[0] for record in caplog.records] == [KeyError]
 
