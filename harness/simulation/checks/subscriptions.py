@@ -73,6 +73,7 @@ class _Watch:
     expected: deque[spec.Event] = field(default_factory=deque)  # in the state at ``index``
     has_position: bool = False
     has_begun: bool = False  # the node's first, linearizable read is over
+    was_joining: bool = False  # at the request, the node had not learned yet that it is a member
     owed_since_s: float | None = None
     led_at_s: float = 0.0  # when the node last may have known a leader
     restores: int = 0
@@ -184,6 +185,7 @@ class SubscriptionChecks:
         watch.has_position = subscription.since is not None
         if process is not None and process.server is not None:
             watch.restores = process.node.raft.applier.statistics().restored
+            watch.was_joining = process.node.status().membership == "waiting"
         self._watches[subscription] = watch
         self._move_to(watch, index)
         self._cluster.clock.call_later(TICK_S, self._tick, watch)
@@ -296,6 +298,8 @@ class SubscriptionChecks:
 
     def _stays(self, watch: _Watch) -> bool:
         """Return whether a subscription's node is a member that has not been told to stop."""
+        if watch.was_joining and not watch.has_begun:  # the leader lists a new node before the node knows it
+            return False
         process, leader = watch.process, self._cluster.nodes.get(self._cluster.leader_id())
         if process is None or leader is None or process.has_ended or process.signals.has_delivered:
             return False

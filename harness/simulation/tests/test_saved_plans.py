@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from harness.simulation.checks import attempts, liveness
+from harness.simulation.checks.subscriptions import SubscriptionChecks
 from harness.simulation.cluster import nemesis, probes
 from harness.simulation.cluster.run import run_plan
 from harness.simulation.search.replay import load_plan
@@ -23,6 +24,12 @@ PLANS = Path(__file__).with_name("plans")
 
 # The name of a plan: the function that had the bug, its correct and its wrong text, and the property that then fails.
 BUGS = {
+    "checker_blamed_node_that_had_not_learned_of_its_addition": (
+        SubscriptionChecks._stays,
+        "watch.was_joining",
+        "False",
+        "calm-request-failed",
+    ),
     "checker_blamed_websocket_that_ended_with_its_session": (
         liveness._ended_with_session,
         'record["type"] == "info"',
