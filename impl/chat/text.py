@@ -72,8 +72,13 @@ def clean_line(text: str) -> str:
 
 
 def normalize_reaction(text: str) -> str:
-    """Return the form in which reactions are compared."""
+    """Return the form in which a reaction is stored."""
     return clean_line(normalize("NFC", clean_line(text))).strip(" ")  # composing can leave a joiner after Latin
+
+
+def reaction_key(text: str) -> str:
+    """Return what the spellings of a reaction share. Keyboards differ in sending an emoji's variation selectors."""
+    return text.replace("\ufe0e", "").replace("\ufe0f", "")
 
 
 CLEANERS: Final = {"create": clean_line, "name": clean_line, "topic": clean_paragraph, "react": normalize_reaction}

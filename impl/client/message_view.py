@@ -11,6 +11,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from impl.chat.commands import Message
+from impl.chat.text import reaction_key
 from impl.http.limits import REACTION_MAX_CHARACTERS
 
 CHANGES = ("edit", "delete", "react")
@@ -89,12 +90,21 @@ class ChatLog:
                 if not people:
                     del reactions[later.remark]
         is_deleted = is_deleted or (message.kind in TEXTS and not text)
-        first = islice(reactions.items(), MAX_REACTIONS)
+        first = islice(_merge_spellings(reactions), MAX_REACTIONS)
         counted = tuple((_shortened(reaction), len(people)) for reaction, people in first)
         return DisplayedMessage(message, text, is_edited, is_deleted, counted)
 
     def _is_deleted(self, reaction: Message) -> bool:
         return reaction.seq in self._about  # nothing but a deletion can refer to a reaction
+
+
+def _merge_spellings(reactions: dict[str, set[int]]) -> Iterable[tuple[str, set[int]]]:
+    """Count the spellings of a reaction together, under the longest: an emoji's colored form has the most selectors."""
+    merged: dict[str, tuple[str, set[int]]] = {}
+    for text, people in reactions.items():
+        shown, others = merged.get(reaction_key(text), (text, set()))
+        merged[reaction_key(text)] = max(shown, text, key=len), others | people
+    return merged.values()
 
 
 def _shortened(reaction: str) -> str:

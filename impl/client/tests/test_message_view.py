@@ -64,3 +64,10 @@ def test_reactions_are_bounded_and_deleted_ones_are_not_shown():
     log.add([*LOG[:2], *reactions, Message(len(reactions) + 3, 999, "delete", ANN, "t", "3 ")])
     shown = [reaction for reaction, _ in log.get(2).reactions]
     assert shown == ["x" * 31 + "\u2026", *map(str, range(MAX_REACTIONS - 1))]
+
+
+def test_an_emoji_with_and_without_its_variation_selector_is_one_reaction():
+    given = [(ANN, "\u2764"), (BOB, "+1"), (BOB, "\u2764\ufe0f"), (BOB, "\u2764")]
+    log = ChatLog()
+    log.add([*LOG[:2], *(Message(seq, seq, "react", by, "t", f"2 {text}") for seq, (by, text) in enumerate(given, 3))])
+    assert log.get(2).reactions == (("\u2764\ufe0f", 2), ("+1", 1))

@@ -11,6 +11,11 @@ export function isText({ kind }) {
   return kind === "text" || kind === "reply";
 }
 
+/** Return what the spellings of a reaction have in common. Keyboards differ in sending an emoji's variation selectors. */
+export function reactionKey(text) {
+  return text.replace(/[\ufe0e\ufe0f]/g, "");
+}
+
 export class MessageLog {
   constructor() {
     this.entries = new Map(); // by sequence number
@@ -53,12 +58,11 @@ export class MessageLog {
   message(seq) {
     const entry = this.entries.get(seq);
     if (!entry) return null;
-    const message = { ...entry, isEdited: false, isDeleted: false, reactions: new Map() };
+    const message = { ...entry, isEdited: false, isDeleted: false, reactions: mergeSpellings(this.spellings(seq)) };
     for (const later of this.about.get(seq) ?? []) {
       if (later.kind === "edit") Object.assign(message, { text: later.text, isEdited: true });
       else if (later.kind === "delete") message.isDeleted = true;
     }
-    for (const { text, author } of this.reactionsTo(seq)) toggle(message.reactions, text, author);
     // Deleting all of a user's messages at once leaves no per-message entry.
     message.isDeleted ||= isText(message) && !message.text;
     return message;
@@ -68,6 +72,23 @@ export class MessageLog {
   reactionsTo(seq) {
     return (this.about.get(seq) ?? []).filter((one) => one.kind === "react" && one.text && !this.about.has(one.seq));
   }
+
+  /** Return a map from the exact text of each reaction to a message to the users who give it. */
+  spellings(seq) {
+    const reactions = new Map();
+    for (const { text, author } of this.reactionsTo(seq)) toggle(reactions, text, author);
+    return reactions;
+  }
+}
+
+/** Count the spellings of a reaction together, under the longest: an emoji's colored form has the most selectors. */
+function mergeSpellings(reactions) {
+  const merged = new Map();
+  for (const [text, people] of reactions) {
+    const [shown, others] = merged.get(reactionKey(text)) ?? [text, []];
+    merged.set(reactionKey(text), [text.length > shown.length ? text : shown, new Set([...others, ...people])]);
+  }
+  return new Map(merged.values());
 }
 
 /** Add a user's reaction, or remove it if already present. */

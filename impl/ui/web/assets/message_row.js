@@ -6,7 +6,7 @@ import { pickEmoji } from "./emoji_picker.js";
 import { confirmAction } from "./forms.js";
 import { namesIn } from "./mentions.js";
 import { previewOf, textOf } from "./message_text.js";
-import { reactionsOf, showReactions } from "./reactions.js";
+import { reactionsOf, showReactions, toggleReaction } from "./reactions.js";
 import { formatDay, formatTime, h, isolate } from "./dom.js";
 
 const REACTIONS = ["👍", "❤️", "😄", "🎉"];
@@ -73,8 +73,8 @@ function actions(chat, message, isMine) {
   return h(
     "div",
     { className: "actions" },
-    REACTIONS.map((text) => button(`React with ${text}`, text, () => chat.sendAbout(message, "react", text))),
-    button("Add a reaction", "+", () => pickEmoji((emoji) => chat.sendAbout(message, "react", emoji))),
+    REACTIONS.map((text) => button(`React with ${text}`, text, () => toggleReaction(chat, message, text))),
+    button("Add a reaction", "+", () => pickEmoji((emoji) => toggleReaction(chat, message, emoji))),
     message.reactions.size > 0 && button("Show reactions", "☰", () => showReactions(chat, message.seq)),
     button("Reply", "↩", () => chat.compose("reply", message)),
     isMine && button("Edit", "✎", () => chat.compose("edit", message)),

@@ -2,6 +2,7 @@
 
 import { confirmAction } from "./forms.js";
 import { canModerate } from "./members_dialog.js";
+import { reactionKey } from "./message_log.js";
 import { h, showModal } from "./dom.js";
 
 const MAX_SHOWN = 20; // distinct reactions below a message
@@ -10,6 +11,13 @@ const MAX_CHARACTERS = 32; // of a reaction; earlier releases accepted longer on
 const isOverlong = (text) => [...text].length > MAX_CHARACTERS;
 const shortened = (text) => (isOverlong(text) ? `${[...text].slice(0, MAX_CHARACTERS - 1).join("")}…` : text);
 const namesOf = (chat, people) => [...people].map((id) => chat.chats.nameOf(id)).join(", ");
+
+/** Add the user's reaction to a message, or take it back in each spelling in which the user gave it. */
+export function toggleReaction(chat, message, text) {
+  const isOwn = ([spelling, people]) => reactionKey(spelling) === reactionKey(text) && people.has(chat.chats.me.user_id);
+  const own = [...chat.shownLog.spellings(message.seq)].filter(isOwn).map(([spelling]) => spelling);
+  for (const spelling of own.length ? own : [text]) chat.sendAbout(message, "react", spelling);
+}
 
 export function reactionsOf(chat, message) {
   const more = message.reactions.size - MAX_SHOWN;
@@ -20,7 +28,7 @@ export function reactionsOf(chat, message) {
         value: text,
         "aria-pressed": String(people.has(chat.chats.me.user_id)),
         title: namesOf(chat, people),
-        onclick: () => (isOverlong(text) ? showReactions(chat, message.seq) : chat.sendAbout(message, "react", text)),
+        onclick: () => (isOverlong(text) ? showReactions(chat, message.seq) : toggleReaction(chat, message, text)),
       },
       h("bdi", null, shortened(text)),
       ` ${people.size}`,
@@ -38,7 +46,7 @@ export function showReactions(chat, seq) {
     if (!(await confirmAction("Delete this reaction?", { note, action: "Delete" }))) return;
     dialog.close();
     // Entries that took the reaction back hold its text too, and would count again by themselves.
-    const entries = chat.shownLog.reactionsTo(seq).filter((one) => one.text === text && (mayModerate || one.author === me));
+    const entries = chat.shownLog.reactionsTo(seq).filter((one) => reactionKey(one.text) === reactionKey(text) && (mayModerate || one.author === me));
     for (const entry of entries) chat.sendAbout(entry, "delete");
   }
 

@@ -1,4 +1,4 @@
-"""Reactions that are overlong, numerous or deleted."""
+"""Reactions that are overlong, numerous, deleted or spelled in several ways."""
 
 import pytest
 
@@ -9,6 +9,7 @@ SHOWN = """() => tea.messages.all.filter((one) => one.getAttribute("className") 
   (one) => one.children.map((button) => button.textContent)
 )"""
 SPAM = "buy now " * 500
+PLAIN_HEART, RED_HEART = "\u2764", "\u2764\ufe0f"
 
 
 def showing(*reactions):
@@ -30,9 +31,26 @@ def test_further_reactions_are_behind_a_button():
     assert showing(*(("8", str(number)) for number in range(23))).call(SHOWN)[19:] == ["19 1", "3 more"]
 
 
+@pytest.mark.parametrize(
+    ("own", "count", "sent"),
+    [((), 1, [RED_HEART]), ((PLAIN_HEART,), 2, [PLAIN_HEART]), ((PLAIN_HEART, RED_HEART), 2, [PLAIN_HEART, RED_HEART])],
+)
+def test_the_spellings_of_an_emoji_share_a_button_that_takes_back_the_users_own(own, count, sent):
+    page = showing(*(("7", text) for text in own), ("8", RED_HEART))
+    assert page.call(SHOWN) == [f"{RED_HEART} {count}"]
+    click = """() => {
+      const sent = [];
+      chats.outbox.add = (_, { text }) => sent.push(text);
+      tea.messages.all.find((one) => one.getAttribute("className") === "reactions").children[0]["on click"]();
+      return sent;
+    }"""
+    assert page.call(click) == sent
+
+
+@pytest.mark.parametrize(("text", "variant"), [(SPAM, SPAM), (PLAIN_HEART, RED_HEART)], ids=["overlong", "emoji"])
 @pytest.mark.parametrize(("owner", "deleted"), [("7", [2, 3, 4, 6]), ("8", [2, 4, 6])])
-def test_a_moderator_deletes_a_reaction_of_everyone_and_a_member_only_their_own(owner, deleted):
-    page = showing(("7", SPAM), ("8", SPAM), ("7", SPAM), ("7", "+"), ("7", SPAM))
+def test_a_moderator_deletes_a_reaction_of_everyone_and_a_member_only_their_own(owner, deleted, text, variant):
+    page = showing(("7", text), ("8", variant), ("7", text), ("7", "+"), ("7", text))
     page.call(
         """(owner) => {
       Element.prototype.showModal = () => {};
