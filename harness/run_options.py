@@ -121,21 +121,14 @@ def campaign_command(context: typer.Context, seeds: range) -> str:
 
 def schedule_command(params: RunParams, schedule: Path, seeds: str) -> str:
     """Return the command that runs ``seeds`` with a schedule file, and with every other option that still applies."""
+    if params.planned_s is None:  # a scripted scenario takes no schedule
+        return ""
     changes = {
-        "name": "run",
-        "targets": (),
-        "fault_duration_s": None,
         "fault_ports": () if LINK_FAULTS.isdisjoint(params.faults) else params.fault_ports,
         "lose_unsynced": params.lose_unsynced and params.kills_nodes,
     }
-    words = shlex.split(params.model_copy(update=changes).replay_command(RUNS))
-    replacements = {"--name": [], "--seed": ["--seeds", seeds], "--faults": ["--schedule", str(schedule)]}
-    if not replacements.keys() <= set(words):  # a scripted scenario takes no schedule
-        return ""
-    for flag, replacement in replacements.items():
-        at = words.index(flag)
-        words[at : at + 2] = replacement
-    return shlex.join([*words, "--no-shrink"])
+    options = params.model_copy(update=changes).command_options(["--schedule", str(schedule)], RUNS)
+    return shlex.join(["telegraft", "harness", "run", "--seeds", seeds, *options, "--no-shrink"])
 
 
 def run_class(params: RunParams) -> type[Run[Any]]:

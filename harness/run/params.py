@@ -210,21 +210,26 @@ class RunParams(BaseModel):
 
     def replay_command(self, out: Path) -> str:
         """Return the shell command that repeats this run with the same schedule, unless that was supplied."""
-        defaults = RunParams(seed=self.seed)
         shaping = ["--targets", ",".join(self.targets)] if self.targets else []
         shaping += ["--fault-duration", "{:g}..{:g}".format(*self.fault_duration_s)] if self.fault_duration_s else []
-        shaping += ["--fault-ports", ",".join(self.fault_ports)] if self.fault_ports else []
-        has_default_faults = self.faults == defaults.faults and not (self.required_faults or shaping)
-        as_demo = self.is_demo and has_default_faults and not self.lose_unsynced
+        has_default_faults = self.faults == RunParams(seed=self.seed).faults and not (self.required_faults or shaping)
+        as_demo = self.is_demo and has_default_faults and not (self.lose_unsynced or self.fault_ports)
         faults = self.faults if self.required_faults == self.faults else (ALL_FAULTS, *self.required_faults)
-        parts = ["telegraft", "demo"] if as_demo else ["telegraft", "harness", "run", "--name", self.name]
-        parts += ["--seed", str(self.seed), "--duration", f"{self.duration_s:g}"]
-        if self.nodes != defaults.nodes:
+        program = ["telegraft", "demo"] if as_demo else ["telegraft", "harness", "run", "--name", self.name]
+        options = self.command_options(["--faults", ",".join(faults) or "none", *shaping], out, as_demo=as_demo)
+        return shlex.join([*program, "--seed", str(self.seed), *options])
+
+    def command_options(self, faults: Sequence[str], out: Path, *, as_demo: bool = False) -> list[str]:
+        """Return this run's options other than its name and seed. ``faults`` are those that select the schedule."""
+        parts = ["--duration", f"{self.duration_s:g}"]
+        if self.nodes != RunParams(seed=self.seed).nodes:
             parts += ["--nodes", str(self.nodes)]
         if not as_demo:
             parts += ["--clients", str(self.clients)]
             parts += [] if self.kinds else ["--chats", str(self.chats)]
-            parts += ["--rate", f"{self.rate_per_client:g}", "--faults", ",".join(faults) or "none", *shaping]
+            parts += ["--rate", f"{self.rate_per_client:g}", *faults]
+        if self.fault_ports:
+            parts += ["--fault-ports", ",".join(self.fault_ports)]
         if self.lose_unsynced:
             parts += ["--lose-unsynced"] if self.unsynced_loss == "all" else ["--unsynced-loss", self.unsynced_loss]
         if self.trace:
@@ -237,7 +242,7 @@ class RunParams(BaseModel):
             parts += ["--bug", self.bug]
         if out != RUNS:
             parts += ["--out", str(out)]
-        return shlex.join(parts)
+        return parts
 
 
 class CustomParams(RunParams):
@@ -255,9 +260,9 @@ class CustomParams(RunParams):
     def model_name(self) -> str:
         return self.model
 
-    def replay_command(self, out: Path) -> str:
+    def command_options(self, faults: Sequence[str], out: Path, *, as_demo: bool = False) -> list[str]:
         more = ["--state-machine", self.state_machine, "--model", self.model]
-        return f"{super().replay_command(out)} {shlex.join(more)}"
+        return super().command_options(faults, out, as_demo=as_demo) + more
 
 
 class SystemParams(RunParams):
@@ -354,8 +359,8 @@ class SystemParams(RunParams):
     def is_smoke_test(self) -> bool:
         return not self.faults and self.schedule is None
 
-    def replay_command(self, out: Path) -> str:
+    def command_options(self, faults: Sequence[str], out: Path, *, as_demo: bool = False) -> list[str]:
         more = ["--system", self.adapter, "--model", self.model]
         for name, value in self.all_options.items():
             more += ["--option", f"{name}={value}"]
-        return f"{super().replay_command(out)} {shlex.join(more)}"
+        return super().command_options(faults, out, as_demo=as_demo) + more
