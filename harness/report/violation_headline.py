@@ -8,6 +8,9 @@ from typing import Any
 from linearizability.report import headline
 from linearizability.report.headline import NO_FAULT_YET, counts_sentence, split_reason
 
+DURING, BEFORE = ", during: ", ", before: "
+"""The clauses in which a description of lost writes names faults. They are part of stored verdicts."""
+
 POWER_LOSS_HINT = "Power loss discarded unsynced writes in this run, so the cause may be a missing fsync."
 
 
@@ -24,7 +27,7 @@ def statements(record: Mapping[str, Any]) -> list[str]:
     else:
         fired = ", ".join(f"{family} {times}" for family, times in record.get("faults", {}).items() if times)
         faults = f"The time of the violation is not known. Faults in this run: {fired}." if fired else NO_FAULT_YET
-    if ", during: " in lost or ", before: " in lost:  # it names the faults itself
+    if DURING in lost or BEFORE in lost:  # it names the faults itself
         faults = ""
     power_loss = POWER_LOSS_HINT if record.get("unsynced_writes_lost") else ""
     return list(filter(None, [lost or reason, counts_sentence(record.get("violations", {})), faults, power_loss]))

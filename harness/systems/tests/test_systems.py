@@ -20,6 +20,8 @@ from typer.testing import CliRunner
 from harness import cli
 from harness.chat.system import Chat
 from harness.cli import harness_app
+from harness.faults.adapter_fault import AdapterFamily, AdapterFault
+from harness.faults.registry import FAMILIES
 from harness.faults.schedule import draw_schedule
 from harness.recorder import Recorder
 from harness.report import write_report
@@ -557,14 +559,16 @@ def test_lost_writes_are_reported_first(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("active", "kill", "ending"),
+    ("active", "family", "kill", "ending"),
     [
-        (False, "kill -9", "3.5 s, before: kill -9 at 3.0 s"),
-        (True, "kill -9", "4.0 s, during: delay"),
-        (True, "power loss", "4.0 s, during: delay, before: power loss at 3.5 s"),
+        (False, "kill", "kill -9", "3.5 s, before: kill -9 at 3.0 s"),
+        (False, "reinstall", "reinstall on node 1", "3.5 s, before: reinstall on node 1 at 3.0 s"),
+        (True, "kill", "kill -9", "4.0 s, during: delay"),
+        (True, "kill", "power loss", "4.0 s, during: delay, before: power loss at 3.5 s"),
     ],
 )
-def test_lost_writes_are_not_during_a_kill_that_only_the_last_one_touches(active, kill, ending, tmp_path):
+def test_lost_writes_are_not_during_a_kill_that_only_the_last_one_touches(active, family, kill, ending, tmp_path):
+    families = FAMILIES | {"reinstall": AdapterFamily(AdapterFault("reinstall", "wipe", restarts_node=True))}
     with (history := tmp_path / "history.jsonl").open("wb") as stream:
         recorder = Recorder(stream, lanes=1, clock_ns=iter(range(0, 10**12, 10**9 // 2)).__next__)
         if active:
@@ -572,11 +576,11 @@ def test_lost_writes_are_not_during_a_kill_that_only_the_last_one_touches(active
         for value in (1, 2, 3):
             recorder.invoke(0, "add", request := {"key": "a", "value": value})
             if value == 3:
-                recorder.nemesis("kill", {"phase": "start", "description": kill})
+                recorder.nemesis(family, {"phase": "start", "description": kill})
             recorder.complete(0, "ok", {"request": request, "reply": None, "node": 1})
         recorder.invoke(0, "read", {"key": "a"})
         recorder.complete(0, "ok", {"request": {"key": "a"}, "reply": [], "node": 1})
-    assert lost_writes(history).endswith(ending)
+    assert lost_writes(history, families).endswith(ending)
 
 
 @pytest.mark.parametrize("model", MIXES)
