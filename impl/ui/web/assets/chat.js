@@ -1,6 +1,6 @@
 // One chat: its messages and its input field.
 
-import { isChatLost } from "./cluster.js";
+import { NoResponse, RequestRejected, isChatLost } from "./cluster.js";
 import { MessageLog, isText } from "./message_log.js";
 import { namesIn } from "./mentions.js";
 import { HistoryWindow } from "./history_window.js";
@@ -12,13 +12,17 @@ import { directionOf, previewOf, textOf } from "./message_text.js";
 import { draftOf, saveDraft } from "./drafts.js";
 import { rowOf } from "./message_row.js";
 import { limitLength } from "./text_limit.js";
+import { checkForChanges } from "./unannounced_changes.js";
+import { CLOSED_ACCOUNT } from "./user_names.js";
 import { h, reuseIfEqual, setChildren } from "./dom.js";
 
 const PAGE = 60; // messages per request
+const MAX_PAGE = 250; // the largest that a node allows
 const TYPING_MS = 3000; // interval between typing notifications
 const MAX_CHARACTERS = 4000; // of a message
 const ROLES = new Set(["owner", "moderator", "member", "leave", "remove"]); // kinds of messages that may change a role
 const MEMBERSHIPS = new Set(["join", "leave", "remove"]);
+const INVITATIONS_AND_BANS = new Set(["invite", "uninvite", "decline", "ban", "unban"]);
 
 export class Chat {
   constructor(chats, item) {
@@ -30,6 +34,7 @@ export class Chat {
     this.firstNew = 0; // the first unread message when the chat was opened
     this.rows = new Map(); // elements by sequence number
     this.unsent = new WeakMap(); // elements by outbox message
+    this.membersDialog = null; // the last one opened
     this.subject = null; // the message being replied to or edited: {kind, message}
     this.newestId = BigInt(this.id);
     const redraw = () => this.element.isConnected && this.redraw(); // otherwise it is redrawn when it is opened
@@ -52,7 +57,7 @@ export class Chat {
       this.unread = item.unread;
       this.mentions = item.mentions;
     }
-    this.header?.draw();
+    if (this.element) this.drawName();
     if (this.log.entries.size && this.length > this.log.last) this.loadNewer();
   }
 
@@ -88,7 +93,6 @@ export class Chat {
     this.about = h("div", { className: "about", hidden: true });
     this.text = h("textarea", {
       rows: 1,
-      placeholder: "Write a message",
       "aria-label": "Message",
       oninput: () => (this.inputChanged(), this.reportTyping()),
       onkeydown: (event) => this.key(event),
@@ -96,15 +100,15 @@ export class Chat {
     this.counter = limitLength(this.text, MAX_CHARACTERS);
     this.completion = new MentionCompletion(this.text, this.members, () => this.inputChanged());
     this.header = new ChatHeader(this);
-    this.header.draw();
     this.element = h(
       "section",
-      { className: "pane", "aria-label": this.name },
+      { className: "pane" },
       this.header.element,
       this.messages,
       (this.writing = h("p", { className: "writing", role: "status" })),
-      h("form", { onsubmit: (event) => (event.preventDefault(), this.send()) }, this.completion.element, this.about, this.text, h("button", null, "Send"), this.counter),
+      h("form", { onsubmit: (event) => (event.preventDefault(), this.send()) }, this.completion.element, this.about, this.text, (this.sendButton = h("button", null, "Send")), this.counter),
     );
+    this.drawName();
   }
 
   // --- Updates ---
@@ -112,8 +116,10 @@ export class Chat {
   async show() {
     this.firstNew = this.read && this.unread ? this.read + 1 : 0; // a user who has just joined starts at the end
     this.inputChanged(); // for a draft
-    if (!this.log.entries.size) await this.load();
-    else this.redraw();
+    if (this.log.entries.size) {
+      this.redraw();
+      this.poll();
+    } else await this.load();
     if (this.jumpTarget) return this.goTo(this.jumpTarget);
     if (this.firstNew && this.firstNew < this.log.first) await this.goTo((this.jumpTarget = this.firstNew));
     else this.showEnd();
@@ -154,6 +160,34 @@ export class Chat {
     return this.request("GET", `/messages?before=${before}&limit=${limit}`);
   }
 
+  async readAfter(seq) {
+    return (await this.request("GET", `/messages?after=${seq}&limit=${MAX_PAGE}`)).items;
+  }
+
+  /** Yield pages that cover the entries from ``first`` to ``last``. */
+  async *pagesBetween(first, last) {
+    for (let seq = first; seq <= last; ) {
+      const items = await this.readAfter(seq - 1);
+      if (!items.length) return; // the chat is being deleted
+      yield items;
+      seq = items.at(-1).seq + 1;
+    }
+  }
+
+  /** Look for changes that no event reports. After a failure, the next poll tries again. */
+  poll() {
+    Promise.all([checkForChanges(this), this.loadReactions()]).catch((error) => {
+      if (!(error instanceof RequestRejected || error instanceof NoResponse)) throw error;
+    });
+  }
+
+  async loadReactions() {
+    const { history } = this;
+    if (!history || history.hasAllReactions) return;
+    await history.loadReactions(this.log, (first, last) => this.pagesBetween(first, last));
+    if (history.hasAllReactions) this.redraw();
+  }
+
   /** Add newly posted messages. */
   receive(items) {
     const newest = items.at(-1);
@@ -164,10 +198,11 @@ export class Chat {
     this.length = Math.max(newest.seq, this.length);
     this.newestId = BigInt(newest.message_id);
     if (items.some((item) => MEMBERSHIPS.has(item.kind))) this.members.isStale = true;
+    if (items.some(({ kind }) => [MEMBERSHIPS, ROLES, INVITATIONS_AND_BANS].some((kinds) => kinds.has(kind)))) this.membersDialog?.follow();
     if (this.log.entries.size) {
       if (items[0].seq > this.log.last + 1) return this.loadNewer();
       if (items.some((item) => ROLES.has(item.kind))) this.loadRoles();
-      for (const { kind, author } of items) if (kind === "leave") this.checkForErasure(author);
+      if (this.element.isConnected && items.some(({ kind }) => kind === "leave")) this.poll(); // an account may have been closed
       for (const item of items) this.history?.recordChange(item);
       const changed = this.log.add(items);
       this.redraw(items.some(({ kind }) => kind === "edit" || kind === "delete") ? null : changed); // these also affect quotations and reactions
@@ -188,8 +223,17 @@ export class Chat {
     return (this.chats.presence.get(this.id)?.[what] ?? []).filter((id) => id !== this.chats.me.user_id);
   }
 
-  drawPresence() {
+  /** Draw what depends on the chat's name, which in a direct chat is that of the other user. */
+  drawName() {
     this.header.draw();
+    this.element.setAttribute("aria-label", this.name);
+    const isClosed = Boolean(this.other) && this.name === CLOSED_ACCOUNT;
+    this.text.disabled = this.sendButton.disabled = isClosed;
+    this.text.placeholder = isClosed ? "This account was closed" : "Write a message";
+  }
+
+  drawPresence() {
+    this.drawName();
     const typing = this.othersWho("typing").map((id) => this.chats.nameOf(id));
     const who = typing.length > 2 ? typing.length : typing.join(" and ");
     const status = typing.length ? `${who} ${typing.length > 1 ? "are" : "is"} typing …` : "";
@@ -203,26 +247,12 @@ export class Chat {
     this.redraw();
   }
 
-  /** No entry records that all of a user's texts were erased, but those who then close their account leave. */
-  async checkForErasure(author) {
-    const logs = [this.log, this.history].filter(Boolean);
-    const sample = logs.flatMap((log) => log.shown()).findLast((one) => one.author === author && isText(one) && !one.isDeleted);
-    if (!sample || author === this.chats.me.user_id) return;
-    const { items } = await this.request("GET", `/messages?after=${sample.seq - 1}&limit=1`);
-    if (items[0]?.text !== "") return;
-    await this.load();
-    this.showEnd();
-  }
-
   /** Load the missing messages at the end. */
   async loadNewer() {
     if (this.isLoadingNewer) return;
     this.isLoadingNewer = true;
     try {
-      while (this.log.last < this.length) {
-        const { items } = await this.request("GET", `/messages?after=${this.log.last}&limit=250`);
-        this.receive(items);
-      }
+      while (this.log.last < this.length) this.receive(await this.readAfter(this.log.last));
     } finally {
       this.isLoadingNewer = false;
     }
@@ -256,6 +286,7 @@ export class Chat {
     const { scrollTop, scrollHeight } = this.messages;
     this.redraw();
     this.messages.scrollTop = needsOlder ? this.messages.scrollHeight - scrollHeight + scrollTop : scrollTop;
+    await this.loadReactions();
   }
 
   async loadMore(history, needsOlder) {
@@ -283,6 +314,7 @@ export class Chat {
     message?.scrollIntoView({ block: "center" });
     message?.focus();
     if (this.isShown) this.markRead();
+    if (this.history) this.poll();
   }
 
   // --- Rendering ---
@@ -306,13 +338,20 @@ export class Chat {
     restorePosition();
   }
 
+  /** Return the elements of the messages that begin in view, and of the last one that begins above them. */
+  visibleMessages() {
+    const { scrollTop, clientHeight } = this.messages;
+    const articles = [...this.messages.querySelectorAll("article")].filter((one) => one.id);
+    const inView = articles.filter((one) => one.offsetTop >= scrollTop && one.offsetTop < scrollTop + clientHeight);
+    return { above: articles.findLast((one) => one.offsetTop < scrollTop), inView };
+  }
+
   /** Return a function that scrolls back to what the user sees now: the end, or else the first message in view. */
   savePosition() {
     const { messages } = this;
     if (this.isAtEnd && !this.history) return () => (messages.scrollTop = messages.scrollHeight);
-    const articles = [...messages.querySelectorAll("article")].filter((one) => one.id);
-    const inView = articles.filter((one) => one.offsetTop >= messages.scrollTop && one.offsetTop < messages.scrollTop + messages.clientHeight);
-    const anchor = inView.find((one) => one === document.activeElement) ?? inView[0] ?? articles.findLast((one) => one.offsetTop < messages.scrollTop);
+    const { above, inView } = this.visibleMessages();
+    const anchor = inView.find((one) => one === document.activeElement) ?? inView[0] ?? above;
     const distance = anchor?.offsetTop - messages.scrollTop;
     return () => {
       const shift = document.getElementById(anchor?.id)?.offsetTop - messages.scrollTop - distance;

@@ -4,7 +4,7 @@ import { Chat } from "./chat.js";
 import { countBadge } from "./chat_header.js";
 import { EventStream } from "./event_stream.js";
 import { Invitations } from "./invitations.js";
-import { ListRefresher } from "./list_refresher.js";
+import { ListRefresher, POLL_MS } from "./list_refresher.js";
 import { Notifications, titleOf } from "./notifications.js";
 import { Outbox } from "./outbox.js";
 import { PAGES, outsiderPage, pageOf, startPage } from "./pages.js";
@@ -49,6 +49,7 @@ export class ChatList {
     addEventListener("keydown", (event) => this.key(event), { signal });
     addEventListener("focus", () => this.draw(), { signal });
     document.addEventListener("visibilitychange", () => this.open?.isShown && this.open.markRead(), { signal });
+    this.polling = setInterval(() => document.visibilityState === "visible" && this.open?.poll(), POLL_MS);
     this.stream.start();
   }
 
@@ -93,6 +94,7 @@ export class ChatList {
 
   stop() {
     for (const part of [this.stream, this.outbox, this.refresher, this.notifications, this.results, this.pageList]) part?.stop();
+    clearInterval(this.polling);
     document.title = titleOf([], 0);
   }
 

@@ -5,7 +5,7 @@
 
 const SOON_MS = 400; // deletions within this time share one request
 const OTHER_TAB_MS = 1000; // longer than a tab waits before it moves the read marker
-const POLL_MS = 15_000; // while anything is unread
+export const POLL_MS = 15_000; // of the list while anything is unread, and of the open chat
 const TAB_SIGNAL = "telegraft.changed";
 
 export class ListRefresher {

@@ -1,5 +1,6 @@
 // The dialog that lists and manages a chat's members, invitations and bans. The server enforces permissions.
 
+import { coalesced } from "./cluster.js";
 import { pickPeople } from "./directories.js";
 import { h, isolate, showToast } from "./dom.js";
 import { actionButton, confirmAction, showPanel } from "./forms.js";
@@ -19,7 +20,8 @@ export function canModerate(roles, id) {
 }
 
 export function showMembers(chat) {
-  return new MembersDialog(chat).reload();
+  chat.membersDialog = new MembersDialog(chat);
+  return chat.membersDialog.reload();
 }
 
 export async function copyLink(chat) {
@@ -34,6 +36,7 @@ class MembersDialog {
     this.chat = chat;
     this.chats = chat.chats;
     this.name = isolate(chat.name);
+    this.reload = coalesced(() => this.read());
     this.members = this.listOf("/members", (id) => this.memberRow(id), "");
     this.invited = this.listOf("/invitations", (id) => this.invitedRow(id), "No invitations are pending.");
     this.bans = this.listOf("/bans", (id) => this.banRow(id), "Nobody is banned.");
@@ -59,11 +62,16 @@ class MembersDialog {
     return new PagedList(read, { empty });
   }
 
-  async reload() {
+  async read() {
     this.roles = this.chat.roles = await this.chat.request("GET", "/roles"); // an owner may be replaced without a message
     this.myRank = RANKS[roleIn(this.roles, this.chats.me.user_id)];
     this.banSection.hidden = !this.myRank;
     await Promise.all([this.members.reload(), this.invited.reload(), this.myRank && this.bans.reload()]);
+  }
+
+  /** Called when a message has changed the members, roles, invitations or bans. */
+  follow() {
+    if (this.dialog.isConnected) this.reload();
   }
 
   /** Make a request about the chat, and show the lists as they are afterward. */

@@ -49,6 +49,15 @@ export class MessageLog {
     this.about.set(item.about, [...known, item].sort((a, b) => a.seq - b.seq));
   }
 
+  /** Clear the texts that are empty in ``items``, a newer copy of some entries. Return whether one of them was shown. */
+  applyErasures(items) {
+    const erased = items.filter(({ seq, text }) => !text && this.entries.get(seq)?.text).map(({ seq }) => this.entries.get(seq));
+    const wasShown = erased.some(({ seq, kind, about }) => !this.message(kind === "edit" ? about : seq)?.isDeleted);
+    const edits = erased.flatMap(({ seq }) => this.about.get(seq) ?? []).filter(({ kind }) => kind === "edit");
+    for (const entry of [...erased, ...edits]) entry.text = "";
+    return wasShown;
+  }
+
   /** Return the messages with edits, deletions and reactions applied. */
   shown() {
     const numbers = [...this.entries.keys()].sort((a, b) => a - b);

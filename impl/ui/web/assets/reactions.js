@@ -3,7 +3,7 @@
 import { confirmAction } from "./forms.js";
 import { canModerate } from "./members_dialog.js";
 import { reactionKey } from "./message_log.js";
-import { h, showModal } from "./dom.js";
+import { h, showModal, showToast } from "./dom.js";
 
 const MAX_SHOWN = 20; // distinct reactions below a message
 const MAX_CHARACTERS = 32; // of a reaction; earlier releases accepted longer ones
@@ -12,8 +12,16 @@ const isOverlong = (text) => [...text].length > MAX_CHARACTERS;
 const shortened = (text) => (isOverlong(text) ? `${[...text].slice(0, MAX_CHARACTERS - 1).join("")}…` : text);
 const namesOf = (chat, people) => [...people].map((id) => chat.chats.nameOf(id)).join(", ");
 
+/** Return whether the shown reactions are complete, and otherwise say so: a click could take back one that is missing. */
+function hasAllReactions({ history, log }) {
+  if (!history || history.hasAllReactions) return true;
+  showToast(history.isNear(log) ? "The reactions are still loading. Try again in a moment." : "This message is too far back to change its reactions.");
+  return false;
+}
+
 /** Add the user's reaction to a message, or take it back in each spelling in which the user gave it. */
 export function toggleReaction(chat, message, text) {
+  if (!hasAllReactions(chat)) return;
   const isOwn = ([spelling, people]) => reactionKey(spelling) === reactionKey(text) && people.has(chat.chats.me.user_id);
   const own = [...chat.shownLog.spellings(message.seq)].filter(isOwn).map(([spelling]) => spelling);
   for (const spelling of own.length ? own : [text]) chat.sendAbout(message, "react", spelling);
@@ -38,6 +46,7 @@ export function reactionsOf(chat, message) {
 }
 
 export function showReactions(chat, seq) {
+  if (!hasAllReactions(chat)) return;
   const me = chat.chats.me.user_id;
   const mayModerate = canModerate(chat.roles, me);
 

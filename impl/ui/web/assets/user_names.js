@@ -7,8 +7,10 @@ const BATCH_DELAY_MS = 20; // collects the ids of one redraw
 const MAX_BATCH_IDS = 250;
 const MAX_AGE_MS = 5 * 60_000;
 
+export const CLOSED_ACCOUNT = "a closed account";
+
 export class UserNames {
-  /** ``changed`` is called when names have arrived. */
+  /** ``changed`` is called when new or different names have arrived. */
   constructor(cluster, signal, changed) {
     this.cluster = cluster;
     this.signal = signal;
@@ -25,10 +27,14 @@ export class UserNames {
   }
 
   /** Wait until ``get`` has current names for these users. */
-  async load(ids) {
-    const wanted = ids.filter((id) => !this.isFresh(id));
-    for (const id of wanted) this.pending.add(id);
-    if (wanted.length) await this.lookUp();
+  load(ids) {
+    return this.reload(ids.filter((id) => !this.isFresh(id)));
+  }
+
+  /** Look up these users, even if their names have not expired. */
+  async reload(ids) {
+    for (const id of ids) this.pending.add(id);
+    if (ids.length) await this.lookUp();
   }
 
   /** Store a user as the API describes it, and return its name. */
@@ -53,11 +59,13 @@ export class UserNames {
     await sleep(BATCH_DELAY_MS);
     while (this.pending.size) {
       const ids = [...this.pending].slice(0, MAX_BATCH_IDS);
+      const names = () => JSON.stringify(ids.map((id) => this.known.get(id)?.name));
+      const before = names();
       const { items } = await this.cluster.request("GET", `/v1/users?ids=${ids.join(",")}`, { timeout_ms: Infinity, signal: this.signal });
-      for (const id of ids) this.set(id, "a closed account");
+      for (const id of ids) this.set(id, CLOSED_ACCOUNT);
       for (const user of items) this.remember(user);
       for (const id of ids) this.pending.delete(id);
-      this.changed();
+      if (names() !== before) this.changed();
     }
   }
 }

@@ -138,6 +138,7 @@ class Element extends Piece {
     return !this.validationMessage;
   }
 
+  scrollIntoView() {}
   focus() {
     if (this.isConnected) document.activeElement = this;
   }

@@ -27,7 +27,7 @@ def listed(as_of, *, read=1, unread=0, mentions=0):
 
 
 def entry(seq, text="hello", *, kind="text", author="8", about=None):
-    sent_at = f"2026-01-01T10:00:{seq:02}Z"
+    sent_at = f"2026-01-01T10:00:{seq % 60:02}Z"
     return {"seq": seq, "message_id": str(seq), "kind": kind, "author": author, "text": text, "about": about} | {
         "chat_id": "5",
         "sent_at": sent_at,
@@ -119,24 +119,6 @@ def test_a_chat_that_moves_up_in_the_list_keeps_the_focus():
     assert page.call(shown) == [["chat-6", False], ["chat-5", True]]
     page.call("(item) => all.onMessage(item)", {**entry(2), "message_id": "9"})
     assert page.call(shown) == [["chat-5", True], ["chat-6", False]]
-
-
-@pytest.mark.parametrize("stored", ["hello", ""])
-def test_erased_texts_disappear_when_their_author_leaves(stored):
-    log = [entry(1, stored), entry(2, stored), entry(3, "", kind="leave")]
-
-    def answer(request):
-        items = log[1:2] if "after=1" in request["url"] else log
-        content = {"items": items, "as_of": 3, "owner": "7", "moderators": []}
-        return {} if "markdown" in request["url"] else {"status": 200, "content": content}
-
-    page = Engine("chat.js", answer=answer)
-    page.call(OPEN, listed(2, read=3))
-    page.call("() => { chats.cluster = new cluster.Cluster('http://a'); }")
-    page.call(SHOW, [entry(1), entry(2)])
-    page.call(RECEIVE, log[2])
-    page.run(1000)
-    assert page.call("() => tea.log.shown().map((one) => one.isDeleted)") == [not stored, not stored, False]
 
 
 @pytest.mark.parametrize("departure", [entry(2, "", kind="leave"), entry(2, "8", kind="remove", author="7")])

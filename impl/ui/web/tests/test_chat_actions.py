@@ -3,7 +3,7 @@
 import pytest
 
 from impl.ui.web.tests.fake_node import FakeNode, page_of
-from impl.ui.web.tests.test_chat import listed
+from impl.ui.web.tests.test_chat import entry, listed
 
 DIALOGS = """
   Element.prototype.showModal = () => {};
@@ -81,6 +81,19 @@ def test_members_see_a_pending_invitation_and_a_higher_role_can_revoke_it():
     node.click("Revoke the invitation of cy")
     assert writes(node) == ["DELETE /v1/chats/5/invitations/9"]
     assert "No invitations are pending" in node.text(TOPMOST)
+
+
+def test_the_members_dialog_follows_the_chat_until_it_is_closed():
+    node = opened(MEMBERS, invited=["9"])
+    node.routes["GET /v1/chats/5/members"] = lambda _: page_of(["7", "8", "9"])
+    node.routes["GET /v1/chats/5/invitations"] = lambda _: page_of([])
+    node.receive(entry(2, "", kind="join", author="9"))
+    assert node.page.call("() => Boolean(document.getElementById('member-9'))")
+    assert "No invitations are pending." in node.page.call(f"() => {TOPMOST}.textContent")
+    node.do(f"{TOPMOST}['on close']()")
+    node.requests.clear()
+    node.receive(entry(3, "", kind="leave", author="9"))
+    assert "GET /v1/chats/5/members" not in node.requests
 
 
 def test_a_member_is_offered_no_administration():
