@@ -99,11 +99,11 @@ class ChatLog:
 
 
 def _merge_spellings(reactions: dict[str, set[int]]) -> Iterable[tuple[str, set[int]]]:
-    """Count the spellings of a reaction together, under the longest: an emoji's colored form has the most selectors."""
+    """Count the spellings of a reaction together, under the one that selects the colored form of an emoji."""
     merged: dict[str, tuple[str, set[int]]] = {}
     for text, people in reactions.items():
         shown, others = merged.get(reaction_key(text), (text, set()))
-        merged[reaction_key(text)] = max(shown, text, key=len), others | people
+        merged[reaction_key(text)] = max(shown, text, key=lambda one: one.count("\ufe0f")), others | people
     return merged.values()
 
 

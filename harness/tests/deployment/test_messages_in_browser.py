@@ -175,3 +175,22 @@ def test_right_to_left_text_ends_on_the_left(team):
     assert order(f"#m{listed} .text", "ש!") == order(f"#m{reply} .quote", "ש!") == "!ש"
     page.fill("textarea", "שלום")
     assert page.locator("blockquote:dir(rtl), textarea:dir(rtl)").count() == 2
+
+
+def test_a_search_result_shows_its_later_reactions_and_then_its_erasure(team):
+    page = team.start_chat()
+    old = team.say("ancient zebra", "bobby")
+    for number in range(200):
+        newest = team.say(f"filler {number}", ("ann", "bob")[number % 2])
+        if number == 100:
+            team.say("\u2764", "ann", kind="react", about=old)
+            team.say("\u2764\ufe0f", kind="react", about=old)
+    team.call("ann", "PUT", f"/chats/{team.chat}/marker", {"read": newest})
+    team.open_chat()
+    page.fill("[aria-label='Search messages']", "zebra")
+    page.keyboard.press("Enter")
+    page.click("nav[aria-label=Chats] >> text=ancient")
+    page.click(f"#m{old} .reactions [aria-pressed=true]:has-text('2')")
+    page.wait_for_selector(f"#m{old} .reactions [aria-pressed=false]:has-text('1')")
+    team.call("bobby", "DELETE", "/users/me/messages")
+    page.wait_for_selector(f"#m{old} .deleted")

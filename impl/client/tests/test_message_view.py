@@ -67,7 +67,7 @@ def test_reactions_are_bounded_and_deleted_ones_are_not_shown():
 
 
 def test_an_emoji_with_and_without_its_variation_selector_is_one_reaction():
-    given = [(ANN, "\u2764"), (BOB, "+1"), (BOB, "\u2764\ufe0f"), (BOB, "\u2764")]
+    given = [(ANN, "\u2764\ufe0e"), (BOB, "+1"), (BOB, "\u2764\ufe0f"), (BOB, "\u2764")]
     log = ChatLog()
     log.add([*LOG[:2], *(Message(seq, seq, "react", by, "t", f"2 {text}") for seq, (by, text) in enumerate(given, 3))])
     assert log.get(2).reactions == (("\u2764\ufe0f", 2), ("+1", 1))

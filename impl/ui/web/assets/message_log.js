@@ -90,12 +90,13 @@ export class MessageLog {
   }
 }
 
-/** Count the spellings of a reaction together, under the longest: an emoji's colored form has the most selectors. */
+/** Count the spellings of a reaction together, under the one that selects the colored form of an emoji. */
 function mergeSpellings(reactions) {
   const merged = new Map();
+  const selectors = (text) => text.split("\ufe0f").length;
   for (const [text, people] of reactions) {
     const [shown, others] = merged.get(reactionKey(text)) ?? [text, []];
-    merged.set(reactionKey(text), [text.length > shown.length ? text : shown, new Set([...others, ...people])]);
+    merged.set(reactionKey(text), [selectors(text) > selectors(shown) ? text : shown, new Set([...others, ...people])]);
   }
   return new Map(merged.values());
 }

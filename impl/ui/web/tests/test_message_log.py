@@ -12,7 +12,7 @@ ENTRIES = st.tuples(
     st.sampled_from(["react", "react", "react", "text", "topic", *ABOUT]),
     st.integers(1, 2),  # who says it, and about which message: much is actions about few
     st.integers(1, 2),
-    st.sampled_from(["+1", "a b", "", "2 x", "\u2764", "\u2764\ufe0f"]),  # an empty text was deleted
+    st.sampled_from(["+1", "a b", "", "2 x", "\u2764", "\u2764\ufe0e", "\u2764\ufe0f"]),  # an empty text was deleted
 )
 
 SHOWN = """(pages) => {

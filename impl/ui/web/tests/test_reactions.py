@@ -35,16 +35,17 @@ def test_further_reactions_are_behind_a_button():
     ("own", "count", "sent"),
     [((), 1, [RED_HEART]), ((PLAIN_HEART,), 2, [PLAIN_HEART]), ((PLAIN_HEART, RED_HEART), 2, [PLAIN_HEART, RED_HEART])],
 )
-def test_the_spellings_of_an_emoji_share_a_button_that_takes_back_the_users_own(own, count, sent):
-    page = showing(*(("7", text) for text in own), ("8", RED_HEART))
+@pytest.mark.parametrize("button", [RED_HEART, f"React with {RED_HEART}"], ids=["reaction", "action bar"])
+def test_the_spellings_of_an_emoji_share_a_button_that_takes_back_the_users_own(button, own, count, sent):
+    page = showing(("8", f"{PLAIN_HEART}\ufe0e"), *(("7", text) for text in own), ("8", RED_HEART))
     assert page.call(SHOWN) == [f"{RED_HEART} {count}"]
-    click = """() => {
+    click = """(value) => {
       const sent = [];
       chats.outbox.add = (_, { text }) => sent.push(text);
-      tea.messages.all.find((one) => one.getAttribute("className") === "reactions").children[0]["on click"]();
+      tea.messages.all.find((one) => one.value === value)["on click"]();
       return sent;
     }"""
-    assert page.call(click) == sent
+    assert page.call(click, button) == sent
 
 
 @pytest.mark.parametrize(("text", "variant"), [(SPAM, SPAM), (PLAIN_HEART, RED_HEART)], ids=["overlong", "emoji"])
