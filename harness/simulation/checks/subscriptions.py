@@ -48,6 +48,9 @@ PATIENCE_S: Final = 0.05
 STEP_GAP_S: Final = 0.3
 """More than the time between two steps of a node that is not paused."""
 
+JOINING_REASONS: Final = ("not-leader", "no-leader")
+"""How a node that is waiting to be added refuses a read and a write."""
+
 COVERAGE = (
     *(f"message delivered by /v1/{transport}" for transport in TRANSPORTS),
     "message delivered by the client library",
@@ -293,13 +296,13 @@ class SubscriptionChecks:
             is_true = not reason.startswith("status 4") or reason == "status 429"
         if not is_true:
             self._fail(watch, "wrong-refusal", f"loses its subscription with the reason {reason!r}, which is false")
+        elif watch.was_joining and not watch.has_begun and reason in JOINING_REASONS:
+            return  # the leader lists a new node before the node knows it
         elif self._is_calm and reason not in REJECTIONS and not reason.startswith("status") and self._stays(watch):
             self._fail(watch, "calm-request-failed", f"loses its stream on a healthy member: {reason}")
 
     def _stays(self, watch: _Watch) -> bool:
         """Return whether a subscription's node is a member that has not been told to stop."""
-        if watch.was_joining and not watch.has_begun:  # the leader lists a new node before the node knows it
-            return False
         process, leader = watch.process, self._cluster.nodes.get(self._cluster.leader_id())
         if process is None or leader is None or process.has_ended or process.signals.has_delivered:
             return False

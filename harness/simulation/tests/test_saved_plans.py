@@ -25,7 +25,7 @@ PLANS = Path(__file__).with_name("plans")
 # The name of a plan: the function that had the bug, its correct and its wrong text, and the property that then fails.
 BUGS = {
     "checker_blamed_node_that_had_not_learned_of_its_addition": (
-        SubscriptionChecks._stays,
+        SubscriptionChecks._check_end,
         "watch.was_joining",
         "False",
         "calm-request-failed",
