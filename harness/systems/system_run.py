@@ -266,7 +266,7 @@ class SystemRun(Run[SystemCluster]):
             leaderless = watch.problem if isinstance(watch, SystemObserver) and not watch.leaders else ""
             self.smoke_test = evaluate_smoke_test(self.params, self.system, found, leaderless, self.folder.root)
         if history_check.verdict == "invalid":
-            found.lost = lost_writes(self.folder.history, self.params.families) if can_lose_writes(self.params) else ""
+            found.lost = lost_writes(self.folder.history, self.params) if can_lose_writes(self.params) else ""
             if self._was_set_up_again:
                 note = "after the faults no operation succeeded, so `set_up` was run again before the final reads"
                 found.history_check = msgspec.structs.replace(history_check, reason=f"{history_check.reason} ({note})")

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from harness.faults.family import POWER_LOSS, Family
+from harness.faults.family import POWER_LOSS
 from harness.faults.registry import FAMILIES
 from harness.report.violation_headline import BEFORE, DURING
 from harness.run.params import RunParams
@@ -61,8 +61,11 @@ def can_lose_writes(params: RunParams) -> bool:
     return params.model_name in COLLECTIONS and params.partition_by == "key"
 
 
-def lost_writes(history: Path, families: Mapping[str, Family] = FAMILIES) -> str:
-    """Describe the acknowledged writes that a set or a queue has lost, on any node; empty if there are none."""
+def lost_writes(history: Path, params: RunParams | None = None) -> str:
+    """Describe the acknowledged writes that a set or a queue has lost, on any node; empty if there are none.
+
+    Without the run's ``params``, only the built-in faults are considered as causes.
+    """
     recorded = jsonl.read(history)
     writes = [op for op in recorded.operations if op.input[0] in ("add", "enqueue") and op.outcome is Outcome.OK]
     if not writes:
@@ -84,20 +87,19 @@ def lost_writes(history: Path, families: Mapping[str, Family] = FAMILIES) -> str
     else:
         share = "all" if len(worst) == len(lost) else f"{len(worst):,}"
         message += f"{share} of them were acknowledged by {who} between {worst[0].at_s:.1f} and {worst[-1].at_s:.1f} s"
-    kills = {name for name, family in families.items() if family.kills}
     # The first and the last write of an episode may just touch a fault that the others do not.
-    return message + _faults_around(worst[len(worst) // 2].operation, HistoryView(recorded), kills)
+    return message + _faults_around(worst[len(worst) // 2].operation, HistoryView(recorded), params)
 
 
-def _faults_around(write: Operation, recording: HistoryView, kills: Collection[str]) -> str:
+def _faults_around(write: Operation, recording: HistoryView, params: RunParams | None) -> str:
     """Return clauses that name the faults during a lost write, and the next kill if that may have erased it."""
     active = faults_at(recording.faults, [write], recording.origin).active
     clauses = DURING + "; ".join(active) if active else ""
+    kills = {name for name, family in (params.families if params else FAMILIES).items() if family.kills}
     for fault in recording.faults:
-        if fault.start > recording.ticks(write.ret or 0) and fault.family in kills:
-            if fault.description.startswith(POWER_LOSS) or not active:
-                clauses += f"{BEFORE}{fault.description} at {fault.start / 1e9:.1f} s"
-            break
+        loses_writes = params.lose_unsynced if params else fault.description.startswith(POWER_LOSS)
+        if fault.start > recording.ticks(write.ret or 0) and fault.family in kills and (loses_writes or not active):
+            return f"{clauses}{BEFORE}{fault.description} at {fault.start / 1e9:.1f} s"
     return clauses
 
 

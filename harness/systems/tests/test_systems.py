@@ -20,7 +20,7 @@ from typer.testing import CliRunner
 from harness import cli
 from harness.chat.system import Chat
 from harness.cli import harness_app
-from harness.faults.adapter_fault import AdapterFamily, AdapterFault
+from harness.faults.adapter_fault import AdapterFault
 from harness.faults.registry import FAMILIES
 from harness.faults.schedule import draw_schedule
 from harness.recorder import Recorder
@@ -29,7 +29,7 @@ from harness.run.built_in_workloads import MIXES
 from harness.run.checker_process import HistoryCheck, check_history
 from harness.run.display import Display
 from harness.run.keyed_workload import KeyedWorkload
-from harness.run.params import DEFAULT_FAULTS, RunParams
+from harness.run.params import DEFAULT_FAULTS, RunParams, SystemParams
 from harness.run.run_folder import create, load_params
 from harness.run.summary import show
 from harness.run.verdict import verdict_record
@@ -559,16 +559,23 @@ def test_lost_writes_are_reported_first(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("active", "family", "kill", "ending"),
+    ("active", "family", "kill", "lose_unsynced", "ending"),
     [
-        (False, "kill", "kill -9", "3.5 s, before: kill -9 at 3.0 s"),
-        (False, "reinstall", "reinstall on node 1", "3.5 s, before: reinstall on node 1 at 3.0 s"),
-        (True, "kill", "kill -9", "4.0 s, during: delay"),
-        (True, "kill", "power loss", "4.0 s, during: delay, before: power loss at 3.5 s"),
+        (False, "kill", "kill -9", False, "3.5 s, before: kill -9 at 3.0 s"),
+        (True, "kill", "kill -9", False, "4.0 s, during: delay"),
+        (True, "kill", "power loss", True, "4.0 s, during: delay, before: power loss at 3.5 s"),
+        (False, "reinstall", "reinstall", False, "3.5 s, before: reinstall at 3.0 s"),
+        (True, "reinstall", "reinstall", False, "4.0 s, during: delay"),
+        (True, "reinstall", "reinstall", True, "4.0 s, during: delay, before: reinstall at 3.5 s"),
     ],
 )
-def test_lost_writes_are_not_during_a_kill_that_only_the_last_one_touches(active, family, kill, ending, tmp_path):
-    families = FAMILIES | {"reinstall": AdapterFamily(AdapterFault("reinstall", "wipe", restarts_node=True))}
+def test_lost_writes_are_not_during_a_kill_that_only_the_last_one_touches(
+    active, family, kill, lose_unsynced, ending, tmp_path
+):
+    own = (AdapterFault("reinstall", "wipe", restarts_node=True),)
+    params = SystemParams(
+        seed=1, adapter="a", model="set", operations=("add",), adapter_faults=own, lose_unsynced=lose_unsynced
+    )
     with (history := tmp_path / "history.jsonl").open("wb") as stream:
         recorder = Recorder(stream, lanes=1, clock_ns=iter(range(0, 10**12, 10**9 // 2)).__next__)
         if active:
@@ -580,7 +587,8 @@ def test_lost_writes_are_not_during_a_kill_that_only_the_last_one_touches(active
             recorder.complete(0, "ok", {"request": request, "reply": None, "node": 1})
         recorder.invoke(0, "read", {"key": "a"})
         recorder.complete(0, "ok", {"request": {"key": "a"}, "reply": [], "node": 1})
-    assert lost_writes(history, families).endswith(ending)
+    assert lost_writes(history, params).endswith(ending)
+    assert family not in FAMILIES or lost_writes(history).endswith(ending)
 
 
 @pytest.mark.parametrize("model", MIXES)
