@@ -65,6 +65,11 @@ export class Chat {
     return this.other ? this.chats.nameOf(this.other) : this.storedName;
   }
 
+  /** Whether this is a direct chat with a closed account. */
+  get isReadOnly() {
+    return Boolean(this.other) && this.name === CLOSED_ACCOUNT;
+  }
+
   /** Whether the user sees new messages. */
   get isShown() {
     return this.chats.open === this && !this.history && document.visibilityState === "visible";
@@ -160,14 +165,14 @@ export class Chat {
     return this.request("GET", `/messages?before=${before}&limit=${limit}`);
   }
 
-  async readAfter(seq) {
-    return (await this.request("GET", `/messages?after=${seq}&limit=${MAX_PAGE}`)).items;
+  async readAfter(seq, limit = MAX_PAGE) {
+    return (await this.request("GET", `/messages?after=${seq}&limit=${limit}`)).items;
   }
 
   /** Yield pages that cover the entries from ``first`` to ``last``. */
   async *pagesBetween(first, last) {
     for (let seq = first; seq <= last; ) {
-      const items = await this.readAfter(seq - 1);
+      const items = await this.readAfter(seq - 1, Math.min(last - seq + 1, MAX_PAGE));
       if (!items.length) return; // the chat is being deleted
       yield items;
       seq = items.at(-1).seq + 1;
@@ -176,7 +181,7 @@ export class Chat {
 
   /** Look for changes that no event reports. After a failure, the next poll tries again. */
   poll() {
-    Promise.all([checkForChanges(this), this.loadReactions()]).catch((error) => {
+    return Promise.all([checkForChanges(this), this.loadReactions()]).catch((error) => {
       if (!(error instanceof RequestRejected || error instanceof NoResponse)) throw error;
     });
   }
@@ -227,9 +232,8 @@ export class Chat {
   drawName() {
     this.header.draw();
     this.element.setAttribute("aria-label", this.name);
-    const isClosed = Boolean(this.other) && this.name === CLOSED_ACCOUNT;
-    this.text.disabled = this.sendButton.disabled = isClosed;
-    this.text.placeholder = isClosed ? "This account was closed" : "Write a message";
+    this.text.disabled = this.sendButton.disabled = this.isReadOnly;
+    this.text.placeholder = this.isReadOnly ? "This account was closed" : "Write a message";
   }
 
   drawPresence() {
@@ -338,20 +342,13 @@ export class Chat {
     restorePosition();
   }
 
-  /** Return the elements of the messages that begin in view, and of the last one that begins above them. */
-  visibleMessages() {
-    const { scrollTop, clientHeight } = this.messages;
-    const articles = [...this.messages.querySelectorAll("article")].filter((one) => one.id);
-    const inView = articles.filter((one) => one.offsetTop >= scrollTop && one.offsetTop < scrollTop + clientHeight);
-    return { above: articles.findLast((one) => one.offsetTop < scrollTop), inView };
-  }
-
   /** Return a function that scrolls back to what the user sees now: the end, or else the first message in view. */
   savePosition() {
     const { messages } = this;
     if (this.isAtEnd && !this.history) return () => (messages.scrollTop = messages.scrollHeight);
-    const { above, inView } = this.visibleMessages();
-    const anchor = inView.find((one) => one === document.activeElement) ?? inView[0] ?? above;
+    const articles = [...messages.querySelectorAll("article")].filter((one) => one.id);
+    const inView = articles.filter((one) => one.offsetTop >= messages.scrollTop && one.offsetTop < messages.scrollTop + messages.clientHeight);
+    const anchor = inView.find((one) => one === document.activeElement) ?? inView[0] ?? articles.findLast((one) => one.offsetTop < messages.scrollTop);
     const distance = anchor?.offsetTop - messages.scrollTop;
     return () => {
       const shift = document.getElementById(anchor?.id)?.offsetTop - messages.scrollTop - distance;

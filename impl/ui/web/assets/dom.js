@@ -34,7 +34,7 @@ function refocus(lost) {
   const successor = old && document.getElementById(old.id);
   if (!successor) return;
   successor.focus({ preventScroll: true }); // first, because a message's buttons are visible only while it has focus
-  const controls = [...successor.querySelectorAll("button, a")];
+  const controls = [...successor.querySelectorAll("button, a, select")];
   controls.find((one) => one.value === lost.value && one.href === lost.href)?.focus({ preventScroll: true });
 }
 

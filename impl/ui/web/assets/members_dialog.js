@@ -2,7 +2,7 @@
 
 import { coalesced } from "./cluster.js";
 import { pickPeople } from "./directories.js";
-import { h, isolate, showToast } from "./dom.js";
+import { h, isolate, reuseIfEqual, showToast } from "./dom.js";
 import { actionButton, confirmAction, showPanel } from "./forms.js";
 import { PagedList, listRow } from "./paged_list.js";
 
@@ -36,6 +36,7 @@ class MembersDialog {
     this.chat = chat;
     this.chats = chat.chats;
     this.name = isolate(chat.name);
+    this.rows = new Map(); // an unchanged row keeps its focus, and its open list of roles
     this.reload = coalesced(() => this.read());
     this.members = this.listOf("/members", (id) => this.memberRow(id), "");
     this.invited = this.listOf("/invitations", (id) => this.invitedRow(id), "No invitations are pending.");
@@ -57,7 +58,7 @@ class MembersDialog {
     const read = async (after, signal) => {
       const { items, next } = await this.chat.request("GET", `${path}?limit=${PAGE}&after=${after ?? 0}`, { signal });
       await this.chats.names.load(items);
-      return { rows: items.map(rowOf), next };
+      return { rows: items.map((id) => reuseIfEqual(this.rows, `${path} ${id} ${roleIn(this.roles, id)}`, rowOf(id))), next };
     };
     return new PagedList(read, { empty });
   }
@@ -66,7 +67,7 @@ class MembersDialog {
     this.roles = this.chat.roles = await this.chat.request("GET", "/roles"); // an owner may be replaced without a message
     this.myRank = RANKS[roleIn(this.roles, this.chats.me.user_id)];
     this.banSection.hidden = !this.myRank;
-    await Promise.all([this.members.reload(), this.invited.reload(), this.myRank && this.bans.reload()]);
+    await Promise.all([this.members.refresh(), this.invited.refresh(), this.myRank && this.bans.refresh()]);
   }
 
   /** Called when a message has changed the members, roles, invitations or bans. */
@@ -76,7 +77,7 @@ class MembersDialog {
 
   /** Make a request about the chat, and show the lists as they are afterward. */
   change(method, path, body) {
-    return this.chat.request(method, path, { body }).finally(() => void this.reload());
+    return this.chat.request(method, path, { body }).finally(() => (this.rows.clear(), void this.reload()));
   }
 
   outranks(id) {

@@ -49,13 +49,19 @@ export class MessageLog {
     this.about.set(item.about, [...known, item].sort((a, b) => a.seq - b.seq));
   }
 
-  /** Clear the texts that are empty in ``items``, a newer copy of some entries. Return whether one of them was shown. */
+  /** Return the entries whose text an erasure would clear: undeleted messages, and their edits and reactions. */
+  withText() {
+    const changesOf = ({ seq }) => (this.about.get(seq) ?? []).filter((one) => one.kind === "edit" || !this.about.has(one.seq));
+    const messages = this.shown().filter((one) => isText(one) && !one.isDeleted);
+    return messages.flatMap((one) => [this.entries.get(one.seq), ...changesOf(one)]).filter((entry) => entry.text);
+  }
+
+  /** Clear the texts that are empty in ``items``, a newer copy of some entries. Return whether there were any. */
   applyErasures(items) {
-    const erased = items.filter(({ seq, text }) => !text && this.entries.get(seq)?.text).map(({ seq }) => this.entries.get(seq));
-    const wasShown = erased.some(({ seq, kind, about }) => !this.message(kind === "edit" ? about : seq)?.isDeleted);
-    const edits = erased.flatMap(({ seq }) => this.about.get(seq) ?? []).filter(({ kind }) => kind === "edit");
-    for (const entry of [...erased, ...edits]) entry.text = "";
-    return wasShown;
+    const empty = new Set(items.filter((item) => !item.text).map((item) => item.seq));
+    const erased = this.withText().filter(({ seq, kind, about }) => empty.has(seq) || (kind === "edit" && empty.has(about)));
+    for (const entry of erased) entry.text = "";
+    return erased.length > 0;
   }
 
   /** Return the messages with edits, deletions and reactions applied. */

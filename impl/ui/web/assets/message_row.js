@@ -69,15 +69,16 @@ function quote(chat, seq) {
 }
 
 function actions(chat, message, isMine) {
+  const mayWrite = !chat.isReadOnly;
   const button = (label, sign, action) => h("button", { value: label, title: label, "aria-label": label, onclick: action }, sign);
   return h(
     "div",
     { className: "actions" },
-    REACTIONS.map((text) => button(`React with ${text}`, text, () => toggleReaction(chat, message, text))),
-    button("Add a reaction", "+", () => pickEmoji((emoji) => toggleReaction(chat, message, emoji))),
+    mayWrite && REACTIONS.map((text) => button(`React with ${text}`, text, () => toggleReaction(chat, message, text))),
+    mayWrite && button("Add a reaction", "+", () => pickEmoji((emoji) => toggleReaction(chat, message, emoji))),
     message.reactions.size > 0 && button("Show reactions", "☰", () => showReactions(chat, message.seq)),
-    button("Reply", "↩", () => chat.compose("reply", message)),
-    isMine && button("Edit", "✎", () => chat.compose("edit", message)),
+    mayWrite && button("Reply", "↩", () => chat.compose("reply", message)),
+    mayWrite && isMine && button("Edit", "✎", () => chat.compose("edit", message)),
     (isMine || canModerate(chat.roles, chat.chats.me.user_id)) && button("Delete", "🗑", () => remove(chat, message)),
   );
 }

@@ -26,22 +26,30 @@ export class PagedList {
     return this.load();
   }
 
+  /** Like ``reload``, but the old rows stay until there are as many new ones. */
+  refresh() {
+    const shown = this.list.children.length;
+    this.rows = [];
+    this.cursor = null;
+    return this.load(shown);
+  }
+
   stop() {
     this.loading?.abort();
   }
 
-  async load() {
+  async load(minShown = 0) {
     this.stop();
     const { signal } = (this.loading = new AbortController());
-    const wanted = this.rows.length + MIN_ROWS;
-    this.show(this.texts.loading);
+    const wanted = Math.max(this.rows.length + MIN_ROWS, minShown);
+    if (!minShown) this.show(this.texts.loading);
     try {
       for (let pages = 0; pages < MAX_PAGES && this.rows.length < wanted; pages++) {
         const { rows, next } = await this.read(this.cursor, signal);
         if (signal.aborted) return;
         this.rows.push(...rows);
         this.cursor = next;
-        setChildren(this.list, this.rows);
+        if (!next || this.rows.length >= minShown) setChildren(this.list, this.rows);
         if (!next) return this.show(this.rows.length ? "" : this.texts.empty);
       }
       this.show(this.rows.length ? "" : "Nothing so far.", "Show more");

@@ -36,7 +36,7 @@ export function reactionsOf(chat, message) {
         value: text,
         "aria-pressed": String(people.has(chat.chats.me.user_id)),
         title: namesOf(chat, people),
-        onclick: () => (isOverlong(text) ? showReactions(chat, message.seq) : toggleReaction(chat, message, text)),
+        onclick: () => (isOverlong(text) || chat.isReadOnly ? showReactions(chat, message.seq) : toggleReaction(chat, message, text)),
       },
       h("bdi", null, shortened(text)),
       ` ${people.size}`,

@@ -1,20 +1,48 @@
 // Finds the changes to a chat that no event reports: erased texts, new display names and closed accounts.
+//
+// An erasure covers all that a user has written, oldest first, so one entry of each author reveals it.
 
-/** Reread a page of the chat from its first message in view, and the names of the people in it. */
+const MAX_SPAN = 250; // samples that are this close share a request
+
 export async function checkForChanges(chat) {
   const log = chat.shownLog;
-  if (!log.entries.size) return;
-  const { above, inView } = chat.visibleMessages();
-  const seq = Number((above ?? inView[0])?.id.slice(1) ?? log.first);
-  const items = await chat.readAfter(seq - 1);
-  if (log.applyErasures(items)) await rereadAll(chat); // an erasure covers all of a user's texts
-  await chat.chats.names.reload([chat.other, ...items.map((item) => item.author)].filter(Boolean));
+  const authors = [...log.entries.values()].map((entry) => entry.author);
+  for (const [first, last] of spansOf(oldestOfEachAuthor(log.withText()))) {
+    if (!(await applyErasures(chat, log, first, last))) continue;
+    await rereadAll(chat);
+    break;
+  }
+  await chat.chats.names.reload([chat.other, ...authors].filter(Boolean));
+}
+
+function oldestOfEachAuthor(entries) {
+  const newestFirst = entries.sort((a, b) => b.seq - a.seq);
+  return [...new Map(newestFirst.map(({ author, seq }) => [author, seq])).values()];
+}
+
+/** Return few ranges ``[first, last]`` that cover these sequence numbers. */
+function spansOf(numbers) {
+  const spans = [];
+  for (const seq of numbers.sort((a, b) => a - b)) {
+    if (seq - spans.at(-1)?.[0] < MAX_SPAN) spans.at(-1)[1] = seq;
+    else spans.push([seq, seq]);
+  }
+  return spans;
+}
+
+/** Reread a range of entries. Return whether any of their texts was erased. */
+async function applyErasures(chat, log, first, last) {
+  let found = false;
+  for await (const items of chat.pagesBetween(first, last)) found = log.applyErasures(items) || found;
+  return found;
 }
 
 async function rereadAll(chat) {
-  chat.redraw();
-  for (const log of [chat.log, chat.history].filter(Boolean)) {
-    for await (const items of chat.pagesBetween(log.first, log.last)) log.applyErasures(items);
+  try {
+    for (const log of [chat.log, chat.history].filter(Boolean)) {
+      for (const [first, last] of spansOf(log.withText().map(({ seq }) => seq))) await applyErasures(chat, log, first, last);
+    }
+  } finally {
+    chat.redraw();
   }
-  chat.redraw();
 }

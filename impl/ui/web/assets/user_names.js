@@ -14,7 +14,7 @@ export class UserNames {
   constructor(cluster, signal, changed) {
     this.cluster = cluster;
     this.signal = signal;
-    this.changed = changed;
+    this.changed = coalesced(changed);
     this.known = new Map(); // {name, expires_ms} by user id
     this.pending = new Set(); // user ids
     this.lookUp = coalesced(() => this.readPending());
@@ -44,6 +44,7 @@ export class UserNames {
   }
 
   set(id, name) {
+    if (name !== this.known.get(id)?.name) this.changed();
     this.known.set(id, { name, expires_ms: Date.now() + MAX_AGE_MS });
   }
 
@@ -59,13 +60,10 @@ export class UserNames {
     await sleep(BATCH_DELAY_MS);
     while (this.pending.size) {
       const ids = [...this.pending].slice(0, MAX_BATCH_IDS);
-      const names = () => JSON.stringify(ids.map((id) => this.known.get(id)?.name));
-      const before = names();
       const { items } = await this.cluster.request("GET", `/v1/users?ids=${ids.join(",")}`, { timeout_ms: Infinity, signal: this.signal });
-      for (const id of ids) this.set(id, CLOSED_ACCOUNT);
+      for (const id of ids) if (!items.some((user) => user.user_id === id)) this.set(id, CLOSED_ACCOUNT);
       for (const user of items) this.remember(user);
       for (const id of ids) this.pending.delete(id);
-      if (names() !== before) this.changed();
     }
   }
 }

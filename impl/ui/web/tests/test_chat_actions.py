@@ -96,5 +96,16 @@ def test_the_members_dialog_follows_the_chat_until_it_is_closed():
     assert "GET /v1/chats/5/members" not in node.requests
 
 
+def test_another_users_change_keeps_the_rows_and_the_pages_of_the_members_dialog():
+    node = opened(MEMBERS)
+    pages = {"0": {"items": list(map(str, range(100, 130))), "next": "129"}, "129": page_of(["8"])}
+    node.routes["GET /v1/chats/5/members"] = lambda query: pages[query["after"]]
+    node.receive(entry(2, "", kind="join", author="100"))
+    node.click("Show more")
+    node.do("globalThis.row = document.getElementById('member-8')")
+    node.receive(entry(3, "9", kind="invite"))
+    assert node.page.call("() => row.isConnected")
+
+
 def test_a_member_is_offered_no_administration():
     assert opened(MENU, owner="8").text(TOPMOST) == "Copy linkExport messagesLeave"

@@ -56,11 +56,13 @@ def test_erased_texts_edits_and_reactions_disappear(occasion):
     assert ("bob's" in shown(node), "cy's text" in shown(node)) == (False, True)
 
 
-def test_an_erasure_is_also_applied_to_the_messages_out_of_view():
-    node = opened(log := [entry(1, "bob's first")])
+@pytest.mark.parametrize("first_author", ["8", "9"])
+def test_an_erasure_is_found_anywhere_in_a_long_chat_and_also_leaves_no_quotation(first_author):
+    node = opened(log := [entry(1, "bob's first" if first_author == "8" else "hello", author=first_author)])
     log += [*(entry(seq, author="9") for seq in range(2, 300)), entry(300, "bob's last")]
+    log.append(entry(301, kind="reply", about=300, author="9"))
     node.do(f"{CHAT}.receive(values)", *log[1:])
-    assert "bob's last" in shown(node)
+    assert shown(node).count("bob's last") == 2
     erase(log, "8")
     node.page.run(POLL_MS)
     assert "bob's" not in shown(node)
@@ -89,6 +91,26 @@ def test_a_direct_chat_follows_the_other_users_name_and_becomes_read_only_when_t
     del node.users[1]
     node.page.run(POLL_MS)
     assert node.page.call(state) == ["a closed account", True]
+    assert node.page.call("() => document.getElementById('m1').querySelectorAll('button').map((one) => one.value)") == [
+        "Delete"
+    ]
+
+
+def test_a_name_that_another_view_has_looked_up_is_shown():
+    node = opened(conversation())
+    node.do("all.names.remember({ user_id: '8', username: 'bob', name: 'Robert' })")
+    assert "Robert (bob)" in shown(node)
+
+
+def test_a_failed_poll_is_silent_and_polling_ends_with_the_session():
+    node = opened(conversation())
+    node.routes[READ] = lambda _: "rate-limited"
+    node.do(f"{CHAT}.poll().then(() => (globalThis.isDone = true))")
+    assert node.page.call("() => globalThis.isDone")
+    node.do("all.stop()")
+    node.requests.clear()
+    node.page.run(2 * POLL_MS)
+    assert READ not in node.requests
 
 
 def jumped_back(distance):
@@ -98,19 +120,31 @@ def jumped_back(distance):
     log[-1] = entry(distance, "+1", kind="react", about=1)
     node = opened(log)
     node.do(f"{CHAT}.find(1)")
-    return node
+    return node, log
 
 
-def test_a_message_that_the_user_jumps_to_has_its_later_reactions():
-    node = jumped_back(700)
+def test_a_message_that_the_user_jumps_to_has_its_later_reactions_until_they_are_erased():
+    node, log = jumped_back(700)
     assert "\U0001f44d 1+1 1" in shown(node)
     node.click("React with \U0001f44d")
     assert node.page.call("() => all.outbox.of('5').length") == 1
+    erase(log, "7")
+    node.page.run(POLL_MS)
+    assert ("\U0001f44d 1" in shown(node), "+1 1" in shown(node)) == (False, True)
 
 
 def test_far_from_the_end_reactions_are_neither_searched_for_nor_changed():
-    node = jumped_back(5200)
+    node, _ = jumped_back(5200)
     assert node.requests.count(READ) <= 3
     node.click("React with \U0001f44d")
     assert node.page.call("() => all.outbox.of('5').length") == 0
     assert "too far back" in node.page.call("() => document.body.lastChild.textContent")
+
+
+def test_reactions_are_loaded_once_the_user_has_scrolled_near_enough():
+    node, _ = jumped_back(5150)
+    assert "+1 1" not in shown(node)
+    node.do(
+        f"Object.assign({CHAT}.messages, {{ scrollHeight: 900, scrollTop: 500, clientHeight: 400 }})['on scroll']()"
+    )
+    assert "+1 1" in shown(node)
