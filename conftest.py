@@ -16,6 +16,7 @@ ignored ones, are reset by exec.
 
 from __future__ import annotations
 
+import gc
 import re
 import signal
 from collections.abc import Iterator
@@ -36,6 +37,7 @@ settings.register_profile("telegraft", derandomize=True, database=None, deadline
 settings.load_profile("telegraft")
 providers.is_local_module_file = lambda path: False
 typer.testing._get_command = cache(typer.testing._get_command)
+gc.set_threshold(10_000)  # at Python 3.11's default of 700, collections take 7% of a worker's CPU time
 
 # Hypothesis registers its generator at first use, and looks for an object that refers to it. On Python 3.14 it finds
 # none once a command under test has called gc.freeze(), so the first use is here.

@@ -12,7 +12,6 @@ import pytest
 from harness.simulation.cluster.draw import draw_plan
 from harness.simulation.cluster.run import run_plan
 
-SEEDS = range(20)
 SEEDS_PER_TEST = 5
 
 
@@ -26,7 +25,7 @@ def summary(seed):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("first", SEEDS[::SEEDS_PER_TEST])
+@pytest.mark.parametrize("first", [0, 5, *(pytest.param(first, marks=pytest.mark.slow) for first in (10, 15))])
 def test_an_outcome_depends_on_neither_the_hash_seed_nor_earlier_runs(first):
     seeds = [str(seed) for seed in range(first, first + SEEDS_PER_TEST)]
     with ExitStack() as stack:
