@@ -309,6 +309,19 @@ def test_wrong_answers_without_faults_point_to_the_adapter(make_run):
     assert "first check that `ask` returns" in run.verdict_extras()["adapter"]["hints"][-1]
 
 
+def test_a_run_names_its_adapters_restart_as_a_possible_cause_of_lost_writes(make_run):
+    run, own = make_run(), (AdapterFault("reinstall", "wipe", restarts_node=True),)
+    run.params = run.params.model_copy(update={"model": "set", "checker": None, "adapter_faults": own})
+    with run.folder.history.open("wb") as stream:
+        recorder = Recorder(stream, lanes=1, clock_ns=iter(range(0, 10**12, 10**9)).__next__)
+        recorder.invoke(0, "add", request := {"key": "a", "value": 1})
+        recorder.complete(0, "ok", {"request": request, "reply": None, "node": 1})
+        recorder.nemesis("reinstall", {"phase": "start", "description": "reinstall on node 1"})
+        recorder.invoke(0, "read", {"key": "a"})
+        recorder.complete(0, "ok", {"request": {"key": "a"}, "reply": [], "node": 1})
+    assert ", before: reinstall on node 1" in run.findings(HistoryCheck("invalid", "a lost write")).lost
+
+
 async def test_the_wait_ends_early_if_the_cluster_cannot_become_healthy(make_run, tmp_path, autojump_clock):
     def missing(more, crashed=""):
         path = tmp_path / f"adapter{len(more)}.py"

@@ -1,6 +1,6 @@
 // One chat: its messages and its input field.
 
-import { NoResponse, RequestRejected, isChatLost } from "./cluster.js";
+import { NoResponse, RequestRejected, coalesced, isChatLost } from "./cluster.js";
 import { MessageLog, isText } from "./message_log.js";
 import { namesIn } from "./mentions.js";
 import { HistoryWindow } from "./history_window.js";
@@ -37,6 +37,7 @@ export class Chat {
     this.membersDialog = null; // the last one opened
     this.subject = null; // the message being replied to or edited: {kind, message}
     this.newestId = BigInt(this.id);
+    this.poll = coalesced(() => this.pollOnce());
     const redraw = () => this.element.isConnected && this.redraw(); // otherwise it is redrawn when it is opened
     this.markdown = new MarkdownCache(chats.cluster, redraw);
     this.members = new ChatMembers(this, () => (this.completion.update(), redraw()));
@@ -180,17 +181,16 @@ export class Chat {
   }
 
   /** Look for changes that no event reports. After a failure, the next poll tries again. */
-  poll() {
-    return Promise.all([checkForChanges(this), this.loadReactions()]).catch((error) => {
+  async pollOnce() {
+    try {
+      await Promise.all([checkForChanges(this), this.loadReactions()]);
+    } catch (error) {
       if (!(error instanceof RequestRejected || error instanceof NoResponse)) throw error;
-    });
+    }
   }
 
   async loadReactions() {
-    const { history } = this;
-    if (!history || history.hasAllReactions) return;
-    await history.loadReactions(this.log, (first, last) => this.pagesBetween(first, last));
-    if (history.hasAllReactions) this.redraw();
+    if (await this.history?.loadReactions(this.log, (first, last) => this.pagesBetween(first, last))) this.redraw();
   }
 
   /** Add newly posted messages. */
@@ -203,7 +203,7 @@ export class Chat {
     this.length = Math.max(newest.seq, this.length);
     this.newestId = BigInt(newest.message_id);
     if (items.some((item) => MEMBERSHIPS.has(item.kind))) this.members.isStale = true;
-    if (items.some(({ kind }) => [MEMBERSHIPS, ROLES, INVITATIONS_AND_BANS].some((kinds) => kinds.has(kind)))) this.membersDialog?.follow();
+    if (items.some(({ kind }) => [MEMBERSHIPS, ROLES, INVITATIONS_AND_BANS].some((kinds) => kinds.has(kind)))) this.membersDialog?.reloadIfOpen();
     if (this.log.entries.size) {
       if (items[0].seq > this.log.last + 1) return this.loadNewer();
       if (items.some((item) => ROLES.has(item.kind))) this.loadRoles();
@@ -318,7 +318,7 @@ export class Chat {
     message?.scrollIntoView({ block: "center" });
     message?.focus();
     if (this.isShown) this.markRead();
-    if (this.history) this.poll();
+    this.loadReactions();
   }
 
   // --- Rendering ---

@@ -34,15 +34,16 @@ export class HistoryWindow extends MessageLog {
     return end.first - this.last <= MAX_GAP;
   }
 
-  /** Record the changes in all later entries, if ``end`` is near. ``pagesBetween(first, last)`` must yield entries. */
+  /** Record the changes in all later entries once, if ``end`` is near. Return whether this call did so. */
   async loadReactions(end, pagesBetween) {
-    if (this.hasAllReactions || this.isLoadingReactions || !this.isNear(end)) return;
+    if (this.hasAllReactions || this.isLoadingReactions || !this.isNear(end)) return false;
     this.isLoadingReactions = true;
     try {
       const gap = [];
       for await (const items of pagesBetween(this.last + 1, end.first - 1)) gap.push(...items);
-      for (const item of [...gap, ...end.entries.values()]) this.recordChange(item); // at once: an older edit must not show
+      for (const item of [...gap, ...end.entries.values()]) this.recordChange(item); // in one step, so that no outdated edit is drawn
       this.hasAllReactions = true;
+      return true;
     } finally {
       this.isLoadingReactions = false;
     }

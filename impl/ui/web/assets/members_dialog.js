@@ -71,7 +71,7 @@ class MembersDialog {
   }
 
   /** Called when a message has changed the members, roles, invitations or bans. */
-  follow() {
+  reloadIfOpen() {
     if (this.dialog.isConnected) this.reload();
   }
 

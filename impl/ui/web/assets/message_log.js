@@ -50,7 +50,7 @@ export class MessageLog {
   }
 
   /** Return the entries whose text an erasure would clear: undeleted messages, and their edits and reactions. */
-  withText() {
+  erasableEntries() {
     const changesOf = ({ seq }) => (this.about.get(seq) ?? []).filter((one) => one.kind === "edit" || !this.about.has(one.seq));
     const messages = this.shown().filter((one) => isText(one) && !one.isDeleted);
     return messages.flatMap((one) => [this.entries.get(one.seq), ...changesOf(one)]).filter((entry) => entry.text);
@@ -59,7 +59,7 @@ export class MessageLog {
   /** Clear the texts that are empty in ``items``, a newer copy of some entries. Return whether there were any. */
   applyErasures(items) {
     const empty = new Set(items.filter((item) => !item.text).map((item) => item.seq));
-    const erased = this.withText().filter(({ seq, kind, about }) => empty.has(seq) || (kind === "edit" && empty.has(about)));
+    const erased = this.erasableEntries().filter(({ seq, kind, about }) => empty.has(seq) || (kind === "edit" && empty.has(about)));
     for (const entry of erased) entry.text = "";
     return erased.length > 0;
   }

@@ -20,18 +20,15 @@ export class PagedList {
   }
 
   /** Start over. The old rows stay until the first page arrives. */
-  reload() {
+  reload(minShown = 0) {
     this.rows = [];
     this.cursor = null;
-    return this.load();
+    return this.load(minShown);
   }
 
   /** Like ``reload``, but the old rows stay until there are as many new ones. */
   refresh() {
-    const shown = this.list.children.length;
-    this.rows = [];
-    this.cursor = null;
-    return this.load(shown);
+    return this.reload(this.list.children.length);
   }
 
   stop() {

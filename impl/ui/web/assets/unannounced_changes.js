@@ -7,7 +7,7 @@ const MAX_SPAN = 250; // samples that are this close share a request
 export async function checkForChanges(chat) {
   const log = chat.shownLog;
   const authors = [...log.entries.values()].map((entry) => entry.author);
-  for (const [first, last] of spansOf(oldestOfEachAuthor(log.withText()))) {
+  for (const [first, last] of spansOf(oldestOfEachAuthor(log.erasableEntries()))) {
     if (!(await applyErasures(chat, log, first, last))) continue;
     await rereadAll(chat);
     break;
@@ -20,7 +20,7 @@ function oldestOfEachAuthor(entries) {
   return [...new Map(newestFirst.map(({ author, seq }) => [author, seq])).values()];
 }
 
-/** Return few ranges ``[first, last]`` that cover these sequence numbers. */
+/** Group sequence numbers into ranges ``[first, last]`` that each fit into one page. */
 function spansOf(numbers) {
   const spans = [];
   for (const seq of numbers.sort((a, b) => a - b)) {
@@ -40,7 +40,7 @@ async function applyErasures(chat, log, first, last) {
 async function rereadAll(chat) {
   try {
     for (const log of [chat.log, chat.history].filter(Boolean)) {
-      for (const [first, last] of spansOf(log.withText().map(({ seq }) => seq))) await applyErasures(chat, log, first, last);
+      for (const [first, last] of spansOf(log.erasableEntries().map(({ seq }) => seq))) await applyErasures(chat, log, first, last);
     }
   } finally {
     chat.redraw();

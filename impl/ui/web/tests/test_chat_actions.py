@@ -107,5 +107,13 @@ def test_another_users_change_keeps_the_rows_and_the_pages_of_the_members_dialog
     assert node.page.call("() => row.isConnected")
 
 
+def test_the_role_selector_keeps_the_focus_when_its_row_is_replaced():
+    node = opened(MEMBERS)
+    node.do("document.getElementById('member-8').querySelectorAll('select')[0].focus()")
+    node.routes["GET /v1/chats/5/roles"] = lambda _: {"owner": "7", "moderators": ["8"]}
+    node.receive(entry(2, "8", kind="moderator", author="7"))
+    assert node.page.call("() => [document.activeElement.tag, document.activeElement.isConnected]") == ["select", True]
+
+
 def test_a_member_is_offered_no_administration():
     assert opened(MENU, owner="8").text(TOPMOST) == "Copy linkExport messagesLeave"

@@ -56,6 +56,13 @@ def test_erased_texts_edits_and_reactions_disappear(occasion):
     assert ("bob's" in shown(node), "cy's text" in shown(node)) == (False, True)
 
 
+def test_departures_without_an_erasure_keep_the_texts_and_share_a_poll():
+    node = opened(conversation())
+    node.requests.clear()
+    node.receive(*(entry(seq, "", kind="leave", author=author) for seq, author in ((6, "8"), (7, "9"), (8, "10"))))
+    assert (shown(node).count("bob's"), node.requests.count(READ)) == (3, 1)
+
+
 @pytest.mark.parametrize("first_author", ["8", "9"])
 def test_an_erasure_is_found_anywhere_in_a_long_chat_and_also_leaves_no_quotation(first_author):
     node = opened(log := [entry(1, "bob's first" if first_author == "8" else "hello", author=first_author)])
@@ -135,7 +142,7 @@ def test_a_message_that_the_user_jumps_to_has_its_later_reactions_until_they_are
 
 def test_far_from_the_end_reactions_are_neither_searched_for_nor_changed():
     node, _ = jumped_back(5200)
-    assert node.requests.count(READ) <= 3
+    assert node.requests.count(READ) == 2
     node.click("React with \U0001f44d")
     assert node.page.call("() => all.outbox.of('5').length") == 0
     assert "too far back" in node.page.call("() => document.body.lastChild.textContent")
