@@ -55,6 +55,7 @@ proposed_id)``, so ids increase in log order regardless of clocks.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import assert_never
 
 from spec.chat.types import *  # noqa: F403
 
@@ -72,6 +73,10 @@ LOG_TIME_STEP_MS = 60 * 60 * 1000
 
 RULES_V6 = 6
 """The current version of the rules. Entries of earlier releases have the version 0."""
+
+NO_RANK = 0
+MODERATOR_RANK = 1
+OWNER_RANK = 2
 
 NEW_CHATS = "chats"
 """Scope of transactions that create a chat. It cannot collide with any chat id that a client sends."""
@@ -106,109 +111,214 @@ def apply(state: State, command: Command, rules_version: int = RULES_V6) -> tupl
 
 def write(state: State, command: Write, new_id: int, rules_version: int = RULES_V6) -> tuple[State, Reply]:
     """Execute a write that is not a retry of a stored transaction, and return the new state and the response."""
-    if isinstance(command, CreateUser):
-        if command.username in state.closed_names or any(u.username == command.username for u in state.users):
-            return state, Rejected("username-taken", len(state.users))
-        users = (*state.users, User(new_id, command.username))
-        return state._replace(users=users, last_id=new_id), UserCreated(new_id, len(state.users) + 1)
+    match command:
+        case CreateUser():
+            return create_user(state, new_id, command)
+        case CreateChat():
+            return create_chat(state, new_id, command)
+        case OpenDirect():
+            return open_direct(state, new_id, command)
+        case _:
+            return write_on_chat(state, new_id, command, rules_version)
 
-    if isinstance(command, CreateChat):
-        if not user_exists(state, command.actor):
-            return state, Rejected("unknown-user", len(state.users))
-        creation = Message(1, new_id, "create", command.actor, command.txn_id, command.name)
-        chat = Chat(new_id, command.name, (creation,), frozenset({command.actor}), owner=command.actor)
-        state = state._replace(chats=(*state.chats, chat), last_id=new_id)
-        if command.private:
-            state, _ = write(state, MakePrivate(command.actor, new_id, command.txn_id), new_id + 1)
-        return state, ChatCreated(new_id, 2 if command.private else 1)
 
-    if isinstance(command, OpenDirect):
-        pair = frozenset({command.actor, command.user_id})
-        if not user_exists(state, command.actor):
-            return state, Rejected("unknown-user", len(state.users))
-        if not user_exists(state, command.user_id):
-            return state, Rejected("no-such-user", len(state.users))
-        for chat in state.chats:
-            if chat.owner == 0 and chat.members == pair:
-                return state, ChatFound(chat.chat_id, len(state.users))
-        creation = Message(1, new_id, "direct", command.actor, command.txn_id, command.text)
-        chat = Chat(new_id, "", (creation,), pair, guests=frozenset())
-        return state._replace(chats=(*state.chats, chat), last_id=new_id), ChatCreated(new_id, 1)
-
+def write_on_chat(state: State, new_id: int, command: WriteOnChat, rules_version: int) -> tuple[State, Reply]:
+    """Make the checks that all commands on a chat share, then execute the command."""
     rejection = reject_unknown(state, command.actor, command.chat_id)
     if rejection is not None:
         return state, rejection
+
     if rules_version >= RULES_V6:
         state = with_succession(state, command.chat_id)
     chat = chat_of(state, command.chat_id)
-    is_member = command.actor in chat.members
-    if is_member and chat.owner == 0 and isinstance(command, Invite | Leave):
+    if command.actor not in chat.members and not isinstance(command, Join | Leave | Decline):
+        return state, Rejected("not-a-member", chat.as_of)
+
+    match command:
+        case Send():
+            return send(state, chat, new_id, command)
+        case SendAbout():
+            return send_about(state, chat, new_id, command, rules_version)
+        case Describe():
+            return describe(state, chat, new_id, command)
+        case Join():
+            return join(state, chat, new_id, command)
+        case Leave():
+            return leave(state, chat, new_id, command)
+        case MakePrivate():
+            return make_private(state, chat, new_id, command)
+        case Invite():
+            return invite(state, chat, new_id, command, rules_version)
+        case Decline():
+            return decline(state, chat, new_id, command)
+        case Manage():
+            return manage(state, chat, new_id, command, rules_version)
+        case _:
+            assert_never(command)
+
+
+def query(state: State, command: Query) -> Reply:
+    """Return the response to a read-only command about users, chats, members or messages."""
+    match command:
+        case FindUser():
+            return find_user(state, command)
+        case LookUpUsers():
+            return look_up_users(state, command)
+        case ListChats():
+            return list_chats(state, command)
+        case ListMembers():
+            return reject_outsider(state, command.actor, command.chat_id) or list_members(state, command)
+        case ReadMessages():
+            return reject_outsider(state, command.actor, command.chat_id) or read_messages(state, command)
+        case _:
+            assert_never(command)
+
+
+# --- creating users and chats ----------------------------------------------------------------------------------
+
+
+def create_user(state: State, new_id: int, command: CreateUser) -> tuple[State, Reply]:
+    """Add a user under a name that no account has ever had."""
+    if command.username in state.closed_names or any(u.username == command.username for u in state.users):
+        return state, Rejected("username-taken", len(state.users))
+
+    users = (*state.users, User(new_id, command.username))
+    return state._replace(users=users, last_id=new_id), UserCreated(new_id, len(state.users) + 1)
+
+
+def create_chat(state: State, new_id: int, command: CreateChat) -> tuple[State, Reply]:
+    """Add a chat whose owner and only member is the actor. A private chat is an open one made private at once."""
+    if not user_exists(state, command.actor):
+        return state, Rejected("unknown-user", len(state.users))
+
+    creation = Message(1, new_id, "create", command.actor, command.txn_id, command.name)
+    chat = Chat(new_id, command.name, (creation,), frozenset({command.actor}), owner=command.actor)
+    state = state._replace(chats=(*state.chats, chat), last_id=new_id)
+    if not command.private:
+        return state, ChatCreated(new_id, 1)
+
+    state, _ = make_private(state, chat, new_id + 1, MakePrivate(command.actor, new_id, command.txn_id))
+    return state, ChatCreated(new_id, 2)
+
+
+def open_direct(state: State, new_id: int, command: OpenDirect) -> tuple[State, Reply]:
+    """Return the direct chat of two users, creating it if they have none."""
+    if not user_exists(state, command.actor):
+        return state, Rejected("unknown-user", len(state.users))
+    if not user_exists(state, command.user_id):
+        return state, Rejected("no-such-user", len(state.users))
+
+    pair = frozenset({command.actor, command.user_id})
+    for chat in state.chats:
+        if is_direct(chat) and chat.members == pair:
+            return state, ChatFound(chat.chat_id, len(state.users))
+
+    creation = Message(1, new_id, "direct", command.actor, command.txn_id, command.text)
+    chat = Chat(new_id, "", (creation,), pair, guests=frozenset())
+    return state._replace(chats=(*state.chats, chat), last_id=new_id), ChatCreated(new_id, 1)
+
+
+# --- messages and settings -------------------------------------------------------------------------------------
+
+
+def send(state: State, chat: Chat, new_id: int, command: Send) -> tuple[State, Reply]:
+    """Append a text."""
+    return post(state, chat, new_id, "text", command, command.text, chat.members)
+
+
+def send_about(state: State, chat: Chat, new_id: int, command: SendAbout, rules_version: int) -> tuple[State, Reply]:
+    """Reply to, react to, edit or delete a text or reply. A reaction can only be deleted."""
+    if not 1 <= command.seq <= chat.as_of:
+        return state, Rejected("no-such-message", chat.as_of)
+    (target,) = chat.messages[command.seq - 1 : command.seq]
+    deletes_reaction = target.kind == "react" and command.kind == "delete" and rules_version >= RULES_V6
+    if target.kind not in ("text", "reply") and not deletes_reaction:
+        return state, Rejected("no-such-message", chat.as_of)
+
+    match command.kind:
+        case "edit":
+            return edit_message(state, chat, new_id, command, target)
+        case "delete":
+            return delete_message(state, chat, new_id, command, target)
+        case _:
+            return post(state, chat, new_id, command.kind, command, command.text, chat.members)
+
+
+def edit_message(state: State, chat: Chat, new_id: int, command: SendAbout, target: Message) -> tuple[State, Reply]:
+    """Append a new text for one of the actor's own messages."""
+    if target.author != command.actor:
+        return state, Rejected("not-the-author", chat.as_of)
+    if is_deleted(target):
+        return state, Rejected("no-such-message", chat.as_of)
+    return post(state, chat, new_id, "edit", command, command.text, chat.members)
+
+
+def delete_message(state: State, chat: Chat, new_id: int, command: SendAbout, target: Message) -> tuple[State, Reply]:
+    """Erase a message. The owner and the moderators may erase those of others."""
+    if target.author != command.actor and rank_of(chat, command.actor) == NO_RANK:
         return state, Rejected("not-allowed", chat.as_of)
 
-    if isinstance(command, Send):
-        if not is_member:
-            return state, Rejected("not-a-member", chat.as_of)
-        return post(state, chat, new_id, "text", command, command.text, chat.members)
-    if isinstance(command, SendAbout):
-        if not is_member:
-            return state, Rejected("not-a-member", chat.as_of)
-        about = chat.messages[max(command.seq - 1, 0) : max(command.seq, 0)]
-        deletes_any = command.kind == "delete" and rules_version >= RULES_V6
-        if not about or about[0].kind not in (("text", "reply", "react") if deletes_any else ("text", "reply")):
-            return state, Rejected("no-such-message", chat.as_of)
-        if command.kind == "edit" and about[0].author != command.actor:
-            return state, Rejected("not-the-author", chat.as_of)
-        if command.kind == "edit" and is_deleted(about[0]):
-            return state, Rejected("no-such-message", chat.as_of)
-        if command.kind == "delete" and about[0].author != command.actor and rank_of(chat, command.actor) == 0:
-            return state, Rejected("not-allowed", chat.as_of)
-        after, reply = post(state, chat, new_id, command.kind, command, command.text, chat.members)
-        return erase_text(after, chat.chat_id, command.seq) if command.kind == "delete" else after, reply
-    if isinstance(command, Join):
-        if is_member:
-            return state, Unchanged(chat.as_of)
-        if command.actor in chat.banned:
-            return state, Rejected("banned", chat.as_of)
-        if chat.guests is not None and not is_admitted(chat, command.actor):
-            return state, Rejected("not-invited", chat.as_of)
-        chat = with_guest(without_invitation(chat, command.actor), command.actor)
-        return post(state, chat, new_id, "join", command, "", chat.members | {command.actor})
-    if isinstance(command, Decline):
-        if command.actor not in chat.invited:
-            return state, Unchanged(chat.as_of)
-        chat = without_invitation(chat, command.actor)
-        chat = chat if command.actor == chat.owner else without_admission(chat, command.actor)
-        return post(state, chat, new_id, "decline", command, "", chat.members)
-    if isinstance(command, MakePrivate | Invite | Manage | Describe) and not is_member:
-        return state, Rejected("not-a-member", chat.as_of)
-    if isinstance(command, Manage):
-        return manage(state, chat, new_id, command, rules_version)
-    if isinstance(command, MakePrivate | Describe) and rank_of(chat, command.actor) == 0:
+    state, reply = post(state, chat, new_id, "delete", command, command.text, chat.members)
+    return erase_text(state, chat.chat_id, command.seq), reply
+
+
+def describe(state: State, chat: Chat, new_id: int, command: Describe) -> tuple[State, Reply]:
+    """Set the chat's name or topic."""
+    if rank_of(chat, command.actor) == NO_RANK:
         return state, Rejected("not-allowed", chat.as_of)
-    if isinstance(command, Describe):
-        text = command.text
-        described = chat._replace(name=text) if command.kind == "name" else chat._replace(topic=text)
-        if described == chat:
-            return state, Unchanged(chat.as_of)
-        return post(state, described, new_id, command.kind, command, command.text, chat.members)
-    if isinstance(command, MakePrivate):
-        if chat.guests is not None:
-            return state, Unchanged(chat.as_of)
-        chat = chat._replace(guests=chat.members | {chat.owner})
-        return post(state, chat, new_id, "private", command, "", chat.members)
-    if isinstance(command, Invite):
-        return invite(state, chat, new_id, command, rules_version)
-    if not is_member:
+
+    described = chat._replace(name=command.text) if command.kind == "name" else chat._replace(topic=command.text)
+    if described == chat:
         return state, Unchanged(chat.as_of)
-    chat = chat._replace(moderators=chat.moderators - {command.actor})
+    return post(state, described, new_id, command.kind, command, command.text, chat.members)
+
+
+# --- membership ------------------------------------------------------------------------------------------------
+
+
+def join(state: State, chat: Chat, new_id: int, command: Join) -> tuple[State, Reply]:
+    """Make the actor a member, which uses up a pending invitation."""
+    if command.actor in chat.members:
+        return state, Unchanged(chat.as_of)
+    if command.actor in chat.banned:
+        return state, Rejected("banned", chat.as_of)
+    if chat.guests is not None and not is_admitted(chat, command.actor):
+        return state, Rejected("not-invited", chat.as_of)
+
+    chat = with_guest(without_invitation(chat, command.actor), command.actor)
+    return post(state, chat, new_id, "join", command, "", chat.members | {command.actor})
+
+
+def leave(state: State, chat: Chat, new_id: int, command: Leave) -> tuple[State, Reply]:
+    """End the actor's membership. A moderator loses the role; the owner keeps it."""
+    if command.actor not in chat.members:
+        return state, Unchanged(chat.as_of)
+    if is_direct(chat):
+        return state, Rejected("not-allowed", chat.as_of)
+
+    chat = without_moderator(chat, command.actor)
     return post(state, chat, new_id, "leave", command, "", chat.members - {command.actor})
+
+
+def make_private(state: State, chat: Chat, new_id: int, command: MakePrivate) -> tuple[State, Reply]:
+    """Admit only guests from now on, starting with the members and the owner."""
+    if rank_of(chat, command.actor) == NO_RANK:
+        return state, Rejected("not-allowed", chat.as_of)
+    if chat.guests is not None:
+        return state, Unchanged(chat.as_of)
+
+    chat = chat._replace(guests=chat.members | {chat.owner})
+    return post(state, chat, new_id, "private", command, "", chat.members)
 
 
 def invite(state: State, chat: Chat, new_id: int, command: Invite, rules_version: int) -> tuple[State, Reply]:
     """Apply a member's invitation. It replaces an earlier one of the same user."""
     user = command.user_id
+    if is_direct(chat):
+        return state, Rejected("not-allowed", chat.as_of)
     if user in chat.banned:
         return state, Rejected("banned", chat.as_of)
+
     if user <= ID_MAX:
         chat = with_guest(chat, user)
     if rules_version >= RULES_V6 and 0 < user <= ID_MAX and user not in chat.members:
@@ -216,45 +326,145 @@ def invite(state: State, chat: Chat, new_id: int, command: Invite, rules_version
     return post(state, chat, new_id, "invite", command, command.text, chat.members)
 
 
+def decline(state: State, chat: Chat, new_id: int, command: Decline) -> tuple[State, Reply]:
+    """End the actor's pending invitation and, except for the owner, the right to join a private chat."""
+    if command.actor not in chat.invited:
+        return state, Unchanged(chat.as_of)
+
+    chat = without_invitation(chat, command.actor)
+    if command.actor != chat.owner:
+        chat = without_admission(chat, command.actor)
+    return post(state, chat, new_id, "decline", command, "", chat.members)
+
+
+# --- moderation ------------------------------------------------------------------------------------------------
+
+
 def manage(
     state: State, chat: Chat, new_id: int, command: Manage, rules_version: int = RULES_V6
 ) -> tuple[State, Reply]:
-    """Apply a command about another user of the chat, if the actor's own role permits it.
+    """Apply a command about a user whose rank is lower than the actor's.
 
     Only ``remove`` messages end another user's membership, and they always do. So the ban of a member is preceded by
     one, and the removal of a non-member is recorded as ``uninvite``.
     """
-    kind, user = command.kind, command.user_id
-    rank, is_member = rank_of(chat, command.actor), user in chat.members
-    if rank <= rank_of(chat, user) or (kind in ROLES and rank < 2):
+    if rank_of(chat, command.actor) <= rank_of(chat, command.user_id):
         return state, Rejected("not-allowed", chat.as_of)
-    if kind in ROLES and not is_member:
-        return state, Rejected("no-such-member", chat.as_of)
-    if kind == "remove" and not is_member and rules_version >= RULES_V6:
-        kind = "uninvite"
-    if kind == "ban" and is_member:
-        state, _ = manage(state, chat, new_id, command._replace(kind="remove", txn_id=""))
-        chat, new_id = chat_of(state, chat.chat_id), new_id + 1
-    changes_something = {
-        "remove": is_member,
-        "uninvite": not is_member and is_admitted(chat, user),
-        "ban": 0 < user <= ID_MAX and user not in chat.banned,
-        "unban": user in chat.banned,
-        "moderator": user not in chat.moderators,
-        "member": user in chat.moderators,
-        "owner": True,
-    }
-    if not changes_something[kind]:
+
+    match command.kind:
+        case "remove":
+            return remove(state, chat, new_id, command, rules_version)
+        case "uninvite":
+            return uninvite(state, chat, new_id, command)
+        case "ban":
+            return ban(state, chat, new_id, command)
+        case "unban":
+            return unban(state, chat, new_id, command)
+        case _:
+            return assign_role(state, chat, new_id, command)
+
+
+def remove(state: State, chat: Chat, new_id: int, command: Manage, rules_version: int) -> tuple[State, Reply]:
+    """End a user's membership, role and right to rejoin."""
+    user = command.user_id
+    if user in chat.members:
+        chat = without_moderator(without_admission(chat, user), user)
+        return post(state, chat, new_id, "remove", command, command.text, chat.members - {user})
+    if rules_version >= RULES_V6:
+        return uninvite(state, chat, new_id, command)
+    return state, Unchanged(chat.as_of)
+
+
+def uninvite(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[State, Reply]:
+    """End a non-member's invitation and right to rejoin."""
+    if command.user_id in chat.members or not is_admitted(chat, command.user_id):
         return state, Unchanged(chat.as_of)
-    if kind == "owner":
-        chat = chat._replace(owner=user)
-    if kind in ("remove", "uninvite", "ban"):
-        chat = without_admission(chat, user)
-    if kind in ("ban", "unban"):
-        chat = chat._replace(banned=chat.banned ^ {user})
-    moderators = chat.moderators | {user} if kind == "moderator" else chat.moderators - {user}
-    members = chat.members - {user} if kind == "remove" else chat.members
-    return post(state, chat._replace(moderators=moderators), new_id, kind, command, command.text, members)
+
+    chat = without_admission(chat, command.user_id)
+    return post(state, chat, new_id, "uninvite", command, command.text, chat.members)
+
+
+def ban(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[State, Reply]:
+    """Remove a user, who then can neither join nor be invited."""
+    user = command.user_id
+    if user in chat.members:
+        state, _ = remove(state, chat, new_id, command._replace(kind="remove", txn_id=""), RULES_V6)
+        chat = chat_of(state, chat.chat_id)
+        new_id += 1
+    if user in chat.banned or not 0 < user <= ID_MAX:
+        return state, Unchanged(chat.as_of)
+
+    chat = without_admission(chat, user)._replace(banned=chat.banned | {user})
+    return post(state, chat, new_id, "ban", command, command.text, chat.members)
+
+
+def unban(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[State, Reply]:
+    """Lift a ban. The user needs a new invitation to a private chat."""
+    if command.user_id not in chat.banned:
+        return state, Unchanged(chat.as_of)
+
+    chat = chat._replace(banned=chat.banned - {command.user_id})
+    return post(state, chat, new_id, "unban", command, command.text, chat.members)
+
+
+def assign_role(state: State, chat: Chat, new_id: int, command: Manage) -> tuple[State, Reply]:
+    """Let the owner give a member one of ``ROLES``. An owner who transfers the chat becomes a plain member."""
+    user = command.user_id
+    if rank_of(chat, command.actor) < OWNER_RANK:
+        return state, Rejected("not-allowed", chat.as_of)
+    if user not in chat.members:
+        return state, Rejected("no-such-member", chat.as_of)
+
+    assigned = {
+        "owner": without_moderator(chat, user)._replace(owner=user),
+        "moderator": chat._replace(moderators=chat.moderators | {user}),
+        "member": without_moderator(chat, user),
+    }[command.kind]
+    if assigned == chat:
+        return state, Unchanged(chat.as_of)
+    return post(state, assigned, new_id, command.kind, command, command.text, chat.members)
+
+
+# --- queries ---------------------------------------------------------------------------------------------------
+
+
+def find_user(state: State, command: FindUser) -> Users:
+    return Users(tuple(u for u in state.users if u.username == command.username), len(state.users))
+
+
+def look_up_users(state: State, command: LookUpUsers) -> Users | Rejected:
+    if not user_exists(state, command.actor):
+        return Rejected("unknown-user", len(state.users))
+    return Users(tuple(sorted(u for u in state.users if u.user_id in command.user_ids)), len(state.users))
+
+
+def list_chats(state: State, command: ListChats) -> Chats | Rejected:
+    if not user_exists(state, command.actor):
+        return Rejected("unknown-user", len(state.users))
+    mine = {c.chat_id: summary_for(command.actor, c) for c in state.chats if command.actor in c.members}
+    return Chats(tuple(mine[chat_id] for chat_id in page_of(mine, command.page)), len(state.users))
+
+
+def list_members(state: State, command: ListMembers) -> Members:
+    chat = chat_of(state, command.chat_id)
+    return Members(page_of(chat.members, command.page), chat.as_of)
+
+
+def read_messages(state: State, command: ReadMessages) -> Messages:
+    chat = chat_of(state, command.chat_id)
+    start = max(command.after, 0)
+    return Messages(chat.messages[start : start + max(command.limit, 0)], chat.as_of)
+
+
+# --- admission, roles and the log ------------------------------------------------------------------------------
+
+
+def is_direct(chat: Chat) -> bool:
+    return chat.owner == 0
+
+
+def without_moderator(chat: Chat, user_id: int) -> Chat:
+    return chat._replace(moderators=chat.moderators - {user_id})
 
 
 def is_admitted(chat: Chat, user_id: int) -> bool:
@@ -366,30 +576,6 @@ def affected_members(message: Message) -> tuple[int, ...]:
     return (int(message.text),) if message.kind == "remove" else ()
 
 
-def query(state: State, command: Query) -> Reply:
-    """Return the response to a read-only command about users, chats, members or messages."""
-    if isinstance(command, FindUser):
-        return Users(tuple(u for u in state.users if u.username == command.username), len(state.users))
-    if isinstance(command, LookUpUsers | ListChats) and not user_exists(state, command.actor):
-        return Rejected("unknown-user", len(state.users))
-    if isinstance(command, LookUpUsers):
-        return Users(tuple(sorted(u for u in state.users if u.user_id in command.user_ids)), len(state.users))
-    if isinstance(command, ListChats):
-        mine = {c.chat_id: summary_for(command.actor, c) for c in state.chats if command.actor in c.members}
-        return Chats(tuple(mine[chat_id] for chat_id in page_of(mine, command.page)), len(state.users))
-
-    rejection = reject_unknown(state, command.actor, command.chat_id)
-    if rejection is not None:
-        return rejection
-    chat = chat_of(state, command.chat_id)
-    if command.actor not in chat.members:
-        return Rejected("not-a-member", chat.as_of)
-    if isinstance(command, ListMembers):
-        return Members(page_of(chat.members, command.page), chat.as_of)
-    start = max(command.after, 0)
-    return Messages(chat.messages[start : start + max(command.limit, 0)], chat.as_of)
-
-
 # --- helpers ---------------------------------------------------------------------------------------------------
 
 
@@ -416,8 +602,10 @@ def other_in(chat: Chat, user_id: int) -> int:
 
 
 def rank_of(chat: Chat, user_id: int) -> int:
-    """Return a user's rank in a chat: 2 for the owner, 1 for a moderator, otherwise 0."""
-    return 2 if user_id == chat.owner else int(user_id in chat.moderators)
+    """Return the rank of a user's role in a chat."""
+    if user_id == chat.owner:
+        return OWNER_RANK
+    return MODERATOR_RANK if user_id in chat.moderators else NO_RANK
 
 
 def page_of(ids: Iterable[int], page: Page | None) -> tuple[int, ...]:
@@ -434,6 +622,15 @@ def reject_unknown(state: State, actor: int, chat_id: int) -> Rejected | None:
     if chat.as_of == 0:
         return Rejected("unknown-chat", 0)
     return None
+
+
+def reject_outsider(state: State, actor: int, chat_id: int) -> Rejected | None:
+    """Return a rejection unless the actor exists and is a member of the chat."""
+    chat = chat_of(state, chat_id)
+    rejection = reject_unknown(state, actor, chat_id)
+    if rejection is None and actor not in chat.members:
+        return Rejected("not-a-member", chat.as_of)
+    return rejection
 
 
 def scope_of(command: Write) -> tuple[int | str, ...]:

@@ -47,6 +47,8 @@ at most once per ``USE_STEP_MS``, so most commands leave the session unchanged.
 
 from __future__ import annotations
 
+from typing import assert_never
+
 from spec import chat
 from spec.chat import Rejected, UserCreated, directory
 from spec.chat import user_views as personal
@@ -74,14 +76,15 @@ from spec.chat.account_types import (
     ListSessions,
     LogIn,
     MakeToken,
+    MayOperate,
     RedeemResetCode,
     Register,
     Registration,
     Reply,
+    Request,
     ResetPassword,
-    SessionOpened,
-    Sessions,
     SetAdministrator,
+    SetPassword,
     SetRegistration,
     State,
     UseSession,
@@ -95,19 +98,37 @@ from spec.chat.erasure import (
     without_texts,
 )
 from spec.chat.sessions import (
-    is_open,
+    end_other_sessions,
+    end_session,
+    find_session,
     issue_reset_code,
+    list_sessions,
     log_in,
     make_token,
+    may_administer,
+    open_session,
     password_of,
     record_use,
     redeem_reset_code,
-    remove_other_sessions,
-    remove_session,
+    reset_password,
     scope_allows,
+    set_password,
+    use_session,
     with_password,
 )
 from spec.chat.user_views import PersonalQuery, PersonalReply, PersonalWrite
+
+NEED_ACTOR = (
+    MakeToken,
+    SetPassword,
+    EndSession,
+    EndOtherSessions,
+    ClaimAdministration,
+    CloseAccount,
+    DeleteChat,
+    ForgetTexts,
+)
+"""Writes that are rejected first of all if their actor does not exist."""
 
 
 def initial() -> State:
@@ -131,53 +152,71 @@ def without_orphans(state: State) -> State:
 
 
 def execute(state: State, command: Command, step_limit: int, rules_version: int) -> tuple[State, Reply]:
-    """Check the command's session, and pass it to the part of the specification that defines it."""
+    """Check the command's session, and execute its request. Even a rejected write advances log time."""
     request = command.command if isinstance(command, InSession) else command
     if isinstance(request, chat.Write | AccountWrite | PersonalWrite):
         state = state._replace(chat=chat.advance_time(state.chat, request.proposed_id >> chat.TIME_SHIFT))
 
-    session_id = user_id = 0
-    if isinstance(command, InSession):
-        session = next((s for s in state.sessions if s.session_id == command.session_id), None)
-        if (
-            session is None
-            or not is_open(state, session)
-            or getattr(request, "actor", session.user_id) != session.user_id
-        ):
-            return state, Rejected("session-ended", 0)
-        if not scope_allows(session, request):
-            return state, Rejected("out-of-scope", 0)
-        session_id, user_id = session.session_id, session.user_id
-        if isinstance(request, chat.Write | AccountWrite | PersonalWrite):
-            state = record_use(state, session)
-    elif state.needs_sessions and not isinstance(request, OPEN_TO_ALL):
-        return state, Rejected("session-needed", 0)
+    if not isinstance(command, InSession):
+        if state.needs_sessions and not isinstance(request, OPEN_TO_ALL):
+            return state, Rejected("session-needed", 0)
+        return dispatch(state, request, 0, step_limit, rules_version)
 
-    if isinstance(request, Register | chat.CreateUser) and not may_register(state, request, user_id):
-        return state, Rejected("registration-closed", 0)
-    if isinstance(request, AccountQuery):
-        return state, query(state, request)
+    session = open_session(state, command.session_id)
+    if session is None or getattr(request, "actor", session.user_id) != session.user_id:
+        return state, Rejected("session-ended", 0)
+    if not scope_allows(session, request):
+        return state, Rejected("out-of-scope", 0)
+
+    if isinstance(request, chat.Write | AccountWrite | PersonalWrite):
+        state = record_use(state, session)
+    return dispatch(state, request, session.session_id, step_limit, rules_version)
+
+
+def dispatch(
+    state: State, request: Request, session_id: int, step_limit: int, rules_version: int
+) -> tuple[State, Reply]:
+    """Pass a request that passed the session checks to the part of the specification that defines it."""
+    if isinstance(request, Register | chat.CreateUser):
+        session = open_session(state, session_id)
+        if not may_register(state, request, session.user_id if session else 0):
+            return state, Rejected("registration-closed", 0)
+
+    if isinstance(request, chat.Write):
+        return write_chat(state, request, step_limit, rules_version)
     if isinstance(request, AccountWrite):
         return write(state, request, session_id, step_limit, rules_version)
+    if isinstance(request, PersonalWrite):
+        views, reply = personal.write(state.personal, state.chat, request)
+        return state._replace(personal=views), reply
+
+    if isinstance(request, AccountQuery):
+        return state, query(state, request)
     if isinstance(request, PersonalQuery):
         return state, personal.query(state.personal, state.chat, request)
-    if isinstance(request, PersonalWrite):
-        own, answer = personal.write(state.personal, state.chat, request)
-        return state._replace(personal=own), answer
-    reply: Reply
     if isinstance(request, DirectoryQuery):
-        changed, reply = state.chat, directory.query(state.chat, state.administrators, request)
-    else:
-        changed, reply = chat.apply(state.chat, request, rules_version)
-    if isinstance(reply, chat.Users):
-        return state, personal.with_profiles(state.personal, reply, state.administrators)
-    if isinstance(request, chat.SendAbout) and request.kind == "delete" and changed.last_id > state.chat.last_id:
-        edits = excess_edits(state, request, step_limit)
+        return state, with_profiles(state, directory.query(state.chat, state.administrators, request))
+    return state, with_profiles(state, chat.query(state.chat, request))
+
+
+def write_chat(state: State, command: chat.Write, step_limit: int, rules_version: int) -> tuple[State, Reply]:
+    """Apply a write of ``spec.chat``. A deletion with too many edits for one step only erases some of them."""
+    changed, reply = chat.apply(state.chat, command, rules_version)
+    takes_effect = changed.last_id > state.chat.last_id
+    if isinstance(command, chat.SendAbout) and command.kind == "delete" and takes_effect:
+        edits = excess_edits(state, command, step_limit)
         if edits:
             if rules_version >= chat.RULES_V6:
-                state = state._replace(chat=chat.with_succession(state.chat, request.chat_id))
+                state = state._replace(chat=chat.with_succession(state.chat, command.chat_id))
             return without_texts(state, edits), DoneInPart(0)
     return state._replace(chat=changed), reply
+
+
+def with_profiles(state: State, reply: Reply) -> Reply:
+    """Return the response with the profile of each user that it lists."""
+    if isinstance(reply, chat.Users):
+        return personal.with_profiles(state.personal, reply, state.administrators)
+    return reply
 
 
 def visible_reply(state: State, command: Command, reply: Reply) -> Reply:
@@ -194,94 +233,92 @@ def write(
     state: State, command: AccountWrite, session_id: int, step_limit: int = 0, rules_version: int = chat.RULES_V6
 ) -> tuple[State, Reply]:
     """Apply a write that passed the session checks. ``session_id`` is 0 outside a session."""
-    if isinstance(command, Register):
-        create = chat.CreateUser(command.txn_id, command.username, command.proposed_id)
-        changed, reply = chat.apply(state.chat, create)
-        if isinstance(reply, UserCreated) and changed.last_id > state.chat.last_id:  # not a retry
-            state = with_password(state, reply.user_id, command.password)
-        return state._replace(chat=changed), reply
-
-    if isinstance(command, LogIn):
-        if password_of(state, command.user_id) != command.password or not command.password:
-            return state, Rejected("password-changed", 0)
-        known = next((s for s in state.sessions if s.secret == command.secret), None)
-        return (state, SessionOpened(known.session_id)) if known is not None else log_in(state, command)
-
-    if isinstance(command, UseSession):
-        session = next((s for s in state.sessions if s.session_id == command.session_id), None)
-        return (state if session is None or not is_open(state, session) else record_use(state, session)), Done()
-
-    if isinstance(command, SetAdministrator):
-        return set_administrator(state, command)
-
-    if isinstance(command, SetRegistration):
-        if command.actor not in state.administrators:
-            return state, Rejected("not-an-administrator", 0)
-        return state._replace(is_registration_closed=not command.is_open), Done()
-
-    if isinstance(command, ResetPassword):
-        if state.needs_sessions and command.actor not in state.administrators:
-            return state, Rejected("not-an-administrator", 0)
-        if not chat.user_exists(state.chat, command.user_id):
-            return state, Rejected("unknown-user", 0)
-        return remove_other_sessions(
-            with_password(state, command.user_id, command.password), command.user_id, 0
-        ), Done()
-
-    if isinstance(command, IssueResetCode):
-        return issue_reset_code(state, command)
-
-    if isinstance(command, RedeemResetCode):
-        return redeem_reset_code(state, command)
-
-    if isinstance(command, AskForSessions):  # only in a cluster where nothing has happened yet
-        if not state.chat.last_id and not state.needs_sessions:
-            state = state._replace(claim=command.claim)
-        return state, Done() if state.claim == command.claim else Rejected("wrong-claim", 0)
-
-    if not chat.user_exists(state.chat, command.actor):
+    if isinstance(command, NEED_ACTOR) and not chat.user_exists(state.chat, command.actor):
         return state, Rejected("unknown-user", 0)
-    if isinstance(command, MakeToken):
-        return make_token(state, command)
-    if isinstance(command, CloseAccount):
-        return close_account(state, command, step_limit)
-    if isinstance(command, DeleteChat):
-        return delete_chat(state, command, step_limit, rules_version)
-    if isinstance(command, ForgetTexts):
-        return forget_texts(state, command, step_limit, rules_version)
-    if isinstance(command, EndSession):
-        return remove_session(state, command.actor, command.session_id), Done()
-    if isinstance(command, EndOtherSessions):
-        return remove_other_sessions(state, command.actor, session_id), Done()
-    if isinstance(command, ClaimAdministration):
-        if not command.claim or command.claim != state.claim:
-            return state, Rejected("wrong-claim", 0)
-        return state._replace(administrators=frozenset({command.actor}), claim=""), Done()
-    now = password_of(state, command.actor)
-    if now == command.password:
-        return state, Done()
-    if now != command.before:
-        return state, Rejected("password-changed", 0)
-    return remove_other_sessions(
-        with_password(state, command.actor, command.password), command.actor, session_id
-    ), Done()
+
+    match command:
+        case Register():
+            return register(state, command)
+        case LogIn():
+            return log_in(state, command)
+        case MakeToken():
+            return make_token(state, command)
+        case UseSession():
+            return use_session(state, command)
+        case EndSession():
+            return end_session(state, command)
+        case EndOtherSessions():
+            return end_other_sessions(state, command, session_id)
+        case SetPassword():
+            return set_password(state, command, session_id)
+        case ResetPassword():
+            return reset_password(state, command)
+        case IssueResetCode():
+            return issue_reset_code(state, command)
+        case RedeemResetCode():
+            return redeem_reset_code(state, command)
+        case SetAdministrator():
+            return set_administrator(state, command)
+        case SetRegistration():
+            return set_registration(state, command)
+        case AskForSessions():
+            return ask_for_sessions(state, command)
+        case ClaimAdministration():
+            return claim_administration(state, command)
+        case CloseAccount():
+            return close_account(state, command, step_limit)
+        case DeleteChat():
+            return delete_chat(state, command, step_limit, rules_version)
+        case ForgetTexts():
+            return forget_texts(state, command, step_limit, rules_version)
+        case _:
+            assert_never(command)
 
 
 def query(state: State, command: AccountQuery) -> Reply:
     """Answer a query that passed the session checks."""
-    if isinstance(command, FindAccount):
-        user_id = next((u.user_id for u in state.chat.users if u.username == command.username), 0)
-        return Account(user_id, password_of(state, user_id)) if user_id else Rejected("unknown-user", 0)
-    if isinstance(command, FindSession):
-        sessions = tuple(s for s in state.sessions if s.session_id == command.session_id and is_open(state, s))
-        return Sessions(sessions, state.chat.time_ms)
-    if isinstance(command, ListSessions):
-        sessions = tuple(s for s in state.sessions if s.user_id == command.actor and is_open(state, s))
-        return Sessions(sessions, state.chat.time_ms)
-    if isinstance(command, FindRegistration):
-        return Registration(not state.is_registration_closed)
-    allowed = not state.needs_sessions or command.actor in state.administrators
-    return Done() if allowed else Rejected("not-an-administrator", 0)
+    match command:
+        case FindAccount():
+            return find_account(state, command)
+        case FindSession():
+            return find_session(state, command)
+        case ListSessions():
+            return list_sessions(state, command)
+        case MayOperate():
+            return may_operate(state, command)
+        case FindRegistration():
+            return find_registration(state)
+        case _:
+            assert_never(command)
+
+
+# --- registration ----------------------------------------------------------------------------------------------
+
+
+def register(state: State, command: Register) -> tuple[State, Reply]:
+    """Create a user with a password. A retry does not change the password."""
+    changed, reply = chat.apply(state.chat, chat.CreateUser(command.txn_id, command.username, command.proposed_id))
+    if isinstance(reply, UserCreated) and changed.last_id > state.chat.last_id:  # not a retry
+        state = with_password(state, reply.user_id, command.password)
+    return state._replace(chat=changed), reply
+
+
+def set_registration(state: State, command: SetRegistration) -> tuple[State, Reply]:
+    """Close or reopen registration."""
+    if command.actor not in state.administrators:
+        return state, Rejected("not-an-administrator", 0)
+    return state._replace(is_registration_closed=not command.is_open), Done()
+
+
+def find_registration(state: State) -> Registration:
+    return Registration(not state.is_registration_closed)
+
+
+def find_account(state: State, command: FindAccount) -> Account | Rejected:
+    for user in state.chat.users:
+        if user.username == command.username:
+            return Account(user.user_id, password_of(state, user.user_id))
+    return Rejected("unknown-user", 0)
 
 
 def may_register(state: State, command: Register | chat.CreateUser, user_id: int) -> bool:
@@ -291,9 +328,32 @@ def may_register(state: State, command: Register | chat.CreateUser, user_id: int
     return not state.is_registration_closed or user_id in state.administrators or has_stored_response
 
 
+# --- administrators --------------------------------------------------------------------------------------------
+
+
+def ask_for_sessions(state: State, command: AskForSessions) -> tuple[State, Reply]:
+    """Make login mandatory, but only in a cluster where nothing has happened yet."""
+    if not state.chat.last_id and not state.needs_sessions:
+        state = state._replace(claim=command.claim)
+    if state.claim != command.claim:
+        return state, Rejected("wrong-claim", 0)
+    return state, Done()
+
+
+def claim_administration(state: State, command: ClaimAdministration) -> tuple[State, Reply]:
+    """Make the actor the first administrator, which uses up the claim."""
+    if not command.claim or command.claim != state.claim:
+        return state, Rejected("wrong-claim", 0)
+    return state._replace(administrators=frozenset({command.actor}), claim=""), Done()
+
+
+def may_operate(state: State, command: MayOperate) -> Done | Rejected:
+    return Done() if may_administer(state, command.actor) else Rejected("not-an-administrator", 0)
+
+
 def set_administrator(state: State, command: SetAdministrator) -> tuple[State, Reply]:
     """Grant or revoke the administrator role. Only a user with a password, who can log in, may receive it."""
-    if state.needs_sessions and command.actor not in state.administrators:
+    if not may_administer(state, command.actor):
         return state, Rejected("not-an-administrator", 0)
     if command.is_one:
         if not password_of(state, command.user_id):

@@ -6,7 +6,7 @@ user may also list the users whose accounts are not closed, and the administrato
 
 from __future__ import annotations
 
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias, assert_never
 
 from spec import chat
 from spec.chat import Page, Rejected
@@ -50,17 +50,36 @@ def query(
     service: chat.State, administrators: frozenset[int], command: DirectoryQuery
 ) -> OpenChats | chat.Users | chat.Members | Rejected:
     """Answer a query that passed the session checks."""
-    as_of = len(service.users)
     if not chat.user_exists(service, command.actor):
-        return Rejected("unknown-user", as_of)
-    if isinstance(command, ListAdministrators):
-        return chat.Members(chat.page_of(administrators, command.page), as_of)
-    if isinstance(command, ListUsers):
-        found = (u for u in service.users if u.username.startswith(command.prefix) and u.username > command.after)
-        return chat.Users(tuple(sorted(found, key=lambda user: user.username))[: max(command.limit, 0)], as_of)
+        return Rejected("unknown-user", len(service.users))
+
+    match command:
+        case ListOpenChats():
+            return list_open_chats(service, command)
+        case ListUsers():
+            return list_users(service, command)
+        case ListAdministrators():
+            return list_administrators(service, administrators, command)
+        case _:
+            assert_never(command)
+
+
+def list_open_chats(service: chat.State, command: ListOpenChats) -> OpenChats:
     listed = {
         c.chat_id: OpenChat(c.chat_id, c.name, c.topic, command.actor in c.members)
         for c in service.chats
         if c.guests is None
     }
-    return OpenChats(tuple(listed[chat_id] for chat_id in chat.page_of(listed, command.page)), as_of)
+    return OpenChats(tuple(listed[chat_id] for chat_id in chat.page_of(listed, command.page)), len(service.users))
+
+
+def list_users(service: chat.State, command: ListUsers) -> chat.Users:
+    matching = (u for u in service.users if u.username.startswith(command.prefix) and u.username > command.after)
+    by_name = sorted(matching, key=lambda user: user.username)
+    return chat.Users(tuple(by_name[: max(command.limit, 0)]), len(service.users))
+
+
+def list_administrators(
+    service: chat.State, administrators: frozenset[int], command: ListAdministrators
+) -> chat.Members:
+    return chat.Members(chat.page_of(administrators, command.page), len(service.users))

@@ -1,16 +1,18 @@
 """Closing accounts, deleting chats and erasing texts. See ``spec.chat.accounts``.
 
 ``limit`` is the *step limit* of the command's log entry, in units of work. It is 0 in entries of earlier releases.
+A command works in *phases*. Each returns the new state and whether it is finished; only then does the next one begin.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from typing import TypeVar
 
 from spec import chat
 from spec.chat import Message, Rejected, user_views
 from spec.chat.account_types import CloseAccount, DeleteChat, Done, DoneInPart, ForgetTexts, Reply, State
-from spec.chat.sessions import password_of, remove_other_sessions
+from spec.chat.sessions import may_administer, password_of, remove_other_sessions
 
 DELETE_LIMIT = 1000
 """Maximum number of messages that one ``DeleteChat`` without a step limit deletes."""
@@ -27,10 +29,20 @@ BYTES_PER_UNIT = 512
 PERIOD_MS = 2**18
 """The responses stored for a username are deleted by periods of this length, and in each by transaction id."""
 
+Item = TypeVar("Item")
+
+
+def split_step(items: list[Item], limit: int) -> tuple[list[Item], list[Item]]:
+    """Return the items that one step handles, at one unit each, and those that remain."""
+    if not limit:
+        return items, []
+    return items[:limit], items[limit:]
+
 
 def first_step(messages: Iterable[Message], limit: int) -> list[Message]:
     """Return the messages that one step handles: the first ones, until their work reaches the limit."""
-    taken, units = [], 0
+    taken = []
+    units = 0
     for message in messages:
         if units < limit:
             taken.append(message)
@@ -42,7 +54,7 @@ def first_step(messages: Iterable[Message], limit: int) -> list[Message]:
 def close_account(state: State, command: CloseAccount, limit: int) -> tuple[State, Reply]:
     """Remove a user from its chats and delete its data. The account stays open until the last step."""
     user_id = command.user_id
-    if command.actor != user_id and state.needs_sessions and command.actor not in state.administrators:
+    if command.actor != user_id and not may_administer(state, command.actor):
         return state, Rejected("not-an-administrator", 0)
     if command.actor == user_id and password_of(state, user_id) != command.password:
         return state, Rejected("password-changed", 0)
@@ -51,51 +63,73 @@ def close_account(state: State, command: CloseAccount, limit: int) -> tuple[Stat
     if not chat.user_exists(state.chat, user_id):
         return state, Done()
 
-    now = state.chat
-    exits = [steps for each in now.chats if (steps := leave_commands(each, user_id))]
-    count = max(limit // LEAVE_UNITS, 1) if limit else len(exits)
-    for steps in exits[:count]:
-        for step in steps:
-            now, _ = chat.write(now, step, max(now.last_id + 1, command.proposed_id), rules_version=0)  # no succession
-    state = state._replace(chat=now)
-    if exits[count:]:
-        return state, DoneInPart(0)
+    for phase in (leave_chats, delete_markers, delete_invitations, delete_mutes, delete_registrations):
+        state, is_finished = phase(state, command, limit)
+        if not is_finished:
+            return state, DoneInPart(0)
+    return without_user(state, user_id), Done()
 
-    markers = sorted(marker for marker in state.personal.markers if marker.user_id == user_id)
-    state = without_markers(state, markers[: limit or None])
-    if 0 < limit < len(markers):
-        return state, DoneInPart(0)
 
-    inviting = [each for each in now.chats if user_id in each.invited]
-    for each in inviting[: limit or None]:
-        state = with_chat(state, chat.without_invitation(each, user_id))
-    if 0 < limit < len(inviting):
-        return state, DoneInPart(0)
+def leave_chats(state: State, command: CloseAccount, limit: int) -> tuple[State, bool]:
+    """Make the user leave its chats, the oldest first."""
+    service = state.chat
+    exits = [writes for each in service.chats if (writes := leave_commands(each, command.user_id))]
+    step, rest = split_step(exits, max(limit // LEAVE_UNITS, 1) if limit else 0)
+    for writes in step:
+        for write in writes:
+            new_id = max(service.last_id + 1, command.proposed_id)
+            service, _ = chat.write(service, write, new_id, rules_version=0)  # no succession
+    return state._replace(chat=service), not rest
 
-    direct = {each.chat_id for each in now.chats if not each.owner}  # other mutes end with the membership
-    mutes = sorted(mute for mute in state.personal.mutes if mute[0] == user_id and mute[1] in direct)
-    kept = state.personal.mutes.difference(mutes[: limit or None])
-    state = state._replace(personal=state.personal._replace(mutes=kept))
-    if 0 < limit < len(mutes):
-        return state, DoneInPart(0)
 
-    now = state.chat
-    (name,) = (user.username for user in now.users if user.user_id == user_id)
-    answers = [answer for answer in now.responses if answer.scope[:2] == ("user", name)]
-    answers.sort(key=lambda one: (one.time_ms // PERIOD_MS, len(str(one.scope[2]).encode()), one.scope[2]))
-    scopes = [answer.scope for answer in answers]
-    now = now._replace(responses=tuple(one for one in now.responses if one.scope not in scopes[: limit or None]))
-    if 0 < limit < len(scopes):
-        return state._replace(chat=now), DoneInPart(0)
+def delete_markers(state: State, command: CloseAccount, limit: int) -> tuple[State, bool]:
+    """Delete the user's read markers."""
+    markers = sorted(marker for marker in state.personal.markers if marker.user_id == command.user_id)
+    step, rest = split_step(markers, limit)
+    return without_markers(state, step), not rest
 
-    users = tuple(user for user in now.users if user.user_id != user_id)
+
+def delete_invitations(state: State, command: CloseAccount, limit: int) -> tuple[State, bool]:
+    """Delete the user's pending invitations."""
+    step, rest = split_step([each for each in state.chat.chats if command.user_id in each.invited], limit)
+    for inviting in step:
+        state = with_chat(state, chat.without_invitation(inviting, command.user_id))
+    return state, not rest
+
+
+def delete_mutes(state: State, command: CloseAccount, limit: int) -> tuple[State, bool]:
+    """Delete the user's mutes of direct chats. The others end with the membership."""
+    direct = {(command.user_id, each.chat_id) for each in state.chat.chats if chat.is_direct(each)}
+    step, rest = split_step(sorted(state.personal.mutes & direct), limit)
+    kept = state.personal.mutes.difference(step)
+    return state._replace(personal=state.personal._replace(mutes=kept)), not rest
+
+
+def delete_registrations(state: State, command: CloseAccount, limit: int) -> tuple[State, bool]:
+    """Delete the stored responses to all attempts to register the user's name."""
+    name = user_views.username_of(state.chat, command.user_id)
+    registrations = [stored for stored in state.chat.responses if stored.scope[:2] == ("user", name)]
+    step, rest = split_step(sorted(registrations, key=deletion_order), limit)
+    kept = tuple(stored for stored in state.chat.responses if stored not in step)
+    return state._replace(chat=state.chat._replace(responses=kept)), not rest
+
+
+def deletion_order(stored: chat.StoredResponse) -> tuple[int, int, str]:
+    txn_id = stored.command.txn_id
+    return stored.time_ms // PERIOD_MS, len(txn_id.encode()), txn_id
+
+
+def without_user(state: State, user_id: int) -> State:
+    """Return the state without the user's account, in which nobody can register the name again."""
+    users = tuple(user for user in state.chat.users if user.user_id != user_id)
+    closed_names = state.chat.closed_names | {user_views.username_of(state.chat, user_id)}
     state = state._replace(
-        chat=now._replace(users=users, closed_names=now.closed_names | {name}),
+        chat=state.chat._replace(users=users, closed_names=closed_names),
         passwords=tuple(password for password in state.passwords if password.user_id != user_id),
         administrators=state.administrators - {user_id},
         personal=user_views.remove_user(state.personal, user_id),
     )
-    return remove_other_sessions(state, user_id, 0), Done()
+    return remove_other_sessions(state, user_id, 0)
 
 
 def leave_commands(subject: chat.Chat, user_id: int) -> tuple[chat.Write, ...]:
@@ -121,27 +155,41 @@ def delete_chat(
         return state, Done()
     if command.actor != subject.owner and command.actor not in state.administrators:
         return state, Rejected("not-allowed", 0)
+
+    for phase in (remove_people, delete_chat_markers, delete_messages):
+        state, is_finished = phase(state, chat.chat_of(state.chat, command.chat_id), limit)
+        if not is_finished:
+            return state, DoneInPart(0)
+    return state, Done()
+
+
+def remove_people(state: State, subject: chat.Chat, limit: int) -> tuple[State, bool]:
+    """Make the chat private, and remove its members, guests, invitations and bans in the order of the user ids."""
     guests = subject.members.union(subject.guests or ())
     people = sorted(guests | subject.invited | subject.banned)
-    rest = frozenset(people[limit:] if limit and subject.owner else ())  # both users leave a direct chat at once
+    _, rest = split_step(people, 0 if chat.is_direct(subject) else limit)  # both users leave a direct chat at once
     subject = subject._replace(
-        members=subject.members & rest,
-        guests=guests & rest,
-        moderators=subject.moderators & rest,
-        banned=subject.banned & rest,
-        invitations=frozenset(one for one in subject.invitations if one[0] in rest),
+        members=subject.members.intersection(rest),
+        guests=guests.intersection(rest),
+        moderators=subject.moderators.intersection(rest),
+        banned=subject.banned.intersection(rest),
+        invitations=frozenset((user, inviter) for user, inviter in subject.invitations if user in rest),
     )
-    if rest:
-        return with_chat(state, subject), DoneInPart(0)
+    return with_chat(state, subject), not rest
 
+
+def delete_chat_markers(state: State, subject: chat.Chat, limit: int) -> tuple[State, bool]:
+    """Delete the read markers in the chat."""
     markers = sorted(marker for marker in state.personal.markers if marker.chat_id == subject.chat_id)
-    state = without_markers(state, markers[: limit or None])
-    if 0 < limit < len(markers):
-        return with_chat(state, subject), DoneInPart(0)
+    step, rest = split_step(markers, limit)
+    return without_markers(state, step), not rest
 
+
+def delete_messages(state: State, subject: chat.Chat, limit: int) -> tuple[State, bool]:
+    """Delete the chat's messages, the newest first. The chat ends with its first message."""
     count = len(first_step(reversed(subject.messages), limit)) if limit else DELETE_LIMIT
-    subject = subject._replace(messages=subject.messages[:-count])
-    return with_chat(state, subject), DoneInPart(0) if subject.messages else Done()
+    rest = subject.messages[:-count]
+    return with_chat(state, subject._replace(messages=rest)), not rest
 
 
 def forget_texts(
@@ -150,24 +198,46 @@ def forget_texts(
     """Erase the user's reactions, then the oldest texts after the id ``command.after``. They keep their positions."""
     if command.actor != command.user_id and command.actor not in state.administrators:
         return state, Rejected("not-an-administrator", 0)
+
     if rules_version >= chat.RULES_V6:
-        own = (one for each in state.chat.chats for one in each.messages if one.author == command.user_id)
-        reactions = [one for one in own if one.kind == "react" and not chat.is_deleted(one)]
-        reactions.sort(key=lambda one: one.message_id)
-        step = first_step(reactions, limit) if limit else reactions
-        state = without_texts(state, step)
-        if step != reactions:
+        state, is_finished = erase_reactions(state, command.user_id, limit)
+        if not is_finished:
             return state, DoneInPart(command.after)
-    later = (message for each in state.chat.chats for message in each.messages if message.message_id > command.after)
-    following = sorted(later, key=lambda message: message.message_id)
+    return erase_texts(state, command, limit)
 
-    def is_own(message: Message) -> bool:
-        return message.author == command.user_id and message.kind in ("text", "reply", "edit")
 
+def erase_reactions(state: State, user_id: int, limit: int) -> tuple[State, bool]:
+    """Erase the user's reactions, the oldest first."""
+    reactions = written_by(user_id, ("react",), messages_after(state, 0))
+    step = first_step(reactions, limit) if limit else reactions
+    return without_texts(state, step), step == reactions
+
+
+def erase_texts(state: State, command: ForgetTexts, limit: int) -> tuple[State, Reply]:
+    """Erase the user's texts, replies and edits. Without a step limit, everyone's messages count toward a step."""
+    kinds = ("text", "reply", "edit")
+    following = messages_after(state, command.after)
     if limit:
-        following = [message for message in following if is_own(message) and not chat.is_deleted(message)]
-    step = first_step(following, limit) if limit else following[:ERASE_SCAN_LIMIT]
-    return without_texts(state, filter(is_own, step)), Done() if step == following else DoneInPart(step[-1].message_id)
+        following = written_by(command.user_id, kinds, following)
+        step = first_step(following, limit)
+    else:
+        step = following[:ERASE_SCAN_LIMIT]
+
+    state = without_texts(state, written_by(command.user_id, kinds, step))
+    if step != following:
+        return state, DoneInPart(step[-1].message_id)
+    return state, Done()
+
+
+def messages_after(state: State, message_id: int) -> list[Message]:
+    """Return the messages of all chats that have a greater id, the oldest first."""
+    later = (message for each in state.chat.chats for message in each.messages if message.message_id > message_id)
+    return sorted(later, key=lambda message: message.message_id)
+
+
+def written_by(user_id: int, kinds: tuple[str, ...], messages: Iterable[Message]) -> list[Message]:
+    """Return the user's messages of these kinds that still have their text."""
+    return [m for m in messages if m.author == user_id and m.kind in kinds and not chat.is_deleted(m)]
 
 
 def excess_edits(state: State, command: chat.SendAbout, limit: int) -> list[Message]:

@@ -41,16 +41,23 @@ def names_in(text: str) -> tuple[str, ...]:
 def without_code_blocks(text: str) -> str:
     """Return the text with empty lines in place of its fenced and indented code blocks."""
     kept: list[str] = []
-    opening, may_indent, is_in_list = None, True, False
+    opening = None  # the fence that began the current block
+    may_indent = True  # an indented line would be code
+    is_in_list = False
     for line in text.replace("\r\n", "\n").split("\n"):
         if opening and (not opening["quote"] or re.match(r"[ \t]*>", line)):
             opening = None if re.fullmatch(rf"[ \t>]*{opening['fence']}[`~]*[ \t]*", line) else opening
             line = ""
         elif not line or (may_indent and line.startswith(("    ", "\t"))):
-            opening, may_indent, line = None, not is_in_list, ""
+            opening = None
+            may_indent = not is_in_list
+            line = ""
         elif opening := FENCE.match(line):
-            may_indent, is_in_list, line = False, True, ""  # as far as is known
+            may_indent = False
+            is_in_list = True  # as far as is known
+            line = ""
         else:
-            may_indent, is_in_list = False, bool(re.match(rf"[ \t]|{LIST_MARKER}", line))
+            may_indent = False
+            is_in_list = bool(re.match(rf"[ \t]|{LIST_MARKER}", line))
         kept.append(line)
     return "\n".join(kept)

@@ -116,7 +116,8 @@ def step(c: Constants, state: State, action: Action) -> State:
 
 def _told(before: State, action: Action, reply: Reply, after: State, user: int) -> str:
     """Return what a user was last told, once a command has been accepted."""
-    told, name = before.told[user - 1], action.name
+    told = before.told[user - 1]
+    name = action.name
     if user not in after.accounts:
         return ""
     if user != (action.user or action.actor):
@@ -137,7 +138,8 @@ def _told(before: State, action: Action, reply: Reply, after: State, user: int) 
 @lru_cache(CACHED_STEPS)
 def _execute(state: State, action: Action) -> tuple[State, Reply]:
     """Apply an action's command with the specification. The result keeps ``told`` as it is."""
-    service, command = _service(state), command_of(action)
+    service = _service(state)
+    command = command_of(action)
     reply: Reply
     if isinstance(command, CloseAccount):
         closed, reply = accounts.apply(service, command, 0, state.rules_version)

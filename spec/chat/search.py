@@ -94,7 +94,8 @@ def stems_of(word: str) -> list[str]:
     if "\uac00" <= word[0] <= "\ud7a3":
         return [word[:end] for end in range(1, MAX_KOREAN_STEM + 1)]
     particles = PARTICLES.match(word)
-    return [word[begin:] for begin in range(particles.end() + 1 if particles else 0) if len(word) - begin >= 2]
+    assert particles is not None  # the pattern matches the empty string
+    return [word[begin:] for begin in range(particles.end() + 1) if len(word) - begin >= 2]
 
 
 def search(service: chat.State, actor: int, query: str) -> tuple[Hit, ...]:

@@ -8,7 +8,11 @@ from spec.chat.account_types import (
     AccountQuery,
     AccountWrite,
     Done,
+    EndOtherSessions,
+    EndSession,
+    FindSession,
     IssueResetCode,
+    ListSessions,
     LogIn,
     MakeToken,
     Password,
@@ -16,9 +20,13 @@ from spec.chat.account_types import (
     Reply,
     Request,
     ResetCode,
+    ResetPassword,
     Session,
     SessionOpened,
+    Sessions,
+    SetPassword,
     State,
+    UseSession,
 )
 from spec.chat.user_views import PersonalWrite
 
@@ -46,6 +54,16 @@ def is_open(state: State, session: Session) -> bool:
     return now_ms - session.used_ms <= IDLE_MS and now_ms - session.opened_ms <= LIFETIME_MS
 
 
+def open_session(state: State, session_id: int) -> Session | None:
+    """Return the session with this id, unless it has ended or expired."""
+    return next((s for s in state.sessions if s.session_id == session_id and is_open(state, s)), None)
+
+
+def may_administer(state: State, user_id: int) -> bool:
+    """Return whether the user is an administrator, or the cluster trusts every caller."""
+    return not state.needs_sessions or user_id in state.administrators
+
+
 def scope_allows(session: Session, request: Request) -> bool:
     """Return whether the session has the rights for this request. Only API tokens have restricted rights."""
     if not session.scope:
@@ -69,6 +87,12 @@ def record_use(state: State, session: Session) -> State:
 
 def log_in(state: State, command: LogIn) -> tuple[State, Reply]:
     """Open a session, ending the least recently used ones if the user would have too many."""
+    if password_of(state, command.user_id) != command.password or not command.password:
+        return state, Rejected("password-changed", 0)
+    known = next((s for s in state.sessions if s.secret == command.secret), None)
+    if known is not None:
+        return state, SessionOpened(known.session_id)
+
     state = remove_expired_sessions(state, command.user_id)
     mine = sorted(
         (s for s in state.sessions if s.user_id == command.user_id and not s.scope),
@@ -93,6 +117,34 @@ def make_token(state: State, command: MakeToken) -> tuple[State, Reply]:
     ends_ms = now_ms + command.lasts_ms if command.lasts_ms else 0
     new = Session(0, command.actor, command.secret, command.label, now_ms, now_ms, scope, command.only_chat, ends_ms)
     return add_session(state, new, command)
+
+
+def use_session(state: State, command: UseSession) -> tuple[State, Reply]:
+    """Record a use of a session. This does not revive an expired one."""
+    session = open_session(state, command.session_id)
+    if session is None:
+        return state, Done()
+    return record_use(state, session), Done()
+
+
+def end_session(state: State, command: EndSession) -> tuple[State, Reply]:
+    """End one of the actor's sessions. The response does not reveal whether it existed."""
+    return remove_session(state, command.actor, command.session_id), Done()
+
+
+def end_other_sessions(state: State, command: EndOtherSessions, session_id: int) -> tuple[State, Reply]:
+    """End all of the actor's sessions and API tokens, except the one in use."""
+    return remove_other_sessions(state, command.actor, session_id), Done()
+
+
+def find_session(state: State, command: FindSession) -> Sessions:
+    session = open_session(state, command.session_id)
+    return Sessions((session,) if session else (), state.chat.time_ms)
+
+
+def list_sessions(state: State, command: ListSessions) -> Sessions:
+    sessions = tuple(s for s in state.sessions if s.user_id == command.actor and is_open(state, s))
+    return Sessions(sessions, state.chat.time_ms)
 
 
 def add_session(state: State, session: Session, command: LogIn | MakeToken) -> tuple[State, Reply]:
@@ -129,6 +181,29 @@ def with_password(state: State, user_id: int, password: str) -> State:
     others = tuple(p for p in state.passwords if p.user_id != user_id)
     codes = tuple(code._replace(ends_ms=0) if code.user_id == user_id else code for code in state.reset_codes)
     return state._replace(passwords=(*others, Password(user_id, password)), reset_codes=codes)
+
+
+def set_password(state: State, command: SetPassword, session_id: int) -> tuple[State, Reply]:
+    """Change the actor's password, and end the actor's other sessions."""
+    current = password_of(state, command.actor)
+    if current == command.password:  # a retry
+        return state, Done()
+    if current != command.before:
+        return state, Rejected("password-changed", 0)
+
+    state = with_password(state, command.actor, command.password)
+    return remove_other_sessions(state, command.actor, session_id), Done()
+
+
+def reset_password(state: State, command: ResetPassword) -> tuple[State, Reply]:
+    """Let an administrator set a user's password, and end all of that user's sessions."""
+    if not may_administer(state, command.actor):
+        return state, Rejected("not-an-administrator", 0)
+    if not chat.user_exists(state.chat, command.user_id):
+        return state, Rejected("unknown-user", 0)
+
+    state = with_password(state, command.user_id, command.password)
+    return remove_other_sessions(state, command.user_id, 0), Done()
 
 
 def issue_reset_code(state: State, command: IssueResetCode) -> tuple[State, Reply]:

@@ -20,7 +20,7 @@ messages around a search hit or a reply's target without the rest of the log, so
 
 from __future__ import annotations
 
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias, assert_never
 
 from spec import chat
 from spec.chat import Message, Page, Rejected
@@ -166,6 +166,7 @@ class MaySearch(NamedTuple):
     actor: int
 
 
+QueryOnChat: TypeAlias = FindOwnChat | ListRoles | ListBans | ListInvited | ReadAround
 PersonalQuery: TypeAlias = (
     MaySearch
     | ListOwnChats
@@ -277,25 +278,47 @@ PersonalReply: TypeAlias = (
 def write(state: State, service: chat.State, command: PersonalWrite) -> tuple[State, PersonalReply | Rejected]:
     """Apply a write that passed the session checks. ``service`` holds the chats and their members."""
     if isinstance(command, SetProfile):
-        if not chat.user_exists(service, command.actor):
-            return state, Rejected("unknown-user", len(service.users))
-        profiles = tuple(p for p in state.profiles if p.user_id != command.actor)
-        mine = Profile(command.actor, command.name, command.about)
-        return state._replace(profiles=(*profiles, mine)), Granted(len(service.users))
+        return set_profile(state, service, command)
+
     subject = chat.chat_of(service, command.chat_id)
     rejection = reject_non_member(service, command.actor, subject, command.chat_id)
     if rejection is not None:
         return state, rejection
-    if isinstance(command, SetMuted):
-        mute = {(command.actor, command.chat_id)}
-        return state._replace(mutes=state.mutes | mute if command.is_muted else state.mutes - mute), Granted(
-            subject.as_of
-        )
+
+    match command:
+        case SetMuted():
+            return set_muted(state, subject, command)
+        case MoveMarker():
+            return move_marker(state, subject, command)
+        case _:
+            assert_never(command)
+
+
+def set_profile(state: State, service: chat.State, command: SetProfile) -> tuple[State, Granted | Rejected]:
+    """Replace the actor's profile."""
+    if not chat.user_exists(service, command.actor):
+        return state, Rejected("unknown-user", len(service.users))
+
+    others = tuple(p for p in state.profiles if p.user_id != command.actor)
+    profile = Profile(command.actor, command.name, command.about)
+    return state._replace(profiles=(*others, profile)), Granted(len(service.users))
+
+
+def set_muted(state: State, subject: chat.Chat, command: SetMuted) -> tuple[State, Granted]:
+    """Mute or unmute the chat for the actor."""
+    mute = {(command.actor, command.chat_id)}
+    mutes = state.mutes | mute if command.is_muted else state.mutes - mute
+    return state._replace(mutes=mutes), Granted(subject.as_of)
+
+
+def move_marker(state: State, subject: chat.Chat, command: MoveMarker) -> tuple[State, MarkerMoved | Rejected]:
+    """Move the actor's read marker forward, never back."""
     if command.seq > subject.as_of:
         return state, Rejected("no-such-message", subject.as_of)
     before = marker_of(state, command.actor, command.chat_id)
     if command.seq <= before:
         return state, MarkerMoved(before, subject.as_of)
+
     others = tuple(m for m in state.markers if (m.user_id, m.chat_id) != (command.actor, command.chat_id))
     moved = Marker(command.actor, command.chat_id, command.seq)
     return state._replace(markers=(*others, moved)), MarkerMoved(command.seq, subject.as_of)
@@ -303,9 +326,7 @@ def write(state: State, service: chat.State, command: PersonalWrite) -> tuple[St
 
 def reject_non_member(service: chat.State, actor: int, subject: chat.Chat, chat_id: int) -> Rejected | None:
     """Return None if the actor is a member of the chat, or else a rejection that hides the chat's current length."""
-    rejection = chat.reject_unknown(service, actor, chat_id)
-    if rejection is None and actor not in subject.members:
-        rejection = Rejected("not-a-member", subject.as_of)
+    rejection = chat.reject_outsider(service, actor, chat_id)
     return rejection and rejection._replace(as_of=chat.known_length(subject, actor, rejection.as_of))
 
 
@@ -313,32 +334,65 @@ def query(
     state: State, service: chat.State, command: PersonalQuery
 ) -> PersonalReply | chat.Messages | chat.Members | Rejected:
     """Answer a query that passed the session checks."""
-    if isinstance(command, ReadAround):
-        subject = chat.chat_of(service, command.chat_id)
-        return reject_non_member(service, command.actor, subject, command.chat_id) or messages_around(subject, command)
-    if isinstance(command, FindOwnChat):
-        subject = chat.chat_of(service, command.chat_id)
-        rejection = reject_non_member(service, command.actor, subject, command.chat_id)
-        return rejection or own_chat(state, subject, command.actor, username_of(service, command.actor))
-    if isinstance(command, ListRoles):
-        subject = chat.chat_of(chat.with_succession(service, command.chat_id), command.chat_id)
-        roles = Roles(subject.owner, chat.page_of(subject.moderators, command.page), subject.as_of)
-        return reject_non_member(service, command.actor, subject, command.chat_id) or roles
-    if isinstance(command, ListBans | ListInvited):
-        subject = chat.chat_of(service, command.chat_id)
-        users = subject.banned if isinstance(command, ListBans) else subject.invited
-        listed = chat.Members(chat.page_of(users, command.page), subject.as_of)
-        return reject_non_member(service, command.actor, subject, command.chat_id) or listed
+    if isinstance(command, QueryOnChat):
+        return query_on_chat(state, service, command)
     if not chat.user_exists(service, command.actor):
         return Rejected("unknown-user", len(service.users))
-    if isinstance(command, MaySearch):
-        return Granted(len(service.users))
-    if isinstance(command, ListInvitations):
-        return invitations_of(service, command)
-    if isinstance(command, ListMentions):
-        return mentions_of(service, command)
-    if isinstance(command, ListOwnTexts):
-        return texts_of(service, command)
+
+    match command:
+        case MaySearch():
+            return Granted(len(service.users))
+        case ListOwnChats():
+            return chats_of(state, service, command)
+        case ListOwnTexts():
+            return texts_of(service, command)
+        case ListMentions():
+            return mentions_of(service, command)
+        case ListInvitations():
+            return invitations_of(service, command)
+        case _:
+            assert_never(command)
+
+
+def query_on_chat(
+    state: State, service: chat.State, command: QueryOnChat
+) -> PersonalReply | chat.Messages | chat.Members | Rejected:
+    """Answer a query about one chat. Only its members may ask."""
+    subject = chat.chat_of(service, command.chat_id)
+    rejection = reject_non_member(service, command.actor, subject, command.chat_id)
+    if rejection is not None:
+        return rejection
+
+    match command:
+        case FindOwnChat():
+            return own_chat(state, subject, command.actor, username_of(service, command.actor))
+        case ListRoles():
+            return roles_in(service, command)
+        case ListBans():
+            return bans_in(subject, command)
+        case ListInvited():
+            return invited_to(subject, command)
+        case ReadAround():
+            return messages_around(subject, command)
+        case _:
+            assert_never(command)
+
+
+def roles_in(service: chat.State, command: ListRoles) -> Roles:
+    """Return the owner and the moderators. If the owner's account is closed, the successor is shown already."""
+    subject = chat.chat_of(chat.with_succession(service, command.chat_id), command.chat_id)
+    return Roles(subject.owner, chat.page_of(subject.moderators, command.page), subject.as_of)
+
+
+def bans_in(subject: chat.Chat, command: ListBans) -> chat.Members:
+    return chat.Members(chat.page_of(subject.banned, command.page), subject.as_of)
+
+
+def invited_to(subject: chat.Chat, command: ListInvited) -> chat.Members:
+    return chat.Members(chat.page_of(subject.invited, command.page), subject.as_of)
+
+
+def chats_of(state: State, service: chat.State, command: ListOwnChats) -> OwnChats:
     mine = {c.chat_id: c for c in service.chats if command.actor in c.members}
     name = username_of(service, command.actor)
     items = tuple(own_chat(state, mine[chat_id], command.actor, name) for chat_id in chat.page_of(mine, command.page))
@@ -368,12 +422,18 @@ def with_profiles(state: State, found: chat.Users, administrators: frozenset[int
 def own_chat(state: State, subject: chat.Chat, user_id: int, username: str) -> OwnChat:
     """Return a chat's summary for one member, with the read marker and the unread and mention counts."""
     read = marker_of(state, user_id, subject.chat_id)
-    unread = min(len(unread_messages(subject, user_id, read)), UNREAD_WINDOW)
     mentions = sum(is_mentioned(user_id, username, m) for m in subject.messages[read:])
-    other = chat.other_in(subject, user_id)
-    summary = (subject.chat_id, subject.name, subject.as_of, read, unread, min(mentions, UNREAD_WINDOW))
     return OwnChat(
-        *summary, subject.topic, other, subject.guests is not None, (user_id, subject.chat_id) in state.mutes
+        chat_id=subject.chat_id,
+        name=subject.name,
+        as_of=subject.as_of,
+        read=read,
+        unread=min(len(unread_messages(subject, user_id, read)), UNREAD_WINDOW),
+        mentions=min(mentions, UNREAD_WINDOW),
+        topic=subject.topic,
+        user_id=chat.other_in(subject, user_id),
+        private=subject.guests is not None,
+        muted=(user_id, subject.chat_id) in state.mutes,
     )
 
 
