@@ -16,7 +16,8 @@ their fields are, so classes that can occur in the same place need a field that 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from functools import wraps
 from typing import Any, NamedTuple, TypeAlias
 
 
@@ -87,6 +88,21 @@ class SometimesStep(NamedTuple):
     holds: Callable[[Any, int, Any, Any, Any], bool]
 
 
+class Terminal(NamedTuple):
+    """Deadlock freedom: ``holds(constants, state)`` in every state in which no action is enabled.
+
+    It tells a model's intended end from a deadlock. Without it, all such states are reported and none is a violation.
+    """
+
+    name: str
+    source: str
+    holds: Callable[[Any, Any], bool]
+
+
+def _any_step(constants: Any, state: Any, action: Any) -> bool:
+    return True
+
+
 class Eventually(NamedTuple):
     """A liveness property: whenever ``after(constants, state)`` holds, ``holds(constants, state)`` holds then or later,
     in every behavior that is weakly fair to each class of ``fair``.
@@ -94,6 +110,11 @@ class Eventually(NamedTuple):
     ``fair(constants, action)`` is the fairness class of an action, or None if the action need never happen (a crash,
     the loss of a message). Weak fairness (Lamport): if an action of a class stays enabled, an action of that class is
     taken at some time.
+
+    A behavior that exceeds a bound while it waits leaves the property undecided. Two fields state what is assumed of
+    the environment during the wait. An action for which ``assumes(constants, state, action)`` is false counts as not
+    enabled (a premature timeout). A step that would exceed a bound named in ``capacities`` is postponed (a full
+    network), and the goal must be reached without it.
     """
 
     name: str
@@ -101,11 +122,26 @@ class Eventually(NamedTuple):
     after: Callable[[Any, Any], bool]
     holds: Callable[[Any, Any], bool]
     fair: Callable[[Any, Any], Hashable | None]
+    assumes: Callable[[Any, Any, Any], bool] = _any_step
+    capacities: tuple[str, ...] = ()
 
 
 Property: TypeAlias = (
-    Always | EachServer | EachPair | EachStep | EachServerStep | Sometimes | SometimesStep | Eventually
+    Always | EachServer | EachPair | EachStep | EachServerStep | Sometimes | SometimesStep | Terminal | Eventually
 )
+
+
+def no_violations(problems: Callable[..., Iterable[str]]) -> Callable[..., bool]:
+    """Turn a generator of violations into a predicate that holds if it yields none. Counterexamples show the first."""
+
+    @wraps(problems)
+    def holds(*about: Any) -> bool:
+        for _ in problems(*about):
+            return False
+        return True
+
+    holds.problems = problems  # type: ignore[attr-defined]
+    return holds
 
 
 def orders_of(kinds: Sequence[Hashable]) -> Iterator[tuple[int, ...]]:

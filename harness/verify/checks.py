@@ -8,21 +8,10 @@ from pathlib import Path
 from harness.run.summary import headline_text
 from harness.verify.runner import Check, Record, Summary
 from model_checks.contracts.contract import format_arguments
+from model_checks.profiles import DEFAULT_PROFILES as DEFAULT_PROFILES
 from model_checks.profiles import PROFILES
 
 ALL_PROFILES = (*PROFILES, "two-phase-5")
-
-DEFAULT_PROFILES = (
-    "election",
-    "replication",
-    "prevote",
-    "membership",
-    "transfer",
-    "sessions",
-    "liveness",
-    "chat-permissions",
-)
-"""Profiles that take seconds each."""
 
 
 def fault_run(name: str, options: str, seed: int, folder: Path) -> Check:

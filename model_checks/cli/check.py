@@ -1,4 +1,4 @@
-"""``telegraft model check``: model-checks a profile and reports the result.
+"""``telegraft model check``: model-checks a profile or a model file and reports the result.
 
 The first Ctrl-C ends the search like a deadline and reports the partial result; a second one aborts the command.
 """
@@ -12,6 +12,7 @@ import signal
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path as File
 from typing import Annotated, Any
 
@@ -20,23 +21,19 @@ import typer
 from impl.cli.options import JsonOption
 from linearizability.verdict import EXIT_CODES, ExitCode
 from model_checks import profiles
-from model_checks.cli.common import CommandError, print_error, print_list, status_line
-from model_checks.cli.saved_paths import report_counterexample
-from model_checks.counterexamples.notation import action_text
+from model_checks.cli.common import print_error, print_list, status_line
+from model_checks.cli.saved_paths import report_counterexample, running_model
+from model_checks.counterexamples.notation import action_text, fields_of, text_of
 from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.counterexamples.text import constants_text
 from model_checks.explorer.explore import Search, explore
 from model_checks.explorer.limits import Limits, Progress, ProgressCallback
-from model_checks.explorer.result import Path, Result
-from model_checks.explorer.transition_system import ExplorerError, WorkerLost
+from model_checks.explorer.result import Path, Result, Verdict
+from model_checks.explorer.transition_system import ExplorerError
+from model_checks.profiles import model_file
 
 DEFAULT_PROFILE = "election"
 """Small enough to explore in a few seconds."""
-
-
-OUT_OF_MEMORY = (
-    "out of memory: stop earlier with --max-states, store only fingerprints with --memory, or choose a smaller model"
-)
 
 LINE_EVERY_S = 5.0
 
@@ -44,7 +41,15 @@ UNITS = {"": 1, "K": 1 << 10, "M": 1 << 20, "G": 1 << 30}
 
 
 def check_command(
-    profile: Annotated[str, typer.Option(help="The model to check; 'list' shows all.")] = DEFAULT_PROFILE,
+    file: Annotated[
+        File | None, typer.Argument(metavar="[FILE]", help="A Python file with your own model.", show_default=False)
+    ] = None,
+    profile: Annotated[
+        str | None, typer.Option(help="The built-in model to check; 'list' shows all.", show_default=DEFAULT_PROFILE)
+    ] = None,
+    file_constants: Annotated[
+        str | None, typer.Option("--constants", help="Replace the CONSTANTS of FILE: 3, or 'Constants(tellers=3)'.")
+    ] = None,
     size: Annotated[str, typer.Option(help="ci (takes seconds) or deep (larger bounds).")] = "ci",
     servers: Annotated[int | None, typer.Option(min=1, help="Number of servers.", show_default=False)] = None,
     values: Annotated[int | None, typer.Option(min=1, help="Number of distinct client values.")] = None,
@@ -78,7 +83,7 @@ def check_command(
     ] = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Model-check a profile. Exit code: 0 valid, 1 violated, 2 usage error, 3 unknown."""
+    """Model-check a profile or your own model. Exit code: 0 valid, 1 violated, 2 usage error, 3 unknown."""
     if profile == "list":
         about = {each.name: each.about for each in profiles.PROFILES.values()}
         about["two-phase-N"] = f"two-phase commit among N resource managers, N up to {profiles.MAX_MANAGERS}"
@@ -88,18 +93,20 @@ def check_command(
     given |= {"max_messages": max_messages, "max_copies": max_copies, "max_restarts": max_restarts}
     given |= {"max_losses": max_losses, "max_requests": max_requests}
     given |= {"max_writes": max_writes, "max_rounds": max_rounds}
-    try:
+    with running_model(file):
         if size not in ("ci", "deep"):
             raise ExplorerError(f"invalid --size {size!r}; expected ci or deep")
         if depth_first and simulate:
             raise ExplorerError("--depth-first and --simulate are incompatible; choose one")
         if weight and not simulate:
             raise ExplorerError("--weight requires --simulate")
-        chosen = profiles.find(profile)
+        chosen = choose_model(file, profile, file_constants)
         constants = chosen.constants(
             "ci" if size == "ci" else "deep", {name: value for name, value in given.items() if value is not None}
         )
-        search: Search = "simulation" if simulate else "depth-first" if depth_first else "breadth-first"
+        search: Search = "depth-first" if depth_first else "breadth-first"
+        if simulate:
+            search = "simulation"
         memory_bytes = parse_bytes(memory) if memory else None
         with deferred_interrupt() as interrupted, progress_printer() as progress:
             result = explore(
@@ -115,23 +122,39 @@ def check_command(
                 weights=parse_weights(weight or []),
                 on_progress=progress,
             )
-    except WorkerLost as error:
-        raise CommandError(str(error), ExitCode.UNKNOWN) from None
-    except ExplorerError as error:
-        raise CommandError(str(error)) from None
-    except MemoryError:
-        raise CommandError(OUT_OF_MEMORY, ExitCode.UNKNOWN) from None
+        if result.verdict is Verdict.VALID and not result.properties:
+            result = replace(result, verdict=Verdict.UNKNOWN, reason="nothing was checked: the model has no properties")
+
+        lines = report_lines(chosen.name, constants, result)
+        problems: list[str] = []
+        path = result.path or result.deadlock
+        if path is not None:
+            model = ModelInstance(chosen.name, chosen.specification, constants)
+            trace, problems = report_counterexample(model, path, save, page)
+            lines += trace
+
     if as_json:
-        typer.echo(json.dumps({"profile": chosen.name, "constants": constants_json(constants), **to_json(result)}))
-    lines, problems = report_lines(chosen.name, constants, result), list[str]()
-    if result.path is not None:
-        model = ModelInstance(chosen.name, chosen.specification, constants)
-        trace, problems = report_counterexample(model, result.path, save, page)
-        lines += trace
+        record = {"profile": chosen.name, "constants": constants_json(constants), **to_json(result)}
+        typer.echo(json.dumps(record, default=text_of, skipkeys=True))
     typer.echo("\n".join(lines), err=as_json)
     for problem in problems:
         typer.echo(f"telegraft: {problem}", err=True)
     raise typer.Exit(ExitCode.USAGE if problems else EXIT_CODES[result.verdict])
+
+
+def choose_model(file: File | None, profile: str | None, file_constants: str | None) -> profiles.Profile:
+    """Return the model that the command line names. Raises ``ExplorerError``."""
+    if file is None:
+        if file_constants is not None:
+            raise ExplorerError("--constants requires a model file")
+        if profile is not None and profile.endswith(".py"):
+            raise ExplorerError(f"--profile names a built-in model; for a file, use `telegraft model check {profile}`")
+        return profiles.find(DEFAULT_PROFILE if profile is None else profile)
+    if profile is not None:
+        raise ExplorerError("FILE and --profile are incompatible; choose one")
+    if str(file) in profiles.PROFILES and not file.is_file():
+        raise ExplorerError(f"there is no file {file}; for the built-in model, use --profile {file}")
+    return model_file.load(file, file_constants)
 
 
 def free_cores() -> int:
@@ -210,10 +233,9 @@ def progress_printer() -> Iterator[ProgressCallback]:
 
 
 def constants_json(value: Any) -> Any:
-    """Convert a model's constants, which are nested named tuples, to dicts for JSON."""
-    return (
-        {name: constants_json(each) for name, each in value._asdict().items()} if hasattr(value, "_asdict") else value
-    )
+    """Convert a model's constants, which are nested records, to dicts for JSON."""
+    fields = fields_of(value)
+    return value if fields is None else {name: constants_json(each) for name, each in fields.items()}
 
 
 def to_json(result: Result) -> dict[str, Any]:
@@ -236,6 +258,10 @@ def to_json(result: Result) -> dict[str, Any]:
         "violated": result.violated,
         "counterexample": action_texts(result.path) if result.path is not None else None,
         "loop": result.path.loop if result.path is not None else None,
+        "bounds": result.bounds,
+        "undecided": list(result.undecided),
+        "deadlocks": result.deadlocks,
+        "deadlock": action_texts(result.deadlock) if result.deadlock is not None else None,
         "search": result.search,
         "compilation": result.compilation,
         "symmetry": result.symmetry,
@@ -274,4 +300,7 @@ def report_lines(name: str, constants: Any, result: Result) -> list[str]:
         lines.append(f"{each.name:{width}}  {each.generated:12,}  {each.new:13,}{note}")
     if result.path is not None:
         lines.append("")
+    if result.deadlock is not None:
+        lines += ["", "Possible deadlock: no action is enabled at the end of the path below."]
+        lines.append("Add a Terminal property to accept the intended ends and make all others violations.")
     return lines

@@ -12,7 +12,7 @@ import typer
 
 from impl.cli.options import JsonOption
 from model_checks.cli.common import CommandError
-from model_checks.cli.saved_paths import find_model, read_path
+from model_checks.cli.saved_paths import ModelOption, find_model, load_model, read_path, running_model
 
 DEFAULT_PORT = 8190
 
@@ -28,6 +28,7 @@ def explore_command(
     path: PathOption = None,
     port: Annotated[int, typer.Option("--port", min=0, max=65535, help="Port; 0 picks a free one.")] = DEFAULT_PORT,
     as_json: JsonOption = False,
+    source: ModelOption = None,
 ) -> None:
     """Step through a specification in a web browser. Serves on loopback until Ctrl-C."""
     import trio
@@ -36,12 +37,17 @@ def explore_command(
     from model_checks.cli.state_browser.page import url_for
     from model_checks.cli.state_browser.path_replay import StateBrowser
 
-    if bool(profile) == (path is not None):
-        raise CommandError("give either --profile NAME or --path FILE")
+    if bool(profile) == (path is not None or source is not None):
+        raise CommandError("give either --profile NAME or --path FILE, or --model MODEL.py for your own model")
     if path is not None:
-        model, saved = read_path(path)
+        with running_model(source):
+            model, saved = read_path(path, source)
         browser = StateBrowser(model)
         start = url_for(browser.choices_of(saved))
+    elif source is not None:
+        with running_model(source):
+            browser = StateBrowser(load_model(source))
+        start = "/"
     else:
         try:
             browser, start = StateBrowser(find_model(profile, "deep" if deep else "ci")), "/"

@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import shlex
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, redirect_stdout
 from pathlib import Path as File
 from typing import Annotated, Any, Literal
 
@@ -18,11 +20,20 @@ from model_checks.counterexamples.annotated_trace import Trace, build_trace
 from model_checks.counterexamples.disabled_actions import explain_action, vocabulary_of
 from model_checks.counterexamples.notation import NotationError, action_text, fields_of, text_of
 from model_checks.counterexamples.page import render
-from model_checks.counterexamples.path_file import PathFileError, dumps, read
+from model_checks.counterexamples.path_file import MODEL_FILE, PathFileError, dumps, read
 from model_checks.counterexamples.spec_introspection import ModelInstance
 from model_checks.counterexamples.text import as_text, headlines
 from model_checks.explorer.result import Path, to_behavior
-from model_checks.explorer.transition_system import ExplorerError
+from model_checks.explorer.transition_system import ExplorerError, WorkerLost
+from model_checks.profiles import model_file
+
+OUT_OF_MEMORY = (
+    "out of memory: stop earlier with --max-states, store only fingerprints with --memory, or choose a smaller model"
+)
+
+ModelOption = Annotated[
+    File | None, typer.Option("--model", metavar="MODEL.py", help="The file of your own model.", show_default=False)
+]
 
 PathArgument = Annotated[
     File, typer.Argument(metavar="FILE", help="A path file saved by `telegraft model check` or `explore`.")
@@ -33,12 +44,15 @@ OutOption = Annotated[
 ]
 
 
-def replay_command(file: PathArgument, out: OutOption = None, as_json: JsonOption = False) -> None:
+def replay_command(
+    file: PathArgument, out: OutOption = None, as_json: JsonOption = False, source: ModelOption = None
+) -> None:
     """Replay a saved path and print its trace. Exit code: 0 no violation, 1 violation, 2 unusable file."""
-    model, path = read_path(file)
-    trace = build_trace(model.specification, model.constants, path, model.profile)
-    if out is not None and (problem := write_file(out, render(trace, dumps(model, path)))):
-        raise CommandError(problem)
+    with running_model(source):
+        model, path = read_path(file, source)
+        trace = build_trace(model.specification, model.constants, path, model.profile)
+        if out is not None and (problem := write_file(out, render(trace, dumps(model, path)))):
+            raise CommandError(problem)
     if as_json:
         print(json.dumps(_replay_json(model, trace, out)))
         print("\n".join(headlines(trace)), file=sys.stderr)
@@ -81,12 +95,19 @@ AtOption = Annotated[
 ]
 
 
-def why_command(file: PathArgument, action: ActionArgument, at: AtOption = None, as_json: JsonOption = False) -> None:
+def why_command(
+    file: PathArgument,
+    action: ActionArgument,
+    at: AtOption = None,
+    as_json: JsonOption = False,
+    source: ModelOption = None,
+) -> None:
     """Show which guard disables an action after a step of a path, or that the action is enabled.
 
     Exit code: 0 answered, 2 unusable file or action.
     """
-    model, path = read_path(file)
+    with running_model(source):
+        model, path = read_path(file, source)
     states = to_behavior(path).states
     step = len(states) - 1 if at is None else at
     if step >= len(states):
@@ -125,14 +146,42 @@ def report_counterexample(
     elif problem := write_file(save, contents):
         problems.append(problem)
     else:
-        lines.append(f"The path is in {save}: telegraft model replay {shlex.quote(str(save))}")
+        option = f" --model {shlex.quote(model.profile)}" if model.specification_name() == MODEL_FILE else ""
+        lines.append(f"The path is in {save}: telegraft model replay {shlex.quote(str(save))}{option}")
     return lines, problems
 
 
-def read_path(file: File) -> tuple[ModelInstance, Path]:
-    """Load a path file and return its model and path. Raises ``CommandError`` if it is unusable."""
+@contextmanager
+def running_model(source: File | None) -> Iterator[None]:
+    """Turn the failures of a model into a ``CommandError``. ``source`` is its file, if it is not built in."""
     try:
-        return read(file, find_model)
+        with redirect_stdout(sys.stderr):  # a model's own output must not corrupt the JSON
+            yield
+    except WorkerLost as error:
+        raise CommandError(str(error), ExitCode.UNKNOWN) from None
+    except ExplorerError as error:
+        raise CommandError(str(error)) from None
+    except MemoryError:
+        raise CommandError(OUT_OF_MEMORY, ExitCode.UNKNOWN) from None
+    except (Exception, SystemExit) as error:
+        if source is None or isinstance(error, CommandError):
+            raise
+        raise CommandError(model_file.describe_error(source, error), ExitCode.UNKNOWN) from None
+
+
+def load_model(source: File) -> ModelInstance:
+    """Return the model in a user's file. Raises ``ExplorerError``."""
+    profile = model_file.load(source)
+    return ModelInstance(profile.name, profile.specification, profile.ci)
+
+
+def read_path(file: File, source: File | None = None) -> tuple[ModelInstance, Path]:
+    """Load a path file and return its model and path. Raises ``CommandError`` if it is unusable.
+
+    A model file runs only if the user names it as ``source``, never because a path file does.
+    """
+    try:
+        return read(file, find_model if source is None else lambda profile: load_model(source))
     except PathFileError as error:
         raise CommandError(f"{file}: {error}") from None
     except OSError as error:

@@ -145,8 +145,7 @@ def action_parameters(action: Any) -> dict[str, Any]:
     """
     fields = fields_of(action)
     if fields is None:
-        values = action[1:] if isinstance(action, tuple) and action and isinstance(action[0], str) else ()
-        return {str(position): value for position, value in enumerate(values, 1)}
+        return {str(position): value for position, value in enumerate(_plain_parameters(action), 1)}
     held = _positional_field(fields)
     defaults = _defaults_of(type(action)) if "name" in fields else {}
     found: dict[str, Any] = {}
@@ -156,6 +155,13 @@ def action_parameters(action: Any) -> dict[str, Any]:
         elif name != "name" and (name not in defaults or defaults[name] != value):
             found[name] = value
     return found
+
+
+def _plain_parameters(action: Any) -> tuple[Any, ...]:
+    """Return the parameters of an action that is not a record. A bare value, such as 3, is its own parameter."""
+    if isinstance(action, tuple) and action and isinstance(action[0], str):
+        return action[1:]
+    return (action,) if type(action) in (int, bool, float, bytes, tuple, frozenset) else ()
 
 
 def _positional_field(fields: Mapping[str, Any]) -> str | None:
@@ -377,7 +383,9 @@ def _with_parameters(example: Any, values: list[Any]) -> Any:
     """Return a copy of the example action with other parameter values."""
     fields = fields_of(example)
     if fields is None:
-        return example if isinstance(example, str) else type(example)((example[0], *values))
+        if _plain_parameters(example) == (example,):
+            return values[0]
+        return type(example)((example[0], *values)) if isinstance(example, tuple) else example
     given = dict(zip(action_parameters(example), values, strict=True))
     changed = {name: value for name, value in given.items() if name in fields}
     held = _positional_field(fields)

@@ -15,6 +15,7 @@ from linearizability.report.formatting import escaped
 from linearizability.report.html_document import block, document, sentence
 from model_checks.counterexamples.annotated_trace import Arrow, Step, Trace
 from model_checks.counterexamples.notation import brief_text, fields_of, non_default_fields, text_of
+from model_checks.counterexamples.path_file import MODEL_FILE
 from model_checks.counterexamples.property_results import Outcome, Status
 from model_checks.counterexamples.sequence_diagram import draw
 from model_checks.counterexamples.spec_introspection import Narration
@@ -57,7 +58,8 @@ def render(trace: Trace, path_file: str | None) -> str:
 
 
 def path_file_section(path_file: str) -> str:
-    summary = "The path as a file: save it and run it again with <code>telegraft model replay FILE</code>"
+    option = " --model MODEL.py" if f'"specification": "{MODEL_FILE}"' in path_file else ""
+    summary = f"The path as a file: save it and run it again with <code>telegraft model replay FILE{option}</code>"
     return f"<details><summary>{summary}</summary><pre>{block(path_file)}</pre></details>"
 
 

@@ -27,6 +27,9 @@ from model_checks.explorer.result import Path, to_behavior
 
 FORMAT = "telegraft-path-1"
 
+MODEL_FILE = "telegraft_model_file"
+"""The module name of every user's model, so that one in ``queue.py`` does not replace the standard library's."""
+
 FILE_MAX_BYTES = 32 * 1024 * 1024
 """Far above any real path, which has a few hundred steps of a few hundred bytes."""
 
@@ -72,7 +75,7 @@ def dumps(model: ModelInstance, path: Path) -> str:
         format=FORMAT,
         profile=model.profile,
         specification=model.specification_name(),
-        constants=_encode_constants(model.constants),
+        constants=_encode_constants(model),
         head="",
         start="",
         steps=[],
@@ -101,11 +104,24 @@ def write(file: File, model: ModelInstance, path: Path) -> None:
     file.write_text(dumps(model, path), encoding="utf-8")
 
 
-def _encode_constants(constants: Any) -> dict[str, int | bool | str | None]:
+def _encode_constants(model: ModelInstance) -> dict[str, int | bool | str | None]:
+    constants = model.constants
     fields = fields_of(constants)
+    if model.specification_name() == MODEL_FILE and type(constants) is not type(default_constants(model.specification)):
+        fields = None  # the file has no record to put the fields back into
     if fields is None:
         fields = {} if constants is None else {"constants": constants}
-    return {name: value if type(value) in (NoneType, bool, int) else text_of(value) for name, value in fields.items()}
+    fixed = getattr(model.specification, "FIXED_BY_PROFILE", ())
+    return {
+        name: value if type(value) in (NoneType, bool, int) else text_of(value)
+        for name, value in fields.items()
+        if name not in fixed
+    }
+
+
+def default_constants(module: Any) -> Any:
+    """Return the constants that a model file defines, or None."""
+    return getattr(module, "CONSTANTS", None)
 
 
 def _header_digest(record: PathRecord) -> str:
@@ -138,6 +154,10 @@ def loads(data: bytes | str, find: Callable[[str], ModelInstance]) -> tuple[Mode
     try:
         model = find(record.profile)
     except LookupError as error:
+        if record.specification == MODEL_FILE:
+            raise PathFileError(
+                f"it is a path of the model file {record.profile!r}; name that file with --model"
+            ) from None
         raise PathFileError(str(error.args[0]) if error.args else f"no profile is named {record.profile}") from None
     if model.specification_name() != record.specification:
         raise PathFileError(
@@ -173,6 +193,8 @@ def _decode(data: bytes | str) -> PathRecord:
 
 def _decode_constants(record: PathRecord, model: ModelInstance) -> Any:
     """Return the file's constants. Constants added since it was written take the profile's values."""
+    if record.constants == _encode_constants(model):
+        return model.constants  # a model file's constants may be of any type
     vocabulary = Vocabulary(model.specification)
     vocabulary.learn_classes(model.constants)
     try:
@@ -183,7 +205,7 @@ def _decode_constants(record: PathRecord, model: ModelInstance) -> Any:
     except NotationError as error:
         raise PathFileError(f"its constants cannot be read: {error}") from None
     present = fields_of(model.constants)
-    if present is None:
+    if present is None or (given.keys() == {"constants"} and "constants" not in present):
         return given.get("constants")
     unknown = sorted(given.keys() - present.keys())
     if unknown:

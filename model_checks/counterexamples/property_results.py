@@ -9,10 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from enum import StrEnum
+from inspect import unwrap
 from itertools import combinations
 from types import FunctionType
 from typing import Any, NamedTuple
 
+from model_checks.explorer.callbacks import strict_properties
 from model_checks.explorer.result import Behavior
 from spec.language import (
     Always,
@@ -24,6 +26,7 @@ from spec.language import (
     Property,
     Sometimes,
     SometimesStep,
+    Terminal,
 )
 
 
@@ -58,13 +61,15 @@ KINDS: dict[type, str] = {
     EachServerStep: "each step",
     Sometimes: "sometimes",
     SometimesStep: "sometimes",
+    Terminal: "at the end",
     Eventually: "eventually",
 }
 
 
 def evaluate_properties(specification: Any, constants: Any, path: Behavior) -> list[Status]:
     """Return the status of every property at the end of the path."""
-    found = [_status(specification, constants, checked, path) for checked in specification.properties(constants)]
+    properties = strict_properties(specification.properties(constants))
+    found = [_status(specification, constants, checked, path) for checked in properties]
     return [
         status._replace(details=describe_violation(specification, constants, status.checked, path, status.since))
         if status.outcome is Outcome.VIOLATED
@@ -76,6 +81,11 @@ def evaluate_properties(specification: Any, constants: Any, path: Behavior) -> l
 def _status(specification: Any, constants: Any, checked: Property, path: Behavior) -> Status:
     if isinstance(checked, Eventually):
         return _liveness(specification, constants, checked, path)
+    if isinstance(checked, Terminal):
+        last = path.states[-1]
+        if list(specification.actions(constants, last)) or checked.holds(constants, last):
+            return Status(checked, Outcome.HOLDS)
+        return Status(checked, Outcome.VIOLATED, len(path.states) - 1)
     is_goal = isinstance(checked, Sometimes | SometimesStep)
     begins_at = 1 if isinstance(checked, EachStep | EachServerStep | SometimesStep) else 0
     for number in range(begins_at, len(path.states)):
@@ -95,10 +105,17 @@ def _liveness(specification: Any, constants: Any, checked: Eventually, path: Beh
         return Status(checked, Outcome.HOLDS)
     if path.loop is None or any(checked.holds(constants, state) for state in path.states[path.loop :]):
         return Status(checked, Outcome.OPEN, required_since)
+    loop = zip(path.states[path.loop :], path.actions[path.loop :], strict=False)
+    if not all(checked.assumes(constants, state, action) for state, action in loop):
+        return Status(checked, Outcome.OPEN, required_since)
     # The loop is weakly fair if each fairness class is taken or somewhere disabled in it.
     taken = {checked.fair(constants, action) for action in path.actions[path.loop :]}
     enabled = [
-        {checked.fair(constants, action) for action in specification.actions(constants, state)}
+        {
+            checked.fair(constants, action)
+            for action in specification.actions(constants, state)
+            if checked.assumes(constants, state, action) and specification.step(constants, state, action) != state
+        }
         for state in path.states[path.loop :]
     ]
     is_fair = set.intersection(*enabled) - {None} <= taken
@@ -120,7 +137,10 @@ def describe_violation(specification: Any, constants: Any, checked: Property, pa
     before, action, state = path.step_to(number)
     custom = getattr(specification, "missed", None)
     text = str(custom(constants, checked.name, before, state)) if callable(custom) else ""
-    return text or describe_failure(constants, checked, before, action, state)
+    text = text or describe_failure(constants, checked, before, action, state)
+    if isinstance(checked, Terminal):
+        return f"deadlock: no action is enabled; {text}".removesuffix("; ")
+    return text
 
 
 def holds(constants: Any, checked: Property, before: Any, action: Any, state: Any) -> bool:
@@ -132,7 +152,7 @@ def holds(constants: Any, checked: Property, before: Any, action: Any, state: An
 def describe_failure(constants: Any, checked: Property, before: Any, action: Any, state: Any) -> str:
     """Describe how a state or step violates a property.
 
-    Uses ``holds.problems`` if the predicate has it (see ``spec.raft.correctness_properties.no_violations``), and
+    Uses ``holds.problems`` if the predicate has it (see ``spec.language.no_violations``), and
     otherwise the first sentence of its docstring with the offending servers.
     """
     failures = [
@@ -143,7 +163,9 @@ def describe_failure(constants: Any, checked: Property, before: Any, action: Any
     problems = getattr(checked.holds, "problems", None)
     if problems is not None:
         return next((text for _, arguments in failures for text in problems(constants, *arguments)), "")
-    sentence = " ".join((checked.holds.__doc__ or "").split()) if isinstance(checked.holds, FunctionType) else ""
+    sentence = (
+        " ".join((checked.holds.__doc__ or "").split()) if isinstance(unwrap(checked.holds), FunctionType) else ""
+    )
     sentence = sentence.partition(". ")[0].rstrip(".")
     named = failures[0][0] if isinstance(checked, EachPair) else [i for ids, _ in failures for i in ids]
     servers = f"server{'s' if len(named) > 1 else ''} {' and '.join(map(str, named))}" if named else ""

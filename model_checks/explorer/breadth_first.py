@@ -32,6 +32,7 @@ class Level:
     timed_out: bool = False  # the time limit was reached during this level
     violations: list[Finding] = field(default_factory=list)
     reached: list[Finding] = field(default_factory=list)
+    deadlocks: list[Key] = field(default_factory=list)  # among the states that were expanded
     by_action: Counter[str] = field(default_factory=Counter)
 
 
@@ -61,6 +62,7 @@ class BreadthFirst(BaseSearch):
     levels: list[list[Key]] = field(default_factory=list)
     seen: set[Key] = field(default_factory=set)
     frontier: list[Key] = field(default_factory=list)
+    nearest_deadlocks: list[Key] = field(default_factory=list)
     last: Level = field(default_factory=Level)  # summed over all workers
 
     def shortest_path(self, key: Key) -> Path:
@@ -100,6 +102,7 @@ class BreadthFirst(BaseSearch):
         level = Level()
         try:
             reached = self.system.expand(self.frontier, self.communicator.agree, check)
+            level.deadlocks, level.violations = self.checker.ends(self.frontier)
             if self.checker.checks_steps:
                 level.violations += self.checker.steps(self.frontier)
         except OutOfTime:
@@ -132,6 +135,8 @@ class BreadthFirst(BaseSearch):
         self.last = level
         self.levels.append(self.frontier)
         self.distinct += level.new
+        self.deadlocks += len(level.deadlocks)
+        self.nearest_deadlocks = self.nearest_deadlocks or level.deadlocks
         self.by_action += level.by_action
         if level.new:
             self.depth += 1

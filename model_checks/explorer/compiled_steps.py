@@ -263,6 +263,13 @@ class GroupedSystem:
             known = table.moves[key] = self._compile_moves(table, key, outcomes)
         return known
 
+    def without_actions(self, keys: Collection[int]) -> list[int]:
+        for table in self._tables:
+            mask = table.mask
+            idle = {bits for bits in set(map(mask.__and__, keys)) if not self._moves(table, bits)}
+            keys = [key for key in keys if key & mask in idle] if idle else []
+        return list(keys)
+
     def tally(self) -> Tally:
         tally = Tally(cut=self._cut_at_start.copy())
         for one_pass in self._passes:

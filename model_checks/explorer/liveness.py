@@ -12,6 +12,10 @@ As in TLA+, an action that changes nothing is not *enabled*, and a behavior may 
 class is a fair cycle. A step out of the bounds, or to a state that an interrupted search did not visit, counts as
 enabled but never taken, so every counterexample is also one of the unbounded model.
 
+Finding no such cycle is not enough. The property is *undecided* if a waiting behavior can leave the bounds, because
+nothing is known of it afterward. A step beyond one of the property's ``capacities`` is postponed instead: the attempt
+satisfies fairness and changes nothing. If that closes a fair cycle, the property is undecided too.
+
 Symmetry is rejected because a cycle of orbits need not be a cycle of states.
 """
 
@@ -44,6 +48,7 @@ class Node:
     key: Key
     edges: list[Edge] = field(default_factory=list)  # to other such states
     enabled: set[Hashable] = field(default_factory=set)  # classes with an action that changes something
+    cut: set[tuple[str, Hashable | None]] = field(default_factory=set)  # steps out of the bounds: (bound, class)
 
 
 class Graph:
@@ -52,6 +57,8 @@ class Graph:
     def __init__(self, system: System, property_: Eventually, keys: Collection[Key], clock: Clock) -> None:
         self.nodes: list[Node] = []
         self._system = system
+        self._property = property_
+        self._is_required = False  # ``after`` is true in some state
         constants, decode = system.constants, system.decode
         visited = set(keys)
         number: dict[Key, int] = {}
@@ -59,7 +66,10 @@ class Graph:
             if count_done % 1024 == 0:
                 clock.check()
             state = decode(key)
-            if not property_.holds(constants, state) and property_.after(constants, state):
+            if not property_.after(constants, state):
+                continue
+            self._is_required = True
+            if not property_.holds(constants, state):
                 number[key] = len(self.nodes)
                 self.nodes.append(Node(key))
         self.starts = list(range(len(self.nodes)))
@@ -67,10 +77,13 @@ class Graph:
         for at, node in enumerate(self.nodes):  # grows while it is read
             if at % 1024 == 0:
                 clock.check()
-            for action, after, _ in system.steps(node.key):
-                fair = property_.fair(constants, action)
-                if after == node.key:
+            state = decode(node.key)
+            for action, after, bound in system.steps(node.key):
+                if after == node.key or not property_.assumes(constants, state, action):
                     continue
+                fair = property_.fair(constants, action)
+                if bound is not None:
+                    node.cut.add((bound, fair))
                 if fair is not None:
                     node.enabled.add(fair)
                 if after not in visited:  # or None, outside the bounds
@@ -89,11 +102,24 @@ class Graph:
         found = [component for component in components(self.nodes) if self._is_fair(component)]
         return min(found, key=lambda component: min(map(self._encoding, component)), default=None)
 
-    def _is_fair(self, component: Sequence[int]) -> bool:
+    def why_undecided(self) -> str | None:
+        """Return why the absence of a fair cycle does not establish the property, or None if it does."""
+        if not self._is_required:
+            return "its premise is never true"
+        bounds = {bound for node in self.nodes for bound, _ in node.cut if bound not in self._property.capacities}
+        for component in components(self.nodes):
+            cut = {step for n in component for step in self.nodes[n].cut}
+            if cut and self._is_fair(component, attempted={fair for _, fair in cut}):
+                bounds.update(bound for bound, fair in cut if fair is not None)
+        if not bounds:
+            return None
+        return f"a behavior is still waiting when it ends at the bound {', '.join(sorted(map(str, bounds)))}"
+
+    def _is_fair(self, component: Sequence[int], attempted: Collection[Hashable] = ()) -> bool:
         inside = set(component)
         always = set.intersection(*(self.nodes[n].enabled for n in component))
         taken = {edge.fair for n in component for edge in self.nodes[n].edges if edge.target in inside}
-        return always <= taken
+        return always <= taken.union(attempted)
 
     def _encoding(self, n: int) -> bytes:
         return canonical_bytes(self._system.decode(self.nodes[n].key))
@@ -174,11 +200,8 @@ def components(nodes: Sequence[Node]) -> Iterator[list[int]]:
                     yield component
 
 
-def violating_lasso(
-    system: System, property_: Eventually, keys: Collection[Key], path_to: Callable[[Key], Path], clock: Clock
-) -> Path | None:
+def violating_lasso(system: System, graph: Graph, path_to: Callable[[Key], Path]) -> Path | None:
     """Return a looping path that violates the liveness property, or None. ``path_to`` finds the path to a state."""
-    graph = Graph(system, property_, keys, clock)
     component = graph.fair_component()
     if component is None:
         return None

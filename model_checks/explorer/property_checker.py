@@ -19,7 +19,10 @@ from model_checks.explorer.compiled_steps import ID_MASK, WIDTH, GroupedSystem
 from model_checks.explorer.path_reconstruction import StepPredicate
 from model_checks.explorer.specification import Action, Property
 from model_checks.explorer.transition_system import Key, System, canonical_bytes
-from spec.language import Always, EachPair, EachServer, EachServerStep, EachStep, Sometimes, SometimesStep
+from spec.language import Always, EachPair, EachServer, EachServerStep, EachStep, Sometimes, SometimesStep, Terminal
+
+NO_PROPERTY = -1
+"""The property index of a deadlock that is only reported."""
 
 
 class Finding(NamedTuple):
@@ -47,6 +50,7 @@ class PropertyChecker:
         self._server_step_invariants = self._select(EachServerStep)
         self._state_goals = self._select(Sometimes)
         self._step_goals = self._select(SometimesStep)
+        self._terminal = self._select(Terminal)
         self.checks_steps = bool(self._step_invariants or self._server_step_invariants or self._step_goals)
 
     def _select(self, kind: type | UnionType) -> list[tuple[int, Any]]:
@@ -70,6 +74,20 @@ class PropertyChecker:
                 if goal.holds(constants, state):
                     held.append(Finding(index, key))
         self.record_reached(held)
+
+    def ends(self, keys: Collection[Key]) -> tuple[list[Key], list[Finding]]:
+        """Return the deadlocks among these states, and their violations of ``Terminal`` properties."""
+        system = self._system
+        stuck = system.without_actions(keys)
+        if not self._terminal:
+            return stuck, []
+        violations = [
+            Finding(index, key)
+            for key in stuck
+            for index, each in self._terminal
+            if not each.holds(system.constants, system.decode(key))
+        ]
+        return list({violation.key for violation in violations}), violations
 
     def _parts(self, keys: Collection[int]) -> Iterator[Finding]:
         system = self._grouped
@@ -134,9 +152,12 @@ class PropertyChecker:
                     if index not in self.reached and goal.holds(*arguments):
                         taken += [Finding(index, key, move.action) for key in frontier if key & table.mask == bits]
 
-    def step_predicate(self, index: int) -> StepPredicate:
+    def step_predicate(self, index: int) -> StepPredicate | None:
         """Return a test of whether a step violates property ``index`` or, for a reachability goal, satisfies it."""
-        each, constants = self.properties[index], self._system.constants
+        if index == NO_PROPERTY:
+            return None
+        each = self.properties[index]
+        constants = self._system.constants
         if isinstance(each, SometimesStep):
             return lambda before, action, after: is_taken(each, constants, before, action, after)
         return lambda before, action, after: not step_holds(each, constants, before, action, after)

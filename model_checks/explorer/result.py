@@ -1,8 +1,9 @@
 """The result of a model-checking run, and the path that demonstrates a violation.
 
 The verdict is ``valid`` only if the run was exhaustive (up to fingerprint collisions), took at least one step, reached
-every ``Sometimes`` and found no violation. It is ``invalid`` if there is a violation, and otherwise ``unknown``. The
-bounds of ``within`` are part of the model, so a run that cuts steps at them can still be exhaustive.
+every ``Sometimes``, decided every liveness property and found no violation. It is ``invalid`` if there is a violation,
+and otherwise ``unknown``. The bounds of ``within`` are part of the model, so a run that cuts steps at them can still be
+exhaustive.
 """
 
 from __future__ import annotations
@@ -109,6 +110,10 @@ class Result:
     bytes_per_state: float | None = None  # peak RSS of all processes; None if there are too few states
     collision_probability: float = 0.0  # nonzero only if fingerprints are stored instead of states
     seed: int | None = None
+    bounds: str = ""  # the size of the model, as the reason shows it
+    undecided: tuple[str, ...] = ()  # liveness properties that are neither violated nor established
+    deadlocks: int = 0  # states with no enabled action, except those that a ``Terminal`` property accepts
+    deadlock: Path | None = None  # to one of them, if there is no violation
 
     @property
     def word(self) -> str:

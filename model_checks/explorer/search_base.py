@@ -5,12 +5,14 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from model_checks.explorer.limits import Clock, Limits, Progress, ProgressCallback
-from model_checks.explorer.property_checker import Finding, PropertyChecker
+from model_checks.explorer.path_reconstruction import smallest
+from model_checks.explorer.property_checker import NO_PROPERTY, Finding, PropertyChecker
 from model_checks.explorer.result import Path
-from model_checks.explorer.transition_system import Key, Successor, System, Tally
+from model_checks.explorer.transition_system import Key, Successor, System, Tally, UnsupportedValue
 
 
 @dataclass(eq=False)
@@ -31,6 +33,9 @@ class BaseSearch(ABC):
     violated: int | None = None  # index of the violated property
     path: Path | None = None  # to the violation
     witnesses: dict[int, Path] = field(default_factory=dict)  # by index of the ``Sometimes`` property
+    deadlocks: int = 0
+    deadlock: Path | None = None  # to the first one
+    undecided: dict[str, str] = field(default_factory=dict)  # the reason, by name of the liveness property
     stopped: str | None = None  # the reason, if the search ended early
     collision_probability: float = 0.0
     worker_peaks_bytes: list[int] = field(default_factory=list)  # peak RSS of each forked worker
@@ -46,12 +51,22 @@ class BaseSearch(ABC):
             self.violated, self.path = violation.property_index, self.path_to(violation)
         return violation is not None
 
-    def _check(self, keys: list[Key]) -> bool:
+    def record_deadlock(self, keys: list[Key]) -> None:
+        """Keep the path to one of these deadlocks, unless there is one already."""
+        if keys and self.deadlock is None:
+            with suppress(UnsupportedValue):  # states of arbitrary classes can be counted, but not ordered
+                self.deadlock = self.path_to(Finding(NO_PROPERTY, smallest(self.system, keys)))
+
+    def _check(self, keys: list[Key], *, are_new: bool = True) -> bool:
         """Check these states and the steps from them. Return True if a property is violated."""
         checker = self.checker
         violations = list(checker.states(keys))
         if not violations and checker.checks_steps:
             violations += checker.steps(keys)
+        if not violations and are_new:
+            deadlocks, violations = checker.ends(keys)
+            self.deadlocks += len(deadlocks)
+            self.record_deadlock(deadlocks)
         for index in checker.reached.keys() - self.witnesses.keys():
             self.witnesses[index] = self.path_to(checker.reached[index])
         return self.report_first(violations)
@@ -86,11 +101,11 @@ class PathSearch(BaseSearch):
         self.distinct += 1
         return True
 
-    def _enter(self, step: Successor) -> bool:
+    def _enter(self, step: Successor, *, is_new: bool = True) -> bool:
         """Extend the current path by a step and check its state. Return True if a property is violated."""
         self._trail.append(step)
         self.depth = max(self.depth, len(self._trail))
-        return self._check([step.key])
+        return self._check([step.key], are_new=is_new)
 
     def path_to(self, finding: Finding) -> Path:
         trail = self._trail

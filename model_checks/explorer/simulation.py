@@ -52,14 +52,15 @@ class Simulation(PathSearch):
 
     def _run_once(self, key: Key) -> None:
         self._trail = []
-        self._is_new(key)
+        is_new = self._is_new(key)
         step = Successor(None, key, None)
-        while not self._enter(step) and len(self._trail) < (self.limits.max_depth or STATES_PER_RUN):
+        while not self._enter(step, is_new=is_new) and len(self._trail) < (self.limits.max_depth or STATES_PER_RUN):
             drawn = self._draw(self.system.steps(step.key))
             if drawn is None:
                 return
             step = drawn
-            if self._is_new(step.key):
+            is_new = self._is_new(step.key)
+            if is_new:
                 self.by_action[name_of(step.action)] += 1
 
     def _draw(self, steps: list[Successor]) -> Successor | None:

@@ -85,3 +85,10 @@ class NamesActions(Protocol):
     """A specification that lists its action names, so that actions never taken are reported with a zero count."""
 
     def action_names(self, constants: Any) -> Sequence[str]: ...
+
+
+@runtime_checkable
+class DescribesBounds(Protocol):
+    """A specification that words its bounds for verdicts. Otherwise they show the numbers among its constants."""
+
+    def describe_bounds(self, constants: Any) -> str: ...

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import enum
 from collections import Counter
-from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, fields, is_dataclass
 from hashlib import blake2b
 from itertools import islice
@@ -21,6 +21,10 @@ from typing import Any, NamedTuple, Protocol
 from model_checks.explorer.specification import Action, Specification, State, Symmetric
 
 FINGERPRINT_BYTES = 8
+
+
+class UnsupportedValue(TypeError):
+    """A state or action contains a value that has no canonical encoding."""
 
 
 def canonical_bytes(value: Any) -> bytes:
@@ -33,6 +37,8 @@ def canonical_bytes(value: Any) -> bytes:
     kind = type(value)
     if kind is int:
         return b"i%d;" % value
+    if kind is float:
+        return b"r%r;" % value
     if kind is str:
         text = value.encode()
         return b"s%d:%b" % (len(text), text)
@@ -50,8 +56,8 @@ def canonical_bytes(value: Any) -> bytes:
     if is_dataclass(value):
         inner = b"".join(canonical_bytes(getattr(value, each.name)) for each in fields(value))
         return b"d%b:%b)" % (kind.__qualname__.encode(), inner)
-    raise TypeError(
-        f"a state contains a {kind.__qualname__}; allowed are integers, strings, None, tuples, named tuples, "
+    raise UnsupportedValue(
+        f"a state contains a {kind.__qualname__}; allowed are numbers, strings, None, tuples, named tuples, "
         "frozen sets, enumerations and frozen dataclasses"
     )
 
@@ -86,6 +92,10 @@ class WorkerLost(ExplorerError):
             "a worker of the search was killed, or ran out of memory: retry with --workers 1, stop earlier with "
             "--max-states, or store only fingerprints with --memory"
         )
+
+
+class WorkerFailed(Exception):
+    """The model raised an exception in a worker process. The message is its traceback."""
 
 
 class Successor(NamedTuple):
@@ -139,6 +149,10 @@ class System(Protocol):
         """Return the successor states of ``frontier``, grouped by action name. A state may be in several groups."""
         ...
 
+    def without_actions(self, keys: Collection[Key]) -> list[Key]:
+        """Return the states in which no action is enabled. With several workers, ``expand`` them first."""
+        ...
+
     def tally(self) -> Tally:
         """Return the numbers of steps that ``expand`` has generated so far, by action name and exceeded bound."""
         ...
@@ -165,12 +179,24 @@ def all_permutations(specification: Any, constants: Any) -> list[Any]:
     return found
 
 
+def _exceeded_bound(specification: Specification, constants: Any, state: State) -> str | None:
+    bound: Any = specification.within(constants, state)
+    if bound is None:
+        return None
+    if not bound or isinstance(bound, bool | Iterator):
+        raise ExplorerError(f"within returned {bound!r}; expected None, or the name of the bound that is exceeded")
+    return str(bound)
+
+
 def initial_states(specification: Specification, constants: Any) -> tuple[list[State], Counter[str]]:
     """Return the initial states within the bounds, and how many others exceed each bound."""
     cut: Counter[str] = Counter()
     inside: dict[Hashable, None] = {}
-    for state in specification.initial(constants):
-        bound = specification.within(constants, state)
+    states = specification.initial(constants)
+    if not isinstance(states, Iterable) or hasattr(states, "_fields"):
+        raise ExplorerError(f"initial returned {states!r}; expected a list of states")
+    for state in states:
+        bound = _exceeded_bound(specification, constants, state)
         if bound is None:
             inside[state] = None
         else:
@@ -186,7 +212,9 @@ class DirectSystem:
     def __init__(self, specification: Specification, constants: Any, *, symmetry: bool = False) -> None:
         self.specification = specification
         self.constants = constants
-        self._tally = Tally()
+        self._initial_states, cut = initial_states(specification, constants)
+        self._tally = Tally(cut=cut)
+        self._can_act: set[State] = set()  # of the last frontier, so that ``actions`` is not called again
         self.is_symmetric = symmetry
         self._permutations: Sequence[Any] = ()
         if symmetry:
@@ -195,16 +223,14 @@ class DirectSystem:
             self._permutations = all_permutations(specification, constants)
 
     def initial(self) -> list[State]:
-        states, cut = initial_states(self.specification, self.constants)
-        self._tally.cut += cut
-        return states
+        return list(self._initial_states)
 
     def steps(self, key: State) -> list[Successor]:
         spec, constants = self.specification, self.constants
         found = []
         for action in spec.actions(constants, key):
             after = spec.step(constants, key, action)
-            bound = spec.within(constants, after)
+            bound = _exceeded_bound(spec, constants, after)
             found.append(Successor(action, after if bound is None else None, bound))
         return found
 
@@ -213,9 +239,13 @@ class DirectSystem:
     ) -> dict[str, set[State]]:
         reached: dict[str, set[State]] = {}
         generated, cut = self._tally.generated, self._tally.cut
+        self._can_act = set()
         for key in frontier:
             check_deadline()
-            for action, after, bound in self.steps(key):
+            steps = self.steps(key)
+            if steps:
+                self._can_act.add(key)
+            for action, after, bound in steps:
                 name = name_of(action)
                 generated[name] += 1
                 if bound is not None:
@@ -224,6 +254,10 @@ class DirectSystem:
                     reached.setdefault(name, set()).add(after)
         agree([])
         return reached
+
+    def without_actions(self, keys: Collection[State]) -> list[State]:
+        actions = self.specification.actions
+        return [key for key in keys if key not in self._can_act and not list(islice(actions(self.constants, key), 1))]
 
     def tally(self) -> Tally:
         return Tally(self._tally.generated.copy(), self._tally.cut.copy())

@@ -21,6 +21,7 @@ import os
 import pickle
 import sys
 import threading
+import traceback
 from collections.abc import Iterator, Sequence
 from itertools import combinations
 from multiprocessing.connection import Connection
@@ -29,13 +30,16 @@ from typing import Any, NoReturn
 from impl.runtime.shutdown import end_with_parent
 from model_checks.explorer.breadth_first import BreadthFirst, Communicator, Level
 from model_checks.explorer.limits import ignore_progress
-from model_checks.explorer.transition_system import ExplorerError, Key, System, Tally, WorkerLost
+from model_checks.explorer.transition_system import ExplorerError, Key, System, Tally, WorkerFailed, WorkerLost
 
 FORK_THRESHOLD = 50_000
 """States seen before forking. With fewer, synchronization costs more than it saves."""
 
 MAX_WORKERS = 64
 """Each pair of workers has a pipe."""
+
+ERROR_MAX_CHARACTERS = 1000
+"""The end of a traceback. It fits into a pipe, so a failing worker does not wait for a reader."""
 
 Pipes = dict[int, Connection]
 """One worker's ends of its pipes, by the other worker, in ascending order."""
@@ -114,6 +118,7 @@ class PipeCommunicator(Communicator):
             total.new += each.new
             total.timed_out = total.timed_out or each.timed_out
             total.violations += each.violations
+            total.deadlocks += each.deadlocks
             total.by_action += each.by_action
             total.reached += each.reached
         return total
@@ -162,6 +167,7 @@ class WorkerPool:
         self._fork_threshold = fork_threshold
         self.communicator: PipeCommunicator | None = None
         self._processes: list[Any] = []
+        self._errors: list[Connection] = []  # one pipe from each worker
 
     def __enter__(self) -> WorkerPool:
         return self
@@ -171,6 +177,12 @@ class WorkerPool:
             if exc[0] is not None:
                 process.terminate()
             process.join()
+        errors = []
+        for pipe in self._errors:
+            with pipe, contextlib.suppress(EOFError, OSError):
+                errors.append(pipe.recv())
+        if errors and exc[0] is WorkerLost:
+            raise errors[0] from None
 
     def fork(self, search: BreadthFirst) -> None:
         if self._workers == 1 or search.distinct < self._fork_threshold or not can_fork():
@@ -180,8 +192,11 @@ class WorkerPool:
         for one, other in combinations(range(self._workers), 2):
             ends[one][other], ends[other][one] = context.Pipe()
         for worker in range(1, self._workers):
-            process = context.Process(target=_work, args=(os.getpid(), worker, ends, search), daemon=True)
+            reader, writer = context.Pipe(duplex=False)
+            process = context.Process(target=_work, args=(os.getpid(), worker, ends, search, writer), daemon=True)
             process.start()
+            writer.close()
+            self._errors.append(reader)
             self._processes.append(process)
         self.communicator = _join(0, ends, search)
 
@@ -198,11 +213,11 @@ def _join(worker: int, ends: Sequence[Pipes], search: BreadthFirst) -> PipeCommu
     return communicator
 
 
-def _work(parent_id: int, worker: int, ends: Sequence[Pipes], search: BreadthFirst) -> NoReturn:
+def _work(parent_id: int, worker: int, ends: Sequence[Pipes], search: BreadthFirst, errors: Connection) -> NoReturn:
     """Run a forked worker. Exits with ``os._exit`` so that none of the parent's cleanup runs."""
     end_with_parent(parent_id)  # a level may take minutes, and closed pipes are only noticed at its end
     status = 1
-    with contextlib.suppress(ExplorerError, KeyboardInterrupt, MemoryError):
+    try:
         before = search.system.tally()
         search.levels = [[] for _ in search.levels]  # worker 0 keeps the earlier levels
         communicator = _join(worker, ends, search)
@@ -210,4 +225,11 @@ def _work(parent_id: int, worker: int, ends: Sequence[Pipes], search: BreadthFir
         search.run()
         communicator.send_results(search, before)
         status = 0
-    os._exit(status)
+    except (WorkerLost, KeyboardInterrupt, MemoryError):
+        pass  # worker 0 notices the closed pipes
+    except ExplorerError as error:
+        errors.send(ExplorerError(str(error)[:ERROR_MAX_CHARACTERS]))
+    except (Exception, SystemExit):
+        errors.send(WorkerFailed(traceback.format_exc(limit=-2)[-ERROR_MAX_CHARACTERS:].rstrip()))
+    finally:
+        os._exit(status)

@@ -366,19 +366,29 @@ SPECIFICATION_BUGS: tuple[SpecificationBug, ...] = (
     ),
     mutant(
         "a lease survives handing over",
-        "leases",
+        "lease-transfer",
         "leases exclude other leaders",
         action(
             "Transfer", change_after(lambda step, j: {"lease": step.before.lease, "round_age": step.before.round_age})
         ),
-        features=Features(leases=True, transfer=True),
+    ),
+    mutant(
+        "a lease is renewed after handing over",
+        "lease-transfer",
+        "leases exclude other leaders",
+        action("Transfer", change_after(lambda step, j: {"round_age": -1})),
+    ),
+    mutant(
+        "a follower takes requests",
+        "late-votes",
+        "forbidden actions are disabled",
+        action("ClientRequest", lambda original, step, value: commitment.append(step, value)),
     ),
     mutant(
         "a restarted server has not heard from a leader",
-        "leases",
+        "lease-expiry",
         "leases exclude other leaders",
         action("Restart", change_after(lambda step, *_: {"elapsed": step.constants.election_timeout})),
-        features=Features(leases=True, restarts=True),
     ),
     mutant(
         "applies a command again",

@@ -10,6 +10,7 @@ from typing import Any, Literal
 
 from model_checks.explorer.transition_system import ExplorerError
 from model_checks.profiles import two_phase
+from model_checks.profiles.directed import DIRECTED
 from spec import raft, raft_tla
 from spec.chat import permissions
 from spec.raft.constants import Constants, Features
@@ -39,7 +40,8 @@ class Profile:
                 known = ", ".join(option(each) for each in self.adjustable) or "none"
                 raise ExplorerError(f"profile {self.name} has no option {option(name)}; available options: {known}")
         chosen = self.ci if size == "ci" else self.deep
-        chosen = chosen._replace(**given) if hasattr(chosen, "_replace") else replace(chosen, **given)
+        if given:
+            chosen = chosen._replace(**given) if hasattr(chosen, "_replace") else replace(chosen, **given)
         if isinstance(chosen, Constants) and chosen.servers < highest_server(chosen):
             raise ExplorerError(f"profile {self.name} refers to server {highest_server(chosen)}; use more servers")
         return chosen
@@ -47,7 +49,8 @@ class Profile:
 
 def highest_server(constants: Constants) -> int:
     """Return the highest server number that the constants refer to."""
-    return max((i for named in (constants.voters, constants.standing, *constants.groups) for i in named), default=1)
+    named = (constants.voters, constants.standing, *constants.groups, *constants.links)
+    return max((i for ids in named for i in ids), default=1)
 
 
 def option(name: str) -> str:
@@ -82,9 +85,13 @@ BOUNDS = (
 """The constants that may be set for a model of ``spec.raft``."""
 
 
-def raft_profile(name: str, about: str, ci: Constants, deep: Constants, deep_takes: str) -> Profile:
-    """Return a profile of ``spec.raft`` that also checks refinement of ``spec.atomic_log``."""
-    return Profile(name, about, raft, ci._replace(refinement=True), deep._replace(refinement=True), deep_takes, BOUNDS)
+def raft_profile(
+    name: str, about: str, ci: Constants, deep: Constants, deep_takes: str, *, reaches: tuple[str, ...] = ()
+) -> Profile:
+    """Return a profile of ``spec.raft`` that must reach these situations, and refine ``spec.atomic_log``."""
+    ci = ci._replace(refinement=True, reaches=ci.reaches + reaches)
+    deep = deep._replace(refinement=True, reaches=deep.reaches + reaches)
+    return Profile(name, about, raft, ci, deep, deep_takes, BOUNDS)
 
 
 ELECTION = Constants(max_term=3, max_log=0, max_messages=3, features=Features(reordering=True))
@@ -180,6 +187,7 @@ PROFILES: dict[str, Profile] = {
             ELECTION,
             ELECTION._replace(max_messages=4),
             "202,461 states in about 50 s",
+            reaches=("leader elected", "two candidates in one term", "vote of an earlier term arrives"),
         ),
         raft_profile(
             "replication",
@@ -187,6 +195,7 @@ PROFILES: dict[str, Profile] = {
             REPLICATION,
             REPLICATION._replace(max_term=4),
             "204,113 states in about 20 s",
+            reaches=("uncommitted entry truncated",),
         ),
         raft_profile(
             "prevote",
@@ -194,6 +203,7 @@ PROFILES: dict[str, Profile] = {
             PREVOTE,
             PREVOTE._replace(standing=(), features=PREVOTE.features._replace(reordering=True)),
             "123,949 states in about 15 s",
+            reaches=("pre-vote refused",),
         ),
         raft_profile(
             "crash-fsync",
@@ -201,6 +211,7 @@ PROFILES: dict[str, Profile] = {
             CRASH._replace(max_writes=2, features=CRASH.features._replace(pipelining=True)),
             CRASH._replace(max_term=3),
             "294,418 states in about 30 s",
+            reaches=("unsynced write lost",),
         ),
         raft_profile(
             "snapshot",
@@ -208,6 +219,7 @@ PROFILES: dict[str, Profile] = {
             SNAPSHOT._replace(max_entries=2),
             SNAPSHOT._replace(standing=(1, 2), max_term=3, features=Features(snapshots=True)),
             "940,843 states in about 75 s",
+            reaches=("snapshot installed",),
         ),
         raft_profile(
             "membership",
@@ -215,6 +227,7 @@ PROFILES: dict[str, Profile] = {
             MEMBERSHIP,
             MEMBERSHIP._replace(max_term=4),
             "104,851 states in about 10 s",
+            reaches=("uncommitted entry truncated", "configuration changed"),
         ),
         raft_profile(
             "reads",
@@ -222,6 +235,12 @@ PROFILES: dict[str, Profile] = {
             READS,
             READS._replace(max_requests=2),
             "355,231 states in about 40 s",
+            reaches=(
+                "uncommitted entry truncated",
+                "read served",
+                "read that had something to miss",
+                "read at a deposed leader",
+            ),
         ),
         raft_profile(
             "leases",
@@ -229,6 +248,7 @@ PROFILES: dict[str, Profile] = {
             LEASES,
             LEASES._replace(in_turn=False),
             "1,402,868 states in about 90 s",
+            reaches=("lease held", "leader replaced"),
         ),
         raft_profile(
             "lease-reads",
@@ -236,6 +256,7 @@ PROFILES: dict[str, Profile] = {
             LEASE_READS,
             LEASE_READS._replace(servers=3, max_rounds=1),
             "506,917 states in about 35 s",
+            reaches=("lease held", "read by a lease"),
         ),
         raft_profile(
             "network",
@@ -243,6 +264,7 @@ PROFILES: dict[str, Profile] = {
             NETWORK,
             NETWORK._replace(max_losses=2),
             "71,455 states in about 10 s",
+            reaches=("uncommitted entry truncated", "message lost or repeated"),
         ),
         raft_profile(
             "transfer",
@@ -250,6 +272,7 @@ PROFILES: dict[str, Profile] = {
             TRANSFER,
             TRANSFER._replace(max_log=1),
             "121,347 states in about 20 s",
+            reaches=("leadership handed over", "pre-vote refused"),
         ),
         raft_profile(
             "snapshot-chunks",
@@ -257,6 +280,7 @@ PROFILES: dict[str, Profile] = {
             SNAPSHOT._replace(features=SNAPSHOT.features._replace(chunks=True)),
             SNAPSHOT._replace(features=SNAPSHOT.features._replace(chunks=True, restarts=True)),
             "338,593 states in about 30 s",
+            reaches=("snapshot installed", "piece of a snapshot acknowledged"),
         ),
         raft_profile(
             "sessions",
@@ -264,6 +288,7 @@ PROFILES: dict[str, Profile] = {
             SESSIONS,
             SESSIONS._replace(max_log=3),
             "177,227 states in about 15 s",
+            reaches=("snapshot installed", "command repeated"),
         ),
         raft_profile(
             "liveness",
@@ -271,13 +296,15 @@ PROFILES: dict[str, Profile] = {
             LIVENESS,
             LIVENESS._replace(max_log=3),
             "23,182 states in about 5 s",
+            reaches=("entry committed",),
         ),
         raft_profile(
             "liveness-elections",
-            "a leader is eventually elected, however often elections fail, under weak fairness",
+            "after failed elections, a leader is elected once timeouts are timely",
             ELECTIONS,
             ELECTIONS._replace(max_messages=6),
             "7,046 states in about a second",
+            reaches=("entry committed", "two candidates in one term"),
         ),
         raft_profile(
             "liveness-repair",
@@ -285,6 +312,7 @@ PROFILES: dict[str, Profile] = {
             REPAIR,
             REPAIR._replace(servers=3, max_messages=6),
             "20,593 states in about 3 s",
+            reaches=("entry committed",),
         ),
         raft_profile(
             "liveness-membership",
@@ -292,7 +320,9 @@ PROFILES: dict[str, Profile] = {
             CHANGE,
             CHANGE._replace(max_messages=6),
             "1,477 states in less than a second",
+            reaches=("configuration changed",),
         ),
+        *(raft_profile(name, about, model, model, "same as the ci size") for name, (about, model) in DIRECTED.items()),
         Profile(
             "chat-permissions",
             "three users invite, join, leave, remove, ban, change roles and close accounts, across an upgrade",
@@ -303,6 +333,9 @@ PROFILES: dict[str, Profile] = {
         ),
     )
 }
+
+DEFAULT_PROFILES = (*DIRECTED, "liveness-elections", "liveness-repair", "liveness-membership", "chat-permissions")
+"""The profiles of the default ``telegraft verify``. Together they notice the removal of every safety guard."""
 
 
 def find(name: str) -> Profile:

@@ -24,12 +24,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from spec.language import Property
-from spec.raft.cluster_steps import count_action, server_step
-from spec.raft.constants import Constants
+from spec.raft.cluster_steps import cluster_step
+from spec.raft.constants import Constants, describe_bounds
 from spec.raft.correctness_properties import PROPERTIES
-from spec.raft.network import network_step
-from spec.raft.server_actions import new_server
-from spec.raft.state import Action, History, State
+from spec.raft.prefix import after_prefix, empty_cluster
+from spec.raft.situations import situations
+from spec.raft.state import Action, State
 from spec.raft.state_space_reduction import (
     absent_action_names,
     action_names,
@@ -42,7 +42,6 @@ from spec.raft.state_space_reduction import (
     permute_part,
     split,
 )
-from spec.raft.step_builder import require
 
 __all__ = [
     "initial",
@@ -50,6 +49,7 @@ __all__ = [
     "step",
     "properties",
     "within",
+    "describe_bounds",
     # What makes the specification fast to explore: see ``spec.raft.state_space_reduction``.
     "absent_action_names",
     "action_names",
@@ -63,11 +63,13 @@ __all__ = [
     "split",
 ]
 
+FIXED_BY_PROFILE = ("reaches", "prefix", "links")
+"""Constants that no option changes. A saved path takes them from its profile."""
+
 
 def initial(constants: Constants) -> list[State]:
-    """Return the only initial state, in which all servers are followers with empty logs."""
-    clocks = (0,) * constants.servers if constants.features.leases else ()
-    return [State((new_server(constants),) * constants.servers, (), History(clocks=clocks))]
+    """Return the only initial state: followers with empty logs or, in a directed model, the end of its prefix."""
+    return [after_prefix(constants) if constants.prefix else empty_cluster(constants)]
 
 
 def actions(constants: Constants, state: State) -> list[Action]:
@@ -82,18 +84,13 @@ def actions(constants: Constants, state: State) -> list[Action]:
 
 def step(constants: Constants, state: State, action: Action) -> State:
     """Return the state after an action. Raise ``Disabled``, naming the guard, if the action is not enabled."""
-    if not action.server:
-        messages = network_step(constants, state.messages, action)
-        return state._replace(messages=messages, history=count_action(state.history, action))
-    i = action.server
-    require(1 <= i <= constants.servers, f"there is no server {i}")
-    server, messages, history = server_step(constants, i, state.servers[i - 1], state.messages, state.history, action)
-    return State((*state.servers[: i - 1], server, *state.servers[i:]), messages, history)
+    return cluster_step(constants, state, action)
 
 
 def properties(constants: Constants) -> Sequence[Property]:
-    """Return the model's safety, reachability and liveness properties; see ``spec.raft.correctness_properties``."""
-    return [property_ for wanted, property_ in PROPERTIES if wanted(constants)]
+    """Return the model's safety and liveness properties, and the situations that it must reach."""
+    required = [property_ for wanted, property_ in PROPERTIES if wanted(constants)]
+    return [*required, *situations(constants)]
 
 
 def within(constants: Constants, state: State) -> str | None:

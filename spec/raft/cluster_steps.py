@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from spec.raft.constants import Constants
-from spec.raft.network import canonical_order, deliverable, remove_message
+from spec.raft.network import canonical_order, deliverable, network_step, remove_message
 from spec.raft.rules import configuration_of
 from spec.raft.server_actions import apply_action
 from spec.raft.state import (
@@ -24,8 +24,20 @@ from spec.raft.state import (
     RequestVoteRequest,
     Served,
     Server,
+    State,
 )
 from spec.raft.step_builder import StepResult, require
+
+
+def cluster_step(constants: Constants, state: State, action: Action) -> State:
+    """Return the state after an action of a server or of the network, or raise ``Disabled``."""
+    if not action.server:
+        messages = network_step(constants, state.messages, action)
+        return state._replace(messages=messages, history=count_action(state.history, action))
+    i = action.server
+    require(1 <= i <= constants.servers, f"there is no server {i}")
+    server, messages, history = server_step(constants, i, state.servers[i - 1], state.messages, state.history, action)
+    return State((*state.servers[: i - 1], server, *state.servers[i:]), messages, history)
 
 
 def server_step(
@@ -145,7 +157,7 @@ def _leader_candidates(constants: Constants, i: Id, server: Server) -> Iterator[
         for value in range(1, constants.values + 1):
             yield Action("ClientRequest", i, (value,))
     for j in range(1, constants.servers + 1):
-        if j != i:
+        if j != i and (not constants.links or (i, j) in constants.links):
             for prev_log_index, count in _windows(constants, server, j):
                 yield Action("AppendEntries", i, (j, prev_log_index, count))
             if server.base_index > server.match_index[j - 1]:

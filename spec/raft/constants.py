@@ -63,6 +63,10 @@ class Constants(NamedTuple):
     max_writes: int = 1  # pending at one server
     max_rounds: int = 2  # confirmation rounds per leader
 
+    reaches: tuple[str, ...] = ()  # the situations that the model must reach (``spec.raft.situations``)
+    prefix: str = ""  # a directed model starts after these steps (``spec.raft.prefix``)
+    links: tuple[tuple[Id, Id], ...] = ()  # the pairs (leader, follower) on which leaders send; (): all
+
     @property
     def configuration(self) -> Configuration:
         """The initial cluster membership."""
@@ -78,3 +82,31 @@ class Constants(NamedTuple):
         """Whether any rule of the model needs to know which leader a server follows."""
         features = self.features
         return features.pre_vote or features.leases or features.transfer
+
+
+def describe_bounds(constants: Constants) -> str:
+    """Return the restrictions that matter with the model's features, for its verdict."""
+    features = constants.features
+    applies = {
+        "servers": True,
+        "values": constants.max_log > 0,
+        "max_term": True,
+        "max_log": True,
+        "max_messages": True,
+        "max_copies": True,
+        "max_restarts": features.restarts,
+        "max_losses": features.losses or features.duplicates,
+        "max_requests": constants.has_rounds or features.membership or features.transfer or features.check_quorum,
+        "max_writes": features.fsync,
+        "max_rounds": constants.has_rounds,
+        "max_drift": features.leases,
+    }
+    bounds = [f"{name}={value}" for name, value in constants._asdict().items() if applies.get(name)]
+    if constants.standing:
+        order = " in turn" if constants.in_turn else ""
+        bounds.append(f"candidates {'/'.join(map(str, constants.standing))}{order}")
+    if constants.links:
+        bounds.append(f"leaders send {' '.join(f'{leader}>{follower}' for leader, follower in constants.links)}")
+    if constants.prefix:
+        bounds.append("after a fixed prefix")
+    return ", ".join(bounds)

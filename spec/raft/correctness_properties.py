@@ -4,22 +4,22 @@ Five properties come from figure 3 of the paper. Two concern clients: reads are 
 exactly once. The others are the assumptions of figure 2 that implementations break most often, such as values that must
 never decrease. Properties of one or two servers are declared as such, so that a model checker can cache their results.
 Each is written as a search for violations, so that a counterexample can describe one: "server 2 leads term 5 without
-entry 1". ``Sometimes`` properties name what a model must reach, so that the others do not hold vacuously.
+entry 1". ``spec.raft.situations`` names what a model must reach, so that they do not hold vacuously.
 
 *Refinement.* The cluster behaves like a single log that grows one entry at a time (``spec.atomic_log``). ``atomic_log``
 is the refinement mapping, and the explorer checks each step against that specification.
 
 *Liveness* assumes weak fairness: messages are eventually received, entries sent and writes synced. Timeouts must occur
 only at the servers that stand for election in the model; crashes and losses never have to. It requires models without
-pipelining (or a leader may resend one entry forever), and bounds that a healthy cluster does not reach.
+pipelining (or a leader may resend one entry forever). Fairness alone cannot prevent endless split votes, so progress is
+required from any state on *once timeouts are timely* (``timely``; paper 5.6).
 """
 
 from __future__ import annotations
 
 import itertools
 from collections.abc import Callable, Hashable, Iterator
-from functools import wraps
-from typing import Any, TypeAlias
+from typing import TypeAlias
 
 from spec.atomic_log import refined_by
 from spec.language import (
@@ -30,16 +30,17 @@ from spec.language import (
     EachStep,
     Eventually,
     Property,
-    Sometimes,
-    SometimesStep,
+    no_violations,
 )
 from spec.raft.constants import Constants
+from spec.raft.forbidden_actions import forbidden_actions_disabled
 from spec.raft.rules import (
     all_members,
     apply_entries,
     common_length,
     configuration_of,
     is_quorum,
+    last_term,
     stable_index,
     term_at,
 )
@@ -57,23 +58,11 @@ from spec.raft.state import (
     Machine,
     Server,
     State,
-    TimeoutNow,
     Value,
 )
 
 Problems: TypeAlias = Iterator[str]
 """Descriptions of violations, clearest first. The first one is shown with a counterexample."""
-
-
-def no_violations(problems: Callable[..., Problems]) -> Callable[..., bool]:
-    """Turn a generator of violations into a predicate that holds if it yields none."""
-
-    @wraps(problems)
-    def holds(*about: Any) -> bool:
-        return next(problems(*about), None) is None
-
-    holds.problems = problems  # type: ignore[attr-defined]
-    return holds
 
 
 # --- formatting for descriptions of violations
@@ -386,80 +375,6 @@ def refines_atomic_log(constants: Constants, before: State, action: Action, afte
     yield "the step neither appends to the atomic log nor leaves it unchanged"
 
 
-# --- reachability ----------------------------------------------------------------------------------------------------
-
-
-def leader_elected(constants: Constants, state: State) -> bool:
-    return bool(state.history.elections)
-
-
-def entry_committed(constants: Constants, state: State) -> bool:
-    return bool(state.history.committed)
-
-
-def uncommitted_entry_truncated(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
-    return action.name == "Receive" and after.log[: len(before.log)] != before.log
-
-
-def snapshot_installed(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
-    return action.name == "Install" and after.base_index > before.base_index
-
-
-def configuration_changed(constants: Constants, state: State) -> bool:
-    """A final configuration with different voters is committed."""
-    configuration = configuration_of(atomic_log(state), constants.configuration)
-    return not configuration.outgoing and configuration.voters != constants.configuration.voters
-
-
-def read_served(constants: Constants, state: State) -> bool:
-    return state.history.served is not None
-
-
-def fresh_read_served(constants: Constants, state: State) -> bool:
-    """A read was served that had to see at least one committed entry."""
-    return state.history.served is not None and state.history.served.floor > 0
-
-
-def unsynced_write_lost(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
-    return action.name == "Restart" and len(before.disk) > 1 and after.disk[-1] != before.disk[-1]
-
-
-def lease_held(constants: Constants, state: State) -> bool:
-    return any(server.lease > 0 for server in state.servers)
-
-
-def leader_replaced(constants: Constants, state: State) -> bool:
-    """Two servers consider themselves leader: the older one's lease expired, and it has not heard of the newer."""
-    return sum(server.role == LEADER for server in state.servers) > 1
-
-
-def network_failed(constants: Constants, state: State) -> bool:
-    return state.history.losses > 0
-
-
-def read_by_lease(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
-    return action.name == "LeaseRead"
-
-
-def leadership_transferred(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
-    """A server starts an election because the leader asked it to, with ``TimeoutNow``."""
-    return action.name == "Receive" and isinstance(action.arguments[0], TimeoutNow) and after.role == CANDIDATE
-
-
-def chunk_acknowledged(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
-    return action.name == "Acknowledge"
-
-
-def command_repeated(constants: Constants, state: State) -> bool:
-    """The same command is committed twice, so client sessions must filter out the duplicate."""
-    values = [entry.value for entry in atomic_log(state) if entry.value != "no-op"]
-    return len(set(values)) < len(values)
-
-
-def pre_vote_refused(constants: Constants, i: Id, before: Server, action: Action, after: Server) -> bool:
-    return action.name == "Disregard"
-
-
 # --- liveness --------------------------------------------------------------------------------------------------------
 
 
@@ -474,6 +389,23 @@ def fair(constants: Constants, action: Action) -> Hashable | None:
         case "Timeout":
             return (action.name, action.server) if action.server in constants.standing else None
     return None
+
+
+def timely(constants: Constants, state: State, action: Action) -> bool:
+    """The timing assumption: a timeout interrupts neither an election nor a working leader, and it occurs first at a
+    server with the best log. Randomized timeouts make this true sooner or later."""
+    if action.name != "Timeout":
+        return True
+    is_busy = state.messages or any(len(server.disk) > 1 for server in state.servers)
+    if is_busy or any(newest_leaders(state)):
+        return False
+    ranks = {i: (last_term(server.log), len(server.log)) for i, server in enumerate(state.servers, 1)}
+    return all(ranks[action.server] >= ranks[i] for i in constants.standing)
+
+
+def has_term_to_spare(constants: Constants, state: State) -> bool:
+    """The bounds leave room for one more election."""
+    return all(server.current_term < constants.max_term for server in state.servers)
 
 
 def always(*arguments: object) -> bool:
@@ -506,8 +438,12 @@ def committed_everything(constants: Constants, state: State) -> Problems:
 
 
 def has_uncommitted_entry(constants: Constants, state: State) -> bool:
-    """The newest leader has an entry that is not committed."""
-    return not committed_everything(constants, state)
+    """The newest leader has an entry that is not committed. Without no-ops, it must be one of its own term."""
+    return any(
+        len(server.log) > server.commit_index
+        and (constants.features.no_op or last_term(server.log) == server.current_term)
+        for _, server in newest_leaders(state)
+    )
 
 
 @no_violations
@@ -529,7 +465,7 @@ def change_in_progress(constants: Constants, state: State) -> bool:
 ModelFilter = Callable[[Constants], bool]
 
 
-def _with(*features: str) -> ModelFilter:
+def with_feature(*features: str) -> ModelFilter:
     """Return a predicate on constants that is true for models with any of these features enabled."""
     return lambda constants: any(getattr(constants.features, feature) for feature in features)
 
@@ -542,9 +478,10 @@ def _checks_refinement(constants: Constants) -> bool:
     return constants.refinement
 
 
-def _may_replace(constants: Constants) -> bool:
-    """Return whether the model allows two successive leaders."""
-    return constants.max_term > constants.initial_term + 1 and len(constants.standing) != 1
+def _progress(name: str, source: str, after: Callable[..., bool], holds: Callable[..., bool]) -> Eventually:
+    """Return a liveness property. Traffic, requests and faults may pause at their bounds, but terms may not run out."""
+    capacities = ("max_messages", "max_copies", "max_writes", "max_rounds", "max_log", "max_requests")
+    return Eventually(name, source, after, holds, fair, timely, (*capacities, "max_restarts", "max_losses"))
 
 
 PROPERTIES: tuple[tuple[ModelFilter, Property], ...] = (
@@ -557,7 +494,7 @@ PROPERTIES: tuple[tuple[ModelFilter, Property], ...] = (
     (always, EachServerStep("terms ascend along a log", "dissertation appendix B", terms_ascend)),
     (always, EachServer("candidates voted for themselves", "paper 5.2", voted_for_itself)),
     (always, EachServer("committed within the log", "paper figure 2", committed_within_log)),
-    (_with("snapshots"), EachServer("base within the snapshot", "paper section 7", base_within_snapshot)),
+    (with_feature("snapshots"), EachServer("base within the snapshot", "paper section 7", base_within_snapshot)),
     (always, EachServer("next above match", "paper figure 2", next_above_match)),
     (always, EachServerStep("term never goes back", "paper figure 2", term_monotonic)),
     (always, EachServerStep("one vote per term", "paper 5.2", one_vote_per_term)),
@@ -565,49 +502,19 @@ PROPERTIES: tuple[tuple[ModelFilter, Property], ...] = (
     (always, EachServerStep("match index never goes back", "paper figure 2", match_monotonic)),
     (always, EachServerStep("durable promises stand", "paper figure 2", durable_promises)),
     (_checks_refinement, EachStep("refines one log that only grows", "spec.atomic_log", refines_atomic_log)),
-    (_with("reads", "leases"), Always("linearizable reads", "dissertation 6.4", linearizable_reads)),
-    (_with("leases"), EachPair("leases exclude other leaders", "dissertation 6.4.1", leases_exclude_leaders)),
-    (_with("sessions"), Always("machines follow the one log", "the atomic log", machine_follows_atomic_log)),
-    (_with("sessions"), EachServer("exactly once", "dissertation 6.3", exactly_once)),
-    (always, Sometimes("leader elected", "paper 5.2", leader_elected)),
-    (lambda constants: constants.max_log > 0, Sometimes("entry committed", "paper 5.3", entry_committed)),
-    (
-        lambda constants: constants.max_log > 0 and _may_replace(constants) and not constants.liveness,
-        SometimesStep("uncommitted entry truncated", "paper 5.3", uncommitted_entry_truncated),
-    ),
-    (_with("snapshots"), SometimesStep("snapshot installed", "paper section 7", snapshot_installed)),
-    (_with("membership"), Sometimes("configuration changed", "paper section 6", configuration_changed)),
-    (_with("reads"), Sometimes("read served", "dissertation 6.4", read_served)),
-    (_with("reads"), Sometimes("read that had something to miss", "dissertation 6.4", fresh_read_served)),
-    (_with("leases"), Sometimes("lease held", "dissertation 6.4.1", lease_held)),
-    (
-        lambda constants: constants.features.leases and _may_replace(constants),
-        Sometimes("leader replaced", "dissertation 6.4.1", leader_replaced),
-    ),
-    (
-        lambda constants: constants.features.leases and constants.max_log > 0,
-        SometimesStep("read by a lease", "dissertation 6.4.1", read_by_lease),
-    ),
-    (_with("transfer"), SometimesStep("leadership handed over", "dissertation 3.10", leadership_transferred)),
-    (_with("chunks"), SometimesStep("piece of a snapshot acknowledged", "paper section 7", chunk_acknowledged)),
-    (_with("losses", "duplicates"), Sometimes("message lost or repeated", "the network", network_failed)),
-    (
-        lambda constants: constants.features.fsync and constants.features.restarts,
-        SometimesStep("unsynced write lost", "paper figure 2", unsynced_write_lost),
-    ),
-    (_with("sessions"), Sometimes("command repeated", "dissertation 6.3", command_repeated)),
-    (
-        lambda constants: constants.features.pre_vote and not constants.liveness,
-        SometimesStep("pre-vote refused", "dissertation 9.6", pre_vote_refused),
-    ),
-    (_checks_liveness, Eventually("a leader emerges", "paper 5.2", always, has_leader, fair)),
+    (with_feature("reads", "leases"), Always("linearizable reads", "dissertation 6.4", linearizable_reads)),
+    (with_feature("leases"), EachPair("leases exclude other leaders", "dissertation 6.4.1", leases_exclude_leaders)),
+    (with_feature("sessions"), Always("machines follow the one log", "the atomic log", machine_follows_atomic_log)),
+    (with_feature("sessions"), EachServer("exactly once", "dissertation 6.3", exactly_once)),
+    (_checks_refinement, EachServer("forbidden actions are disabled", "paper figure 2", forbidden_actions_disabled)),
+    (_checks_liveness, _progress("a leader emerges", "paper 5.2", has_term_to_spare, has_leader)),
     (
         _checks_liveness,
-        Eventually("what is accepted commits", "paper 5.3", has_uncommitted_entry, committed_everything, fair),
+        _progress("what is accepted commits", "paper 5.3", has_uncommitted_entry, committed_everything),
     ),
     (
         lambda constants: _checks_liveness(constants) and constants.features.membership,
-        Eventually("a change of the group ends", "paper section 6", change_in_progress, change_completed, fair),
+        _progress("a change of the group ends", "paper section 6", change_in_progress, change_completed),
     ),
 )
 """Each property, with a predicate that selects the models it applies to."""

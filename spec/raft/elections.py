@@ -22,6 +22,7 @@ from spec.raft.state import (
     CANDIDATE,
     FOLLOWER,
     LEADER,
+    NO_MORE_LEASES,
     NO_OP,
     NOBODY,
     PRE_CANDIDATE,
@@ -187,12 +188,12 @@ def receive_request_vote_response(step: Step, message: RequestVoteResponse) -> N
 
 
 def transfer(step: Step, j: Id) -> None:
-    """Ask voter ``j`` to start an election, and give up the leader's lease, because ``j`` may win at any time."""
+    """Ask voter ``j`` to start an election, and give up leases for this term, because ``j`` may win at any time."""
     server = step.server
     require(step.features.transfer, "leadership is not transferred in this model")
     require(server.role == LEADER, "only a leader transfers its leadership")
     require(j != step.id and j in all_voters(step.configuration), "leadership is transferred to another voter")
-    step.become(lease=0, round_age=-1)
+    step.become(lease=0, round_age=NO_MORE_LEASES if step.features.leases else -1)
     step.sent.append(TimeoutNow(step.id, j, server.current_term))
 
 

@@ -29,7 +29,7 @@ def begin_round(step: Step) -> None:
 
 def start_round(step: Step) -> None:
     server = step.server
-    step.become(round=server.round + 1, round_age=0 if server.round_age < 0 else server.round_age)
+    step.become(round=server.round + 1, round_age=0 if server.round_age == -1 else server.round_age)
     if has_committed(step):
         begun = tuple(Read(server.round + 1, server.commit_index, read.floor) for read in server.waiting)
         step.become(waiting=(), reads=(*server.reads, *begun))

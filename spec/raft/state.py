@@ -79,6 +79,10 @@ class Read(NamedTuple):
     floor: int
 
 
+NO_MORE_LEASES = -2
+"""The ``round_age`` of a leader that has asked another server to take over."""
+
+
 class Server(NamedTuple):
     """The state of one server. The fields up to ``snapshot`` survive a restart; the others do not."""
 

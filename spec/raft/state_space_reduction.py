@@ -153,6 +153,7 @@ def permutations(constants: Constants) -> Iterator[tuple[Id, ...]]:
         frozenset(constants.configuration.voters),
         frozenset(constants.standing),
         *(frozenset({i}) for i in constants.standing if constants.in_turn),
+        *(frozenset({i}) for link in constants.links for i in link),
         *map(frozenset, constants.groups),
     )
     kinds = [tuple(i in names for names in special) for i in range(1, constants.servers + 1)]

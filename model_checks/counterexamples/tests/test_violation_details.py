@@ -8,6 +8,7 @@ from model_checks.counterexamples.property_results import describe_failure
 from spec.language import Always, EachPair, EachServer, EachServerStep, EachStep, Eventually
 from spec.raft.constants import Constants, Features
 from spec.raft.correctness_properties import PROPERTIES
+from spec.raft.server_actions import RULES
 from spec.raft.state import (
     CANDIDATE,
     LEADER,
@@ -150,6 +151,7 @@ CASES: dict[str, tuple[State, State, str]] = {
         of(Server(2, log=(Entry(2, ORDER),), commit_index=1, machine=Machine((ORDER, ORDER)))),
         "server 1 has applied 2 times: command 1 of client 1",
     ),
+    "forbidden actions are disabled": (of(F), of(F), "StepDown(1) is enabled, although server 1 is Follower"),
     "a leader emerges": (
         of(F),
         of(F, Server(3, role=CANDIDATE)),
@@ -169,10 +171,11 @@ CASES: dict[str, tuple[State, State, str]] = {
 
 
 @pytest.mark.parametrize("name", BY_NAME)
-def test_each_property_describes_its_violation(name: str) -> None:
+def test_each_property_describes_its_violation(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(RULES, "StepDown", lambda step: None)  # no state enables a forbidden action by itself
     before, state, words = CASES[name]
     features = Features(fsync=name == "durable promises stand", sessions=name == "machines follow the one log")
-    constants, checked = Constants(features=features), BY_NAME[name]
+    constants, checked = Constants(features=features, max_term=4), BY_NAME[name]
     if isinstance(checked, Eventually):
         assert checked.after(constants, state)
     assert describe_failure(constants, checked, before, Action("Timeout", 1), state) == words

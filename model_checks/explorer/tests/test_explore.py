@@ -313,12 +313,6 @@ def test_stuttering_is_a_behavior():
     assert explore(Walk(must_go, judged=(at_two(fair=True),)), None).verdict is Verdict.VALID
 
 
-def test_leaving_the_bounds_is_not_checked():
-    """The only fair way on leads outside: nothing is shown, and nothing is blamed."""
-    out = {0: (("go", 9), ("idle", 1)), 1: (("idle", 0), ("go", 9))}
-    assert explore(Walk(out, judged=(at_two(fair=True),), fence=5), None).verdict is Verdict.VALID
-
-
 def test_seeds_decide():
     def runs(seed: int) -> Result:
         return explore(raft_tla, SMALL, search="simulation", runs=30, seed=seed)

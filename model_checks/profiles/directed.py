@@ -1,0 +1,249 @@
+"""Directed models of Raft: each starts just before a hard case, and explores every behavior from there.
+
+``spec.raft.prefix`` explains the scripts. ``model_checks.mutants.guard_table`` lists the guards that each model checks.
+"""
+
+from __future__ import annotations
+
+from spec.raft.constants import Constants, Features
+
+
+def script(*lines: str) -> str:
+    return "; ".join(lines)
+
+
+ONE_LEADS = "Timeout 1; 1>2>1; 1>3>1"
+"""Server 1 leads term 2, and both others know the term."""
+
+FIGURE_8 = Constants(
+    prefix=script(
+        f"{ONE_LEADS}; ClientRequest 1 1",  # only server 1 has the entry of term 2
+        "Timeout 3; 3>2>3; 3>1>3; ClientRequest 3 1",  # only server 3 has the entry of term 3
+        "Timeout 1; 1>2>1; 1>3>1",  # server 1 leads term 4
+    ),
+    standing=(3,),
+    links=((1, 2), (3, 2)),
+    max_term=5,
+    max_log=2,
+    max_messages=2,
+    reaches=("older entry on a quorum", "leader lacks an entry of a quorum", "entry committed"),
+)
+
+LATE_VOTES = Constants(
+    prefix="Timeout 1; 1>2; 1x3",  # the vote of server 2 is in flight
+    standing=(1, 3),
+    values=0,
+    max_term=3,
+    max_log=0,
+    max_messages=3,
+    reaches=("vote of an earlier term arrives", "two candidates in one term", "leader elected"),
+)
+
+LATE_PRE_VOTES = Constants(
+    prefix=script(
+        "Timeout 1; 1>2; 1>3",
+        "Timeout 3; 3>2>3; 3x1; 3x1; 3x1",  # server 3 is a candidate; a pre-vote for server 1 is in flight
+    ),
+    features=Features(pre_vote=True),
+    standing=(1,),
+    values=0,
+    max_log=0,
+    max_messages=3,
+    reaches=("two candidates in one term", "pre-vote refused", "leader elected"),
+)
+
+LATE_APPENDS = Constants(
+    prefix=script(
+        f"{ONE_LEADS}; ClientRequest 1 1; AppendEntries 1 2 0 1; 1>2>1; AppendEntries 1 3 0 1; 1>3>1",
+        "ClientRequest 1 1",  # all have the first entry, and only server 1 has the second
+    ),
+    features=Features(reordering=True, losses=True, duplicates=True),
+    links=((1, 2), (3, 1), (3, 2)),
+    standing=(3,),
+    max_term=3,
+    max_log=2,
+    max_messages=2,
+    reaches=(
+        "append of an earlier term arrives",
+        "uncommitted entry truncated",
+        "shorter log refused",
+        "message lost or repeated",
+    ),
+)
+
+LATE_RESPONSES = Constants(
+    servers=5,  # of three servers, a leader and one follower are a quorum, so their entries are never replaced
+    prefix=script(
+        f"{ONE_LEADS}; 1x4; 1x5; ClientRequest 1 1; ClientRequest 1 1; AppendEntries 1 2 0 2; 1>2",  # response delayed
+        "Timeout 3; 3>4>3; 3>5>3; 3x1; 3x2; ClientRequest 3 1; AppendEntries 3 1 0 1; 3>1>3",  # both are replaced
+        "Timeout 1; 1>4>1; 1>5>1; 1x2; 1x3; ClientRequest 1 1",  # server 1 leads again, with two other entries
+    ),
+    standing=(1,),
+    links=((1, 4), (1, 5)),
+    max_entries=2,
+    max_term=4,
+    max_log=2,
+    reaches=("response of an earlier term arrives", "entry committed"),
+)
+
+UNSYNCED_VOTES = Constants(
+    prefix="Timeout 3; Fsync 3 1; 3x1",  # server 3 asks server 2 for its vote
+    features=Features(fsync=True, restarts=True),
+    standing=(1,),
+    values=0,
+    max_log=0,
+    max_messages=3,
+    reaches=("two candidates in one term", "unsynced write lost", "leader elected"),
+)
+
+UNSYNCED_ENTRIES = Constants(
+    servers=2,
+    prefix="Timeout 1; Fsync 1 1; 1>2; Fsync 2 1; 2>1",
+    features=Features(fsync=True, restarts=True, pipelining=True),
+    standing=(1,),
+    max_log=2,
+    max_writes=2,
+    reaches=("unsynced write lost", "entry committed"),
+)
+
+UNSYNCED_SNAPSHOT = Constants(
+    prefix=script(
+        "Timeout 1; Fsync 1 1; 1>2; Fsync 2 1; 2>1; 1x3",  # server 3 does not know the term
+        "ClientRequest 1 1; Fsync 1 1; AppendEntries 1 2 0 1; 1>2; Fsync 2 1; 2>1",
+        "AppendEntries 1 2 1 0; 1>2>1; Compact 2 1 1; Fsync 2 1",
+    ),
+    features=Features(fsync=True, restarts=True, pipelining=True, snapshots=True, chunks=True),
+    standing=(1,),
+    reaches=("unsynced write lost", "snapshot installed", "piece of a snapshot acknowledged"),
+)
+
+LATE_SNAPSHOT = Constants(
+    prefix=script(
+        f"{ONE_LEADS}; ClientRequest 1 1; ClientRequest 1 1",
+        "AppendEntries 1 3 0 1; 1>3; 3x1; AppendEntries 1 3 1 1; 1>3; 3x1; AppendEntries 1 2 0 1; 1>2>1",
+        "Compact 1 1 1; SendSnapshot 1 3; 1>3",  # server 3 holds a snapshot of entries that it has
+    ),
+    features=Features(snapshots=True, pipelining=True),
+    links=((1, 3), (3, 2)),
+    standing=(3,),
+    max_term=3,
+    max_log=2,
+    max_messages=2,
+    reaches=("snapshot keeps later entries", "obsolete snapshot discarded"),
+)
+
+CONFLICTING_SNAPSHOT = Constants(
+    prefix=script(
+        f"{ONE_LEADS}; ClientRequest 1 1; ClientRequest 1 1",  # only server 1 has two entries of term 2
+        "Timeout 2; 2>3>2; 2x1; ClientRequest 2 1; AppendEntries 2 3 0 1; 2>3>2",  # server 2 commits another
+    ),
+    features=Features(snapshots=True, pipelining=True),
+    standing=(2,),
+    max_term=3,
+    max_log=2,
+    reaches=("snapshot replaces conflicting entries",),
+)
+
+RETRIES = Constants(
+    prefix=ONE_LEADS,
+    features=Features(sessions=True, snapshots=True, restarts=True),
+    standing=(1,),
+    max_log=2,
+    reaches=("command repeated", "snapshot installed"),
+)
+
+NO_OP_COMMITTED = f"{ONE_LEADS}; AppendEntries 1 2 0 1; 1>2>1; AppendEntries 1 3 0 1; 1>3>1"
+"""All have the no-op of term 2, and server 2 does not know that it is committed."""
+
+JOINT_QUORUMS = Constants(
+    prefix=NO_OP_COMMITTED,
+    features=Features(membership=True, no_op=True),
+    groups=((1,), (2,)),
+    standing=(3,),
+    values=0,
+    max_term=3,
+    max_log=3,
+    max_messages=2,
+    reaches=("candidate in a joint configuration", "configuration changed"),
+)
+
+DEPOSED_READS = Constants(
+    prefix=script(NO_OP_COMMITTED, "Timeout 2; 2>3>2; 2x1"),  # server 1 does not know that server 2 leads
+    features=Features(reads=True, no_op=True),
+    standing=(2,),
+    values=0,
+    max_term=3,
+    max_log=2,
+    reaches=("read at a deposed leader", "read before the leader's first commit", "read that had something to miss"),
+)
+
+TIMEOUTS_PASS = script(*["Tick 1; Tick 2; Tick 3"] * 3)
+
+LEASES = Constants(election_timeout=3, standing=(1,), links=((1, 2),), values=0, max_term=3, max_log=0)
+
+RIVAL_STANDS = script(TIMEOUTS_PASS, "Timeout 3; 3x1; 3x2; Timeout 1; 1>2>1; 1x3", TIMEOUTS_PASS, "Timeout 3; 3x1")
+"""Server 1 leads term 2, and server 3 asks server 2 for its vote in term 3."""
+
+LEASE_RENEWAL = LEASES._replace(
+    prefix=script(RIVAL_STANDS, "AppendEntries 1 2 0 0; 1>2; BeginRound 1"),  # the response is of the previous round
+    features=Features(leases=True),
+    standing=(3,),
+    max_messages=2,
+    max_rounds=2,
+    reaches=("leader replaced",),
+)
+
+LEASE_EXPIRY = LEASES._replace(
+    prefix=script(RIVAL_STANDS, "AppendEntries 1 2 0 0; 1>2>1; BeginRound 1; AppendEntries 1 2 0 0; 1>2>1"),
+    features=Features(leases=True, restarts=True),
+    standing=(3,),
+    reaches=("lease held", "leader replaced"),
+)
+
+FIRST_LEASE = LEASES._replace(
+    servers=2,
+    prefix=script(
+        *["Tick 1; Tick 2"] * 3,
+        "Timeout 1; 1>2>1; AppendEntries 1 2 0 1; 1>2>1; Transfer 1 2; 1>2>1>2",  # only server 1 knows of the commit
+    ),
+    features=Features(leases=True, no_op=True, pipelining=True, transfer=True),
+    links=(),
+    max_log=2,
+    max_rounds=1,
+    reaches=("lease before the leader's first commit", "read by a lease"),
+)
+
+LEASE_TRANSFER = LEASES._replace(
+    prefix=script(
+        TIMEOUTS_PASS,
+        f"{ONE_LEADS}; AppendEntries 1 2 0 0; 1>2>1; Transfer 1 2; 1>2; 2x1",  # server 1 had a lease
+        "BeginRound 1; AppendEntries 1 3 0 0; 1>3>1",  # and a quorum confirms another round
+    ),
+    features=Features(leases=True, transfer=True),
+    max_requests=0,
+    reaches=("leader replaced",),
+)
+
+DIRECTED: dict[str, tuple[str, Constants]] = {
+    "figure-8": ("an entry of an older term is on a quorum and is still replaced (Raft paper, figure 8)", FIGURE_8),
+    "late-votes": ("votes arrive after their election", LATE_VOTES),
+    "late-pre-votes": ("pre-votes and votes of rival candidates overlap", LATE_PRE_VOTES),
+    "late-appends": (
+        "appends are lost, repeated and reordered, and arrive after their leader is deposed",
+        LATE_APPENDS,
+    ),
+    "late-responses": ("a reelected leader gets a response about entries that it no longer has", LATE_RESPONSES),
+    "unsynced-votes": ("voters and candidates crash before their vote is durable", UNSYNCED_VOTES),
+    "unsynced-entries": ("leaders and followers crash before their entries are durable", UNSYNCED_ENTRIES),
+    "unsynced-snapshot": ("a server crashes while it receives a snapshot", UNSYNCED_SNAPSHOT),
+    "late-snapshot": ("a server moves on before it installs a snapshot", LATE_SNAPSHOT),
+    "conflicting-snapshot": ("a snapshot meets a log with other entries", CONFLICTING_SNAPSHOT),
+    "retries": ("a command is retried across snapshots and restarts", RETRIES),
+    "joint-quorums": ("an election overlaps a change to voters that share no quorum with the old ones", JOINT_QUORUMS),
+    "deposed-reads": ("ReadIndex at a deposed leader and at its successor", DEPOSED_READS),
+    "lease-renewal": ("a candidate asks for votes while a leader renews its lease", LEASE_RENEWAL),
+    "lease-expiry": ("a voter restarts or times out while a lease depends on it", LEASE_EXPIRY),
+    "first-lease": ("a new leader has a lease before it knows what is committed", FIRST_LEASE),
+    "lease-transfer": ("a leader with a lease transfers its leadership", LEASE_TRANSFER),
+}
+"""Each model's description and constants, by profile name."""

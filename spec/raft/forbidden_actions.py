@@ -1,0 +1,86 @@
+"""The property that actions outside a server's authority are disabled.
+
+A search tries only plausible actions (``spec.raft.cluster_steps.candidates``), so it would not notice that a follower
+may append, or that a snapshot may hold uncommitted entries. Conformance checks rely on exactly these guards when they
+ask whether a step of the implementation is allowed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from spec.language import Disabled, no_violations
+from spec.raft.constants import Constants
+from spec.raft.rules import configuration_index, stable_index, term_at
+from spec.raft.server_actions import apply_action
+from spec.raft.state import LEADER, Action, Id, Server
+
+Forbidden = Iterator[tuple[Action, str]]
+"""Actions, each with the reason why it must be disabled."""
+
+
+@no_violations
+def forbidden_actions_disabled(constants: Constants, i: Id, server: Server) -> Iterator[str]:
+    """No server can take an action that its role, its log or its disk rules out."""
+    peer = i % constants.servers + 1
+    by_role = _as_leader(i, server, peer) if server.role == LEADER else _as_non_leader(i, server, peer)
+    for action, reason in (*by_role, *_compactions(i, server), *_recoveries(i, server)):
+        try:
+            apply_action(constants, i, server, action, 0)
+        except Disabled:
+            continue
+        yield f"{action} is enabled, although {reason}"
+
+
+def _as_non_leader(i: Id, server: Server, peer: Id) -> Forbidden:
+    reason = f"server {i} is {server.role}"
+    yield Action("ClientRequest", i, (1,)), reason
+    yield Action("AppendEntries", i, (peer, len(server.log), 0)), reason
+    yield Action("SendSnapshot", i, (peer,)), reason
+    yield Action("Reconfigure", i, ((peer,), ())), reason
+    yield Action("Transfer", i, (peer,)), reason
+    for name in ("ReadRequest", "BeginRound", "LeaseRead", "StepDown"):
+        yield Action(name, i), reason
+
+
+def _as_leader(i: Id, server: Server, peer: Id) -> Forbidden:
+    yield Action("Timeout", i), f"server {i} leads"
+    yield Action("Abandon", i), f"server {i} leads"
+    yield Action("Transfer", i, (i,)), f"server {i} leads"
+    if not server.lease:
+        yield Action("LeaseRead", i), "it has no lease"
+
+    end = len(server.log)
+    yield Action("AppendEntries", i, (peer, end, 0, server.commit_index + 1)), "that index is not committed"
+    yield Action("AppendEntries", i, (peer, end, 1)), "the log has no such entry"
+    yield Action("AppendEntries", i, (peer, end, -1)), "the count is negative"
+    if server.base_index:
+        yield Action("AppendEntries", i, (peer, server.base_index - 1, 1)), "that entry was dropped"
+
+    yield Action("Reconfigure", i, ((), ())), "no voter would remain"
+    if configuration_index(server.log) > server.commit_index:
+        yield Action("Reconfigure", i, ((peer,), ())), "the previous configuration is not committed"
+    if term_at(server.log, min(server.commit_index, end)) != server.current_term:
+        yield Action("Reconfigure", i, ((peer,), ())), "no entry of this term is committed"
+
+
+def _compactions(i: Id, server: Server) -> Forbidden:
+    committed = server.commit_index
+    yield Action("Compact", i, (committed + 1, server.base_index)), "that entry is not committed"
+    yield Action("Compact", i, (committed, committed + 1)), "it drops an entry that the snapshot lacks"
+    yield Action("Compact", i, (committed, server.base_index - 1)), "dropped entries cannot return"
+    yield Action("Compact", i, (server.snapshot_index, server.base_index)), "that snapshot exists"
+    if server.disk:
+        yield Action("Compact", i, (stable_index(server.disk) + 1, server.base_index)), "that entry is not durable"
+
+
+def _recoveries(i: Id, server: Server) -> Forbidden:
+    durable = server.disk[0] if server.disk else server
+    known = max(server.commit_index, server.snapshot_index, durable.base_index)
+    yield Action("Restart", i, (0, known + 1)), "that entry is not known to be committed"
+    yield Action("Restart", i, (0, len(durable.log) + 1)), "that entry is not on the disk"
+    yield Action("Restart", i, (0, durable.base_index - 1)), "dropped entries cannot be applied again"
+    for image in (-1, len(server.disk) + 1):
+        yield Action("Restart", i, (image, server.base_index)), "the disk has no such image"
+    for writes in (0, len(server.disk)):
+        yield Action("Fsync", i, (writes,)), "there is no such write"
