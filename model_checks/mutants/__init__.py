@@ -22,7 +22,7 @@ Wrapper: TypeAlias = Callable[..., Any]
 
 @dataclass(frozen=True, slots=True)
 class Replacement:
-    """An attribute of a class or module, and a function that derives the faulty version from the original.
+    """An attribute of a class or module (or the code of a function), and a function that derives the faulty version.
 
     A function that another module imported by name must be replaced in that module.
     """
@@ -60,10 +60,11 @@ def injected(bug: Bug) -> Iterator[None]:
     with ExitStack() as undo:
         for replacement in bug.replaces:
             owner, attribute = replacement.owner, replacement.attribute
-            original = getattr_static(owner, attribute, None)
+            is_code = attribute == "__code__"  # of a function; it is not stored in a dict
+            original = getattr(owner, attribute) if is_code else getattr_static(owner, attribute, None)
             if original is None:
                 raise AttributeError(f"cannot inject bug {bug.name}: {owner} has no attribute {attribute!r}")
-            is_inherited = attribute not in vars(owner)
+            is_inherited = not is_code and attribute not in vars(owner)
             setattr(owner, attribute, replacement.wrong(original))
             if is_inherited:
                 undo.callback(delattr, owner, attribute)

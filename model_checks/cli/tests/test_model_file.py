@@ -1,0 +1,156 @@
+"""``telegraft model check FILE``: verdicts, constants, saved paths, workers, and broken files."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from model_checks.cli import model_app
+
+TANK = """
+from dataclasses import dataclass
+from telegraft.spec.language import Always, Terminal
+
+@dataclass(frozen=True)
+class Size:
+    liters: int
+
+@dataclass(frozen=True)
+class Tank:
+    level: int
+
+CONSTANTS = Size(4)
+print("loading")
+
+def initial(c): return [Tank(0)]
+def actions(c, tank): return [1, 2] if tank.level < 3 else []
+def step(c, tank, liters): return Tank(tank.level + liters)
+def within(c, tank): return None
+def properties(c): return [Always("no <overflow>", "", lambda c, tank: tank.level <= c.liters)]
+"""
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(sys, "path", sys.path.copy())
+
+
+def run(command):
+    return CliRunner().invoke(model_app, shlex.split(command))
+
+
+def check(source, options="", encoding="utf-8"):
+    Path("queue.py").write_bytes(source.encode(encoding))
+    return run(f"check queue.py {options}")
+
+
+def test_file_with_bom_and_crlf_is_valid_and_reports_bounds_and_deadlocks():
+    result = check(TANK.replace("\n", "\r\n"), "--json", "utf-8-sig")
+    record = json.loads(result.stdout)
+    assert result.exit_code == 0
+    assert record["reason"].endswith("(bounds: liters=4)")
+    assert record["constants"] == {"liters": 4}
+    assert (record["deadlocks"], len(record["deadlock"])) == (2, 2)
+
+
+@pytest.mark.parametrize(
+    ("source", "options"),
+    [
+        (TANK, "--constants 'Size(liters=3)'"),
+        (TANK + "del CONSTANTS", "--constants 'Size(3)'"),
+        (TANK.replace("c.liters", "c['liters']") + "CONSTANTS = {'liters': 3}", ""),
+        (TANK + "def properties(c): yield Terminal('no <overflow>', '', lambda c, tank: tank.level == 3)", ""),
+    ],
+    ids=["option", "no default", "dict", "deadlock"],
+)
+def test_counterexample_is_saved_and_replayed_by_the_printed_command(source, options):
+    result = check(source, f"{options} --save path.json --page page.html")
+    assert result.exit_code == 1, result.output
+    assert "no &lt;overflow&gt;" in Path("page.html").read_text("utf-8")
+
+    replayed = run(result.stdout.rpartition("telegraft model ")[2])
+    assert replayed.exit_code == 1, replayed.output
+    assert "Violated: no <overflow>" in replayed.stdout
+    assert "int(1) is enabled" in run("why path.json 'int(1)' --at 0 --model queue.py").stdout
+
+
+def test_path_file_alone_does_not_run_the_model_file():
+    check(TANK, "--save path.json")
+    result = run("replay path.json")
+    assert result.exit_code == 2
+    assert "--model" in result.stderr
+    assert "loading" not in result.output
+
+
+@pytest.mark.parametrize(
+    ("addition", "exit_code", "message"),
+    [
+        ("def step(", 2, "line 21"),
+        ("import no_such_module", 2, "queue.py, line 21, in <module>: ModuleNotFoundError"),
+        ("del step, within", 2, "does not define step, within"),
+        ("raise SystemExit(0)", 2, "exits when it is loaded"),
+        ("\0", 2, "UTF-16"),
+        ("def initial(c): return Tank(0)", 2, "expected a list of states"),
+        ("def within(c, tank): return tank.level < 9", 2, "within returned True"),
+        ("def properties(c): pass", 2, "properties returned None"),
+        ("def properties(c): return []", 3, "has no properties"),
+        ("def step(c, tank, liters): raise SystemExit(0)", 3, "line 21, in step: SystemExit"),
+        ("def step(c, tank, liters): return [liters]", 3, "must be immutable"),
+        ("del CONSTANTS", 3, "define CONSTANTS"),
+    ],
+)
+def test_broken_file_gets_a_message_that_names_the_cause(addition, exit_code, message):
+    result = check(TANK + addition, "--json")
+    assert result.exit_code == exit_code
+    assert json.loads(result.stdout)["verdict"] == "unknown"
+    assert message in result.stderr
+    assert "Traceback" not in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ("missing.py", "missing.py cannot be read"),
+        ("election", "use --profile election"),
+        ("queue.py --profile election", "incompatible"),
+        ("--constants 3", "requires a model file"),
+    ],
+)
+def test_wrong_arguments_are_usage_errors(arguments, message):
+    result = run(f"check {arguments}")
+    assert result.exit_code == 2
+    assert message in result.stderr
+
+
+WITH_WORKERS = """
+import os, pathlib
+from model_checks.explorer.explore import explore
+from model_checks.profiles.model_file import load
+from spec.language import Always
+
+model = load(pathlib.Path("tank.py"))
+model.specification.actions = lambda c, tank: [1, 2] if tank.level < 20 else []
+parent = os.getpid()
+for in_worker in (lambda: True, lambda: "text", lambda: 1 / 0):
+    checked = Always("p", "", lambda c, tank: os.getpid() == parent or in_worker())
+    try:
+        result = explore(model.specification, model.ci, properties=[checked], workers=2, fork_threshold=1)
+        print(result.workers, result.distinct, result.deadlocks, result.deadlock.states[-1])
+    except Exception as error:
+        print(error)
+"""
+
+
+def test_workers_share_a_files_states_and_report_its_errors():
+    Path("tank.py").write_text(TANK, "utf-8")
+    printed = subprocess.run([sys.executable, "-c", WITH_WORKERS], capture_output=True, text=True, check=True).stdout
+    assert "2 22 2 Tank(level=20)" in printed
+    assert "must return a bool" in printed
+    assert "ZeroDivisionError" in printed
