@@ -103,6 +103,8 @@ def execute(state: State, progress: Progress, command: Write, scope: bytes, prop
             reply = Rejected("unknown-user", 0)
         else:
             reply = HANDLERS[type(request)](state, progress, request, session_id)
+            if type(request) is commands.Register:
+                return reply  # ``_execute_once`` has counted it
     if isinstance(reply, Rejected):
         progress.rejections += 1
     return reply
