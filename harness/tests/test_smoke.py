@@ -183,6 +183,12 @@ def test_model_checks(shell):
     assert shell.json("model cover --model restarts")["models"][0]["covered"] > 0
 
 
+@pytest.mark.smoke("model chat")
+def test_chat_rules(shell):
+    result = shell.json("model chat")
+    assert result["branches_taken"] == result["branches"] > 0
+
+
 @pytest.mark.smoke("model explore", "model replay", "model why")
 def test_state_browser(shell):
     (port,) = free_ports(1)

@@ -7,6 +7,7 @@ from collections.abc import Callable
 import typer
 
 from impl.cli.options import PlainGroup
+from model_checks.cli.chat import chat_command
 from model_checks.cli.check import check_command
 from model_checks.cli.common import with_exit_codes
 from model_checks.cli.conformance import contracts_command, cover_command, trace_command
@@ -29,6 +30,7 @@ COMMANDS: dict[str, Callable[..., None]] = {
     "trace": trace_command,
     "contracts": contracts_command,
     "cover": cover_command,
+    "chat": chat_command,
 }
 for name, command in COMMANDS.items():
     model_app.command(name)(with_exit_codes(command))

@@ -8,30 +8,32 @@ module asserts that both sides have the same commands with the same fields in th
 
 Named tuples of different types are equal if their fields are, so ``same`` compares types as well. Stored responses are
 compared by scope and body digest, which is all that the database keeps of a command. Expired ones are ignored.
+
+``model_checks.conformance.chat_rules`` chooses the commands for ``telegraft model chat``.
 """
 
 from __future__ import annotations
 
+import hashlib
+import re
 import sqlite3
-from collections.abc import Sequence
-from typing import Any, NamedTuple, TypeAlias, cast, get_args
+from collections.abc import Callable, Sequence
+from functools import cache
+from typing import Any, NamedTuple, TypeAlias, TypeVar, cast, get_args
 
 import msgspec
 
 from impl.chat import commands as impl
-from impl.chat.rules import accounts as impl_accounts
-from impl.chat.rules import erasure as impl_erasure
-from impl.chat.rules import steps as impl_steps
-from impl.chat.rules import user_views as impl_user_views
+from impl.chat.commands.batch_entry import BatchEntry, encode_batch
 from impl.chat.rules.accounts import EVERY_NAME, SELECT_SESSION
-from impl.chat.rules.idempotency import body_of, scope_of
 from impl.chat.secrets import digest_of
 from impl.chat.state_machine import ChatStateMachine
-from impl.chat.store.logical_state import LOG_TIME_STEP_MS, RETENTION_MS, storable
+from impl.chat.store.logical_state import RETENTION_MS, storable
 from impl.raft.messages import Entry
 from spec import chat as spec
-from spec.chat import account_types, accounts, directory, erasure, user_views
-from spec.chat import sessions as spec_sessions
+from spec.chat import account_types, accounts, directory, user_views
+
+T = TypeVar("T")
 
 NO_OP = None
 """A step that stands for the empty entry with which a leader begins its term."""
@@ -81,20 +83,6 @@ def _assert_same_declarations() -> None:
                 pair_with_spec(kind)
     missing = set(get_args(account_types.Command)) - {account_types.InSession, *SPEC_TYPES.values()}
     assert not missing, f"{missing} are in spec.chat but not in impl.chat.commands: declare them"
-    assert spec.REASONS == impl.REASONS
-    assert spec.ABOUT == impl.ABOUT
-    assert (spec.ROLES, spec.MANAGE, spec.DESCRIBE) == (impl.ROLES, impl.MANAGE, impl.DESCRIBE)
-    assert account_types.REASONS == impl.ACCOUNT_REASONS
-    for limit in ("IDLE_MS", "LIFETIME_MS", "USE_STEP_MS", "MAX_SESSIONS", "MAX_TOKENS", "RESET_CODE_MS"):
-        assert getattr(spec_sessions, limit) == getattr(impl_accounts, limit)
-    for limit in ("DELETE_LIMIT", "ERASE_SCAN_LIMIT"):
-        assert getattr(erasure, limit) == getattr(impl_erasure, limit)
-    assert (erasure.LEAVE_UNITS, erasure.BYTES_PER_UNIT) == (impl_steps.LEAVE_UNITS, impl_steps.BYTES_PER_UNIT)
-    for limit in ("UNREAD_WINDOW", "MENTION_SCAN_LIMIT"):
-        assert getattr(user_views, limit) == getattr(impl_user_views, limit)
-    assert spec.RULES_V6 == impl.RULES_V6
-    assert spec.RETENTION_MS == RETENTION_MS
-    assert spec.LOG_TIME_STEP_MS == LOG_TIME_STEP_MS
 
 
 _assert_same_declarations()
@@ -104,6 +92,33 @@ IMPL_TYPES: dict[type, Any] = {theirs: ours for ours, theirs in SPEC_TYPES.items
 
 class Divergence(AssertionError):
     """The specification and the implementation disagree. The message shows where, and both values."""
+
+    def __init__(self, what: str, wanted: object, found: object) -> None:
+        super().__init__(what, wanted, found)
+        self.what = what
+        self.wanted = wanted
+        self.found = found
+
+    def __str__(self) -> str:
+        return f"{self.what}:\n  the specification says {self.wanted}\n  the state machine says {self.found}"
+
+
+def expect(what: str, wanted: object, found: object) -> None:
+    """Raise ``Divergence`` unless two values are the same. Of two sequences, it shows the first items that differ."""
+    if same(wanted, found):
+        return
+    if type(wanted) is tuple and type(found) is tuple:
+        at = next(n for n in range(len(wanted) + 1) if wanted[n : n + 1] != found[n : n + 1])
+        raise Divergence(f"{what}, number {at}", wanted[at : at + 1], found[at : at + 1])
+    raise Divergence(what, wanted, found)
+
+
+def attempt(what: str, wanted: object, call: Callable[[], T]) -> T:
+    """Return the result of a call of the implementation. The specification is total, so an exception diverges."""
+    try:
+        return call()
+    except Exception as error:
+        raise Divergence(what, wanted, f"raises {error!r}") from error
 
 
 def same(ours: object, theirs: object) -> bool:
@@ -121,6 +136,18 @@ def to_impl(command: account_types.Command) -> impl.Command:
         return (impl.WriteInSession if impl.is_write(inner) else impl.QueryInSession)(command.session_id, inner)
     fields = [to_impl(field) if type(field) in IMPL_TYPES else field for field in cast("Any", command)]
     return cast("impl.Command", IMPL_TYPES[type(command)](*fields))
+
+
+def request_of(command: Any) -> Any:
+    """Return a command without its session."""
+    return command.command if isinstance(command, account_types.InSession) else command
+
+
+def stamped(write: Any, proposed_id: int) -> Any:
+    """Return a write of the specification with this stamp."""
+    if isinstance(write, account_types.InSession):
+        return write._replace(command=stamped(write.command, proposed_id))
+    return write._replace(proposed_id=proposed_id)
 
 
 def to_spec(value: object) -> Any:
@@ -146,7 +173,7 @@ class LogicalState(NamedTuple):
 
     users: tuple[spec.User, ...]
     chats: tuple[spec.Chat, ...]
-    responses: tuple[LogicalResponse, ...]
+    responses: tuple[LogicalResponse, ...]  # ordered by scope
     last_id: int
     time_ms: int
     stamp_ms: int
@@ -166,14 +193,13 @@ def specified_state(service: account_types.State) -> LogicalState:
     state = service.chat
     responses = []
     for stored in state.responses:
-        command = to_impl(stored.command)
-        assert isinstance(command, impl.ChatWrite)
+        scope = msgspec.msgpack.encode(stored.scope)
         kind = type(stored.reply).__name__
-        responses.append(LogicalResponse(scope_of(command), body_of(command), kind, stored.reply, stored.time_ms))
+        responses.append(LogicalResponse(scope, _body_digest(stored.command), kind, stored.reply, stored.time_ms))
     return LogicalState(
         state.users,
         tuple(map(_with_storable_guests, state.chats)),
-        tuple(responses),
+        tuple(sorted(responses)),
         state.last_id,
         state.time_ms,
         state.stamp_ms,
@@ -187,6 +213,22 @@ def specified_state(service: account_types.State) -> LogicalState:
         service.personal.mutes,
         frozenset(service.reset_codes),
     )
+
+
+def _body_digest(command: spec.Write) -> bytes:
+    """Return the digest that every release stores for a command. It does not use the implementation's function: a
+    change to that one would reject the retries that straddle an upgrade."""
+    kind: type = type(command)
+    name, fields = _body_layout(kind)
+    body = [getattr(command, field) for field in fields] or [""]
+    return hashlib.blake2b(msgspec.msgpack.encode((name, *body)), digest_size=32).digest()
+
+
+@cache
+def _body_layout(kind: Any) -> tuple[str, list[str]]:
+    name = "_".join(re.findall("[A-Z][a-z]*", kind.__name__)).lower()
+    left_out = ("actor", "chat_id", "username", "txn_id", "proposed_id", "private")
+    return name, [field for field in kind._fields if field not in left_out]
 
 
 def _with_storable_guests(chat: spec.Chat) -> spec.Chat:
@@ -223,11 +265,17 @@ def implemented_state(machine: ChatStateMachine) -> LogicalState:
         )
         chats.append(spec.Chat(chat_id, name, log, members, guests, owner, moderators, topic, banned, invited))
     ((last_id, time_ms, stamp_ms),) = connection.execute("SELECT last_id, time_ms, stamp_ms FROM progress").fetchall()
+    if machine.uncommitted:  # the row is written with the commit
+        last_id = machine.last_id
+        time_ms = machine.progress.time_ms
+        stamp_ms = machine.stamp_ms
     responses = []
     for scope, body, encoded, stored_ms in connection.execute(
-        "SELECT scope, body, reply, time_ms FROM answers WHERE time_ms >= ? ORDER BY log_index",
+        "SELECT scope, body, reply, time_ms FROM answers WHERE time_ms >= ?",
         (time_ms - RETENTION_MS,),
     ):
+        if msgspec.msgpack.decode(scope)[0] == "custom":
+            continue  # the plug-in's responses are specified elsewhere
         reply = to_spec(impl.decode_reply(encoded))
         responses.append(LogicalResponse(scope, body, type(reply).__name__, reply, stored_ms))
     passwords = connection.execute("SELECT user_id, password FROM passwords ORDER BY user_id")
@@ -239,7 +287,7 @@ def implemented_state(machine: ChatStateMachine) -> LogicalState:
     return LogicalState(
         users,
         tuple(chats),
-        tuple(responses),
+        tuple(sorted(responses)),
         last_id,
         time_ms,
         stamp_ms,
@@ -284,58 +332,76 @@ class Lockstep:
         """Whether the last comparison succeeded; after a divergence neither side can be used any more."""
         assert self.last_index == 0, "lockstep begins with an empty database"
 
-    def apply(self, steps: Sequence[LogCommand]) -> list[account_types.Reply | None]:
+    def apply(
+        self, steps: Sequence[account_types.Command | None], *, commit: bool = True
+    ) -> list[account_types.Reply | None]:
         """Apply entries to the specification and the state machine; a no-op starts a term. Raises ``Divergence``."""
-        self.agrees = False
-        entries = [self._entry(step) for step in steps]
-        replies = self.machine.apply(entries)
-        if len(replies) != len(entries):
-            raise Divergence(f"{len(entries)} entries were applied, {len(replies)} replies came back")
+        entries = []
         expected: list[account_types.Reply | None] = []
-        for step, entry, reply in zip(steps, entries, replies, strict=True):
-            assert not isinstance(reply, tuple)  # each step has an entry of its own
-            wanted: account_types.Reply | None = None
-            if step is not None:
-                rules_version = impl.rules_version_of(self._wrapped(step))
-                self.state, decided = accounts.apply(self.state, step, self.step_limit, rules_version)
-                wanted = accounts.visible_reply(self.state, step, decided)
-            self._compare(f"entry {entry.index}, {step}", wanted, None if reply is None else to_spec(reply))
-            expected.append(wanted)
-        self._compare("the applied index", self.last_index, self.machine.applied_index)
-        self.agrees = True
+        for step in steps:
+            if step is None:
+                self.term += 1
+                entries.append(self.next_entry(b""))
+                expected.append(None)
+            else:
+                write = impl.with_step_limit(cast("impl.Write", to_impl(step)), self.step_limit, self.rules_version)
+                entries.append(self.next_entry(impl.encode_command(write)))
+                expected.append(self._specified(step, self.step_limit, self._rules_version_for(step)))
+
+        self._compare_replies(steps, expected, lambda: self.machine.apply(entries, commit=commit))
         return expected
 
-    def ask(
-        self, query: spec.Query | account_types.AccountQuery | user_views.PersonalQuery | account_types.InSession
-    ) -> account_types.Reply:
+    def apply_batch(
+        self, writes: Sequence[account_types.Command], proposed_id: int, *, commit: bool = True
+    ) -> list[account_types.Reply]:
+        """Apply writes that share one entry and its stamp. A batch has neither a step limit nor a rules version."""
+        batch = BatchEntry(tuple(cast("impl.Write", to_impl(write)) for write in writes), proposed_id)
+        entry = self.next_entry(encode_batch(batch))
+        expected = [self._specified(stamped(write, proposed_id), 0, 0) for write in writes]
+        self._compare_replies(writes, expected, lambda: self.machine.apply([entry], commit=commit)[0])
+        return expected
+
+    def ask(self, query: account_types.Command) -> account_types.Reply:
         """Run a query on the specification and the state machine. Raises ``Divergence`` if the replies differ."""
-        command = to_impl(query)
-        assert isinstance(command, impl.Query)
+        command = cast("impl.Query", to_impl(query))
         wanted = accounts.visible_reply(self.state, query, accounts.apply(self.state, query)[1])
-        self._compare(str(query), wanted, to_spec(self.machine.query(command)))
+        self._compare_replies([query], [wanted], lambda: [self.machine.query(command)])
         return wanted
 
     def compare_states(self) -> None:
         """Compare the whole logical states. Raises ``Divergence`` naming the first part that differs."""
-        wanted, found = specified_state(self.state), implemented_state(self.machine)
+        self.agrees = False
+        wanted = specified_state(self.state)
+        attempt("the buffered rows", "can be written", self.machine.cache.flush)
+        found = attempt("the state", "can be read", lambda: implemented_state(self.machine))
         for field in LogicalState._fields:
-            self._compare(f"{field} after entry {self.last_index}", getattr(wanted, field), getattr(found, field))
+            expect(f"the state of {field}", getattr(wanted, field), getattr(found, field))
+        self.agrees = True
 
-    def _entry(self, step: LogCommand) -> Entry:
+    def next_entry(self, payload: bytes) -> Entry:
+        """Return the next entry of the log, which the caller must apply."""
         self.last_index += 1
-        if step is None:
-            self.term += 1
-            return Entry(self.last_index, self.term, b"")
-        return Entry(self.last_index, self.term, impl.encode_command(self._wrapped(step)))
+        return Entry(self.last_index, self.term, payload)
 
-    def _wrapped(self, step: account_types.Command) -> impl.Write:
-        return impl.with_step_limit(cast("impl.Write", to_impl(step)), self.step_limit, self.rules_version)
+    def _rules_version_for(self, write: account_types.Command) -> int:
+        """Return the version that a leader must give to a write. Sending a message does not depend on it, and has none.
+        This does not ask the implementation, which could leave out a command whose rules have changed."""
+        request = request_of(write)
+        if isinstance(request, spec.Send) or (isinstance(request, spec.SendAbout) and request.kind != "delete"):
+            return 0
+        return self.rules_version
 
-    def _compare(self, what: str, wanted: object, found: object) -> None:
-        if not same(wanted, found):
-            self.agrees = False
-            if type(wanted) is tuple and type(found) is tuple:
-                at = next((n for n, pair in enumerate(zip(wanted, found, strict=False)) if pair[0] != pair[1]), None)
-                at = min(len(wanted), len(found)) if at is None else at
-                what, wanted, found = f"{what}, number {at}", wanted[at : at + 1], found[at : at + 1]
-            raise Divergence(f"{what}:\n  the specification says {wanted}\n  the state machine says {found}")
+    def _specified(self, write: account_types.Command, step_limit: int, rules_version: int) -> account_types.Reply:
+        self.state, reply = accounts.apply(self.state, write, step_limit, rules_version)
+        return accounts.visible_reply(self.state, write, reply)
+
+    def _compare_replies(self, commands: Sequence[Any], expected: Sequence[object], call: Callable[[], Any]) -> None:
+        self.agrees = False
+        shown = expected[0] if len(expected) == 1 else expected
+        replies = attempt("the response", shown, lambda: [to_spec(reply) for reply in call()])
+        expect("the number of responses", len(expected), len(replies))
+        for command, wanted, found in zip(commands, expected, replies, strict=True):
+            if not same(wanted, found):
+                raise Divergence(f"the response to {command}", wanted, found)
+        expect("the applied index", self.last_index, self.machine.applied_index)
+        self.agrees = True

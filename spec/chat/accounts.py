@@ -133,7 +133,7 @@ NEED_ACTOR = (
 
 def initial() -> State:
     """Return the state with no users, in which sessions are not required."""
-    return State()
+    return State(chat.initial())
 
 
 def apply(
@@ -196,7 +196,8 @@ def dispatch(
         return state, personal.query(state.personal, state.chat, request)
     if isinstance(request, DirectoryQuery):
         return state, with_profiles(state, directory.query(state.chat, state.administrators, request))
-    return state, with_profiles(state, chat.query(state.chat, request))
+    _, answer = chat.apply(state.chat, request)
+    return state, with_profiles(state, answer)
 
 
 def write_chat(state: State, command: chat.Write, step_limit: int, rules_version: int) -> tuple[State, Reply]:

@@ -16,6 +16,9 @@ from typing import NamedTuple, TypeAlias
 
 from spec.chat import Rejected
 
+MAX_REPLY_BYTES = 64 * 1024
+"""A longer reply to a command is an error, because it would be stored for retries."""
+
 
 class Command(NamedTuple):
     actor: int  # 0: the caller is not known
@@ -47,13 +50,15 @@ class State(NamedTuple):
     responses: tuple[StoredResponse, ...] = ()
 
 
-def apply(state: State, command: Command, program: Program) -> tuple[State, Reply | Error | Rejected]:
-    """Apply a command and return the new state and the response."""
+def apply(state: State, command: Command, program: Program, users: int = 0) -> tuple[State, Reply | Error | Rejected]:
+    """Apply a command and return the new state and the response. ``users`` is the number of the chat's users."""
     for stored, reply in state.responses:
         if stored[:2] == command[:2]:
-            return state, reply if stored == command else Rejected("transaction-reused", 0)
+            return state, reply if stored == command else Rejected("transaction-reused", users)
     rows = dict(state.rows)
     reply = program(rows, command.command)
+    if isinstance(reply, Reply) and len(reply.value.encode()) > MAX_REPLY_BYTES:
+        reply = Error(f"the reply to a command may have {MAX_REPLY_BYTES:,} bytes")
     after = state.rows if isinstance(reply, Error) else tuple(sorted(rows.items()))
     return State(after, (*state.responses, StoredResponse(command, reply))), reply
 

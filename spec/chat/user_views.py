@@ -493,11 +493,8 @@ def is_mentioned(user_id: int, username: str, message: Message) -> bool:
 
 
 def remove_user(state: State, user_id: int) -> State:
-    """Return the state without this user's read markers and profile."""
-    return state._replace(
-        markers=tuple(marker for marker in state.markers if marker.user_id != user_id),
-        profiles=tuple(profile for profile in state.profiles if profile.user_id != user_id),
-    )
+    """Return the state without this user's profile. Closing an account deletes the markers and mutes before."""
+    return state._replace(profiles=tuple(profile for profile in state.profiles if profile.user_id != user_id))
 
 
 def username_of(service: chat.State, user_id: int) -> str:

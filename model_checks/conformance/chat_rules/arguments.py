@@ -1,0 +1,78 @@
+"""Builds every command of the specification from values for its fields, so that a new command is included by itself."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import product
+from typing import Any, TypeAlias, get_args
+
+from model_checks.conformance.chat_rules.driver import PASSWORD, Driver
+from spec import chat
+from spec.chat import account_types
+
+REQUESTS: tuple[Any, ...] = get_args(account_types.Request)
+"""The types of all commands and queries."""
+
+UNKNOWN_ID = 999_999
+"""No user, chat or session has this id."""
+
+Values: TypeAlias = Mapping[str, Sequence[Any]]
+"""The values to try, by ``field``, or by ``Command.field`` where a name has several meanings."""
+
+TYPICAL: Values = {
+    "actor": [UNKNOWN_ID],
+    "user_id": [UNKNOWN_ID],
+    "user_ids": [(3, 1, 3)],
+    "chat_id": [UNKNOWN_ID],
+    "session_id": [UNKNOWN_ID],
+    "txn_id": [""],
+    "proposed_id": [0],
+    "Manage.kind": chat.MANAGE,
+    "SendAbout.kind": chat.ABOUT,
+    "Describe.kind": chat.DESCRIBE,
+    "seq": [2],
+    "text": ["hello @bob"],
+    "remark": ["indeed"],
+    "name": ["coffee"],
+    "about": ["likes tea"],
+    "private": [False, True],
+    "is_muted": [False, True],
+    "username": ["ann", "zoe"],
+    "password": ["", PASSWORD, "other hash"],
+    "SetPassword.before": ["", PASSWORD],
+    "secret": ["secret"],
+    "claim": ["claim"],
+    "label": ["laptop"],
+    "may_write": [True],
+    "only_chat": [0],
+    "lasts_ms": [0],
+    "is_one": [False, True],
+    "is_open": [False, True],
+    "page": [chat.Page(0, 100)],
+    "after": [0],
+    "before": [chat.ID_MAX],
+    "limit": [100],
+    "prefix": [""],
+    "ListUsers.after": [""],
+}
+
+
+def choices_for(kind: Any, values: Values) -> list[Sequence[Any]]:
+    """Return the values for each field of a command type. ``TYPICAL`` supplies those that ``values`` lacks."""
+    return [_choices(kind.__name__, field, values) for field in kind._fields]
+
+
+def _choices(command: str, field: str, values: Values) -> Sequence[Any]:
+    for key in (f"{command}.{field}", field):
+        for table in (values, TYPICAL):
+            if key in table:
+                return table[key]
+    raise LookupError(f"there are no values for {command}.{field}: add some to TYPICAL in {__name__}")
+
+
+def all_requests(driver: Driver, values: Values, kinds: Iterable[Any] = REQUESTS) -> Iterator[account_types.Request]:
+    """Yield each command with every combination of the values, and with a new transaction id."""
+    for kind in kinds:
+        for fields in product(*choices_for(kind, values)):
+            request = kind(*fields)
+            yield request._replace(txn_id=driver.unique()) if "txn_id" in kind._fields else request

@@ -1,0 +1,402 @@
+"""Scenarios that reach each limit and deadline of the specification, at its real size and from both sides.
+
+A scenario only chooses the commands. The specification supplies every expected result.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+from itertools import product
+
+from model_checks.conformance.chat_rules import steps
+from model_checks.conformance.chat_rules.arguments import REQUESTS, UNKNOWN_ID, Values, all_requests
+from model_checks.conformance.chat_rules.driver import PASSWORD, Driver, Scenario
+from model_checks.conformance.chat_rules.steps import Event
+from spec import chat
+from spec.chat import account_types as account
+from spec.chat import erasure, sessions, unread, user_views
+from spec.chat.account_types import InSession
+
+EVERYTHING = chat.Page(0, 100)
+
+
+def scenarios() -> Iterator[Scenario]:
+    """Yield all scenarios, the cheap ones first."""
+    yield from (log_time, retention, token_expiry, reset_code_expiry, recorded_use)
+    yield from (session_limit, token_limit, last_ids, extreme_ids, pages)
+    for step_limit in (0, 1, 2, 3, 2 * erasure.LEAVE_UNITS - 1, 2 * erasure.LEAVE_UNITS):
+        for scenario in (closing_in_steps, deleting_in_steps, erasing_in_steps):
+            yield partial(_with_step_limit, scenario=scenario, step_limit=step_limit)
+    yield from (units_of_work, stored_registrations, unread_window, mention_scan_limit, delete_limit)
+    yield from (idle_timeout, session_lifetime, erase_scan_limit, unread_segments)
+
+
+def _with_step_limit(driver: Driver, scenario: Scenario, step_limit: int) -> None:
+    driver.step_limit = step_limit
+    scenario(driver)
+
+
+# --- deadlines -------------------------------------------------------------------------------------------------
+
+
+def _around(driver: Driver, duration_ms: int) -> Iterator[None]:
+    """Yield one millisecond before this much log time has passed, at that time, and one millisecond later."""
+    for wait_ms in (duration_ms - 1, 1, 1):
+        driver.wait(wait_ms)
+        yield
+
+
+def log_time(driver: Driver) -> None:
+    step_ms = chat.LOG_TIME_STEP_MS
+    for later_ms in (1, 0, step_ms - 1, step_ms, step_ms + 1, -1, 2, -step_ms, 100 * step_ms):
+        stamp = (driver.state.chat.stamp_ms + later_ms) << chat.TIME_SHIFT
+        driver.write(chat.CreateUser("t", driver.unique(), stamp))
+        driver.do(account.FindSession(UNKNOWN_ID))  # shows the time
+
+
+def retention(driver: Driver) -> None:
+    driver.create_users("old")
+    driver.wait(1)
+    registration = account.Register("t", "ann", PASSWORD)
+    ann = driver.do(registration).user_id
+    chat_id = driver.create_chat(ann)
+    session = driver.log_in(ann)
+    sends = [InSession(session, chat.Send(ann, chat_id, driver.unique(), "hello")) for _ in range(3)]
+    driver.do(sends[0])
+    driver.do(account.SetAdministrator(ann, ann, True))
+    driver.do(InSession(session, account.SetRegistration(ann, False)))
+    driver.take(steps.Batch(tuple(sends[1:]), driver.stamp()))
+
+    for _ in _around(driver, chat.RETENTION_MS):
+        driver.do(registration._replace(password="other hash"))
+        driver.do(sends[0])
+        driver.take(steps.Batch(tuple(sends[1:]), driver.stamp()))
+        for event in (Event.COMMIT, Event.COMPARE_STATES, Event.SNAPSHOT, Event.COMPARE_STATES):
+            driver.take(event)
+
+
+def _try_session(driver: Driver, user: int, session: int) -> None:
+    driver.try_each(
+        [
+            account.FindSession(session),
+            account.ListSessions(user),
+            account.UseSession(session),
+            InSession(session, chat.ListChats(user)),
+            InSession(session, chat.CreateChat(user, driver.unique(), "tea")),
+            account.LogIn(user, PASSWORD, driver.unique(), "phone"),  # drops the expired sessions
+            account.MakeToken(user, driver.unique(), "bot", True, 0, 0),
+        ]
+    )
+
+
+def _log_in_later(driver: Driver) -> tuple[int, int]:
+    """Return a user and a session that did not begin at time 0, where a sum would equal a difference."""
+    driver.wait(1000)
+    (ann,) = driver.register("ann")
+    return ann, driver.log_in(ann)
+
+
+def token_expiry(driver: Driver) -> None:
+    ann, _session = _log_in_later(driver)
+    token = driver.make_token(ann, lasts_ms=2 * sessions.USE_STEP_MS)
+    for _ in _around(driver, 2 * sessions.USE_STEP_MS):
+        _try_session(driver, ann, token)
+
+
+def recorded_use(driver: Driver) -> None:
+    ann, session = _log_in_later(driver)
+    chat_id = driver.create_chat(ann)
+    for batch_size in (1, 2):
+        for _ in _around(driver, sessions.USE_STEP_MS):
+            _try_session(driver, ann, session)
+            driver.send(ann, chat_id)  # caches the membership, for the fast path
+            sends = (InSession(session, chat.Send(ann, chat_id, driver.unique(), "hi")) for _ in range(batch_size))
+            driver.take(steps.Batch(tuple(sends), driver.stamp()))
+            driver.do(account.FindSession(session))
+
+
+def idle_timeout(driver: Driver) -> None:
+    ann, session = _log_in_later(driver)
+    driver.make_token(ann)  # has no idle timeout
+    for _ in _around(driver, sessions.IDLE_MS):
+        _try_session(driver, ann, session)
+
+
+def session_lifetime(driver: Driver) -> None:
+    ann, session = _log_in_later(driver)
+    driver.make_token(ann)
+    remaining_ms = sessions.LIFETIME_MS
+    while remaining_ms >= sessions.IDLE_MS:
+        driver.wait(sessions.IDLE_MS - 1)
+        driver.do(account.UseSession(session))
+        remaining_ms -= sessions.IDLE_MS - 1
+    for _ in _around(driver, remaining_ms):
+        _try_session(driver, ann, session)
+
+
+def reset_code_expiry(driver: Driver) -> None:
+    ann, session = _log_in_later(driver)
+    bob, cat = driver.register("bob", "cat")
+    own_session = driver.log_in(bob)
+    driver.do(account.SetAdministrator(ann, ann, True))
+    issue = InSession(session, account.IssueResetCode(ann, bob, "code"))
+    driver.do(issue)
+    driver.do(InSession(session, account.IssueResetCode(ann, cat, "other code")))
+
+    values = {"username": ["bob", "cat", "zoe"], "secret": ["code", "other code"]}
+    for _ in _around(driver, sessions.RESET_CODE_MS):
+        driver.try_each([issue, *all_requests(driver, values, [account.RedeemResetCode])])
+
+    endings: list[account.Command] = [
+        InSession(own_session, account.SetPassword(bob, PASSWORD, "second hash")),
+        account.RedeemResetCode("bob", "1", "third hash"),
+        InSession(session, account.ResetPassword(ann, bob, "fourth hash")),
+        InSession(session, account.CloseAccount(ann, bob, "")),
+    ]
+    for number, ending in enumerate(endings):
+        issue = InSession(session, account.IssueResetCode(ann, bob, str(number)))
+        for command in (issue, ending, ending, issue, account.RedeemResetCode("bob", str(number), "fifth hash")):
+            driver.finish(command)
+
+
+# --- numbers of sessions and messages --------------------------------------------------------------------------
+
+
+def session_limit(driver: Driver) -> None:
+    ann, bob = driver.register("ann", "bob")
+    driver.log_in(bob)
+    driver.make_token(ann)
+    oldest, *_ = [driver.log_in(ann) for _ in range(sessions.MAX_SESSIONS - 2)]
+    driver.wait(sessions.USE_STEP_MS + 1)
+    driver.do(account.UseSession(oldest))
+    for _ in range(4):
+        driver.log_in(ann)
+        driver.do(account.ListSessions(ann))
+
+
+def token_limit(driver: Driver) -> None:
+    ann, bob = driver.register("ann", "bob")
+    driver.log_in(ann)
+    driver.make_token(bob)
+    driver.make_token(ann, lasts_ms=1)
+    for _ in ("before the first token expires", "after it"):
+        for number in range(sessions.MAX_TOKENS + 1):
+            driver.do(account.MakeToken(ann, f"secret {number}", "bot", True, 0, 0))
+        driver.wait(1)
+
+
+def unread_window(driver: Driver) -> None:
+    ann, bob = driver.create_users("ann", "bob")
+    chat_id = driver.create_chat(ann, bob)
+    driver.take(steps.Preload(ann, chat_id, "@bob", unread.SEGMENT_LENGTH + user_views.UNREAD_WINDOW // 2))
+    for seq in range(driver.send(bob, chat_id, "@bob") + 2):
+        driver.do(user_views.MoveMarker(bob, chat_id, seq))
+        driver.do(user_views.FindOwnChat(bob, chat_id))
+
+
+def unread_segments(driver: Driver) -> None:
+    ann, bob = driver.create_users("ann", "bob")
+    chat_id = driver.create_chat(ann, bob)
+    seq = driver.send(ann, chat_id)
+    driver.take(Event.UNSUBSCRIBE)
+    driver.take(steps.Preload(bob, chat_id, "hi", unread.MAX_SEGMENTS * unread.SEGMENT_LENGTH - seq - 2))
+    for _ in range(2):
+        driver.send(bob, chat_id)
+        driver.do(user_views.FindOwnChat(bob, chat_id))
+
+
+def mention_scan_limit(driver: Driver) -> None:
+    ann, bob = driver.create_users("ann", "bob")
+    driver.send(ann, driver.create_chat(ann, bob), "@bob")
+    elsewhere = driver.create_chat(ann)
+    driver.take(steps.Preload(ann, elsewhere, "@bob", user_views.MENTION_SCAN_LIMIT - 3))
+    for _ in range(3):
+        driver.send(ann, elsewhere, "@bob")
+        driver.do(user_views.ListMentions(bob, chat.ID_MAX, 2))
+
+
+def delete_limit(driver: Driver) -> None:
+    (ann,) = driver.create_users("ann")
+    chat_id = driver.create_chat(ann)
+    driver.take(steps.Preload(ann, chat_id, "hi", erasure.DELETE_LIMIT - 3))
+    for _ in range(3):
+        driver.send(ann, chat_id)
+        driver.try_each([account.DeleteChat(ann, chat_id)])
+
+
+def erase_scan_limit(driver: Driver) -> None:
+    ann, bob = driver.create_users("ann", "bob")
+    chat_id = driver.create_chat(ann, bob)
+    driver.take(steps.Preload(bob, chat_id, "hi", erasure.ERASE_SCAN_LIMIT - 4))
+    for _ in range(4):
+        driver.send(ann, chat_id)
+        driver.do(account.ForgetTexts(ann, ann, 0))
+        driver.do(user_views.ListOwnTexts(ann, EVERYTHING))
+
+
+# --- step limits -----------------------------------------------------------------------------------------------
+
+
+def closing_in_steps(driver: Driver) -> None:
+    """Close an account that has three or more of everything."""
+    bob, ann, cat = driver.create_users("bob", "ann", "cat")
+    for other in (ann, bob, cat):
+        owned = driver.create_chat(ann, cat, bob)
+        driver.do(chat.Manage(ann, owned, driver.unique(), "moderator", other))
+        direct = driver.do(chat.OpenDirect(ann, driver.unique(), other)).chat_id
+        for user, chat_id in product((ann, bob), (owned, direct)):
+            driver.do(user_views.MoveMarker(user, chat_id, 1))
+            driver.do(user_views.SetMuted(user, chat_id, True))
+        inviting = driver.create_chat(bob)
+        for user in (ann, cat):
+            driver.do(chat.Invite(bob, inviting, driver.unique(), user))
+        driver.do(user_views.SetProfile(other, "name", "about"))
+        driver.do(chat.CreateUser(driver.unique(), "ann"))
+
+    driver.finish(account.CloseAccount(ann, ann, ""))
+    driver.do(chat.Send(ann, direct, driver.unique(), "hello"))
+    driver.do(chat.CreateUser(driver.unique(), "ann"))
+
+
+def deleting_in_steps(driver: Driver) -> None:
+    """Delete chats with users in every role, who go on using them between the steps."""
+    users = driver.create_users("guest", "moderator", "banned", "owner", "invited", "member")
+    guest, moderator, banned, owner, invited, member = users
+    for is_private in (False, True):
+        chat_id = driver.create_chat(owner, guest, moderator, member)
+        driver.send(member, chat_id, "@owner")
+        driver.do(chat.Describe(owner, chat_id, driver.unique(), "topic", "tea"))
+        for user in users:
+            driver.do(user_views.MoveMarker(user, chat_id, 1))
+        if is_private:
+            driver.finish(chat.MakePrivate(owner, chat_id, driver.unique()))
+        driver.do(chat.Leave(guest, chat_id, driver.unique()))
+        driver.do(chat.Invite(owner, chat_id, driver.unique(), invited))
+        for kind, user in (("moderator", moderator), ("moderator", member), ("ban", banned)):
+            driver.do(chat.Manage(owner, chat_id, driver.unique(), kind, user))
+
+        driver.do(account.DeleteChat(owner, chat_id))
+        values = {"actor": users, "chat_id": [chat_id]}
+        driver.try_each(all_requests(driver, values, [chat.Join, chat.Leave, chat.Send]))
+        driver.finish(account.DeleteChat(owner, chat_id))
+
+    # Only an administrator can delete a direct chat.
+    direct = driver.do(chat.OpenDirect(guest, driver.unique(), member)).chat_id
+    driver.send(guest, direct)
+    (root,) = driver.register("root")
+    driver.do(account.SetAdministrator(root, root, True))
+    driver.finish(InSession(driver.log_in(root), account.DeleteChat(root, direct)))
+
+
+def erasing_in_steps(driver: Driver) -> None:
+    """Delete a message with three edits, and erase a user's texts and reactions, under both versions of the rules."""
+    ann, bob = driver.create_users("ann", "bob")
+    for rules_version in (0, chat.RULES_V6):
+        driver.rules_version = rules_version
+        chat_id = driver.create_chat(bob, ann)
+        kept = driver.send(ann, chat_id, "@bob")
+        deleted = driver.send(ann, chat_id)
+        for actor, seq in ((ann, deleted), (ann, kept), (bob, kept), (ann, deleted), (ann, deleted)):
+            for kind in ("edit", "react", "reply"):
+                driver.do(chat.SendAbout(actor, chat_id, driver.unique(), kind, seq, driver.unique()))
+
+        deletion = chat.SendAbout(ann, chat_id, driver.unique(), "delete", deleted, "")
+        for command in (deletion, account.ForgetTexts(ann, ann, chat_id)):
+            for run in (driver.do, driver.finish, driver.do):
+                driver.do(chat.ReadMessages(bob, chat_id, 0, 100))
+                driver.do(user_views.ReadAround(bob, chat_id, 0, 100))
+                run(command)
+
+
+def units_of_work(driver: Driver) -> None:
+    (ann,) = driver.create_users("ann")
+    most = user_views.MAX_MENTIONS
+    size = erasure.BYTES_PER_UNIT
+    for text in ("a" * (size - 1), "a" * size, "\u00e9" * (size // 2), "@" * (most - 1), "@" * most, "@" * (most + 1)):
+        chat_id = driver.create_chat(ann)
+        driver.send(ann, chat_id, text)
+        for step_limit in (1, 2, 3, most, most + 1, most + 2):
+            driver.step_limit = step_limit
+            driver.try_each([account.DeleteChat(ann, chat_id)])
+
+
+def stored_registrations(driver: Driver) -> None:
+    """Close an account whose name has stored responses in several periods, before and after the first ones expire."""
+    ann, _anna = driver.create_users("ann", "anna")
+    for wait_ms, txn_id in ((0, "zzz"), (erasure.PERIOD_MS - 1, "y"), (1, "x"), (0, "aa"), (erasure.PERIOD_MS, "b")):
+        driver.wait(wait_ms)
+        driver.do(chat.CreateUser(txn_id, "ann"))
+    for _ in _around(driver, chat.RETENTION_MS - 2 * erasure.PERIOD_MS):
+        for step_limit in range(8):
+            driver.step_limit = step_limit
+            driver.try_each([account.CloseAccount(ann, ann, "")])
+
+    retry = chat.CreateUser("b", "ann")
+    driver.write(retry, account.CloseAccount(ann, ann, ""), retry)
+
+
+# --- ids and pages ---------------------------------------------------------------------------------------------
+
+
+def last_ids(driver: Driver) -> None:
+    (ann,) = driver.create_users("ann")
+    chat_id = driver.create_chat(ann)
+    driver.send(ann, chat_id)
+    sends = tuple(chat.Send(ann, chat_id, driver.unique(), "hello") for _ in range(2))
+    driver.take(steps.Batch(sends, chat.ID_MAX - 2))
+    driver.send(ann, chat_id)
+    driver.write(account.ForgetTexts(ann, ann, chat.ID_MAX - 1))
+
+
+def extreme_ids(driver: Driver) -> None:
+    """Use numbers at the ends of the range of ids and beyond, where SQLite cannot hold them."""
+    (ann,) = driver.register("ann")
+    chat_id = driver.do(chat.CreateChat(ann, driver.unique(), "tea", private=True)).chat_id
+    driver.send(ann, chat_id)
+    usual = {"actor": [ann], "user_id": [ann], "chat_id": [chat_id]}
+    extremes = [-1, 0, 1, chat.ID_MAX, chat.ID_MAX + 1]
+    for field in ("actor", "user_id", "chat_id", "session_id", "seq", "after", "before", "limit"):
+        kinds = [kind for kind in REQUESTS if field in kind._fields]
+        driver.try_each(all_requests(driver, {**usual, field: extremes}, kinds))
+    driver.do(chat.LookUpUsers(ann, tuple(extremes)))
+
+
+def pages(driver: Driver) -> None:
+    """Read every list, each with several items, from every position and with every kind of limit."""
+    users = driver.register("bob", "ann", "cat", "anna", "an", "dan", "\u00e9va")
+    bob, ann, cat, *others = users
+    chats = []
+    for _ in range(3):
+        chats.append(driver.create_chat(ann, bob, cat))
+        for author in (ann, bob):
+            driver.send(author, chats[-1], "@ann")
+        chats.append(driver.create_chat(bob))
+        driver.do(chat.Invite(bob, chats[-1], driver.unique(), ann))
+    for kind, user in (("moderator", cat), ("moderator", bob), ("ban", others[1]), ("ban", others[0])):
+        driver.do(chat.Manage(ann, chats[0], driver.unique(), kind, user))
+    for user in others[2:]:
+        driver.do(chat.Invite(ann, chats[0], driver.unique(), user))
+    driver.do(chat.SendAbout(ann, chats[0], driver.unique(), "react", 4, "+"))
+    session = driver.log_in(ann)
+    for user in (ann, cat, bob):
+        driver.do(InSession(session, account.SetAdministrator(ann, user, True)))
+
+    positions = [*range(-1, driver.state.chat.last_id), chat.ID_MAX + 1]
+    limits = [-1, 0, 1, 2, 3, chat.ID_MAX + 1]
+    values: Values = {
+        "actor": [ann],
+        "chat_id": [chats[0]],
+        "page": [chat.Page(after, limit) for after, limit in product(positions, limits)],
+        **dict.fromkeys(("after", "before", "seq"), positions),
+        "limit": limits,
+        **dict.fromkeys(("prefix", "ListUsers.after"), ("", "a", "an", "ann", "b", "z", "A", "%")),
+    }
+    paged = [kind for kind in REQUESTS if {"page", "limit"} & {*kind._fields}]
+    unpaged = [kind for kind in paged if "page" in kind._field_defaults]
+    for query in (*all_requests(driver, values, paged), *all_requests(driver, {**values, "page": [None]}, unpaged)):
+        driver.do(InSession(session, query))
+
+    driver.take(Event.SMALL_LIMITS)
+    for position, limit in product(positions[1:], (1, 2, 100)):
+        driver.take(steps.CatchUp(ann, position, limit, session_id=session))

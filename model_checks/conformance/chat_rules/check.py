@@ -1,0 +1,117 @@
+"""Runs the scenarios of ``telegraft model chat``, and decides the verdict.
+
+The verdict is ``invalid`` if the state machine ever differs from the specification. Otherwise it is ``valid`` only if
+every command was compared and every branch of the specification was taken.
+"""
+
+from __future__ import annotations
+
+import importlib
+import pkgutil
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import closing
+from functools import partial
+from types import ModuleType
+from typing import Literal, NamedTuple
+
+from model_checks.conformance.chat_lockstep import Divergence
+from model_checks.conformance.chat_rules import boundaries, counterexample, roles, sequences, texts, walks
+from model_checks.conformance.chat_rules.arguments import REQUESTS
+from model_checks.conformance.chat_rules.branches import BranchCoverage
+from model_checks.conformance.chat_rules.counterexample import Counterexample
+from model_checks.conformance.chat_rules.driver import Driver, Scenario
+from model_checks.conformance.chat_rules.steps import Event
+from spec import chat
+
+
+class Size(NamedTuple):
+    walks: int
+    in_every_state: bool
+
+
+SIZES = {"ci": Size(walks=40, in_every_state=False), "deep": Size(walks=500, in_every_state=True)}
+
+FIRST_WALKS = 3
+"""The walks that run before all else, because they find most differences within a fraction of a second."""
+
+NOT_RULES = ("permissions", "tests")
+"""The modules of the specification that check its rules, and that the state machine therefore does not implement."""
+
+
+class Result(NamedTuple):
+    verdict: Literal["valid", "invalid", "unknown"]
+    reason: str
+    details: str  # the counterexample, or all that was not reached
+    commands: dict[str, int]  # how often each was compared
+    branches: int
+    branches_taken: int
+
+
+def parts_of(size: Size, seed: int = 0) -> dict[str, Iterable[Scenario]]:
+    """Return the scenarios of each part, in the order that finds a difference soonest."""
+    all_walks = [partial(walks.walk, seed=f"{seed} {number}") for number in range(size.walks)]
+    return {
+        "first walks": all_walks[:FIRST_WALKS],
+        "sequences": sequences.SCENARIOS,
+        "callers": roles.caller_scenarios(),
+        "limits and deadlines": boundaries.scenarios(),
+        "walks": all_walks[FIRST_WALKS:],
+        "roles": roles.role_scenarios(in_every_state=size.in_every_state),
+        "texts": [texts.longest_texts, partial(texts.random_texts, seed=str(seed)), texts.every_character],
+    }
+
+
+def rule_modules() -> list[ModuleType]:
+    names = [module.name for module in pkgutil.iter_modules(chat.__path__) if module.name not in NOT_RULES]
+    return [chat, *(importlib.import_module(f"{chat.__name__}.{name}") for name in names)]
+
+
+def check(
+    parts: Mapping[str, Iterable[Scenario]], *, shrink: bool = True, progress: Callable[[str], None] = lambda text: None
+) -> Result:
+    """Run each part up to its first difference, and report the shortest. Without ``shrink``, stop at the first."""
+    counts: Counter[str] = Counter()
+    failures = []
+    with BranchCoverage(rule_modules()) as coverage:
+        for name, scenarios in parts.items():
+            progress(name)
+            if failure := first_failure(scenarios, coverage, counts):
+                failures.append(failure)
+                if not shrink:
+                    break
+
+    missed = [str(branch) for branch in coverage.missed()]
+    total = len(coverage.branches)
+    result = partial(Result, commands=dict(sorted(counts.items())), branches=total, branches_taken=total - len(missed))
+    if failures:
+        if shrink:
+            progress("shrinking")
+            failures = [counterexample.shrink(failure) for failure in failures]
+        shortest = min(failures, key=lambda failure: len(failure.trace))
+        reason = f"the state machine differs from the specification at step {len(shortest.trace)}"
+        return result("invalid", f"{reason}, in {shortest.divergence.what}", shortest.text())
+
+    missed += [f"{kind.__name__} is never executed" for kind in REQUESTS if not counts[kind.__name__]]
+    if missed:
+        reason = f"not every branch of the specification was taken: {missed[0]}"
+        if len(missed) > 1:
+            reason += f", and {len(missed) - 1} more"
+        return result("unknown", reason, "\n".join(missed))
+    reason = f"{counts.total():,} commands and queries agree with the specification and take all its {total:,} branches"
+    return result("valid", reason, "")
+
+
+def first_failure(
+    scenarios: Iterable[Scenario], coverage: BranchCoverage, counts: Counter[str]
+) -> Counterexample | None:
+    """Run each scenario on a new state machine, up to the first difference."""
+    for scenario in scenarios:
+        with closing(Driver(coverage, counts)) as driver:
+            try:
+                scenario(driver)
+                for event in (Event.COMMIT, Event.COMPARE_STATES, Event.COMPARE_CONSTANTS):
+                    driver.take(event)
+            except Divergence as divergence:
+                return Counterexample(driver.trace, [], divergence)
+    return None

@@ -1,0 +1,150 @@
+"""The interface through which scenarios take steps. It stamps their writes as a leader does, and records the trace."""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from typing import Any, TypeAlias
+
+from model_checks.conformance.chat_lockstep import request_of, stamped
+from model_checks.conformance.chat_rules import steps
+from model_checks.conformance.chat_rules.branches import BranchCoverage
+from model_checks.conformance.chat_rules.executor import Executor
+from model_checks.conformance.chat_rules.steps import Event, Step
+from spec import chat
+from spec.chat.account_types import Command, DoneInPart, LogIn, MakeToken, Register, State
+
+PASSWORD = "hash"
+
+MAX_REPEATS = 100
+"""More steps than any command of a scenario needs."""
+
+
+class Driver:
+    """Runs one scenario. All methods that take steps raise ``Divergence``."""
+
+    def __init__(self, coverage: BranchCoverage, counts: Counter[str]) -> None:
+        self.trace: list[Step] = []
+        self.step_limit = 0
+        self.rules_version = chat.RULES_V6
+        self._coverage = coverage
+        self._counts = counts
+        self._names = 0
+        with coverage.recording():
+            self._executor = Executor()
+
+    def close(self) -> None:
+        self._executor.close()
+
+    @property
+    def state(self) -> State:
+        return self._executor.lockstep.state
+
+    def take(self, step: Step) -> Any:
+        """Execute a step, and return the response."""
+        self.trace.append(step)
+        self._counts.update(_command_names(step))
+
+        # A branch does not count if the specification takes it while a scenario plans, because nothing is compared.
+        with self._coverage.recording():
+            return self._executor.execute(step)
+
+    def do(self, command: Command) -> Any:
+        """Execute a write or a query, and return the response."""
+        if "proposed_id" in request_of(command)._fields:
+            return self.write(stamped(command, self.stamp()))
+        return self.take(steps.Query(command))
+
+    def write(self, *commands: Command) -> Any:
+        """Execute writes with the stamps that they have."""
+        return self.take(steps.Write(commands, self.step_limit, self.rules_version))
+
+    def finish(self, command: Command) -> None:
+        """Repeat a command until it has done all of its work, comparing the states after each step."""
+        for _ in range(MAX_REPEATS):
+            reply = self.do(command)
+            self.take(Event.COMPARE_STATES)
+            if not isinstance(reply, DoneInPart):
+                return
+        raise RuntimeError(f"{command} is not done after {MAX_REPEATS} steps")
+
+    @contextmanager
+    def trial(self) -> Iterator[None]:
+        """Compare the states after a block of steps, and undo these. They must not commit."""
+        if self.trace[-1:] != [Event.RESTART]:
+            self.take(Event.RESTART)
+        start = self.state
+        length = len(self.trace)
+
+        yield
+
+        self.take(Event.COMPARE_STATES)
+        self._executor.rewind(start)
+        del self.trace[length:]
+
+    def try_each(self, commands: Iterable[Command]) -> None:
+        """Execute each command in the current state. Those without an effect share a trial, which saves most time."""
+        start = _without_responses(self.state)
+        remaining = deque(commands)
+        while remaining:
+            with self.trial():
+                while remaining and _without_responses(self.state) == start:
+                    self.do(remaining.popleft())
+
+    def stamp(self, later_ms: int = 0) -> int:
+        """Return the id that the next write would get. As a stamp, it stays that write's id in a shrunk trace."""
+        service = self.state.chat
+        return max(service.last_id + 1, (service.stamp_ms + later_ms) << chat.TIME_SHIFT)
+
+    def wait(self, duration_ms: int) -> None:
+        """Let log time pass."""
+        self.take(steps.WaitUntil(self.state.chat.stamp_ms + duration_ms))
+
+    def unique(self) -> str:
+        """Return a new transaction id or secret."""
+        self._names += 1
+        return f"t{self._names}"
+
+    # --- shorthands for writes that succeed --------------------------------------------------------------------
+
+    def create_users(self, *names: str) -> list[int]:
+        return [self.do(chat.CreateUser(self.unique(), name)).user_id for name in names]
+
+    def register(self, *names: str) -> list[int]:
+        return [self.do(Register(self.unique(), name, PASSWORD)).user_id for name in names]
+
+    def log_in(self, user: int) -> int:
+        return int(self.do(LogIn(user, PASSWORD, self.unique(), "phone")).session_id)
+
+    def make_token(self, user: int, *, may_write: bool = True, only_chat: int = 0, lasts_ms: int = 0) -> int:
+        return int(self.do(MakeToken(user, self.unique(), "bot", may_write, only_chat, lasts_ms)).session_id)
+
+    def create_chat(self, owner: int, *members: int) -> int:
+        chat_id: int = self.do(chat.CreateChat(owner, self.unique(), "tea")).chat_id
+        for member in members:
+            self.do(chat.Join(member, chat_id, self.unique()))
+        return chat_id
+
+    def send(self, actor: int, chat_id: int, text: str = "hello") -> int:
+        """Send a text, and return its number in the chat."""
+        return int(self.do(chat.Send(actor, chat_id, self.unique(), text)).seq)
+
+
+Scenario: TypeAlias = Callable[[Driver], None]
+
+
+def _without_responses(state: State) -> State:
+    return state._replace(chat=state.chat._replace(responses=()))
+
+
+def _command_names(step: Step) -> list[str]:
+    match step:
+        case steps.Write() | steps.Batch():
+            return [type(request_of(command)).__name__ for command in step.commands]
+        case steps.Query():
+            return [type(request_of(step.command)).__name__]
+        case steps.CatchUp() | steps.Search() | steps.CallPlugin():
+            return [type(step).__name__]
+        case _:
+            return []

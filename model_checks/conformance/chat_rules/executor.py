@@ -1,0 +1,216 @@
+"""Executes the steps of a trace on the specification and on a state machine in memory.
+
+As in a node, the transaction stays open between entries, so the rules work on buffered rows and warm caches.
+"""
+
+from __future__ import annotations
+
+import traceback
+from typing import assert_never
+
+from impl.chat import commands as impl
+from impl.chat.search_index import SearchIndex
+from impl.chat.state_machine import ChatStateMachine
+from impl.chat.store.database import IN_MEMORY
+from impl.runtime.limits import DEFAULT_LIMITS, Limits
+from model_checks.conformance.chat_lockstep import NO_OP, Divergence, Lockstep, expect, request_of
+from model_checks.conformance.chat_rules import plugin, reads, side_effects, steps
+from model_checks.conformance.chat_rules.steps import Event, Step
+from spec import chat
+from spec.chat import account_types, erasure
+from spec.chat.plugin import State as PluginState
+
+SMALL_LIMITS = Limits(
+    max_cached_members=4,
+    max_cached_page_characters=5000,
+    max_cached_sessions=2,
+    max_buffered_responses=3,
+    catch_up_rows=3,
+    catch_up_chats=2,
+    search_index_batch=7,
+    search_window_messages=10,
+)
+
+
+class Executor:
+    """Both sides of one trace. It must be closed."""
+
+    def __init__(self) -> None:
+        self.lockstep = Lockstep(ChatStateMachine.open(IN_MEMORY))
+        self.lockstep.machine.changes.is_enabled = True
+        self._plugin_state = PluginState()
+        self._limits = DEFAULT_LIMITS
+        self._index = self._new_index()
+
+    def close(self) -> None:
+        self._index.close()
+        self.lockstep.machine.database.conn.close()  # without a commit, which may fail after a divergence
+
+    def execute(self, step: Step) -> object:
+        """Return the response on which both sides agree, if the step has one. Raises ``Divergence``."""
+        try:
+            return self._execute(step)
+        except Exception as error:
+            if _is_from_implementation(error):
+                raise Divergence("the outcome", "succeeds", f"raises {error!r}") from error
+            raise
+
+    def rewind(self, state: account_types.State) -> None:
+        """Return to the last commit, at which the specification had this state, as if after a restart."""
+        database = self.lockstep.machine.database
+        database.conn.rollback()
+        self._use(ChatStateMachine(database))
+        self.lockstep.state = state
+        self.lockstep.last_index = self.lockstep.machine.applied_index
+
+    def _execute(self, step: Step) -> object:
+        match step:
+            case steps.Write():
+                return self._write(step)
+            case steps.Query():
+                return self.lockstep.ask(step.command)
+            case steps.Batch():
+                return self._batch(step)
+            case steps.CatchUp():
+                return reads.catch_up(self.lockstep, step)
+            case steps.Search():
+                return reads.find(self.lockstep, self._index, step)
+            case steps.CallPlugin():
+                self._plugin_state, reply = plugin.call(self.lockstep, self._plugin_state, step)
+                return reply
+            case steps.Tokenize():
+                reads.tokenize(step)
+            case steps.WaitUntil():
+                self._wait(step)
+            case steps.Preload():
+                self._preload(step)
+            case _:
+                self._handle(step)
+        return None
+
+    def _write(self, step: steps.Write) -> object:
+        machine = self.lockstep.machine
+        before = self.lockstep.state
+        counters = machine.progress
+        machine.changes.drop()
+
+        self.lockstep.step_limit = step.step_limit
+        self.lockstep.rules_version = step.rules_version
+        replies = self.lockstep.apply(step.commands, commit=False)
+        if len(replies) > 1:
+            return replies  # the side effects of one write may undo those of another
+
+        (write,) = step.commands
+        (reply,) = replies
+        after = self.lockstep.state
+        if machine.changes.is_enabled:
+            changes = machine.changes.take()
+            side_effects.check_changes(before, after, changes)
+            side_effects.check_invitation_changes(before, after, write, changes)
+        side_effects.check_erasure(before, after, machine)
+        is_retry = side_effects.is_retry(before, after, write, reply)
+        side_effects.check_counters(is_retry, reply, counters, machine.progress)
+        return reply
+
+    def _batch(self, step: steps.Batch) -> object:
+        changes = self.lockstep.machine.changes
+        before = self.lockstep.state
+        changes.drop()
+
+        replies = self.lockstep.apply_batch(step.commands, step.proposed_id, commit=False)
+        if changes.is_enabled and all(isinstance(request_of(write), chat.Send) for write in step.commands):
+            side_effects.check_changes(before, self.lockstep.state, changes.take())
+        return replies
+
+    def _wait(self, step: steps.WaitUntil) -> None:
+        stamps_ms = [*range(self.lockstep.state.chat.stamp_ms, step.stamp_ms, chat.LOG_TIME_STEP_MS), step.stamp_ms]
+        idle = [account_types.UseSession(0, stamp_ms << chat.TIME_SHIFT) for stamp_ms in stamps_ms]
+        self.lockstep.apply(idle, commit=False)
+
+    def _preload(self, step: steps.Preload) -> None:
+        state = self.lockstep.state
+        subject = chat.chat_of(state.chat, step.chat_id)
+        if step.actor not in subject.members:
+            return  # shrinking has removed an earlier step
+
+        messages = [
+            chat.Message(subject.as_of + number, state.chat.last_id + number, "text", step.actor, "", step.text)
+            for number in range(1, step.copies + 1)
+        ]
+        last_id = messages[-1].message_id
+        state = erasure.with_chat(state, subject._replace(messages=(*subject.messages, *messages)))
+        self.lockstep.state = state._replace(chat=state.chat._replace(last_id=last_id))
+
+        machine = self.lockstep.machine
+        self.lockstep.apply([NO_OP], commit=False)  # begins a transaction
+        for message in messages:
+            machine.cache.add_message((message.message_id, step.chat_id, message.seq, *message[2:]))
+        machine.progress.last_id = last_id
+        machine.commit()
+
+    def _handle(self, event: Event) -> None:
+        machine = self.lockstep.machine
+        match event:
+            case Event.COMPARE_CONSTANTS:
+                _compare_constants()
+            case Event.COMPARE_STATES:
+                self.lockstep.compare_states()
+                side_effects.check_database(machine)
+            case Event.COMMIT:
+                side_effects.commit(machine)
+            case Event.ROLL_BACK:
+                machine.database.conn.rollback()
+                machine.commit()
+            case Event.RESTART:
+                machine.commit()
+                self._use(ChatStateMachine(machine.database))
+            case Event.SNAPSHOT:
+                self._move_to_another_replica()
+            case Event.NEW_TERM:
+                self.lockstep.apply([NO_OP])
+            case Event.SMALL_LIMITS:
+                self._limits = SMALL_LIMITS
+                machine.set_limits(SMALL_LIMITS)
+                self._index.close()
+                self._index = self._new_index()
+            case Event.UNSUBSCRIBE:
+                machine.changes.is_enabled = False
+            case _:
+                assert_never(event)
+
+    def _move_to_another_replica(self) -> None:
+        self.lockstep.apply([NO_OP])  # a snapshot must be ahead of the new replica
+        old = self.lockstep.machine
+        blocks: list[bytes] = []
+        old.export_snapshot(blocks.append)
+        digest = old.digest()
+        old.close()
+
+        self._use(ChatStateMachine.open(IN_MEMORY))
+        self.lockstep.machine.restore(blocks)
+        expect("the digest of the state after a snapshot", digest, self.lockstep.machine.digest())
+
+    def _use(self, machine: ChatStateMachine) -> None:
+        machine.set_limits(self._limits)
+        machine.changes.is_enabled = self.lockstep.machine.changes.is_enabled
+        self.lockstep.machine = machine
+
+    def _new_index(self) -> SearchIndex:
+        return SearchIndex(None, self._limits, timer_s=lambda: 0.0)
+
+
+def _compare_constants() -> None:
+    expect("the reasons for rejecting a chat command", chat.REASONS, impl.REASONS)
+    expect("the reasons for rejecting an account command", account_types.REASONS, impl.ACCOUNT_REASONS)
+    expect("the kinds of SendAbout", chat.ABOUT, impl.ABOUT)
+    expect("the kinds of Manage", chat.MANAGE, impl.MANAGE)
+    expect("the kinds of Describe", chat.DESCRIBE, impl.DESCRIBE)
+    expect("the roles", chat.ROLES, impl.ROLES)
+    expect("the current rules version", chat.RULES_V6, impl.RULES_V6)
+
+
+def _is_from_implementation(error: Exception) -> bool:
+    """Tell a crash of the state machine, which is a difference, from one of the specification or of this check."""
+    package = impl.__name__.rpartition(".")[0]
+    modules = [frame.f_globals.get("__name__", "") for frame, _ in traceback.walk_tb(error.__traceback__)]
+    return any(module.startswith(package) for module in modules)

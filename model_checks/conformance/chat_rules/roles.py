@@ -1,0 +1,181 @@
+"""Tries every command for every pair of roles in the states of the permissions model, and for every kind of caller.
+
+The model's states are enumerated breadth first, so the state machine reaches each by a shortest path. Most differ only
+in a bystander, or in who is who. By default, a pair of users is therefore tried only in the first state in which two
+users have their roles in such a chat.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator, Sequence
+from functools import partial
+from itertools import product
+from typing import NamedTuple
+
+from model_checks.conformance.chat_rules import steps
+from model_checks.conformance.chat_rules.arguments import REQUESTS, UNKNOWN_ID, Values, all_requests
+from model_checks.conformance.chat_rules.driver import Driver, Scenario
+from spec import chat
+from spec.chat import account_types, permissions
+from spec.chat.permissions import Action
+
+USERS = (1, 2, 3)
+NAMES = ("ann", "bob", "cat")
+
+ABOUT_ANOTHER = tuple(kind for kind in REQUESTS if kind is chat.SendAbout or {"actor", "user_id"} <= {*kind._fields})
+"""The commands that involve a second user, or that user's message."""
+
+
+class Role(NamedTuple):
+    """All that the permissions model knows about one user."""
+
+    has_account: bool
+    is_member: bool
+    is_owner: bool
+    is_moderator: bool
+    is_successor: bool  # of an owner whose account is closed
+    is_guest: bool
+    is_invited: bool
+    is_banned: bool
+
+
+def role_of(state: permissions.State, user: int) -> Role:
+    successor = min(state.moderators or state.members, default=0)
+    return Role(
+        has_account=user in state.accounts,
+        is_member=user in state.members,
+        is_owner=user == state.owner,
+        is_moderator=user in state.moderators,
+        is_successor=user == successor and state.owner not in state.accounts,
+        is_guest=user in (state.guests or ()),
+        is_invited=user in state.invited,
+        is_banned=user in state.banned,
+    )
+
+
+def model_states() -> Iterator[tuple[permissions.State, tuple[Action, ...]]]:
+    """Yield each state of the permissions model with a shortest path to it. What users were told is ignored."""
+    constants = permissions.Constants(users=len(USERS))
+    paths: dict[permissions.State, tuple[Action, ...]] = dict.fromkeys(permissions.initial(constants), ())
+    queue = deque(paths)
+    while queue:
+        state = queue.popleft()
+        yield state, paths[state]
+        for action in permissions.actions(constants, state):
+            following = permissions.step(constants, state, action)._replace(told=state.told)
+            if following not in paths:
+                paths[following] = (*paths[state], action)
+                queue.append(following)
+
+
+def role_scenarios(*, in_every_state: bool) -> Iterator[Scenario]:
+    """Yield a scenario for each state that has a new pair of roles, or for all states."""
+    seen = set()
+    for state, path in model_states():
+        pairs = []
+        for actor, user in product(USERS, repeat=2):
+            is_private = state.guests is not None
+            situation = (state.rules_version, is_private, role_of(state, actor), role_of(state, user), actor == user)
+            if in_every_state or situation not in seen:
+                seen.add(situation)
+                pairs.append((actor, user))
+        if pairs:
+            yield partial(_try_pairs, path=path, pairs=pairs)
+
+
+def _try_pairs(driver: Driver, path: Sequence[Action], pairs: Sequence[tuple[int, int]]) -> None:
+    driver.rules_version = 0
+    driver.create_users(*NAMES)
+    chat_id = driver.create_chat(USERS[0])
+    written = {USERS[0]: _write_and_react(driver, USERS[0], chat_id)}
+    for action in path:
+        if action.name == "Upgrade":
+            driver.rules_version = chat.RULES_V6
+            continue
+        reply = driver.do(permissions.command_of(action, chat_id, driver.unique()))
+        if action.name == "Join" and isinstance(reply, chat.Posted):
+            written[action.actor] = _write_and_react(driver, action.actor, chat_id)
+
+    for actor, user in pairs:
+        values = {"actor": [actor], "user_id": [user], "chat_id": [chat_id], "seq": written.get(user, [2])}
+        kinds = REQUESTS if actor == user else ABOUT_ANOTHER
+        driver.try_each(all_requests(driver, {**values, "password": [""]}, kinds))
+        driver.take(steps.CatchUp(actor, position=0, limit=100, only_chat=chat_id))
+
+
+def _write_and_react(driver: Driver, member: int, chat_id: int) -> list[int]:
+    """Give a member messages that others can try to edit or delete. Return their numbers."""
+    seq = driver.send(member, chat_id)
+    return [seq, driver.do(chat.SendAbout(member, chat_id, driver.unique(), "react", seq, "+")).seq]
+
+
+# --- callers that the permissions model does not have ----------------------------------------------------------
+
+
+def caller_scenarios() -> Iterator[Scenario]:
+    yield _try_direct_chats
+    yield _try_unclaimed_cluster
+    for administrators in (1, 0, 2):
+        yield partial(_try_sessions, administrators=administrators)
+
+
+def _try_direct_chats(driver: Driver) -> None:
+    ann, bob, cat = driver.create_users(*NAMES)
+    driver.try_each(all_requests(driver, {"actor": [ann, UNKNOWN_ID], "user_id": [bob, UNKNOWN_ID]}))
+
+    chats = [driver.do(chat.OpenDirect(bob, driver.unique(), other)).chat_id for other in (ann, bob)]
+    driver.send(bob, chats[0])
+    values = {"actor": [ann, bob, cat], "user_id": [ann, bob], "chat_id": chats}
+    driver.try_each(all_requests(driver, values))
+    for user in (ann, bob, cat):
+        driver.take(steps.CatchUp(user, position=0, limit=100))
+    driver.do(account_types.CloseAccount(bob, bob, ""))
+    driver.try_each(all_requests(driver, values))
+
+
+def _try_unclaimed_cluster(driver: Driver) -> None:
+    driver.try_each(all_requests(driver, {}))
+    for claim in ("claim", "claim", "other claim"):
+        driver.do(account_types.AskForSessions(claim))
+    (ann,) = driver.register("ann")
+    session = driver.log_in(ann)
+
+    values: Values = {"actor": [ann], "user_id": [ann], "claim": ["claim", "other claim", ""]}
+    for _ in ("before the claim", "after it"):
+        driver.try_each(all_requests(driver, values))
+        driver.try_each(account_types.InSession(session, request) for request in all_requests(driver, values))
+        driver.do(account_types.InSession(session, account_types.ClaimAdministration(ann, "claim")))
+        driver.do(account_types.InSession(session, account_types.ClaimAdministration(ann, "claim")))
+        driver.do(account_types.InSession(session, account_types.MayOperate(ann)))
+
+
+def _try_sessions(driver: Driver, administrators: int) -> None:
+    ann, bob, cat = driver.register(*NAMES)
+    chat_id = driver.create_chat(bob, ann)
+    seq = driver.send(bob, chat_id)
+    login = driver.log_in(ann)
+    callers = [
+        (ann, 0),
+        (ann, login),
+        (bob, driver.log_in(bob)),
+        (cat, driver.log_in(cat)),
+        (bob, login),
+        (ann, UNKNOWN_ID),
+        (ann, driver.make_token(ann)),
+        (ann, driver.make_token(ann, may_write=False)),
+        (ann, driver.make_token(ann, only_chat=chat_id)),
+        (ann, driver.make_token(ann, only_chat=driver.create_chat(ann))),
+    ]
+    for user in (ann, cat)[:administrators]:
+        driver.do(account_types.InSession(login, account_types.SetAdministrator(ann, user, True)))
+    driver.do(account_types.InSession(login, account_types.SetRegistration(ann, is_open=administrators == 1)))
+
+    values = {"user_id": [ann, bob, UNKNOWN_ID], "chat_id": [chat_id], "session_id": [login], "seq": [seq]}
+    for actor, session in callers:
+        requests = all_requests(driver, {**values, "actor": [actor]})
+        driver.try_each(account_types.InSession(session, request) if session else request for request in requests)
+        for only_chat in (0, chat_id):
+            driver.take(steps.CatchUp(actor, position=0, limit=100, only_chat=only_chat, session_id=session))
+        for txn_id in (driver.unique(), ""):
+            driver.take(steps.CallPlugin(actor, txn_id, (("increment", "a"),), session))

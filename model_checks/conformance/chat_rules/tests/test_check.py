@@ -1,0 +1,138 @@
+"""The chat check finds injected differences, shows them briefly, and is not valid if it reached too little.
+
+``telegraft verify`` runs the whole check on the real code.
+"""
+
+import inspect
+import json
+from collections import Counter
+from functools import partial
+
+import pytest
+from typer.testing import CliRunner
+
+from impl.chat import commands, text
+from impl.chat.rules import accounts, admission, chats, dispatch, erasure, idempotency, plugin, steps, user_views
+from model_checks.cli import model_app
+from model_checks.conformance.chat_rules import boundaries, counterexample, roles, sequences, texts, walks
+from model_checks.conformance.chat_rules.branches import BranchCoverage
+from model_checks.conformance.chat_rules.check import SIZES, check, first_failure, parts_of
+from spec import chat
+
+
+def failure_of(*scenarios):
+    return first_failure(scenarios, BranchCoverage([]), Counter())
+
+
+@pytest.fixture
+def edit(monkeypatch):
+    """Replace a piece of a function's source."""
+
+    def edit(function, old, new):
+        source = inspect.getsource(function)
+        assert source.count(old) == 1
+        names = dict(function.__globals__)
+        exec(source.replace(old, new), names)
+        monkeypatch.setattr(function, "__code__", names[function.__name__].__code__)
+
+    return edit
+
+
+@pytest.mark.long
+def test_a_moderator_who_may_act_on_a_moderator_is_shown_in_the_fewest_steps(edit):
+    edit(chats.manage, "rank <= other", "not rank or other == 2 or command.actor == command.user_id")
+    result = check({"roles": roles.role_scenarios(in_every_state=False)})
+    assert result.verdict == "invalid"
+    assert "at step 9," in result.reason  # three users, a chat, two joins, two promotions and the removal
+    assert "specification: Rejected(reason='not-allowed'" in result.details
+    assert "state machine: Posted(" in result.details
+
+
+@pytest.mark.parametrize("error", [-1, 1])
+@pytest.mark.parametrize(
+    ("module", "limit", "scenario"),
+    [
+        (accounts, "IDLE_MS", boundaries.idle_timeout),
+        (accounts, "LIFETIME_MS", boundaries.session_lifetime),
+        (accounts, "USE_STEP_MS", boundaries.recorded_use),
+        (accounts, "RESET_CODE_MS", boundaries.reset_code_expiry),
+        (accounts, "MAX_SESSIONS", boundaries.session_limit),
+        (accounts, "MAX_TOKENS", boundaries.token_limit),
+        (dispatch, "LOG_TIME_STEP_MS", boundaries.log_time),
+        (idempotency, "RETENTION_MS", boundaries.retention),
+        (erasure, "DELETE_LIMIT", boundaries.delete_limit),
+        (erasure, "ERASE_SCAN_LIMIT", boundaries.erase_scan_limit),
+        (erasure, "PERIOD_SHIFT", boundaries.stored_registrations),
+        (steps, "BYTES_PER_UNIT", boundaries.units_of_work),
+        (steps, "MAX_MENTIONS", boundaries.units_of_work),
+        (user_views, "UNREAD_WINDOW", boundaries.unread_window),
+        (user_views, "MENTION_SCAN_LIMIT", boundaries.mention_scan_limit),
+        (plugin, "MAX_REPLY_BYTES", sequences.plugin_requests),
+        (plugin, "ATTEMPTS", sequences.plugin_requests),
+        (text, "MAX_MENTIONS", texts.longest_texts),
+        (text, "MAX_KOREAN_STEM", texts.longest_texts),
+    ],
+)
+def test_a_limit_that_is_off_by_one_is_found(module, limit, scenario, error, monkeypatch):
+    monkeypatch.setattr(module, limit, getattr(module, limit) + error)
+    failure = failure_of(scenario)
+    assert failure is not None
+    monkeypatch.undo()
+    assert counterexample.replay(failure.trace) is None
+
+
+@pytest.mark.parametrize(
+    ("function", "old", "new", "what"),
+    [
+        (chats._end_membership, "state.cache.forget_member(chat_id, user_id)", "pass", "announced as left"),
+        (admission.add_invitation, "announce(state, [user_id])", "pass", "their invitations changed"),
+        (admission.ban, "mark_format_2(state.database.conn)", "pass", "version of the database"),
+        (erasure.delete_chat, "steps.record_erasure(state, progress)", "pass", "last erasure"),
+        (dispatch.execute, "type(request) is commands.Register", "False", "count of rejections"),
+        (idempotency.body_of, "getattr(command, field)", "[getattr(command, field)]", "state of responses"),
+        (commands.with_step_limit, "is_deletion or type(request) in _CHANGED_IN_V6", "is_deletion", "invitations"),
+    ],
+)
+def test_a_difference_that_no_response_shows_is_found(edit, function, old, new, what):
+    edit(function, old, new)
+    assert what in failure_of(sequences.departures, sequences.retries).divergence.what
+
+
+def test_a_crash_of_the_state_machine_is_invalid_and_shrunk(edit):
+    edit(chats.join, "if membership.is_member:", "if False:")
+    failure = counterexample.shrink(failure_of(partial(walks.walk, seed="1")))
+    assert len(failure.trace) <= 5
+    assert "specification: Unchanged(" in failure.text()
+    assert "state machine: raises IntegrityError" in failure.text()
+
+
+def test_a_crash_of_the_specification_is_not_blamed_on_the_state_machine(edit):
+    edit(chat.send, "chat.members", "1 / 0")
+    with pytest.raises(ZeroDivisionError):
+        failure_of(sequences.mentions)
+
+
+def test_a_check_that_misses_branches_is_unknown_and_names_them():
+    result = check({"some": [sequences.mentions]})
+    assert result.verdict == "unknown"
+    assert "in join: `command.actor in chat.banned` is never true" in result.details
+    assert "in join: `command.actor in chat.banned` is never false" not in result.details
+    assert "LogIn is never executed" in result.details
+    assert 0 < result.branches_taken < result.branches
+
+
+@pytest.mark.slow
+def test_every_branch_is_taken_without_the_random_walks():
+    assert check(parts_of(SIZES["ci"]._replace(walks=0))).verdict == "valid"
+
+
+def test_the_command_prints_a_difference_as_json_and_exits_with_1(edit):
+    edit(chats.create_chat, "ChatCreated(new_id, 1)", "ChatCreated(new_id, 0)")
+    done = CliRunner().invoke(model_app, ["chat", "--json", "--no-shrink"])
+    result = json.loads(done.stdout)
+    assert (done.exit_code, result["verdict"]) == (1, "invalid")
+    assert "state machine: ChatCreated(chat_id=5, as_of=0)" in result["details"]
+
+
+def test_an_unknown_size_is_a_usage_error():
+    assert CliRunner().invoke(model_app, ["chat", "--size", "huge"]).exit_code == 2
