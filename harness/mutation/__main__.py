@@ -17,9 +17,10 @@ from pathlib import Path
 
 import trio
 
+from harness.mutation.chat_check import check_mutants
 from harness.mutation.mutants import Mutant
-from harness.mutation.runner import Trial, all_mutants, draw, run_mutants
-from harness.mutation.simulation import BaselineFailed, simulate_mutants
+from harness.mutation.runner import BaselineFailed, Trial, all_mutants, draw, run_mutants
+from harness.mutation.simulation import simulate_mutants
 from impl.runtime.output import crash_guard
 from impl.runtime.shutdown import sigterm_as_interrupt
 
@@ -43,7 +44,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--workers", type=int, default=min(2, os.cpu_count() or 1), help="mutants to test in parallel")
     parser.add_argument("--floor", type=int, default=0, metavar="PERCENT", help="the minimum kill rate of each PATH")
     parser.add_argument("--only", nargs="+", metavar="ID", help="test only these mutants")
-    parser.add_argument(
+    checks = parser.add_mutually_exclusive_group()
+    checks.add_argument("--chat", action="store_true", help="run `telegraft model chat` per mutant, and no tests")
+    checks.add_argument(
         "--simulate", type=float, metavar="CPU_S", help="run the simulation for this long per mutant, and no tests"
     )
     options = parser.parse_args(arguments)
@@ -60,7 +63,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
         parser.error("no mutants match the given paths and ids")
     common = root, drawn, options.minutes, options.workers
     with sigterm_as_interrupt():
-        if options.simulate is None:
+        if options.chat:
+            try:
+                trials = trio.run(check_mutants, *common)
+            except BaselineFailed as error:
+                parser.error(f"the chat check fails without a mutant: {error}")
+        elif options.simulate is None:
             trials = trio.run(run_mutants, *common)
         elif not 1 <= options.simulate <= MAX_SIMULATION_S:
             parser.error(f"--simulate must be from 1 to {MAX_SIMULATION_S} seconds")
@@ -71,7 +79,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
                 parser.error(f"the simulation fails without a mutant: {error}")
     for trial in trials:
         if trial.killed_by is None:
-            print(survivor(trial))
+            print(survivor(trial) + (" --chat" if options.chat else ""))
     below = [print_rate(path, [trial for trial in trials if trial.folder == path], options.floor) for path in paths]
     if len(trials) < len(drawn):
         print(f"out of time: tested {len(trials)} of {len(drawn)} mutants")

@@ -34,6 +34,10 @@ COVERAGE_SHARE = 0.5
 """The fraction of the time budget spent measuring coverage. Test files that are not reached by then go unused."""
 
 
+class BaselineFailed(Exception):
+    """A check fails without a mutant."""
+
+
 @dataclass(frozen=True, slots=True)
 class Trial:
     """The result of testing one mutant."""

@@ -19,14 +19,10 @@ import trio
 from harness.mutation.coverage import FILE, Sources, block_at
 from harness.mutation.mutants import Mutant
 from harness.mutation.project_copy import ProjectCopy
-from harness.mutation.runner import Trial
+from harness.mutation.runner import BaselineFailed, Trial
 
 SEED_CPU_S = 2.5
 """A guess at the cost of a seed. It only sizes the sample that measures the cost."""
-
-
-class BaselineFailed(Exception):
-    """The simulation fails without a mutant."""
 
 
 async def simulate_mutants(
