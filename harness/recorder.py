@@ -29,9 +29,6 @@ Process: TypeAlias = int | str
 NEMESIS = "nemesis"
 CLUSTER = "cluster"
 
-RESERVED_INDICES = 100
-"""Number of leading indices left free, so that a workload can prepend operations that it discovers later."""
-
 
 class MalformedHistory(RuntimeError):
     """A call would make the history malformed. This is a bug in the harness, not in the system under test."""
@@ -55,7 +52,7 @@ class Tally:
 class Recorder:
     """Writes a run's history to ``stream``. ``lanes`` is the number of clients, and ``clock_ns`` must be monotonic.
 
-    To backdate an event, pass clocks that return its time. Records are numbered from ``first_index``.
+    To backdate an event, pass clocks that return its time.
     """
 
     def __init__(
@@ -65,14 +62,13 @@ class Recorder:
         lanes: int,
         clock_ns: Callable[[], int] = time.monotonic_ns,
         wall_clock: Callable[[], datetime] = lambda: datetime.now(UTC),
-        first_index: int = 0,
     ) -> None:
         self._stream = stream
         self._clock_ns = clock_ns
         self._wall_clock = wall_clock
         self._started_ns = clock_ns()
         self.lanes = lanes
-        self._next_index = first_index
+        self._next_index = 0
         self._open: dict[int, str] = {}  # process -> f of its pending operation
         self._retired: set[int] = set()
         self.tallies: dict[str, Tally] = {}
@@ -138,11 +134,15 @@ class Recorder:
 
     def end(self) -> int:
         """Record that the run is over, so that a program that follows the history stops waiting."""
-        return self._write(CLUSTER, "info", END_OF_RUN, {})
+        return self.observe(END_OF_RUN, {})
 
     def leader(self, node: int, term: int) -> int:
         """Record that ``node`` was observed as the leader of ``term``."""
-        return self._write(CLUSTER, "info", "leader", {"node": node, "term": term})
+        return self.observe("leader", {"node": node, "term": term})
+
+    def observe(self, name: str, value: Value) -> int:
+        """Record something about the run that is neither an operation nor a fault."""
+        return self._write(CLUSTER, "info", name, value)
 
     def _write(self, process: Process, kind: str, f: str, value: Value) -> int:
         index = self._next_index

@@ -199,6 +199,8 @@ def _run(arguments: Arguments) -> _Outcome:
             needs_failed = model.guarantee or not recorded.operations
             operations = recorded.operations + recorded.failed if needs_failed else recorded.operations
             result = check(model, operations, deadline_s=arguments.deadline_s, initial=initial)
+        if end in (None, StopReason.MARK):
+            result = model.check_recording(recorded, result, arguments.deadline_s)
         if before := initial_operations(model, initial, recorded.operations):  # a contradiction may name them
             recorded = replace(recorded, operations=(*before, *recorded.operations))
         reported = _json_report(model, recorded, result, arguments, end)
@@ -292,6 +294,10 @@ def _json_report(
         reported["level"] = model.level.name
         reported["weakest_violated"] = result.weakest_violated
         reported["cycle"] = [edge._asdict() for edge in result.cycle]
+    if result.evidence:
+        reported["evidence"] = [call.input for call in result.evidence]
+    if result.coverage:
+        reported["coverage"] = result.coverage
     if result.warnings:
         reported["warnings"] = list(result.warnings)
     if end is not None:

@@ -113,6 +113,11 @@ class Result:
     * ``allowed_anomalies``: the classes that were found but that the guarantee allows.
     * ``weakest_violated``: the weakest isolation level that the transactions violate.
     * ``cycle``: the dependencies among the transactions of ``core``, if the violation is a cycle.
+
+    Only from ``Model.check_recording``:
+
+    * ``evidence``: calls outside the history that show the violation. The input of each describes it on one line.
+    * ``coverage``: by type of request, counts of what was checked.
     """
 
     verdict: Verdict
@@ -135,6 +140,8 @@ class Result:
     allowed_anomalies: tuple[str, ...] = ()
     weakest_violated: str | None = None
     cycle: tuple[Dependency, ...] = ()
+    evidence: tuple[Operation, ...] = ()
+    coverage: Mapping[str, Mapping[str, int]] = field(default_factory=dict, hash=False)
 
     @property
     def offending(self) -> Operation | None:
@@ -150,6 +157,8 @@ def describe_check(result: Result) -> str:
 
 def reason_lines(result: Result) -> list[str]:
     """Return a result's reason and progress as lines of text, merged into one if the progress repeats the reason."""
+    if result.evidence:
+        return [result.reason, *(f"  {call.input}" for call in result.evidence)]
     why = result.reason.removeprefix(NO_VERDICT)
     if result.progress.startswith(why):
         return [result.reason + result.progress.removeprefix(why)]

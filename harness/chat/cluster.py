@@ -32,6 +32,9 @@ from impl.storage.initialization import STATE_FILE
 SEGMENT_BYTES = 16 * 1024
 """Holds a second or two of messages, so a disk that stays full for longer cannot allocate the next segment."""
 
+ENTRIES_SUFFIX = ".entries"
+"""Of the file beside a node's config file to which it copies the entries that it applies."""
+
 
 @dataclass(eq=False)
 class Node(SupervisedNode):
@@ -57,6 +60,11 @@ class Node(SupervisedNode):
     def process(self) -> Process | None:
         """The most recently started process."""
         return next(iter(self.processes), None)
+
+    def prepare_for_replay(self, setup_file: Path) -> None:
+        """Make the node copy the entries that it applies, and run an hour behind for as long as a file exists."""
+        self.command += ["--copy-entries", str(self.config_path.with_suffix(ENTRIES_SUFFIX).resolve())]
+        self.command += ["--behind-while", str(setup_file.resolve())]
 
     def state_machines(self) -> list[int]:
         return self.killable_children() if self.is_out_of_process else []

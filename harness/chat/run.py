@@ -1,8 +1,8 @@
 """Runs the chat workload against Telegraft: clients send, read, subscribe and move read markers, optionally in
 sessions.
 
-The oracle checks the history, and ``harness.chat.workloads.users`` the rest. A *secured* run uses TLS everywhere and
-requires a token for every request.
+The oracle checks the history, ``harness.chat.replay`` every request, and ``harness.chat.workloads.users`` the rest. A
+*secured* run uses TLS everywhere, and its cluster requires a token for every request from its start.
 """
 
 from __future__ import annotations
@@ -15,18 +15,19 @@ import httpx2
 import trio
 
 from harness.chat.cluster import Cluster
-from harness.chat.demo.guest_accounts import TooManyAccounts, add_accounts
-from harness.chat.demo.guest_chat import HOST_CREATION, open_chat
+from harness.chat.demo.guest_chat import open_chat
 from harness.chat.demo.web_access import FaultFeed, RedirectServer
+from harness.chat.replay.coverage import required_names
+from harness.chat.replay.recording import Recording
 from harness.chat.system import prepare
 from harness.chat.workloads.api_calls import CALLS, UNRECORDABLE
-from harness.chat.workloads.chat import KINDS, ChatWorkload
+from harness.chat.workloads.chat import KINDS
 from harness.chat.workloads.client_calls import ATTEMPT_TIMEOUT_S, Service
 from harness.chat.workloads.subscribers import Behavior
 from harness.chat.workloads.users import ChatUsers
 from harness.faults.family import FaultPlan
 from harness.faults.schedule import Schedule
-from harness.recorder import Recorder, Tally
+from harness.recorder import Recorder
 from harness.run.checker_process import HistoryCheck
 from harness.run.display import Display
 from harness.run.node_status import NodeView, StatusObserver
@@ -35,7 +36,9 @@ from harness.run.recorded_calls import PINNED_WRITERS
 from harness.run.run_folder import RunFolder
 from harness.run.runner import Run
 from harness.run.verdict import Findings, SanityRow
+from impl.chat.node.auth_bootstrap import CLAIM_FILE
 from impl.cli.connection_hints import cluster_view_instructions, connection_instructions
+from impl.client.client import Client
 from impl.client.connections import open_http, status_of
 from impl.client.errors import NotDone, OutcomeUnknown
 from impl.node.service import NodeStatus
@@ -67,6 +70,8 @@ VISITS_PER_S = 2.0
 CLOSED_ACCOUNTS = 3
 """Accounts closed at the end of a run: enough to pause different followers."""
 
+BEHIND_PROXY = {"proxies": ["127.0.3.1"]}
+"""Makes a new cluster require login from its first command. No client has this address."""
 
 MIN_DELIVERED = 50
 """Messages delivered to subscribers: enough for each to have received some and to have changed nodes."""
@@ -114,6 +119,14 @@ def chat_sanity_rows(markers_moved: int, delivered: Mapping[str, int]) -> list[S
     ]
 
 
+def coverage_row(coverage: Mapping[str, Mapping[str, int]], *, is_secured: bool) -> SanityRow:
+    """Return the requirement that a run checks every command and query that its cluster can execute."""
+    required = required_names(is_secured=is_secured)
+    missing = [name for name in required if not coverage[name]["checked"]]
+    advice = f"not checked: {', '.join(missing)}"
+    return SanityRow("commands and queries checked", len(required), len(required) - len(missing), advice)
+
+
 class ChatRun(Run[Cluster]):
     """A fault-injection run of the chat workload."""
 
@@ -125,13 +138,36 @@ class ChatRun(Run[Cluster]):
         super().__init__(params, schedule, folder, recorder, display)
         self.users = ChatUsers(params, recorder, self.machine.move_on_after, self.enter)
         self.fault_feed = FaultFeed()
+        self.recording: Recording | None = None
+        self._setup_file = folder.path / "nodes" / "setting-up"
+
+    async def run_phases(self) -> None:
+        await super().run_phases()
+        if self.recording is not None:
+            try:
+                self.recording.finish()
+            except OSError as error:
+                self.problems.append(f"the requests and the log could not be stored: {error}")
+
+    @property
+    def check_deadline_s(self) -> float:
+        """The replay takes longer for a longer run, and on a busy machine."""
+        return max(self.params.check_deadline_s, self.duration_s) * self.time_scale
+
+    def prepare_for_replay(self, cluster: Cluster) -> Cluster:
+        """Set up the nodes of a chat run for ``harness.chat.replay``, and return the cluster."""
+        if self.params.model_name == "chat":
+            self._setup_file.touch()
+            for node in cluster.nodes.values():
+                node.prepare_for_replay(self._setup_file)
+        return cluster
 
     async def prepare_cluster(self) -> Cluster:
         params = self.params
         # The last node runs its state machine in a child process that the run can kill. An injected bug would patch
         # only the node's own process, and disk-full faults do not reach the child's database.
         has_child = not params.bug and params.model_name == "chat" and "kill" in params.faults
-        return await prepare(
+        cluster = await prepare(
             self.folder.path,
             nodes=params.nodes,
             name=params.name,
@@ -141,6 +177,7 @@ class ChatRun(Run[Cluster]):
             out_of_process_node=params.nodes if has_child else 0,
             **self.cluster_options,
         )
+        return self.prepare_for_replay(cluster)
 
     def create_observer(self, cluster: Cluster) -> Observer:
         return Observer(cluster, self.recorder, self.time_scale)
@@ -148,16 +185,36 @@ class ChatRun(Run[Cluster]):
     @property
     def node_options(self) -> dict[str, Any]:
         """The config keys shared by all nodes."""
-        return {"tick_ms": round(TICK_MS * self.time_scale)}
+        return {"tick_ms": round(TICK_MS * self.time_scale)} | (BEHIND_PROXY if self.params.secured else {})
+
+    def _recorded_service(self, cluster: Cluster, recording: Recording) -> Service:
+        urls = cluster.client_urls()
+
+        def new_client(*arguments: Any, **options: Any) -> Client:
+            options["transport"] = recording.new_transport(urls, cluster.tls)  # each has connections of its own
+            return Client(*arguments, **options)
+
+        return Service(
+            urls,
+            self.params.clients,
+            ATTEMPT_TIMEOUT_S * self.time_scale,
+            tls=cluster.tls,
+            credentials=self.users.credentials,
+            new_client=new_client,
+            transports=[recording.new_transport(urls, cluster.tls)],
+        )
 
     async def run_clients(self, cluster: Cluster, params: RunParams) -> None:
-        users, urls, timeout_s = self.users, cluster.client_urls(), ATTEMPT_TIMEOUT_S * self.time_scale
-        async with Service(urls, params.clients, timeout_s, tls=cluster.tls, credentials=users.credentials) as service:
-            await users.set_up(service, params)
+        users = self.users
+        self.recording = Recording(self.folder.path, self.recorder)
+        async with self._recorded_service(cluster, self.recording) as service:
+            await users.set_up(service, params, lambda: _claims_of(cluster))
+            await users.add_scenarios()
+            self._setup_file.unlink()
             users.workload.pinned_writers = PINNED_WRITERS if params.faults else 0
             if self.params.sessions:
                 await users.add_visitors({name: 1 for name in CALLS if name not in UNRECORDABLE}, VISITS_PER_S)
-            async with self._open_to_guests(users.workload, cluster), trio.open_nursery() as nursery:
+            async with self._open_to_guests(self.recording, cluster), trio.open_nursery() as nursery:
                 users.subscribe(nursery, SUBSCRIBERS)
                 await self.work(users, cluster)
                 serving = users.workload.nodes = sorted(cluster.serving)
@@ -177,8 +234,9 @@ class ChatRun(Run[Cluster]):
             yield ""
             return
         assert self.observer is not None
-        cluster.links.intercept_clients(self.fault_feed.answer_to)
+        cluster.links.intercept_clients(self._intercept)
         redirect = RedirectServer(cluster, self.observer)
+        redirect.interceptor = self._intercept
         host, port = await redirect.open()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(redirect.serve)
@@ -188,14 +246,19 @@ class ChatRun(Run[Cluster]):
             self.fault_feed.note_unscheduled("all nodes are stopped, because the run is over", lasts=True)
             nursery.cancel_scope.cancel()
 
+    def _intercept(self, chunk: bytes) -> bytes | None:
+        if self.recording is not None:
+            self.recording.watch_for_guests(chunk)
+        return self.fault_feed.answer_to(chunk)
+
     @asynccontextmanager
-    async def _open_to_guests(self, workload: ChatWorkload, cluster: Cluster) -> AsyncIterator[None]:
+    async def _open_to_guests(self, recording: Recording, cluster: Cluster) -> AsyncIterator[None]:
         """In a demo, create the guest chat and display how to join it. The run continues if that fails."""
         async with self.serving_web_ui(cluster) as url:
             if url and self.params.is_demo and not self.params.bug:
                 with self.machine.move_on_after(INVITE_S), suppress(NotDone, OutcomeUnknown):
-                    await workload.people[0].caller.call("create_user", HOST_CREATION, timeout_s=INVITE_S)
-                    chat_id = await open_chat(list(cluster.client_urls().values()))
+                    urls = cluster.client_urls()
+                    chat_id = await open_chat(list(urls.values()), recording.new_transport(urls))
                     instructions = connection_instructions(f"{url}/#{chat_id}")
                     self.view.invitation = f"You can join the chat during the run. {instructions}"
             yield
@@ -211,13 +274,6 @@ class ChatRun(Run[Cluster]):
         self.users.subscribers.write(self.folder.path / "listeners.jsonl")
         if self.params.sessions:
             self.users.sessions.write(self.folder.path / "sessions.jsonl")
-        if self.cluster is not None and self.params.model_name == "chat":
-            try:
-                data_dirs = [node.data_dir for node in self.cluster.nodes.values()]
-                guests = add_accounts(self.folder.history, data_dirs, self.users.deletions.closed_names)
-            except TooManyAccounts as error:
-                return HistoryCheck("unknown", str(error))
-            self.recorder.tallies.setdefault("create_user", Tally()).pending += guests
         return await super().check()
 
     def findings(self, history_check: HistoryCheck) -> Findings:
@@ -227,6 +283,8 @@ class ChatRun(Run[Cluster]):
         if not self.params.kinds:
             found.kinds = KINDS
             found.workload_rows = chat_sanity_rows(users.markers.moves, users.subscribers.received_by)
+        if history_check.coverage:
+            found.workload_rows.append(coverage_row(history_check.coverage, is_secured=self.params.secured))
         if self.params.sessions:
             found.workload_rows += [
                 SanityRow("attempts to use a revoked session", 1, users.sessions.probes),
@@ -236,3 +294,9 @@ class ChatRun(Run[Cluster]):
         if self.params.secured:
             found.workload_rows.append(SanityRow("requests without a token", 1, users.sessions.without_token))
         return found
+
+
+def _claims_of(cluster: Cluster) -> list[str]:
+    """Return the secrets for claiming the first administrator. Each node that led the new cluster has written one."""
+    files = (node.data_dir / CLAIM_FILE for node in cluster.nodes.values())
+    return [file.read_text().strip() for file in files if file.exists()]

@@ -33,11 +33,13 @@ def render(run: RecordedRun) -> str:
     main = [
         banner(run),
         contradictions(run),
+        evidence(run),
         node_logs(run),
         next_steps(run),
         section("operations", "Operations", operations(run)),
         section("timeline", "Timeline", sections.timeline(run, logs, has_core)),
         section("faults", "Faults", sections.faults_table(run) + fault_notes(run)),
+        checked_commands(run),
         section("reading", "Legend", sections.legend(run, logs, has_core)),
         params(run.params),
     ]
@@ -66,7 +68,7 @@ def headline(run: RecordedRun) -> str:
 
 def _verdict_record(run: RecordedRun) -> dict[str, Any]:
     """Return verdict.json's content plus the faults active at the violation, which earlier releases did not store."""
-    context = faults_at(run.faults, run.core, run.origin).sentence if run.core else ""
+    context = faults_at(run.faults, run.core, run.origin).sentence if run.core else run.verdict.fault_context
     fired = run.verdict.faults or Counter(fault.family for fault in run.faults)
     return run.verdict.model_dump(by_alias=True) | {"fault_context": context, "faults": fired}
 
@@ -120,6 +122,25 @@ def contradictions(run: RecordedRun) -> str:
         return ""
     details = violation_headline.details(_verdict_record(run))
     return sections.contradiction(run, contradiction_rows(run), run.with_names(details), cycle=run.verdict.cycle)
+
+
+def evidence(run: RecordedRun) -> str:
+    """Render the requests outside the history that show the violation, or return "" if the verdict names none."""
+    if not run.verdict.evidence:
+        return ""
+    rows = [[line] for line in run.verdict.evidence]
+    return section("evidence", "Evidence", table([Column("request and response", "words mono")], rows))
+
+
+def checked_commands(run: RecordedRun) -> str:
+    """Render how many responses to each command and query were checked, or return "" if the verdict does not say."""
+    if not (counts := run.verdict.coverage):
+        return ""
+    columns = [Column("command or query"), *(Column(name, "n") for name in ("checked", "rejected", "in a fault"))]
+    rows = [[name, count(row.checked), count(row.rejected), count(row.under_faults)] for name, row in counts.items()]
+    covered = sum(row.checked > 0 for row in counts.values())
+    summary = note(f"Responses to {covered} of {len(counts)} were checked against the specification, retries included.")
+    return section("commands", "Commands and queries", summary + table(columns, rows))
 
 
 def contradiction_rows(run: RecordedRun) -> list[Row]:

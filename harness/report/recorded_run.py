@@ -82,6 +82,14 @@ class KindCounts(BaseModel):
     unknown: int = 0
 
 
+class CheckedCounts(BaseModel):
+    """The responses to one command or query that were checked: an entry of ``coverage`` in verdict.json."""
+
+    checked: int = 0
+    rejected: int = 0
+    under_faults: int = 0
+
+
 class Requirement(BaseModel):
     """An entry of ``sanity`` in verdict.json: an event, how often the run had to observe it, and how often it did."""
 
@@ -143,6 +151,9 @@ class Verdict(BaseModel):
     violations: dict[str, int] = Field(default_factory=dict)  # lower bounds, by class
     history_verdict: str | None = None  # on the client history alone
     core: list[int] = Field(default_factory=list)
+    evidence: list[str] = Field(default_factory=list)  # requests outside the history that show the violation
+    fault_context: str = ""
+    coverage: dict[str, CheckedCounts] = Field(default_factory=dict)
     replay: str | None = None
     bug: str | None = None  # the injected bug
     system: System | None = None  # None for Telegraft's chat

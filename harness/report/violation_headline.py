@@ -24,7 +24,7 @@ def statements(record: Mapping[str, Any]) -> list[str]:
     reason, lost, faults = record.get("reason") or "", record.get("lost") or "", record.get("fault_context", "")
     if record.get("core"):  # its operations are listed below the headline, with the details
         reason = split_reason(reason, record.get("class"))[0]
-    else:
+    elif not record.get("evidence"):
         fired = ", ".join(f"{family} {times}" for family, times in record.get("faults", {}).items() if times)
         faults = f"The time of the violation is not known. Faults in this run: {fired}." if fired else NO_FAULT_YET
     if DURING in lost or BEFORE in lost:  # it names the faults itself

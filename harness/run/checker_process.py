@@ -38,7 +38,7 @@ class HistoryCheck(msgspec.Struct):
 
     ``violations`` maps each type of violation to a lower bound on its count, starting with the type that ``core``
     proves. ``active_faults`` lists the faults during those operations, and ``fault_context`` says so in a sentence.
-    ``guarantee`` and ``cycle`` are those of ``linearizability.Result``.
+    ``guarantee``, ``cycle``, ``evidence`` and ``coverage`` are those of ``linearizability.Result``.
     """
 
     verdict: Literal["valid", "invalid", "unknown"]
@@ -53,6 +53,8 @@ class HistoryCheck(msgspec.Struct):
     fault_context: str = ""
     guarantee: str = ""
     cycle: list[tuple[int, int, str, str]] = []
+    evidence: list[str] = []
+    coverage: dict[str, dict[str, int]] = {}
 
 
 async def check_in_subprocess(
@@ -120,6 +122,7 @@ def check_history(
         specification, beginning = load_model(model, partition_by, options or {}, recorded.operations)
         operations = [*beginning, *recorded.operations]
         result = check(specification, [*operations, *recorded.failed], deadline_s=deadline_s)
+        result = specification.check_recording(recorded, result, deadline_s)
     except HistoryError as error:
         return HistoryCheck("unknown", f"the history cannot be read: {error}")
     history_check = HistoryCheck(
@@ -132,6 +135,8 @@ def check_history(
         progress=result.progress,
         guarantee=result.guarantee,
         cycle=list(result.cycle),
+        evidence=[call.input for call in result.evidence],
+        coverage={name: dict(counts) for name, counts in result.coverage.items()},
     )
     if result.verdict is Verdict.INVALID:
         from linearizability.report.headline import faults_at
@@ -141,9 +146,9 @@ def check_history(
         history_check.violations = dict(result.anomalies) or count_by_class(
             specification, operations, result, COUNT_DEADLINE_S
         )
-        if result.core:
+        if calls := result.core or result.evidence:
             recording = HistoryView(recorded)
-            context = faults_at(recording.faults, result.core, recording.origin)
+            context = faults_at(recording.faults, calls, recording.origin)
             history_check.active_faults, history_check.fault_context = context
     return history_check
 

@@ -9,6 +9,8 @@
           params.json     parameters and software versions
           schedule.json   the fault schedule drawn from the seed
           history.jsonl   operations, faults and leader changes
+          requests.jsonl  of a chat run: every HTTP request and its response
+          committed-log.jsonl  of a chat run: the order that its nodes propose for the writes
           sessions.jsonl  with --sessions: uses and revocations of sessions
           verdict.json    the verdict
           report.html     the verdict and a timeline of the history

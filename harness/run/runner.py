@@ -39,7 +39,7 @@ from harness.cluster.node import CRASH_POLL_S, SupervisedCluster
 from harness.faults.family import FaultPlan, Target
 from harness.faults.nemesis import Nemesis
 from harness.faults.schedule import Schedule, draw_schedule
-from harness.recorder import RESERVED_INDICES, Recorder
+from harness.recorder import Recorder
 from harness.run.checker_process import HistoryCheck, check_in_subprocess
 from harness.run.display import CRASH_COLOR, FAULT_COLOR, HEALED_COLOR, REFRESH_S, Display, View
 from harness.run.machine_load import BUSY_SLOWDOWN, LoadMonitor
@@ -101,7 +101,7 @@ async def run(
     schedule = schedule or draw_schedule(params)
     folder = create(out, params, schedule)
     with folder.history.open("wb") as stream:
-        recorder = Recorder(stream, lanes=params.clients, first_index=RESERVED_INDICES)
+        recorder = Recorder(stream, lanes=params.clients)
         running = kind(params, schedule, folder, recorder, display)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(running.refresh_display)
@@ -205,6 +205,10 @@ class Run(ABC, Generic[C]):
         return {"unsynced_writes_lost": sum(node.writes_lost for node in self.cluster.nodes.values())}
 
     @property
+    def check_deadline_s(self) -> float:
+        return self.params.check_deadline_s
+
+    @property
     def cluster_options(self) -> dict[str, Any]:
         """The keyword arguments for ``harness.systems.cluster.prepare`` that enable this run's faults and tracing."""
         return {
@@ -247,7 +251,7 @@ class Run(ABC, Generic[C]):
             params = self.params
             return await check_in_subprocess(
                 self.folder.history,
-                params.check_deadline_s,
+                self.check_deadline_s,
                 params.model_name,
                 params.partition_by,
                 self.machine.move_on_after,

@@ -7,15 +7,16 @@ effects.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 from weakref import WeakKeyDictionary, WeakSet
 
 import msgspec
 
 from impl.api.auth.sessions import SessionService
-from impl.chat.commands import Command, DeleteChat, Done
+from impl.chat.commands import Command, DeleteChat, Done, ForgetTexts, SetMuted, SetPassword
 from impl.chat.node.node import ChatNode
-from impl.chat.rules import accounts, chats, dispatch, idempotency
+from impl.chat.rules import accounts, admission, chats, dispatch, erasure, idempotency
 from impl.chat.state_machine import ChatStateMachine, EntryReply
 from impl.chat.store.cache import TableCache
 from impl.chat.store.change_log import Change
@@ -27,7 +28,7 @@ from impl.raft import Core
 from impl.raft.events import Accepted
 from impl.raft.messages import Base, Entry, HardState
 from impl.storage.wal import Recovered, Wal
-from model_checks.mutants import Bug, Original, Replacement, wrap
+from model_checks.mutants import Bug, Original, Replacement, Wrapper, injected, wrap
 from model_checks.mutants.demo_bug_names import DEMONSTRATED, FALSE_FAILURE
 
 
@@ -148,6 +149,23 @@ def _timeout_as_failure(original: Original, self: Writes, *arguments: Any) -> An
     return NotDone("overloaded", outcome.detail) if isinstance(outcome, OutcomeUnknown) else outcome
 
 
+def _wrap_handler(command: type, wrapper: Wrapper) -> Replacement:
+    return Replacement(dispatch, "HANDLERS", lambda table: table | {command: partial(wrapper, table[command])})
+
+
+def _keeping_sessions(original: Original, *arguments: Any) -> Any:
+    with injected(_demo_bug("kept-sessions", wrap(accounts, "end_sessions_except", lambda *_: None))):
+        return original(*arguments)
+
+
+def _always_muting(original: Original, state: Any, command: SetMuted, membership: Any) -> Any:
+    return original(state, msgspec.structs.replace(command, is_muted=True), membership)
+
+
+def _erasing_only_reactions(original: Original, state: Any, progress: Any, command: ForgetTexts, *more: Any) -> Any:
+    return original(state, progress, msgspec.structs.replace(command, after=progress.last_id), *more)
+
+
 BUGS = SUBSCRIPTION_BUGS | _by_name(
     _demo_bug("stale-read", wrap(ChatNode, "execute", _without_confirmation), source="C1"),
     _demo_bug("early-ack", wrap(Writes, "accepted", _acknowledged_before_commit), source="D1"),
@@ -165,7 +183,12 @@ BUGS = SUBSCRIPTION_BUGS | _by_name(
         wrap(SessionService, "_wrap", lambda original, self, command: command),
         wrap(accounts, "check_caller", _session_optional),
     ),
-    _demo_bug("kept-chat", Replacement(dispatch, "HANDLERS", lambda table: table | {DeleteChat: lambda *_: Done()})),
+    _demo_bug("kept-chat", _wrap_handler(DeleteChat, lambda *_: Done())),
+    _demo_bug("ignored-ban", wrap(admission, "is_banned", lambda *_: False)),
+    _demo_bug("kept-sessions", _wrap_handler(SetPassword, _keeping_sessions)),
+    _demo_bug("kept-after-erasure", _wrap_handler(ForgetTexts, _erasing_only_reactions)),
+    _demo_bug("reused-name", wrap(erasure, "digest_of", lambda original, name: original(name.upper()))),
+    _demo_bug("stuck-mute", _wrap_handler(SetMuted, _always_muting)),
     Bug(
         FALSE_FAILURE,
         "a write reported as definitely failed is committed later",

@@ -8,6 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+import httpx2
 import tomli_w
 import trio
 
@@ -25,7 +26,7 @@ HOST: Final = "telegraft"
 """The user who creates the guest chat."""
 
 HOST_CREATION: Final = {"username": HOST, "txn_id": "host"}
-"""The request that creates the host. A workload client sends it first, so that it is in the history."""
+"""The request that creates the host."""
 
 CHAT: Final = "demo"
 
@@ -37,9 +38,9 @@ WELCOME: Final = (
 OPEN_S = 60.0
 
 
-async def open_chat(urls: Sequence[str]) -> int:
+async def open_chat(urls: Sequence[str], transport: httpx2.AsyncBaseTransport | None = None) -> int:
     """Create the guest chat and return its id. Idempotent; client errors propagate."""
-    async with Client(urls) as client:
+    async with Client(urls, transport=transport) as client:
         host = await _host(client)
         chat_id = (await host.create_chat(CHAT, txn_id="chat")).chat_id
         await host.send(chat_id, WELCOME, txn_id="welcome")

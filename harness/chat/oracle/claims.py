@@ -39,6 +39,7 @@ from harness.chat.oracle.commands import (
     is_reuse,
     log_of,
 )
+from harness.chat.oracle.directory_size import ANY_SIZE
 from harness.chat.oracle.history_records import Call, reply_record
 from spec import chat as spec
 
@@ -95,7 +96,7 @@ def claims_of(call: Call, repeated: bool) -> dict[int, Claim]:
     flawed = None if flaw is None else Claim(flaw=flaw)
     length = reply.as_of
     if isinstance(reply, spec.Chats) and call.target is Target.OWN_CHATS:
-        claims = {DIRECTORY: flawed or _exactly(length)}
+        claims = {} if length == ANY_SIZE else {DIRECTORY: flawed or _exactly(length)}
         for item in reply.items:
             claims[item.chat_id] = flawed or _exactly(item.as_of)
         return claims

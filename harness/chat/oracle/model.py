@@ -20,8 +20,10 @@ from harness.chat.oracle.log_partitions import assertion_operations, contradicti
 from harness.chat.oracle.non_log_checks import all_side_contradictions, run_side_checks
 from harness.chat.oracle.search_step import START, Existence, LogState, Request, step
 from harness.chat.oracle.total_order import check_total_order
-from linearizability import Model, Operation, Verdict, check
+from harness.chat.replay.run_files import RECORDING_MARK
+from linearizability import Model, Operation, Result, Verdict, check
 from linearizability.fast_check import Contradiction, FastResult
+from linearizability.history import History
 from linearizability.log.claims import Claims
 
 State: TypeAlias = LogState | OpenWorldState
@@ -60,6 +62,15 @@ class ChatModel(Model[State]):
             contradiction = single_chat_check.first_contradiction(operations, tick)
             found = None if contradiction is None else _confirmed(assertion_operations(contradiction))
         return found
+
+    def check_recording(self, history: History, result: Result, deadline_s: float | None) -> Result:
+        """If the history's run also stored its requests and its log, check those too."""
+        mark = next((record.value for record in history.observations if record.f == RECORDING_MARK), None)
+        if not isinstance(mark, dict):
+            return result
+        from harness.chat.replay.run_check import check_run  # it loads the API's routes, which takes time
+
+        return check_run(history, mark.get("run"), result, deadline_s)
 
     def logs(self, operations: Sequence[Operation]) -> Mapping[str, Claims]:
         return length_claims(run_side_checks(operations)[1])

@@ -33,6 +33,7 @@ from typing import Any, TypeAlias
 
 from harness.chat.oracle.commands import COMMANDS, Target
 from harness.chat.oracle.contradictions import Contradiction, contradiction_of
+from harness.chat.oracle.directory_size import without_directory_sizes
 from harness.chat.oracle.history_records import DECODE_ERRORS, Call, Decoder
 from harness.chat.oracle.removals import with_explicit_removals
 from linearizability import UNKNOWN, Operation, Outcome
@@ -62,7 +63,7 @@ def run_side_checks(operations: Sequence[Operation]) -> tuple[Contradiction | No
 
 def all_side_contradictions(history: Sequence[Operation]) -> tuple[Iterator[Contradiction], Sequence[Operation]]:
     """Return all violations in lookups, direct chats, rejections and deletions, and the remaining operations."""
-    texts, operations = _without_deleted_texts(with_explicit_removals(history))
+    texts, operations = _without_deleted_texts(with_explicit_removals(without_directory_sizes(history)))
     violations: Iterator[Contradiction] = iter(texts)
     lookups = [op for op in operations if isinstance(op.input, tuple) and op.input[0] in LOOKUPS]
     if lookups:

@@ -29,7 +29,9 @@ from collections.abc import Callable, Sequence
 from itertools import accumulate, islice
 from typing import Any
 
+from harness.chat.oracle.claims import NO_CLAIM
 from harness.chat.oracle.commands import MEMBERSHIP, Scope, Target, changes_member, is_rejected, is_reuse, log_of
+from harness.chat.oracle.directory_size import ANY_SIZE
 from harness.chat.oracle.evidence import READ, Evidence
 from harness.chat.oracle.global_log import GlobalLog
 from harness.chat.oracle.history_records import Call
@@ -86,7 +88,7 @@ def _is_supported(evidence: Evidence) -> bool:
         if call.reply is None:
             if op.outcome is OK or op.ret is not None:
                 return False
-        elif op.outcome is not OK or next(iter(evidence.claims[call].values())).flaw is not None:
+        elif op.outcome is not OK or next(iter(evidence.claims[call].values()), NO_CLAIM).flaw is not None:
             return False
         elif isinstance(call.reply, spec.Messages):
             return False  # the raw scan accepts every correct page
@@ -329,4 +331,6 @@ def _replay_call(log: GlobalLog, service: IncrementalSpec, call: Call) -> bool:
     location = log.authors.get(call)
     entry = None if location is None else log.evidence.logs[location[0]].known.get(location[1])
     reply = service.apply(call.command, 0 if entry is None else entry.message_id)
+    if isinstance(call.reply, spec.Chats) and call.reply.as_of == ANY_SIZE:
+        reply = reply._replace(as_of=ANY_SIZE)
     return call.reply is None or (type(reply) is type(call.reply) and reply == call.reply)

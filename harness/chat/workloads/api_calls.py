@@ -140,6 +140,12 @@ CALLS: Final[dict[str, Call]] = {
     "openapi_at_root": Call("GET /openapi.json", lambda c, a: a.get(c, "/openapi.json")),
 }
 
+ALL_CALLS: Final = CALLS | {
+    "create_user": Call("POST /v1/users", lambda c, a: c.create_user(a.word, **a.txn), "find_user"),
+    "cluster": Call("GET /v1/cluster", lambda c, a: a.get(c, "/v1/cluster")),
+}
+"""Also has the calls that only ``scenarios`` make. A simulation leaves them to its workload and its operator."""
+
 ADMINISTRATIVE: Final = (
     "close_registration",
     "open_registration",

@@ -31,6 +31,7 @@ from typing import Any, Final
 import trio
 
 from harness.chat.oracle.commands import BY_NAME
+from harness.chat.oracle.directory_size import OPEN_DIRECTORY
 from harness.chat.oracle.history_records import REQUESTS
 from harness.randomness import substream
 from harness.recorder import Recorder, Value
@@ -213,6 +214,10 @@ class ChatWorkload:
             await self._for_each_client(self._join_homes)
         if scope.cancelled_caught:
             raise SetUpFailed(f"users and chats could not be created within {SET_UP_TIMEOUT_S:g} s")
+
+    async def open_directory(self) -> None:
+        """Declare in the history that clients outside it are about to create users and close their accounts."""
+        await self._retry(self.people[0], "find_user", "users", username="user-0", **{OPEN_DIRECTORY: True})
 
     async def _for_each_client(self, part: Callable[[ClientState], Awaitable[object]]) -> None:
         async with trio.open_nursery() as nursery:

@@ -185,6 +185,9 @@ def _completion_of(request: Value, outcome: Answer | SendOutcome) -> Completion:
             return failed("fail", request, f"http-{outcome.status}", str(outcome), outcome.attempts, outcome.node)
         case RequestRejected() if masks_stored_response(outcome.reply):  # the history's model has no sessions
             return failed("fail", request, outcome.reply.reason, "", outcome.attempts, outcome.node)
+        case Answer(reply=commands.Rejected(reason="registration-closed")):
+            # The history's model lacks this rejection. It is not stored, so an earlier attempt may still succeed.
+            return failed("info", request, "registration-closed", "", outcome.attempts, outcome.node)
     answer = Answer(outcome, 1, 0) if isinstance(outcome, commands.Posted) else outcome
     value = {"request": request, "reply": history_records.reply_record(answer.reply), "attempts": answer.attempts}
     return Completion("ok", value | ({"node": answer.node} if answer.node else {}))

@@ -1,7 +1,7 @@
-"""Deletes chats and closes accounts, and checks that no node returns them after the deletion is acknowledged.
+"""Deletes chats and closes accounts, and at once asks random nodes for them.
 
-The rule depends only on real-time order, so it needs no search: each deletion is followed by probes on random nodes,
-and ``DeletionLog`` keeps the first that found something.
+``harness.chat.replay`` checks the responses, except those of subscriptions: ``DeletionLog`` keeps the first that
+delivers a message of a deleted chat.
 
 Deletions do not affect the history. Deleted chats belong to otherwise idle users, and accounts are closed only after
 the history ends, because many responses include the user count. A node is paused while an account is closed, and is
@@ -20,7 +20,6 @@ import trio
 
 from harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, ServiceCaller
 from impl.chat.commands import CatchUp, Missed
-from impl.chat.secrets import digest_of
 from impl.client.client import Client
 
 PROBES = 4
@@ -29,7 +28,7 @@ PROBES = 4
 PROBE_S = 0.5
 """Probe timeout, so that a node that is down does not stall the client."""
 
-Probe: TypeAlias = Callable[[Client], Awaitable[bool]]
+Probe: TypeAlias = Callable[[Client], Awaitable[object]]
 
 
 class Pausable(Protocol):
@@ -49,15 +48,13 @@ class DeletionLog:
 
     idle_users: list[int] = field(default_factory=list)
     """The ids of otherwise unused users, who own the chats to be deleted."""
-    closed_names: set[str] = field(default_factory=set)
-    """The names of the accounts to be closed, and their digests, which the nodes retain."""
     probes: int = 0
     violation: str = ""
     """Describes the first probe that found deleted data; empty if none did."""
 
 
 class Deletions:
-    """Deletes chats and accounts, then checks that no node still returns them."""
+    """Deletes chats and accounts, then asks nodes for them."""
 
     def __init__(self, caller: ServiceCaller, log: DeletionLog, rng: random.Random, token: str = "") -> None:
         """``token`` authenticates user lookups if the cluster requires a login."""
@@ -67,7 +64,7 @@ class Deletions:
         self._token = token
 
     async def delete_chat(self, owner: int) -> None:
-        """Create and delete a chat, then check that nodes no longer return it. Raises one of ``CLIENT_ERRORS``."""
+        """Create and delete a chat, then ask nodes for it. Raises one of ``CLIENT_ERRORS``."""
         _, client = self._any(owner)
         chat = (await client.create_chat("a chat to be deleted")).chat_id
         await client.send(chat, "a text to be deleted")
@@ -76,22 +73,17 @@ class Deletions:
         node, client = self._any(owner)
         await client.delete_chat(chat)
 
-        async def is_read(client: Client) -> bool:
-            return bool((await client.as_user(owner).read(chat)).items)
-
-        async def is_listed(client: Client) -> bool:
-            return any(one.chat_id == chat for one in (await client.as_user(owner).chats()).items)
-
-        async def is_delivered(client: Client) -> bool:
+        async def catch_up(client: Client) -> None:
             missed = await client.execute(CatchUp(owner, 0, 0))
-            return isinstance(missed, Missed) and any(event.chat_id == chat for event in missed.events)
+            if isinstance(missed, Missed) and any(event.chat_id == chat for event in missed.events):
+                violation = f"chat {chat} was delivered after node {node} had acknowledged its deletion"
+                self._log.violation = self._log.violation or violation
 
-        await self._probe(f"chat {chat}", is_read, is_listed, is_delivered, by=f" by node {node}")
+        await self._probe(lambda one: one.as_user(owner).read(chat), lambda one: one.as_user(owner).chats(), catch_up)
 
     async def close_account(self, username: str, anywhere: Client, paused: Pausable | None = None) -> None:
-        """Register a user through the client ``anywhere``, close the account, and check that nodes no longer show it.
+        """Register a user through the client ``anywhere``, close the account, and ask nodes for it.
         The node ``paused`` is suspended during the closing. Raises one of ``CLIENT_ERRORS``."""
-        self._log.closed_names |= {username, digest_of(username)}
         user = (await anywhere.create_user(username, password=PASSWORD)).user_id
         session = await anywhere.log_in(username, PASSWORD)
         chat = (await session.create_chat("a chat of somebody who leaves")).chat_id
@@ -101,32 +93,23 @@ class Deletions:
                 paused.pause()
             await session.close_account(PASSWORD)
 
-        async def is_found(client: Client) -> bool:
-            return await client.in_session(self._token).find_user(username) is not None
-
-        async def is_served(client: Client) -> bool:
-            return bool((await client.in_session(session.token).chats(consistency="stale")).items)
-
-        async def is_header_trusted(client: Client) -> bool:
-            return bool((await client.as_user(user).read(chat)).items)
-
-        await self._probe(f"user {user}", is_found, is_served, is_header_trusted, first=paused)
+        await self._probe(
+            lambda one: one.in_session(self._token).find_user(username),
+            lambda one: one.in_session(session.token).chats(consistency="stale"),
+            lambda one: one.as_user(user).read(chat),
+            first=paused,
+        )
 
     def _any(self, user_id: int) -> tuple[int, Client]:
         node, client = self._caller.random_node(self._rng)
         return node, client.as_user(user_id)
 
-    async def _probe(self, what: str, *probes: Probe, by: str = "", first: Pausable | None = None) -> None:
-        """Record a violation if a node still returns the deleted item ``what``. The queries ``probes`` take turns, each
-        running once on the node ``first``, if given, and then on random nodes."""
-        deleted_s = trio.current_time()
+    async def _probe(self, *probes: Probe, first: Pausable | None = None) -> None:
+        """Make these queries in turn, each once on the node ``first``, if given, and then on random nodes."""
         for turn in range(PROBES):
-            node, client = self._caller.random_node(self._rng)
+            _, client = self._caller.random_node(self._rng)
             if first is not None and turn < len(probes):
-                node, client = self._caller.pinned_to(first.node_id)
-            late_ms = (trio.current_time() - deleted_s) * 1000
+                _, client = self._caller.pinned_to(first.node_id)
             self._log.probes += 1
             with suppress(*CLIENT_ERRORS), trio.move_on_after(PROBE_S):
-                if await probes[turn % len(probes)](client) and not self._log.violation:
-                    after = f"{late_ms:.0f} ms after its deletion was acknowledged{by}"
-                    self._log.violation = f"node {node} showed {what} {after}"
+                await probes[turn % len(probes)](client)

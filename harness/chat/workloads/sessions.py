@@ -13,7 +13,7 @@ The rule depends only on real-time order, so it needs no search: ``SessionLog`` 
 from __future__ import annotations
 
 import random
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -28,7 +28,7 @@ from harness.recorder import Value
 from harness.run.recorded_calls import Completion, RecordedCaller, SetUpFailed
 from impl.client.client import Client
 from impl.client.credentials import session_of, user_header
-from impl.client.errors import RequestInvalid
+from impl.client.errors import RequestInvalid, RequestRejected
 
 LOGGED_IN_ONE_IN = 120
 """A client logs in again before one in this many operations. A login costs as much as 50 messages and is rate limited
@@ -70,12 +70,12 @@ class Accounts:
 
 
 async def require_login(
-    caller: RecordedCaller, client: Client, nodes: Mapping[int, Client], accounts: Accounts, claim: str = ""
+    caller: RecordedCaller, client: Client, nodes: Mapping[int, Client], accounts: Accounts, claims: Sequence[str] = ()
 ) -> list[int]:
     """Create an administrator, wait until every node requires a login, and return the ids of ``IDLE_USERS``.
 
     Users are created through ``caller`` so that they are in the history. ``nodes`` has one client per node, which calls
-    only that node. ``claim`` is the secret of a cluster that has required a login from its start. Raises
+    only that node. One of ``claims`` is the secret of a cluster that has required a login from its start. Raises
     ``SetUpFailed``.
     """
     users = []
@@ -88,7 +88,12 @@ async def require_login(
             users.append(int(created.reply["user_id"]))
             accounts.tokens[users[-1]] = session.token
         first = client.as_user(users[0])
-        await (first.claim_administration(claim) if claim else first.set_administrator(users[0]))
+        for claim in claims:
+            with suppress(RequestRejected):
+                await first.claim_administration(claim)
+                break
+        else:  # this is rejected if the cluster has a claim
+            await first.set_administrator(users[0])
         for node in nodes.values():
             while not (await node.status()).needs_sessions:  # noqa: ASYNC110 - no event to wait on
                 await trio.sleep(POLL_S)

@@ -1,9 +1,10 @@
 """Assembles the client side of a chat run, real or simulated: the workload, sessions, read markers, subscribers and
-visitors.
+visitors
+or scenarios.
 
-The oracle checks the history. Five side checks cover the rest: ended sessions are unusable, deleted data is never
-shown, read markers never move back, subscribers receive each message once and in order, and plain HTTP requests get
-consistent responses.
+The oracle checks the history, and ``harness.chat.replay`` every command and query. Side checks cover the rest:
+subscriptions, which must deliver each message once and nothing after a revocation or deletion, stale reads without a
+token, and the headers of plain HTTP requests.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from harness.chat.workloads.client_calls import CLIENT_ERRORS, Service
 from harness.chat.workloads.deletions import DeletionLog, Deletions, Pausable
 from harness.chat.workloads.read_markers import MarkerCaller, MarkerLog
 from harness.chat.workloads.revoked_subscribers import subscribers_of
+from harness.chat.workloads.scenarios import Scenarios
 from harness.chat.workloads.sessions import Accounts, SessionCaller, SessionLog, require_login
 from harness.chat.workloads.subscribers import Behavior, Subscribers
 from harness.chat.workloads.subscription import Observer, ignore
@@ -25,7 +27,7 @@ from harness.chat.workloads.visitors import Visitors
 from harness.randomness import substream
 from harness.recorder import Recorder
 from harness.run.params import RunParams
-from harness.run.recorded_calls import Caller, SetUpFailed
+from harness.run.recorded_calls import FINAL_READ_TIMEOUT_S, Caller, SetUpFailed
 from impl.client.credentials import user_header
 from impl.client.errors import NotDone, RequestInvalid, RequestRejected
 from impl.runtime.supervisor import TimeLimit
@@ -61,10 +63,13 @@ class ChatUsers:
         self.markers = MarkerLog()
         self.subscribers = Subscribers(())
         self.visitors: Visitors | None = None
+        self.scenarios: Scenarios | None = None
 
-    async def set_up(self, service: Service, params: RunParams | None = None, claim: str = "") -> None:
+    async def set_up(
+        self, service: Service, params: RunParams | None = None, claims: Callable[[], Sequence[str]] = tuple
+    ) -> None:
         """Create the users and chats and, in a secured run, make the nodes require a login. ``params`` replaces the
-        run's parameters for the workload. ``claim`` is as for ``require_login``. Raises ``SetUpFailed``."""
+        run's parameters for the workload. ``claims`` returns those of ``require_login``. Raises ``SetUpFailed``."""
         self.service = service
         self.workload = ChatWorkload(params or self._params, self._recorder, self._caller, self._move_on_after)
         self._announce("setting up users and chats")
@@ -73,7 +78,9 @@ class ChatUsers:
             self._announce("enabling authentication")
             caller, client = self.workload.people[0].caller, service.client(0)
             with self._move_on_after(SET_UP_TIMEOUT_S) as scope:
-                self.deletions.idle_users += await require_login(caller, client, service.through, self.accounts, claim)
+                self.deletions.idle_users += await require_login(
+                    caller, client, service.through, self.accounts, claims()
+                )
             if scope.cancelled_caught:
                 raise SetUpFailed(f"the nodes did not enable authentication within {SET_UP_TIMEOUT_S:g} s")
 
@@ -85,18 +92,31 @@ class ChatUsers:
         self.visitors = Visitors(self.service, rng, weights, rate, before_unrecordable)
         await self.visitors.set_up(self._recorder, needs_login=self._params.secured)
 
+    async def add_scenarios(self) -> None:
+        """After ``set_up``, add the scenarios to the run. Raises ``SetUpFailed``."""
+        with self._move_on_after(SET_UP_TIMEOUT_S):
+            await self.workload.open_directory()
+            self.scenarios = Scenarios(self.service, self._params.seed, needs_login=self._params.secured)
+            await self.scenarios.set_up()
+            return
+        raise SetUpFailed(f"the users of the scenarios could not be created within {SET_UP_TIMEOUT_S:g} s")
+
     async def run(self) -> None:
         """Run the workload and the visitors until ``stop`` is called and their current operations finish."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.workload.run)
             if self.visitors is not None:
                 nursery.start_soon(self.visitors.run)
+            if self.scenarios is not None:
+                nursery.start_soon(self.scenarios.run)
 
     def stop(self) -> None:
         self.workload.stop()
         self.subscribers.settle()
         if self.visitors is not None:
             self.visitors.stop()
+        if self.scenarios is not None:
+            self.scenarios.stop()
 
     def _caller(self, lane: int) -> Caller:
         """Return the object that makes one client's calls, moves its read markers and, if enabled, logs it in."""
@@ -120,26 +140,29 @@ class ChatUsers:
         nursery.start_soon(run)
 
     async def check_recovery(self, members: Iterable[int]) -> str:
-        """After all faults have healed, check that the cluster serves, that these nodes have all read markers, and that
+        """After all faults have healed, check that the cluster serves, that these nodes list the read markers, and that
         the subscribers catch up. Return an error message, or an empty string."""
         self._announce("healed; waiting for progress")
         missing = await self.workload.wait_for_progress()
         self._announce("reading every chat to its end")
         unread = await self.workload.read_everything()
-        missing = missing or unread or await self._check_markers(members)
+        missing = missing or unread or await self._read_markers(members)
         if not missing:
             self._announce("checking delivered messages")
             owners = self.workload.owners.items()
             readers = {int(chat): self.service.client_of(one.lane, one.user_id) for chat, one in owners}
             missing = await self.subscribers.compare(readers)
         self._subscribing.cancel()
+        if self.scenarios is not None and not missing:
+            with self._move_on_after(FINAL_READ_TIMEOUT_S):  # the verdict names what was left out
+                await self.scenarios.finish()
         if self.visitors is not None and not missing:
             await self.visitors.finish()
         return missing
 
-    async def _check_markers(self, members: Iterable[int]) -> str:
+    async def _read_markers(self, members: Iterable[int]) -> str:
         try:
-            await self.markers.check_all_nodes({node: self.service.through[node] for node in sorted(members)})
+            await self.markers.read_on_all_nodes({node: self.service.through[node] for node in sorted(members)})
         except (NotDone, RequestInvalid, RequestRejected) as error:
             return f"could not fetch the read markers: {error}"
         return ""
@@ -160,7 +183,6 @@ class ChatUsers:
         return {
             "authentication-bypass": self.sessions.violation(),
             "read-after-deletion": self.deletions.violation,
-            "read-marker-regression": self.markers.violation,
             "wrong-delivery": self.subscribers.violation,
             "wrong-response": "" if self.visitors is None else self.visitors.violation,
         }

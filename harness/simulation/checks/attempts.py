@@ -14,28 +14,23 @@ their authorization.
 
 from __future__ import annotations
 
-import json
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Literal
+from typing import Any
 
 import httpx2
 
-from harness.simulation.checks import api_model
+from harness.chat.replay import api_model
+from harness.chat.replay.api_model import Json, Question, is_specified, matches
+from harness.chat.replay.differences import contrast, name_of, outcome_of, shortened
+from harness.chat.replay.ledger import PROPOSED_BY_NODES, Ledger, Part, parts_asked_by, set_responses
+from harness.chat.replay.specified_log import CommittedWrite
 from harness.simulation.checks.api_contract import contract_error
-from harness.simulation.checks.api_model import ANY, Json, Question, ask, problem
-from harness.simulation.checks.committed_log import (
-    CommittedLog,
-    CommittedWrite,
-    contrast,
-    name_of,
-    outcome_of,
-    shortened,
-)
+from harness.simulation.checks.committed_log import CommittedLog
 from harness.simulation.cluster.http_transport import INTERCEPTOR, Send, uses_socket
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Event, Journal
@@ -43,7 +38,6 @@ from harness.simulation.runtime.network import Socket
 from harness.simulation.runtime.scheduler import CURRENT_PROCESS
 from impl.api.routing import Operation
 from impl.chat import commands
-from impl.chat.secrets import digest_of
 from impl.client import outcomes
 from impl.client.client import Client
 from impl.client.coalescing import Result
@@ -53,9 +47,7 @@ from impl.client.retry_loop import SendOutcome
 from impl.http import header_formats, problems
 from impl.raft import Core
 from impl.runtime.limits import DEFAULT_LIMITS
-from spec import chat
 from spec.chat import account_types as account
-from spec.chat.sessions import password_of
 
 COVERAGE = (
     *(f"attempt: {outcome}" for outcome in ("done", "refused", "not done", "unknown")),
@@ -69,11 +61,6 @@ COVERAGE = (
 
 POLL_S = 0.1
 """How often an open attempt is examined for a response that is overdue."""
-
-_REFUSALS = (401, 403, 404, 409)
-"""The statuses that depend on the replicated state, except for the problems in ``_GUARDS``."""
-
-_GUARDS = (problems.REACHABLE.type, problems.FOREIGN_PAGE.type)
 
 _MULTI_STEP = {"create_chat", "search", *api_model.EXPORTS, *api_model.CHECKED_PASSWORDS, *api_model.NEW_PASSWORDS}
 """The endpoints that take several steps, each with its own timeout."""
@@ -100,28 +87,14 @@ class _Attempt:
     end_s: float = 0.0
 
 
-@dataclass(eq=False)
-class _Part:
-    """One message of a batch, or the whole of any other request."""
-
+@dataclass(eq=False, kw_only=True)
+class _Part(Part):
     attempt: _Attempt
-    commands: tuple[Any, ...] = ()
-    outcome: Literal["done", "refused", "not done", "unknown"] = "unknown"
-    response: Json = field(default_factory=dict)  # the body and "status"
 
     @property
     def event(self) -> Event:
-        attempt, body = self.attempt, self.response
-        asked = f"{attempt.request.method} {attempt.request.url.raw_path.decode()}"
-        txn_id = next((command.txn_id for command in self.commands if hasattr(command, "txn_id")), None)
-        notes = [f"transaction {txn_id}"] if isinstance(txn_id, str) and txn_id not in asked else []
-        notes += [f"message {attempt.parts.index(self) + 1} of {len(attempt.parts)}"] if len(attempt.parts) > 1 else []
-        with suppress(*Question.INVALID):
-            asked += f" as {attempt.question.actor}"
-        asked += f" ({', '.join(notes)})" if notes else ""
-        result = [str(body.get("status", "no response" if attempt.end_s else "pending")), str(body.get("reason") or "")]
-        result += [f"{key} {body[key]}" for key in ("seq", "as_of") if key in body]
-        text = f"{shortened(asked)} -> {' '.join(filter(None, result))}"
+        attempt = self.attempt
+        text = self.describe(attempt.parts, has_ended=bool(attempt.end_s))
         return Event(attempt.begin_s, "client", text, (attempt.node_id,), attempt.client, attempt.end_s)
 
 
@@ -130,16 +103,8 @@ _CALLS: ContextVar[tuple[list[_Part], ...]] = ContextVar("calls", default=())
 """The attempts so far of each client call that the current task is in."""
 
 
-def _key(command: Any) -> tuple[type, object]:
-    return type(command), getattr(command, "txn_id", ANY)
-
-
 def _events(*parts: _Part) -> tuple[Event, ...]:
     return tuple(part.event for part in dict.fromkeys(parts))
-
-
-def _matches(found: Json, wanted: Json) -> bool:
-    return all(found.get(key) == value for key, value in wanted.items())
 
 
 class AttemptChecker:
@@ -147,16 +112,14 @@ class AttemptChecker:
 
     def __init__(self, log: CommittedLog, cluster: SimulatedCluster, journal: Journal) -> None:
         self._log, self._cluster, self._journal = log, cluster, journal
-        self._asked: defaultdict[tuple[type, object], list[_Part]] = defaultdict(list)
-        self._committed: defaultdict[tuple[type, object], list[CommittedWrite]] = defaultdict(list)
-        self._sessions: dict[int, account.Session] = {}  # including those that have ended
-        self._usernames: dict[int, str] = {}
-        self._passwords: dict[str, set[str]] = {}  # for each hash, the passwords that it may be the hash of
+        self._ledger = Ledger[_Part](log)
         self._starts: defaultdict[int, list[tuple[float, NodeProcess, int]]] = defaultdict(list)  # with applied index
         self._leaderships: defaultdict[int, list[tuple[int, int, bool]]] = defaultdict(list)
         """By node, its terms and leaders, and whether it had the leader's URL."""
         log.on_write.append(self._check_committed)
-        log.requests_for = lambda writes: _events(*(part for write in writes for part in self._askers(write)[-2:]))
+        log.requests_for = lambda writes: _events(
+            *(part for write in writes for part in self._ledger.askers(write)[-2:])
+        )
         cluster.on_start.append(self._observe)
         cluster.network.on_send.append(self._note_socket)
 
@@ -182,13 +145,11 @@ class AttemptChecker:
 
     def _fail(self, name: str, detail: str, *parts: _Part) -> None:
         """Fail with these requests as evidence, and the attempt before the last one that has its transaction id."""
-        asked = [command for part in parts[-1:] for command in part.commands[:1] if _key(command)[1] is not ANY]
-        same = [part for one in asked for part in self._asked[_key(one)] if part.commands[0][0] == one[0]]
-        earlier = [part for part in same if part.attempt.begin_s < parts[-1].attempt.begin_s]
+        earlier = self._ledger.earlier_attempts(parts[-1]) if parts else []
         self._journal.fail(name, detail, _events(*earlier[-1:], *parts))
 
     def _last_askers(self, writes: Iterable[CommittedWrite]) -> list[_Part]:
-        return [part for write in writes for part in self._askers(write)[-1:]]
+        return [part for write in writes for part in self._ledger.askers(write)[-1:]]
 
     # --- attempts ----------------------------------------------------------------------------------------------------
 
@@ -196,7 +157,7 @@ class AttemptChecker:
         self, request: httpx2.Request, operation: Operation, path: dict[str, str], send: Send
     ) -> httpx2.Response:
         """Send a request and judge its response."""
-        attempt = self._begin(request, Question(request, operation, path, self._sessions))
+        attempt = self._begin(request, Question(request, operation, path, self._ledger.sessions))
         token = _ATTEMPT.set(attempt)
         found: Json = {}
         try:
@@ -204,12 +165,7 @@ class AttemptChecker:
             attempt.socket = None
             if "json" in (media_type := response.headers.get("Content-Type", "")):
                 try:
-                    body = await response.aread()
-                    found = (
-                        {"records": [*map(json.loads, body.splitlines())]}
-                        if "ndjson" in media_type
-                        else json.loads(body)
-                    )
+                    found = api_model.decode_body(media_type, await response.aread())
                 finally:
                     await response.aclose()
         except BaseException as error:
@@ -218,11 +174,7 @@ class AttemptChecker:
         finally:
             _ATTEMPT.reset(token)
         found["status"] = response.status_code
-        for part, outcome in zip(attempt.parts, found.get("outcomes") or [found] * len(attempt.parts), strict=False):
-            part.response, status = outcome, outcome["status"]
-            is_refusal = status in _REFUSALS and outcome.get("type") not in _GUARDS
-            part.outcome = "done" if status < 400 else "refused" if is_refusal else "not done"
-            part.outcome = "unknown" if status == 504 else part.outcome
+        set_responses(attempt.parts, found)
         self._end(attempt)
         self._check_headers(attempt, response)
         self._check_response(attempt, response, found)
@@ -243,18 +195,14 @@ class AttemptChecker:
             begin_leadership=len(self._leaderships[machine.node_id]) - (process is not None),
         )
         name = q.operation.endpoint
-        with suppress(*Question.INVALID):
-            if name in api_model.WRITES and q.session_id >= 0:  # an unknown token raises
-                attempt.parts = [_Part(attempt, asked) for asked in api_model.commands_of(q)]
-        attempt.parts = attempt.parts or [_Part(attempt)]
+        attempt.parts = [_Part(q, attempt.begin_s, asked, attempt=attempt) for asked in parts_asked_by(q)]
         for part in attempt.parts:
-            for command in part.commands:
-                self._asked[_key(command)].append(part)
+            self._ledger.add_request(part)
         for call in _CALLS.get():
             call += attempt.parts
         has_steps = name in _DELETIONS and self._cluster.limits.step_units < DEFAULT_LIMITS.step_units
         if (
-            _is_specified(name)
+            is_specified(name)
             and name not in _MULTI_STEP
             and not has_steps
             and "before" not in q.query
@@ -269,7 +217,7 @@ class AttemptChecker:
         for part in attempt.parts:
             part.outcome = outcome or part.outcome
             self._journal.coverage[f"attempt: {part.outcome}"] += 1
-            for write in self._writes_of(part):
+            for write in self._ledger.writes_of(part):
                 self._check_explained(write)
 
     def _note_socket(self, sock: Socket, _data: bytes) -> None:
@@ -323,7 +271,7 @@ class AttemptChecker:
             self._fail("write-response", f"{len(attempt.parts)} messages get {len(found['outcomes'])} outcomes", first)
         elif self._log.is_specified and operation.admin_only and status in (200, 401, 403):
             self._check_query(first)
-        elif self._log.is_specified and _is_specified(name) and status != 304:
+        elif self._log.is_specified and is_specified(name) and status != 304:
             positions: dict[int, int] = {}  # of the last message of a batch, by chat
             for part in attempt.parts:
                 if part.commands and part.outcome in ("done", "refused"):
@@ -335,52 +283,39 @@ class AttemptChecker:
         attempt, found, states = part.attempt, part.response, self._log.states
         q, low, high = attempt.question, attempt.begin_index, self._log.last_index
         try:
-            is_operators_read = q.operation.admin_only and q.operation.method == "GET"
-            if (q.query.get("consistency") == "stale" or is_operators_read) and not q.session_id:
+            if q.may_be_stale:
                 runs = [run[1:] for run in self._starts[attempt.node_id] if run[0] >= attempt.begin_s]
                 runs += [(attempt.process, attempt.node_index)] if attempt.process else []
                 low = min(index for _, index in runs)
                 high = max(process.node.raft.machine.applied_index for process, _ in runs)
             allowed = partial(api_model.responses_to_query, q, found=found)
-            if any(_matches(found, wanted) for wanted in allowed(states[low : high + 1])):
+            if any(matches(found, wanted) for wanted in allowed(states.between(low, high))):
                 return
         except Question.INVALID as error:  # as for every write that could not be translated
             if part.outcome == "done":
                 self._fail("invalid-request", f"an invalid or unauthenticated request succeeds ({error!r})", part)
             return
-        wanted, chat_id = next(allowed(states[low : high + 1])), q.path.get("chat")
-        answers = f"node {attempt.node_id} answers with"
-        old = (index for index in reversed(range(low)) if any(_matches(found, one) for one in allowed([states[index]])))
-        if (index := next(old, None)) is not None:
-            name, causes = "stale-read", self._log.writes_at(index + 1, chat_id)[:1]
-            text = f"{contrast(found, found | wanted)[0]}: it misses {causes[0]}, committed before the request"
-        else:
-            name = "query-response"
-            text, causes = self._log.explain(found, found | wanted, high, lambda one: next(allowed([one])), chat_id)
-        self._fail(name, f"{answers} {text}", *self._last_askers(causes), part)
+        name, text, causes = self._ledger.explain_query(part, low, high)
+        self._fail(name, f"node {attempt.node_id} answers with {text}", *self._last_askers(causes), part)
 
     def _check_write(self, part: _Part, positions: dict[int, int]) -> None:
-        attempt, found = part.attempt, dict(part.response)
-        if "token" in found:
-            session_id, secret = header_formats.read_token(found["token"])
-            found["token"] = session_id, digest_of(secret)
-        if "code" in found:
-            found["code"] = digest_of(found["code"])
-        writes, chat_id = self._writes_of(part), getattr(part.commands[0], "chat_id", 0)
+        attempt = part.attempt
+        found = part.response_with_digests()
+        writes, chat_id = self._ledger.writes_of(part), getattr(part.commands[0], "chat_id", 0)
         steps = [write for write in writes if isinstance(write.reply, account.DoneInPart)]
         writes = [write for write in writes if write not in steps]  # only the last step may be reported
         self._journal.coverage["write done in several steps"] += bool(steps and part.outcome == "done")
         wanted = [api_model.response_to_write(attempt.question, write) for write in writes]
-        matching = [write for write, one in zip(writes, wanted, strict=True) if _matches(found, one)]
+        matching = [write for write, one in zip(writes, wanted, strict=True) if matches(found, one)]
         answers = f"node {attempt.node_id} answers {name_of(part.commands[0])} with"
         if in_order := [write for write in matching if write.position > positions.get(chat_id, -1)]:
             positions[chat_id] = in_order[0].position
-            first = self._committed[_key(in_order[0].command)][0]
+            first = self._ledger.writes_like(in_order[0].command)[0]
             is_stored = (
                 first is not in_order[0] and first.reply == in_order[0].reply and hasattr(first.command, "txn_id")
             )
             self._journal.coverage["retry answered from a stored response"] += is_stored
-        elif any(_matches(found, refusal) for refusal in self._early_refusals(attempt)):
+        elif self._is_early_refusal(part):
             pass
         elif matching:
             before = self._log.writes[positions[chat_id]]
@@ -392,99 +327,32 @@ class AttemptChecker:
         else:
             self._fail("uncommitted-write", f"{answers} {outcome_of(found)}, but has not committed that write", part)
 
-    def _early_refusals(self, attempt: _Attempt) -> Iterator[Json]:
-        """Yield the responses with which a node may refuse a write without proposing it."""
-        q, name = attempt.question, attempt.question.operation.endpoint
-        for state in self._log.states[attempt.begin_index :]:
-            checks: list[Any] = [account.FindSession(0)] if q.session_id else []
-            if name in api_model.CHECKED_PASSWORDS:
-                if name == "log_in":
-                    user_id = next(
-                        (user.user_id for user in state.chat.users if user.username == q.body["username"]), 0
-                    )
-                else:
-                    user_id = q.actor
-                    checks += [chat.LookUpUsers(user_id, ()), account.FindAccount(self._usernames.get(user_id, ""))]
-                hashed, given = password_of(state, user_id), q.body.get(api_model.CHECKED_PASSWORDS[name], "")
-                if self._passwords.get(hashed) != {given} and (hashed or name == "log_in"):
-                    yield problem("wrong-credentials")
-            answers = (ask(q, state, check) for check in checks)
-            reasons = None if name in api_model.CHECKED_PASSWORDS else ("session-ended",)
-            yield from (one for one in answers if "type" in one and (reasons is None or one["reason"] in reasons))
+    def _is_early_refusal(self, part: _Part) -> bool:
+        states = self._log.states.since(part.attempt.begin_index)
+        return any(self._ledger.is_early_refusal(part, state) for state in states)
 
     # --- committed writes --------------------------------------------------------------------------------------------
 
-    def _asks_for(self, part: _Part, write: CommittedWrite) -> bool:
-        """Return whether a request has the fields, session and password of a write, and began before its proposal."""
-        q, command = part.attempt.question, write.command
-        if part.attempt.begin_s > write.proposed_s or q.session_id != write.session_id:
-            return False
-        unstamped = command._replace(proposed_id=0)
-        if not any(type(asked) is type(command) and asked == unstamped for asked in part.commands):
-            return False
-        if isinstance(command, account.LogIn) and self._usernames.get(command.user_id) != q.body.get("username"):
-            return False
-        key = api_model.CHECKED_PASSWORDS.get(q.operation.endpoint)
-        hashed = key and (command.before if isinstance(command, account.SetPassword) else command.password)
-        return not hashed or q.body.get(key, "") in self._passwords.get(hashed, ())
-
-    def _askers(self, write: CommittedWrite) -> list[_Part]:
-        keys = dict.fromkeys([_key(write.command), (type(write.command), ANY)])
-        return [part for key in keys for part in self._asked.get(key, ()) if self._asks_for(part, write)]
-
-    def _writes_of(self, part: _Part) -> list[CommittedWrite]:
-        return [one for asked in part.commands for one in self._committed[_key(asked)] if self._asks_for(part, one)]
-
     def _check_committed(self, write: CommittedWrite) -> None:
-        command, reply = write.command, write.reply
-        for key in dict.fromkeys([_key(command), (type(command), ANY)]):
-            self._committed[key].append(write)
-        if isinstance(reply, account.SessionOpened):
-            self._sessions |= {session.session_id: session for session in self._log.states[-1].sessions}
-        elif isinstance(reply, chat.UserCreated):
-            self._usernames[reply.user_id] = command.username
-        if isinstance(
-            command, account.Register | account.SetPassword | account.ResetPassword | account.RedeemResetCode
-        ):
-            questions = [part.attempt.question for part in self._askers(write) if part.outcome == "unknown"]
-            given = {q.body.get(api_model.NEW_PASSWORDS[q.operation.endpoint]) for q in questions}
-            self._passwords.setdefault(command.password, given)
+        self._ledger.add_write(write)
+        self._ledger.learn_password(write, lambda part: part.outcome == "unknown")  # as it is until the response
         self._check_explained(write)
 
     def _check_explained(self, write: CommittedWrite) -> None:
-        command = write.command
-        if isinstance(command, account.UseSession | account.AskForSessions):  # nodes propose these
+        if isinstance(write.command, PROPOSED_BY_NODES):
             return
-        askers = self._askers(write)
-        if not any(_allows(part, write) for part in askers):
-            if askers:
-                detail = f"{write} is committed, but its client was told that it had failed"
-                self._fail("false-not-done", detail, *askers[-2:])
-            else:
-                similar = self._asked.get(_key(command), [])[-1:]
-                detail = f"entry {write.log_index} commits {shortened(command)}, which no client had asked for"
-                self._fail("unrequested-write", detail, *similar)
+        askers = self._ledger.askers(write)
+        if not any(part.allows(write) for part in askers):
+            name, detail, parts = self._ledger.explain_unwanted(write, askers)
+            self._fail(name, detail, *parts)
 
     def count_unknown_outcomes(self) -> None:
         """Count the writes with an unknown outcome by whether they were committed. Call it at the end of a run."""
         committed = set(self._last_askers(self._log.writes))
-        for part in (part for parts in self._asked.values() for part in parts if part.outcome == "unknown"):
+        for part in (part for part in self._ledger.write_requests() if part.outcome == "unknown"):
             self._journal.coverage[
                 f"unknown outcome that {'committed' if part in committed else 'did not commit'}"
             ] += 1
-
-
-def _is_specified(endpoint: str) -> bool:
-    return endpoint in api_model.WRITES or endpoint in api_model.QUERIES or endpoint in api_model.TWO_STEP_QUERIES
-
-
-def _allows(part: _Part, write: CommittedWrite) -> bool:
-    """Return whether what the client was told, if anything, leaves room for this committed write."""
-    if part.outcome in ("done", "unknown"):
-        return True
-    if part.outcome == "not done":
-        return False
-    return isinstance(write.reply, chat.Rejected | account.DoneInPart) or len(part.commands) > 1
 
 
 class CheckedClient(Client):

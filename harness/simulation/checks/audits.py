@@ -12,8 +12,10 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
+from harness.chat.replay.differences import contrast, shortened
+from harness.chat.replay.specified_log import CommittedWrite, execute
 from harness.randomness import substream
-from harness.simulation.checks.committed_log import CommittedLog, CommittedWrite, contrast, execute, shortened
+from harness.simulation.checks.committed_log import CommittedLog
 from harness.simulation.cluster.machines import NodeProcess, SimulatedCluster
 from harness.simulation.cluster.outcome import Journal
 from model_checks.conformance.chat_lockstep import same, to_impl, to_spec

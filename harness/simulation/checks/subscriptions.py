@@ -19,12 +19,13 @@ from typing import Final
 import msgspec
 import trio
 
+from harness.chat.replay.differences import shortened
 from harness.chat.workloads.client_calls import CLIENT_ERRORS
 from harness.chat.workloads.subscribers import CONNECTION_ERRORS, TRANSPORTS, connect_to
 from harness.chat.workloads.subscription import End, Notice, Page, Subscription
 from harness.chat.workloads.users import ChatUsers
 from harness.randomness import substream
-from harness.simulation.checks.committed_log import CommittedLog, shortened
+from harness.simulation.checks.committed_log import CommittedLog
 from harness.simulation.checks.idle import RELEASE_S
 from harness.simulation.cluster.machines import Machine, NodeProcess, SimulatedCluster, client_host
 from harness.simulation.cluster.outcome import Event, Journal
@@ -254,7 +255,7 @@ class SubscriptionChecks:
                 problem = f"without {_describe(due)}"
             elif not watch.has_access(self._log.states[watch.index]):
                 problem = "which was posted after its session had ended"
-        elif watch.expected.popleft() != event and not any(map(is_in, self._log.states[watch.first_index :])):
+        elif watch.expected.popleft() != event and not any(map(is_in, self._log.states.since(watch.first_index))):
             problem = f"with the text {message.text[:30]!r}, which was erased before it subscribed or never posted"
         elif message.message_id <= settled.last_id and not affected_members(message):
             visible = spec.visible(chat_of(settled, event.chat_id), watch.user_id)
@@ -271,7 +272,7 @@ class SubscriptionChecks:
 
     def _check_presence(self, watch: _Watch, update: ChatPresence) -> None:
         subscription, named = watch.subscription, {*update.here, *update.typing}
-        states = [state for state in self._log.states[watch.first_index :] if watch.has_access(state)]
+        states = [state for state in self._log.states.since(watch.first_index) if watch.has_access(state)]
         memberships = [chat_of(state.chat, update.chat_id).members for state in states]
         if named:
             is_true = watch.user_id in update.here and any(named <= members for members in memberships)
@@ -282,7 +283,7 @@ class SubscriptionChecks:
 
     def _check_end(self, watch: _Watch, reason: str) -> None:
         self._journal.coverage[f"subscription ended: {reason}"] += 1
-        states, chat_id = self._log.states[watch.first_index :], watch.subscription.only_chat
+        states, chat_id = self._log.states.since(watch.first_index), watch.subscription.only_chat
         if reason in ("session-ended", "session-needed", "unknown-user"):
             is_true = not watch.has_access(states[-1]) or not user_exists(states[-1].chat, watch.user_id)
         elif reason == "not-a-member":

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import trio
 
+from harness.chat.replay.differences import shortened
 from harness.chat.workloads.chat import ChatWorkload
 from harness.chat.workloads.client_calls import Service
 from harness.chat.workloads.users import ChatUsers
@@ -20,7 +21,7 @@ from harness.run.keyed_workload import KeyedWorkload
 from harness.run.params import RunParams
 from harness.run.recorded_calls import SetUpFailed
 from harness.simulation.checks.attempts import CheckedClient
-from harness.simulation.checks.committed_log import CommittedLog, shortened
+from harness.simulation.checks.committed_log import CommittedLog
 from harness.simulation.checks.subscriptions import SubscriptionChecks
 from harness.simulation.cluster.http_transport import new_transport
 from harness.simulation.cluster.machines import DATA_DIR, START_MS, NodeProcess, SimulatedCluster, client_host
@@ -167,7 +168,8 @@ class ChatClients(Clients):
     async def set_up(self) -> None:
         """Create the users and chats, and start the subscribers."""
         await self._wait_for_leader()
-        await self.users.set_up(self.service, claim=await self._claim() if self._plan.options.get("proxies") else "")
+        claims = [await self._claim()] if self._plan.options.get("proxies") else []
+        await self.users.set_up(self.service, claims=lambda: claims)
         self.users.workload.mix = self._plan.mix or self.users.workload.mix
         if self._plan.visits:
             await self.users.add_visitors(self._plan.visits, self._plan.visit_rate, self._end_history)

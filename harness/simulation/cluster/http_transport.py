@@ -15,18 +15,17 @@ import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from contextvars import ContextVar
-from functools import cache
 from typing import TypeAlias
 
 import httpx2
 import trio
-from starlette.routing import compile_path
 
+from harness.chat.replay.api_model import find_operation
 from harness.chat.workloads.websocket_client import Socket, SocketClosed
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Plan
 from harness.simulation.runtime.scheduler import Process
-from impl.api.openapi import OPERATIONS, template
+from impl.api.openapi import template
 from impl.api.routing import Operation
 from impl.client.connections import LIMITS
 from impl.http.header_formats import USER_HEADER
@@ -45,7 +44,6 @@ INTERCEPTOR: ContextVar[Interceptor | None] = ContextVar("interceptor", default=
 """Sends each request for an API operation, given also the parameters in its path. Set it in the run's main task."""
 
 _NO_TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # httpx2 would load the system's certificates without a context
-_compile_path = cache(compile_path)
 
 
 def new_transport(
@@ -61,14 +59,6 @@ def new_transport(
     )
     inner = httpx2.AsyncHTTPTransport(verify=tls or _NO_TLS, limits=limits, trust_env=False)
     return _ObservedTransport(inner, journal, process, tls)
-
-
-def find_operation(method: str, path: str) -> tuple[Operation | None, dict[str, str]]:
-    """Return the API operation of a request, if any, and the parameters in its path."""
-    for operation in OPERATIONS:
-        if operation.method == method and (found := _compile_path(operation.path)[0].fullmatch(path)):
-            return operation, found.groupdict()
-    return None, {}
 
 
 def uses_socket(request: httpx2.Request) -> bool:

@@ -15,9 +15,9 @@ from typing import Any, TypeAlias
 
 import httpx2
 
+from harness.chat.replay.differences import shortened
 from harness.chat.workloads.client_calls import Service
 from harness.simulation.checks.api_contract import conforms, described, resolved
-from harness.simulation.checks.committed_log import shortened
 from harness.simulation.cluster.outcome import Journal
 from harness.simulation.cluster.plan import Plan
 from impl.api.openapi import OPERATIONS, template

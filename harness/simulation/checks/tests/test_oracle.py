@@ -9,8 +9,9 @@ import msgspec
 import pytest
 import trio
 
+from harness.chat.replay.differences import contrast, shortened
 from harness.simulation.checks.attempts import AttemptChecker, CheckedClient
-from harness.simulation.checks.committed_log import CommittedLog, contrast, shortened
+from harness.simulation.checks.committed_log import CommittedLog
 from harness.simulation.cluster.http_transport import new_transport
 from harness.simulation.cluster.machines import SimulatedCluster
 from harness.simulation.cluster.outcome import Journal

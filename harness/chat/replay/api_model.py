@@ -8,12 +8,14 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
-from functools import cached_property, lru_cache
+from functools import cache, cached_property, lru_cache
 from typing import Any, TypeAlias
 
 import httpx2
+from starlette.routing import compile_path
 
-from harness.simulation.checks.committed_log import CommittedWrite, execute
+from harness.chat.replay.specified_log import CommittedWrite, execute
+from impl.api.openapi import OPERATIONS
 from impl.api.routing import Operation
 from impl.chat.secrets import digest_of
 from impl.chat.snowflake import unix_ms
@@ -42,6 +44,33 @@ ANY: Any = _Anything()
 """Stands in a command for a field that the server chooses."""
 
 
+_compile_path = cache(compile_path)
+
+
+def find_operation(method: str, path: str) -> tuple[Operation | None, dict[str, str]]:
+    """Return the API operation of a request, if any, and the parameters in its path."""
+    for operation in OPERATIONS:
+        if operation.method == method and (found := _compile_path(operation.path)[0].fullmatch(path)):
+            return operation, found.groupdict()
+    return None, {}
+
+
+def is_specified(endpoint: str) -> bool:
+    """Return whether the specification determines the responses of an endpoint."""
+    return endpoint in WRITES or endpoint in QUERIES or endpoint in TWO_STEP_QUERIES
+
+
+def decode_body(media_type: str, body: bytes) -> Json:
+    """Decode a response in JSON or JSON Lines. Raises ``ValueError``."""
+    decoded: Json = {"records": [*map(json.loads, body.splitlines())]} if "ndjson" in media_type else json.loads(body)
+    return decoded
+
+
+def matches(found: Json, wanted: Json) -> bool:
+    """Return whether a response has all the wanted keys with their values."""
+    return all(found.get(key) == value for key, value in wanted.items())
+
+
 def _id(text: str) -> int:
     if not 0 < int(text) <= chat.ID_MAX:
         raise ValueError(f"{text} is not an id")
@@ -59,15 +88,18 @@ class Question:
         """``sessions`` has every session that was ever opened."""
         self.operation, self.path, self.query = operation, path, dict(request.url.params)
         self.txn = request.headers.get(TXN_HEADER, ANY)
-        self._request, self._sessions = request, sessions
+        self.request = request
+        self._sessions = sessions
+        self.evaluated: set[type] = set()
+        """The types of the specification's queries that were evaluated for this request."""
 
     @cached_property
     def body(self) -> Any:
-        return json.loads(self._request.content)
+        return json.loads(self.request.content)
 
     @cached_property
     def session_id(self) -> int:
-        authorization = self._request.headers.get("Authorization")
+        authorization = self.request.headers.get("Authorization")
         return 0 if authorization is None or self.operation.is_public else self.session_of(authorization.split()[-1])
 
     def session_of(self, token: str) -> int:
@@ -78,7 +110,13 @@ class Question:
 
     @property
     def actor(self) -> int:
-        return self._sessions[self.session_id].user_id if self.session_id else _id(self._request.headers[USER_HEADER])
+        return self._sessions[self.session_id].user_id if self.session_id else _id(self.request.headers[USER_HEADER])
+
+    @property
+    def may_be_stale(self) -> bool:
+        """Whether a node may answer from its own state, however old."""
+        is_operators_read = self.operation.admin_only and self.operation.method == "GET"
+        return (self.query.get("consistency") == "stale" or is_operators_read) and not self.session_id
 
     @property
     def chat(self) -> int:
@@ -259,9 +297,14 @@ def _message_json(message: chat.Message) -> Json:
     return encoded | {"sent_at": sent_at.isoformat(timespec="milliseconds").replace("+00:00", "Z")}
 
 
+def _evaluate(q: Question, state: State, query: Any) -> Any:
+    q.evaluated.add(type(query))
+    return execute(state, q.session_id, query)[1]
+
+
 def ask(q: Question, state: State, query: Any) -> Json:
     """Return the specification's answer to a query in the request's session."""
-    answer: Json = to_json(execute(state, q.session_id, query)[1])
+    answer: Json = to_json(_evaluate(q, state, query))
     return answer
 
 
@@ -328,7 +371,7 @@ def _invitations(q: Question, state: State) -> Json:
 
 
 def _sessions(q: Question, state: State) -> Json:
-    reply = execute(state, q.session_id, account.ListSessions(q.actor))[1]
+    reply = _evaluate(q, state, account.ListSessions(q.actor))
     if isinstance(reply, chat.Rejected):
         return ask(q, state, account.ListSessions(q.actor))
     items = [
@@ -445,12 +488,17 @@ TWO_STEP_QUERIES: dict[str, Callable[[Question, State, Sequence[State], Json], I
 
 def responses_to_query(q: Question, states: Sequence[State], found: Json) -> Iterator[Json]:
     """Yield the responses that a query may get from these successive states, the newest first."""
-    name = q.operation.endpoint
     for count in range(len(states), 0, -1):
-        state = states[count - 1]
-        if q.operation.admin_only:
-            yield {"type": None} | _permission(q, state, account.MayOperate(q.actor if q.session_id else 0))
-        elif name in QUERIES:
-            yield {"type": None} | QUERIES[name](q, state)
-        else:
-            yield from ({"type": None} | one for one in TWO_STEP_QUERIES[name](q, state, states[:count], found))
+        yield from responses_at_last(q, states[:count], found)
+
+
+def responses_at_last(q: Question, states: Sequence[State], found: Json) -> Iterator[Json]:
+    """Yield the responses that a query may get if it ends in the last of these successive states."""
+    name = q.operation.endpoint
+    state = states[-1]
+    if q.operation.admin_only:
+        yield {"type": None} | _permission(q, state, account.MayOperate(q.actor if q.session_id else 0))
+    elif name in QUERIES:
+        yield {"type": None} | QUERIES[name](q, state)
+    else:
+        yield from ({"type": None} | one for one in TWO_STEP_QUERIES[name](q, state, states, found))

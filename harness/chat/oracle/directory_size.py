@@ -1,0 +1,45 @@
+"""Removes the number of users from the replies of a history whose user directory is also changed by other clients.
+
+Later stages treat the directory as an append-only log, but accounts that others create and close change its size in
+both directions. Users that the history itself creates must stay open.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from harness.chat.oracle.history_records import DECODE_ERRORS
+from linearizability import UNKNOWN, Operation, Outcome
+
+OPEN_DIRECTORY = "open_directory"
+"""A key in a ``find_user`` request, by which a history declares that other clients create users and close accounts."""
+
+ANY_SIZE = 2**62
+"""As the ``as_of`` of a chat list: it claims nothing about the directory."""
+
+
+def without_directory_sizes(operations: Sequence[Operation]) -> Sequence[Operation]:
+    """If the directory is open, return the history as if it held only the users whose creation was acknowledged."""
+    try:
+        if not any(op.input[0] == "find_user" and op.input[1].get(OPEN_DIRECTORY) for op in operations):
+            return operations
+        replies = (op.output for op in operations if op.output is not UNKNOWN)
+        user_ids = sorted({reply["user_id"] for reply in replies if reply["type"] == "user_created"}, key=int)
+        positions = {user_id: position for position, user_id in enumerate(user_ids, 1)}
+        return [_rewritten(op, positions) for op in operations]
+    except DECODE_ERRORS:
+        return operations  # a later stage reports the malformed operation
+
+
+def _rewritten(op: Operation, positions: dict[str, int]) -> Operation:
+    reply = op.output
+    if reply is UNKNOWN:
+        return op
+    if reply["type"] == "user_created":
+        return replace(op, output=reply | {"as_of": positions[reply["user_id"]]})
+    if reply["type"] == "chats":
+        return replace(op, output=reply | {"as_of": ANY_SIZE})
+    if reply["type"] == "rejected" and "chat" not in op.input[1]:
+        return replace(op, ret=None, output=UNKNOWN, outcome=Outcome.UNKNOWN)
+    return op

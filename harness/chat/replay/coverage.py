@@ -1,0 +1,30 @@
+"""Lists the commands and queries of the specification, and counts how often each was checked."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Final, get_args
+
+from spec.chat import account_types
+
+REQUEST_TYPES: Final[dict[str, Any]] = {kind.__name__: kind for kind in get_args(account_types.Request)}
+"""Every command and query, by name."""
+
+
+def required_names(*, is_secured: bool) -> list[str]:
+    """Return what a run must check. Only a cluster that requires login from its start proposes ``AskForSessions``."""
+    return [name for name, kind in REQUEST_TYPES.items() if is_secured or kind is not account_types.AskForSessions]
+
+
+class Coverage:
+    """By command or query: the responses checked, the rejections among them, and those that overlapped a fault."""
+
+    def __init__(self) -> None:
+        self.counts = {name: {"checked": 0, "rejected": 0, "under_faults": 0} for name in sorted(REQUEST_TYPES)}
+
+    def add(self, kinds: Iterable[type], *, is_rejected: bool, is_under_fault: bool) -> None:
+        for kind in kinds:
+            row = self.counts[kind.__name__]
+            row["checked"] += 1
+            row["rejected"] += is_rejected
+            row["under_faults"] += is_under_fault

@@ -1,0 +1,93 @@
+"""Merges the entries that the nodes of a real run applied into one file, and decodes that file.
+
+Nodes compact their logs, so each copies every entry to a file outside its data directory before it applies the entry
+(``harness.chat.node_main``). Whatever a client can have seen is therefore in at least one copy.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from harness.chat.replay.coverage import REQUEST_TYPES
+from harness.chat.replay.run_files import LOG_FILE, RecordWriter, UnusableFile, concealed, concealed_digest
+from harness.chat.replay.specified_log import LoggedCommand, commands_in
+from impl.raft.messages import Entry
+
+MAX_TEXT_BYTES = 12_000
+"""A longer text is stored as its digest. Recorded clients neither send nor read one, but a bulk writer sends many."""
+
+
+class CommandRecord(msgspec.Struct, omit_defaults=True):
+    type: str
+    fields: dict[str, Any]
+    session_id: int = 0
+    step_limit: int = 0
+    rules_version: int = 0
+
+
+class EntryRecord(msgspec.Struct):
+    """One line of the file. Two lines have the same index only if nodes applied different entries there."""
+
+    index: int
+    term: int
+    commands: list[CommandRecord]
+
+
+def merge_copies(copies: Iterable[Path], target: Path, run_id: str) -> None:
+    """Write the distinct entries of the nodes' copies to ``target``, in order."""
+    records = [record_of(entry) for entry in _distinct_entries(copies)]
+    writer = RecordWriter(target, run_id)
+    for record in sorted(records, key=lambda record: record.index):
+        writer.write(record)
+    writer.close()
+
+
+def _distinct_entries(copies: Iterable[Path]) -> Iterator[Entry]:
+    seen: set[bytes] = set()
+    for path in copies:
+        with path.open("rb") as lines:
+            for line in lines:
+                digest = hashlib.sha256(line.strip()).digest()
+                if digest not in seen:
+                    seen.add(digest)
+                    with suppress(
+                        msgspec.DecodeError
+                    ):  # the node was killed in this write, before it applied the entry
+                        yield msgspec.json.decode(line, type=Entry)
+
+
+def record_of(entry: Entry) -> EntryRecord:
+    commands = []
+    for session_id, command, step_limit, rules_version in commands_in(entry):
+        fields = {name: _stored_value(name, value) for name, value in command._asdict().items()}
+        commands.append(CommandRecord(type(command).__name__, fields, session_id, step_limit, rules_version))
+    return EntryRecord(entry.index, entry.term, commands)
+
+
+def _stored_value(field: str, value: Any) -> Any:
+    if field in ("secret", "claim"):
+        return concealed_digest(value)
+    if field in ("password", "before") or (field == "text" and len(value.encode()) > MAX_TEXT_BYTES):
+        return concealed(value)
+    return value
+
+
+def commands_of(entry: EntryRecord) -> list[LoggedCommand]:
+    """Return an entry's commands in the specification's types. Raises ``UnusableFile``."""
+    commands = []
+    for record in entry.commands:
+        kind = REQUEST_TYPES.get(record.type)
+        if kind is None or "proposed_id" not in kind._fields:
+            raise UnusableFile(f"{LOG_FILE}, entry {entry.index}: {record.type!r} is not a command")
+        try:
+            command = msgspec.convert(list(kind(**record.fields)), kind)
+        except (TypeError, msgspec.ValidationError) as error:
+            raise UnusableFile(f"{LOG_FILE}, entry {entry.index}: invalid {record.type}: {error}") from None
+        commands.append(LoggedCommand(record.session_id, command, record.step_limit, record.rules_version))
+    return commands

@@ -1,0 +1,375 @@
+"""Validates that the order proposed by a log is a linearization of the recorded requests.
+
+Theory of operation
+-------------------
+The log is not trusted. It supplies an order, and the values that a server may choose: ids, times, salts and secrets.
+Every reply comes from ``spec.chat``. An order that passes proves the requests linearizable, whoever made it up.
+
+The answered requests are placed in the log in the order in which they ended. A request's *floor* is the highest index
+given to any request that had ended when it began.
+
+* A query gets the lowest index from its floor on whose state gives its response.
+* A write gets the first command above its floor that it asked for, that gives its response, and that no other request
+  has taken. A node refuses some writes without proposing them; those are placed like queries.
+* Every other command needs a request whose floor is below it, and whose response leaves room for it. If the command
+  changed something, that request must have no other effect.
+
+The lowest index constrains later requests least, so nothing is searched. A read that asks for ``consistency=stale`` has
+no floor, and raises none.
+"""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from itertools import accumulate
+
+import httpx2
+import msgspec
+
+from harness.chat.replay import api_model
+from harness.chat.replay.api_model import Json, Question, matches
+from harness.chat.replay.coverage import Coverage
+from harness.chat.replay.differences import name_of, outcome_of
+from harness.chat.replay.ledger import PROPOSED_BY_NODES, Ledger, Outcome, Part, parts_asked_by, set_responses
+from harness.chat.replay.log_file import EntryRecord, commands_of
+from harness.chat.replay.request_file import RequestRecord
+from harness.chat.replay.run_files import LOG_FILE, REQUESTS_FILE, UnusableFile
+from harness.chat.replay.specified_log import CommittedWrite, SpecifiedLog, execute
+from impl.chat.store.logical_state import NEVER_AN_ID
+from linearizability import Operation
+from spec import chat
+from spec.chat import account_types as account
+
+FIRST_LINE = 2
+"""The line of the first request in its file."""
+
+ANSWERED = ("done", "refused")
+
+
+@dataclass(eq=False, kw_only=True)
+class _Part(Part):
+    record: RequestRecord
+    line: int
+    batch: list[_Part]  # all parts of its request
+    write: CommittedWrite | None = None  # the one that its response reports
+    has_effect: bool = False  # an effective write has been attributed to it
+
+    def as_operation(self) -> Operation:
+        record = self.record
+        where = f"{REQUESTS_FILE}:{self.line}, {record.begin_ns / 1e9:.3f}-{record.end_ns / 1e9:.3f} s"
+        text = f"{where}, node {record.node}: {self.describe(self.batch)}"
+        return Operation(self.line, record.node, record.begin_ns, record.end_ns, text)
+
+
+class Violation(Exception):
+    """The log does not explain the requests. ``evidence`` is as in ``linearizability.Result``."""
+
+    def __init__(self, anomaly: str, reason: str, parts: Iterable[_Part] = ()) -> None:
+        super().__init__(reason)
+        self.anomaly = anomaly
+        self.evidence = tuple(part.as_operation() for part in dict.fromkeys(parts))
+
+
+class OrderCheck:
+    """One validation. After ``run``, ``coverage``, ``responses`` and ``guest_writes`` say what it covered."""
+
+    def __init__(
+        self,
+        tick: Callable[[], None] = lambda: None,
+        faults: Sequence[tuple[int, float]] = (),
+        guests_since_ns: float = math.inf,
+    ) -> None:
+        """``tick`` raises at the deadline, and ``faults`` are intervals. From ``guests_since_ns`` on, users whom no
+        recorded request created may write without a recorded request."""
+        self.coverage = Coverage()
+        self.responses = 0
+        self.guest_writes: list[CommittedWrite] = []
+        self._tick = tick
+        self._faults = faults
+        self._guests_since_ns = guests_since_ns
+
+        self._log = SpecifiedLog()
+        self._ledger = Ledger[_Part](self._log)
+        self._askers: list[list[_Part]] = []  # by the position of a write
+        self._possible_from_ns: list[float] = []  # by index: when all commands up to it had been requested
+        self._recorded_users: set[int] = set()
+        self._first_uses: dict[int, RequestRecord] = {}  # by session
+        self._looked_up: set[tuple[int, int]] = set()  # session and node
+        self._taken: set[int] = set()  # positions of writes
+        self._floors: list[tuple[int, int, _Part]] = []  # each rise: the time, the index and the request
+
+    def run(self, entries: Sequence[EntryRecord], requests: Sequence[RequestRecord]) -> None:
+        """Raise ``Violation`` unless the entries explain the requests, or ``UnusableFile`` if either is malformed."""
+        self._replay(entries)
+
+        # Queries are most of the data, so each is decoded only when its turn comes.
+        numbered = list(enumerate(requests, FIRST_LINE))
+        writes = {line: self._decode(line, record) for line, record in numbered if record.method != "GET"}
+        self._pair(part for parts in writes.values() for part in parts)
+
+        for line, record in sorted(numbered, key=lambda item: item[1].end_ns):
+            for part in writes.get(line) or self._decode(line, record):
+                if part.outcome in ANSWERED and record.status != 304:
+                    self._place(part)
+
+        for write in self._log.writes:
+            self._tick()
+            if write.position not in self._taken:
+                self._attribute(write)
+
+    # --- preparation -------------------------------------------------------------------------------------------------
+
+    def _replay(self, entries: Sequence[EntryRecord]) -> None:
+        for expected, entry in enumerate(entries, 1):
+            self._tick()
+            if entry.index == expected - 1 > 0 and entry != entries[expected - 2]:
+                raise Violation("diverged", f"nodes applied different entries at index {entry.index}")
+            if entry.index != expected:
+                raise UnusableFile(f"{LOG_FILE} has entry {entry.index} in place of entry {expected}")
+            for write in self._log.append(commands_of(entry)):
+                self._ledger.add_write(write)
+
+    def _decode(self, line: int, record: RequestRecord) -> list[_Part]:
+        self._tick()
+        try:
+            request = record.request()
+            operation, path = api_model.find_operation(request.method, request.url.path)
+            if operation is None:
+                raise ValueError("the API has no such route")
+            question = Question(request, operation, path, self._ledger.sessions)
+            parts: list[_Part] = []
+            for asked in parts_asked_by(question):
+                outcome: Outcome = "unknown" if record.was_sent else "not done"
+                parts.append(
+                    _Part(question, record.begin_ns / 1e9, asked, outcome, record=record, line=line, batch=parts)
+                )
+            if record.status:
+                set_responses(parts, msgspec.json.decode(record.response, type=Json) | {"status": record.status})
+        except (*Question.INVALID, httpx2.InvalidURL) as error:
+            raise UnusableFile(f"{REQUESTS_FILE}, line {line}: {error}") from None
+
+        with suppress(*Question.INVALID):
+            first = self._first_uses.setdefault(question.session_id, record)
+            if record.begin_ns < first.begin_ns:
+                self._first_uses[question.session_id] = record
+        return parts
+
+    def _pair(self, parts: Iterable[_Part]) -> None:
+        """Find the requests that ask for each write, and from them the earliest time at which each index can exist."""
+        for part in parts:
+            self._ledger.add_request(part)
+
+        requested_ns = [-math.inf] * (self._log.last_index + 1)
+        for write in self._log.writes:
+            self._tick()
+            self._ledger.learn_password(write, partial(_Part.allows, write=write))
+            askers = self._ledger.askers(write)
+            self._askers.append(askers)
+            first_ns = min((part.record.begin_ns for part in askers), default=-math.inf)
+            requested_ns[write.log_index] = max(requested_ns[write.log_index], first_ns)
+            if askers and isinstance(write.reply, chat.UserCreated):
+                self._recorded_users.add(write.reply.user_id)
+        self._possible_from_ns = list(accumulate(requested_ns, max))
+
+    # --- answered requests -------------------------------------------------------------------------------------------
+
+    def _floor_at(self, time_ns: float) -> int:
+        rises = bisect_left(self._floors, time_ns, key=lambda rise: rise[0])
+        return self._floors[rises - 1][1] if rises else 0
+
+    def _place(self, part: _Part) -> None:
+        """Give an answered request its index."""
+        record = part.record
+        low = self._floor_at(record.begin_ns)
+        high = max(bisect_right(self._possible_from_ns, record.end_ns) - 1, low)
+        try:
+            index = self._place_write(part, low, high) if part.commands else self._place_query(part, low, high)
+        except Violation:
+            self._reject_unwanted_writes(high)  # one of those would be the cause
+            raise
+        except Question.INVALID as error:
+            if part.outcome == "done":
+                reason = f"node {record.node} accepts an invalid or unauthenticated request ({error!r})"
+                raise Violation("invalid-request", reason, [part]) from None
+            return
+
+        if index > self._floor_at(math.inf):
+            self._floors.append((record.end_ns, index, part))
+        self._count(part)
+
+    def _place_query(self, part: _Part, low: int, high: int) -> int:
+        q = part.question
+        states = []
+        for index in range(low, high + 1):
+            states.append(self._log.states[index])
+            if self._fits(part, states):
+                return 0 if q.may_be_stale else index
+        if q.may_be_stale and any(self._fits(part, [self._log.states[index]]) for index in reversed(range(low))):
+            return 0
+
+        anomaly, text, causes = self._ledger.explain_query(part, low, high)
+        asked = f"{q.operation.method} {q.operation.path}"
+        raise Violation(anomaly, f"node {part.record.node} answers {asked} with {text}", [*self._causers(causes), part])
+
+    def _fits(self, part: _Part, states: Sequence[account.State]) -> bool:
+        self._tick()
+        allowed = api_model.responses_at_last(part.question, states, part.response)
+        return any(matches(part.response, wanted) for wanted in allowed)
+
+    def _place_write(self, part: _Part, low: int, high: int) -> int:
+        found = part.response_with_digests()
+        asked = sorted(self._ledger.writes_of(part), key=lambda write: write.position)
+        final = [write for write in asked if not isinstance(write.reply, account.DoneInPart)]
+        free = [write for write in final if write.position not in self._taken]
+        matching = [write for write in free if matches(found, api_model.response_to_write(part.question, write))]
+        after = _position_of_predecessor(part)
+        write = next((one for one in matching if low < one.log_index <= high and one.position > after), None)
+
+        if part.outcome == "refused":
+            for index in range(low, write.log_index if write else high + 1):
+                if self._ledger.is_early_refusal(part, self._log.states[index]):
+                    return index
+        if write is None:
+            raise self._wrong_write(part, [one for one in free if low < one.log_index <= high], matching, low, high)
+
+        self._taken.add(write.position)
+        part.write = write
+        part.has_effect = write.is_effective
+        return write.log_index
+
+    def _count(self, part: _Part) -> None:
+        q = part.question
+        kinds = {type(part.commands[0])} if part.commands else set(q.evaluated)
+        if part.write is not None and q.operation.endpoint in api_model.CHECKED_PASSWORDS:
+            kinds.add(account.FindAccount)  # the command names the hash that this query returned
+        if q.session_id and (q.session_id, part.record.node) not in self._looked_up:
+            self._looked_up.add((q.session_id, part.record.node))
+            kinds.add(account.FindSession)  # a node looks a token up once, and then caches it
+        self.responses += 1
+        self.coverage.add(kinds, is_rejected=part.outcome == "refused", is_under_fault=self._meets_fault(part.record))
+
+    def _meets_fault(self, record: RequestRecord) -> bool:
+        return any(start_ns <= record.end_ns and record.begin_ns <= end_ns for start_ns, end_ns in self._faults)
+
+    # --- writes that no response reports -----------------------------------------------------------------------------
+
+    def _attribute(self, write: CommittedWrite) -> None:
+        """Find the cause of a write that no response reports."""
+        if self._is_by_guest(write):
+            self.guest_writes.append(write)
+            return
+        if self._is_by_node(write):
+            use = self._first_uses.get(getattr(write.command, "session_id", -1))
+            is_under_fault = use is not None and self._meets_fault(use)
+            is_rejected = isinstance(write.reply, chat.Rejected)
+            self.coverage.add([type(write.command)], is_rejected=is_rejected, is_under_fault=is_under_fault)
+            return
+
+        in_time = [part for part in self._askers[write.position] if self._precedes(part.record.begin_ns, write)]
+        allowing = [part for part in in_time if part.allows(write)]
+        if not allowing:
+            raise Violation(*self._ledger.explain_unwanted(write, in_time))
+        if not write.is_effective:
+            return
+
+        causes = [part for part in allowing if _may_have_caused(part, write)]
+        if not causes:
+            raise Violation(
+                "repeated-write", f"{write} takes effect more often than clients asked for it", allowing[-2:]
+            )
+        # A request of unknown outcome can also explain any later write, so it is used last.
+        min(causes, key=lambda part: part.write.position if part.write else math.inf).has_effect = True
+
+    def _precedes(self, time_ns: float, write: CommittedWrite) -> bool:
+        return self._floor_at(time_ns) < write.log_index
+
+    def _is_by_node(self, write: CommittedWrite) -> bool:
+        """Return whether a node had a reason to propose this command by itself."""
+        command = write.command
+        if isinstance(command, account.AskForSessions):
+            return not self._log.states[write.log_index - 1].chat.last_id
+        if not isinstance(command, account.UseSession):
+            return False
+        if command.session_id == NEVER_AN_ID:  # it only advances log time
+            return True
+        use = self._first_uses.get(command.session_id)
+        return use is not None and self._precedes(use.begin_ns, write)
+
+    def _is_by_guest(self, write: CommittedWrite) -> bool:
+        if self._guests_since_ns == math.inf or self._askers[write.position]:
+            return False
+        subject = write.command
+        if isinstance(subject, account.UseSession):
+            subject = self._ledger.sessions.get(subject.session_id)
+        user_id = getattr(subject, "actor", getattr(subject, "user_id", 0))
+        return user_id not in self._recorded_users and self._precedes(self._guests_since_ns, write)
+
+    # --- explanations ------------------------------------------------------------------------------------------------
+
+    def _reject_unwanted_writes(self, last_index: int) -> None:
+        for write, askers in zip(self._log.writes, self._askers, strict=True):
+            if write.log_index > last_index:
+                return
+            needs_no_request = isinstance(write.command, PROPOSED_BY_NODES) or self._is_by_guest(write)
+            if not needs_no_request and all(part.outcome == "not done" for part in askers):
+                raise Violation(*self._ledger.explain_unwanted(write, askers))
+
+    def _causers(self, writes: Iterable[CommittedWrite]) -> list[_Part]:
+        """Return for each write the request that reports it, or else one that asks for it."""
+        causers = []
+        for write in writes:
+            askers = self._askers[write.position]
+            causers += [part for part in askers if part.write is write] or askers[:1]
+        return causers
+
+    def _wrong_write(
+        self, part: _Part, in_time: Sequence[CommittedWrite], matching: Sequence[CommittedWrite], low: int, high: int
+    ) -> Violation:
+        """Explain a response to a write, given its commands between ``low`` and ``high`` and those with its reply."""
+        found = part.response_with_digests()
+        answers = f"node {part.record.node} answers {name_of(part.commands[0])} with"
+        if in_time and in_time[0] in matching:
+            return Violation("batch-order", f"{in_time[0]} is committed before an earlier message of its batch", [part])
+        if in_time:
+            write = in_time[0]
+
+            def answer(state: account.State) -> Json:
+                reply = execute(state, write.session_id, write.command, write.step_limit, write.rules_version)[1]
+                return api_model.response_to_write(part.question, write._replace(reply=reply))
+
+            wanted = found | api_model.response_to_write(part.question, write)
+            text, causes = self._log.explain(found, wanted, write.log_index - 1, answer)
+            return Violation("write-response", f"{answers} {text}", [*self._causers(causes), part])
+
+        own = [write for write in matching if self._askers[write.position] == [part]]
+        if not own:
+            return Violation(
+                "uncommitted-write", f"{answers} {outcome_of(found)}, but the log lacks that write", [part]
+            )
+        if own[0].log_index <= low:
+            earlier = next(other for _, index, other in self._floors if index == low)
+            reason = f"{own[0]} was requested after another request had seen entry {low}"
+            return Violation("order-inverted", reason, [earlier, part])
+        reason = f"{own[0]} was answered before entry {high + 1} was requested"
+        return Violation("order-inverted", reason, [part, *self._causers(self._log.writes_at(high + 1)[-1:])])
+
+
+def _position_of_predecessor(part: _Part) -> int:
+    """Return the position of the last earlier message of a batch to the same chat, or -1."""
+    earlier = (other.write for other in part.batch if other.write is not None)
+    return max((one.position for one in earlier if one.command.chat_id == part.commands[0].chat_id), default=-1)
+
+
+def _may_have_caused(part: _Part, write: CommittedWrite) -> bool:
+    """Return whether an effective write can be the one effect of a request that reports another write, or none."""
+    if len(part.commands) > 1:  # a private chat may be created in two steps, which a transaction id keeps unique
+        return True
+    if part.has_effect:
+        return False
+    # After a change of leader, a node proposes a write again and reports the second result.
+    return part.write is None or write.position < part.write.position

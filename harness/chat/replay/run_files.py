@@ -1,0 +1,117 @@
+"""The format of a run's request and log files: JSON Lines between a header and a trailer.
+
+The header names the run, and the trailer has a digest of the records. So a file that belongs to another run, is
+incomplete or was changed is reported as such, and never gives the verdict valid.
+
+Neither file holds a secret. Passwords, password hashes, tokens, reset codes and claims are replaced by stand-ins that
+are equal exactly if the originals are.
+"""
+
+from __future__ import annotations
+
+import codecs
+import hashlib
+from pathlib import Path
+from typing import Generic, NamedTuple, TypeVar
+
+import msgspec
+
+from impl.chat.secrets import digest_of
+
+REQUESTS_FILE = "requests.jsonl"
+LOG_FILE = "committed-log.jsonl"
+
+RECORDING_MARK = "recording"
+GUESTS_MARK = "guests"
+"""Observations in a history: the run has these files, and clients whose requests are not recorded have written."""
+
+VERSION = 1
+
+SECRET_CHARACTERS = 43
+"""The length of a token's secret, which its stand-in must have too."""
+
+R = TypeVar("R")
+
+
+class UnusableFile(Exception):
+    """A file cannot serve as evidence. The message names it and the cause."""
+
+
+class _Header(msgspec.Struct):
+    run: str
+    version: int
+
+
+class _Trailer(msgspec.Struct):
+    sha256: str
+
+
+class Contents(NamedTuple, Generic[R]):
+    records: list[R]
+    is_unchanged: bool
+
+
+def concealed(secret: str) -> str:
+    """Return the stand-in for a secret. An empty one, which means "none", stays empty."""
+    return secret and digest_of(secret)[:SECRET_CHARACTERS]
+
+
+def concealed_digest(digest: str) -> str:
+    """Given the digest of a secret, return the digest of its stand-in."""
+    return digest and digest_of(digest[:SECRET_CHARACTERS])
+
+
+class RecordWriter:
+    """Writes one file. It is incomplete until ``close``."""
+
+    def __init__(self, path: Path, run_id: str) -> None:
+        self._file = path.open("wb")
+        self._file.write(msgspec.json.encode(_Header(run_id, VERSION)) + b"\n")
+        self._digest = hashlib.sha256()
+
+    def write(self, record: object) -> None:
+        line = msgspec.json.encode(record)
+        self._digest.update(line)
+        self._file.write(line + b"\n")
+
+    def close(self) -> None:
+        with self._file:
+            self._file.write(msgspec.json.encode(_Trailer(self._digest.hexdigest())) + b"\n")
+
+
+def read_records(path: Path, run_id: object, kind: type[R]) -> Contents[R]:
+    """Read a complete file of the given run. Raises ``UnusableFile``."""
+    try:
+        content = path.read_bytes()
+    except OSError as error:
+        raise UnusableFile(f"{path} cannot be read: {error.strerror}") from None
+    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        raise UnusableFile(f"{path} is encoded in UTF-16; expected UTF-8")
+    numbered = enumerate(content.removeprefix(codecs.BOM_UTF8).splitlines(), 1)
+    lines = [(number, line.strip()) for number, line in numbered if line.strip()]
+    if not lines:
+        raise UnusableFile(f"{path} is empty")
+
+    header = _decode(path, *lines[0], _Header)
+    if header.version != VERSION:
+        raise UnusableFile(f"{path} has the format version {header.version}, but this release reads only {VERSION}")
+    if header.run != run_id:
+        raise UnusableFile(f"{path} belongs to another run than the history")
+    try:
+        trailer = _decode(path, *lines[-1], _Trailer)
+    except UnusableFile:
+        raise UnusableFile(f"{path} is truncated: it does not end with its digest") from None
+
+    digest = hashlib.sha256()
+    records = []
+    for number, line in lines[1:-1]:
+        digest.update(line)
+        records.append(_decode(path, number, line, kind))
+    return Contents(records, digest.hexdigest() == trailer.sha256)
+
+
+def _decode(path: Path, number: int, line: bytes, kind: type[R]) -> R:
+    try:
+        return msgspec.json.decode(line, type=kind)
+    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+        raise UnusableFile(f"{path}, line {number}: {error}") from None

@@ -1,0 +1,304 @@
+"""Runs scenarios: sequences of calls that together use every command and query of the chat within seconds.
+
+A random call seldom finds the state in which it matters, such as a join just after a ban. A scenario builds that state,
+and then makes the calls that show the effect. It expects nothing: ``harness.chat.replay`` checks every response. The
+scenarios run concurrently and repeatedly, with the same three users, and insert random calls after their first round.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from random import Random
+from typing import Any, Final, NamedTuple
+
+import httpx2
+import trio
+
+from harness.chat.workloads.api_calls import ALL_CALLS, Arguments
+from harness.chat.workloads.chat import NO_SUCH_CHAT, NO_SUCH_USER
+from harness.chat.workloads.client_calls import CLIENT_ERRORS, PASSWORD, Service
+from harness.chat.workloads.sessions import ADMINISTRATOR
+from harness.chat.workloads.websocket_client import credential_headers
+from harness.randomness import substream
+from harness.run.recorded_calls import RETRY_PAUSE_S, SetUpFailed
+from impl.chat import commands
+from impl.client.client import Client
+from impl.client.credentials import session_of
+from impl.client.errors import NotDone, OutcomeUnknown, RequestInvalid, RequestRejected
+
+OWNER, MEMBER, OTHER = CAST = ("actor-1", "actor-2", "actor-3")
+ADMIN: Final = "admin"  # if the cluster requires no login it has no administrator, and this is ``OWNER``
+NEWCOMER: Final = "newcomer"  # the user whom the scenario created last, in its newest session
+OLD_DEVICE: Final = "old device"  # that user in the session before
+PROGRAM: Final = "program"  # the API token that the scenario created last
+SLEEPER: Final = "sleeper"  # an API token from the setup, whose use a node records because an hour has passed
+
+SECOND_PASSWORD: Final = "another phrase for a newcomer"
+THIRD_PASSWORD: Final = "a third phrase, from an administrator"
+
+STEP_PAUSE_S: Final = 0.15
+"""The mean pause between two steps."""
+
+ROUND_PAUSE_S: Final = 1.0
+"""The pause after a round grows by this much each time, because the specification of a list scans all messages."""
+
+WITNESS_TIMEOUT_S: Final = 0.3
+"""For the query that shows a step's effect on a random node, which may be down."""
+
+RANDOM_CALL_SHARE: Final = 0.2
+SLEEPING_TOKENS: Final = 10
+
+TOKEN_S: Final = 600
+"""The lifetime of a token that is to be revoked. The call takes it from ``seq``."""
+
+
+class Step(NamedTuple):
+    """A call of ``ALL_CALLS`` about the scenario's newest chat and text, and about ``user``."""
+
+    actor: str
+    call: str
+    user: str = MEMBER
+    arguments: Mapping[str, Any] = {}
+
+
+def _calls(actor: str, *names: str, user: str = MEMBER, **arguments: Any) -> list[Step]:
+    return [Step(actor, name, user, arguments) for name in names]
+
+
+SCENARIOS: Final[Mapping[str, Sequence[Step]]] = {
+    "admission": [
+        *_calls(OWNER, "create_chat"),
+        *_calls(MEMBER, "chat_directory", "join"),
+        *_calls(OWNER, "ban", "bans", "invite"),
+        *_calls(MEMBER, "read", "join"),
+        *_calls(OWNER, "unban", "make_private", "invite", "invited"),
+        *_calls(MEMBER, "invitations", "decline", "join"),
+        *_calls(OWNER, "invite", "uninvite"),
+        *_calls(MEMBER, "join"),
+        *_calls(OWNER, "invite"),
+        *_calls(MEMBER, "join", "rename"),
+        *_calls(OWNER, "give_role", "roles"),
+        *_calls(MEMBER, "set_topic", "members", "leave"),
+        *_calls(OWNER, "remove", "delete_chat", "chats"),
+    ],
+    "messages": [
+        *_calls(OWNER, "create_chat"),
+        *_calls(MEMBER, "join"),
+        *_calls(OWNER, "send"),
+        *_calls(MEMBER, "mentions", "own_chats", "mark_read", "mute", "chat", "react", "search"),
+        *_calls(OWNER, "edit", text="coffee instead"),
+        *_calls(MEMBER, "search", "read_around", "reply", "export_account", "forget_own", "search", "read"),
+        *_calls(OWNER, "send", "delete", "export_chat"),
+        *_calls(MEMBER, "unmute", "own_chats", "read_before"),
+        *_calls(OWNER, "delete_chat"),
+    ],
+    "account": [
+        *_calls(ADMIN, "register"),
+        *_calls(NEWCOMER, "log_in", "make_token", "sessions", seq=TOKEN_S),
+        *_calls(PROGRAM, "me", "set_profile"),
+        *_calls(NEWCOMER, "end_session", user=PROGRAM),
+        *_calls(PROGRAM, "me"),
+        *_calls(NEWCOMER, "make_token", "end_other_sessions", seq=TOKEN_S),
+        *_calls(PROGRAM, "me"),
+        *_calls(NEWCOMER, "log_in", "set_password", new_password=SECOND_PASSWORD),
+        *_calls(OLD_DEVICE, "me", "log_in"),
+        *_calls(ADMIN, "reset_password", user=NEWCOMER, new_password=THIRD_PASSWORD),
+        *_calls(NEWCOMER, "me", "log_in", "close_account", "me", password=THIRD_PASSWORD),
+    ],
+    "administration": [
+        *_calls(OTHER, "set_profile", "me", "claim", "cluster", "user_directory"),
+        *_calls(ADMIN, "close_registration", "registration"),
+        *_calls(OTHER, "create_user"),
+        *_calls(ADMIN, "open_registration", "promote", "administrators", "demote", "cluster", user=OTHER),
+        *_calls(SLEEPER, "me"),
+        *_calls(ADMIN, "create_user", "reset_with_code", "guess_code", user=NEWCOMER),
+        *_calls(NEWCOMER, "log_in", "open_direct", "create_chat", "send"),
+        *_calls(OTHER, "join"),
+        *_calls(ADMIN, "close_account_of", "forget", user=NEWCOMER),
+        *_calls(OTHER, "roles", "read", "find_user", "users", user=NEWCOMER),
+        *_calls(OTHER, "create_user", is_name_reused=True),
+        *_calls(OTHER, "delete_chat"),
+        *_calls(SLEEPER, "me"),
+        *_calls(OWNER, "sessions"),
+    ],
+}
+
+RANDOM_CALLS: Final = tuple(
+    name for name, call in ALL_CALLS.items() if "{chat}" in call.route and name != "delete_chat"
+)
+
+
+class Identity(NamedTuple):
+    user_id: int
+    token: str = ""
+
+
+NOBODY: Final = Identity(int(NO_SUCH_USER))
+
+
+class Scenarios:
+    """The scenarios of one run. Call ``set_up``, ``run`` and ``stop``, and ``finish`` after all faults have healed."""
+
+    def __init__(self, service: Service, seed: int, *, needs_login: bool) -> None:
+        self.service = service
+        self.needs_login = needs_login
+        self.cast: dict[str, Identity] = {}
+        self.sleepers: list[Identity] = []
+        self._players = [_Player(self, name, substream(seed, "scenario", name)) for name in SCENARIOS]
+        self._playing = trio.CancelScope()
+
+    async def set_up(self) -> None:
+        """Create the users and their tokens. Raises ``SetUpFailed``."""
+        client = self.service.client(0)
+        try:
+            for name in CAST:
+                created = await client.create_user(name, password=PASSWORD if self.needs_login else None)
+                self.cast[name] = await self._log_in(name) if self.needs_login else Identity(created.user_id)
+            owner = self.cast[OWNER]
+            self.cast[ADMIN] = await self._log_in(ADMINISTRATOR) if self.needs_login else owner
+            for _ in range(SLEEPING_TOKENS):
+                self.sleepers.append(owner._replace(token=await _acting(client, owner).make_token(SLEEPER)))
+        except CLIENT_ERRORS as error:
+            raise SetUpFailed(f"the users of the scenarios could not be created: {error}") from error
+
+    async def _log_in(self, name: str) -> Identity:
+        return _identity_of(await self.service.client(0).log_in(name, PASSWORD))
+
+    async def run(self) -> None:
+        """Repeat the scenarios until ``stop`` is called."""
+        with self._playing:
+            async with trio.open_nursery() as nursery:
+                for player in self._players:
+                    nursery.start_soon(player.repeat)
+
+    def stop(self) -> None:
+        self._playing.cancel()
+
+    async def finish(self) -> None:
+        """Complete each first round, and leave registration open. The caller must limit the time."""
+        async with trio.open_nursery() as nursery:
+            for player in self._players:
+                nursery.start_soon(player.finish_first_round)
+        with suppress(*CLIENT_ERRORS):
+            await _acting(self.service.client(0), self.cast[ADMIN]).set_registration(True)
+
+
+class _Player:
+    """Makes the calls of one scenario, and remembers the objects that they create."""
+
+    def __init__(self, scenarios: Scenarios, name: str, rng: Random) -> None:
+        self._scenarios = scenarios
+        self._name = name
+        self._steps = SCENARIOS[name]
+        self._rng = rng
+        self._done = 0  # steps, in all rounds
+        self._created: dict[str, Identity] = {}
+        self._username = name
+        self._chat = int(NO_SUCH_CHAT)
+        self._seq = 1
+
+    async def repeat(self) -> None:
+        rng = self._rng
+        while True:
+            rounds, position = divmod(self._done, len(self._steps))
+            await trio.sleep(rng.uniform(0, 2 * STEP_PAUSE_S) if position else rounds * ROUND_PAUSE_S)
+            if rounds and rng.random() < RANDOM_CALL_SHARE:
+                await self._try_on_any_node(Step(rng.choice(CAST), rng.choice(RANDOM_CALLS), rng.choice(CAST)))
+
+            step = self._steps[position]
+            await self._complete(step)
+            shown_by = ALL_CALLS[step.call].shown_by
+            if shown_by in ALL_CALLS and ALL_CALLS[shown_by].route.startswith("GET "):
+                await self._try_on_any_node(step._replace(call=shown_by))
+
+    async def finish_first_round(self) -> None:
+        for step in self._steps[self._done :]:
+            await self._complete(step)
+
+    async def _complete(self, step: Step) -> None:
+        """Repeat a call under one transaction id until it is answered."""
+        arguments = replace(self._arguments(step), txn={"txn_id": f"{self._name}-{self._done}"})
+        while True:
+            with suppress(NotDone, OutcomeUnknown, httpx2.HTTPError):
+                await self._call(step, self._rng.choice(self._scenarios.service.callers).client, arguments)
+                self._done += 1
+                return
+            await trio.sleep(RETRY_PAUSE_S)
+
+    async def _try_on_any_node(self, step: Step) -> None:
+        _, client = self._scenarios.service.caller_of(0).random_node(self._rng)
+        with trio.move_on_after(WITNESS_TIMEOUT_S), suppress(NotDone, OutcomeUnknown, httpx2.HTTPError):
+            await self._call(step, client, self._arguments(step))
+
+    def _identity(self, role: str) -> Identity:
+        if role == SLEEPER:
+            return self._rng.choice(self._scenarios.sleepers)
+        return (self._scenarios.cast | self._created).get(role, NOBODY)
+
+    def _arguments(self, step: Step) -> Arguments:
+        subject = self._identity(step.user)
+        overrides = dict(step.arguments)
+        if overrides.pop("is_name_reused", False):
+            overrides["word"] = self._username
+        elif ALL_CALLS[step.call].route == "POST /v1/users":
+            overrides["word"] = f"{self._name}-{self._done}"
+
+        usual = Arguments(
+            user=subject.user_id,
+            username=self._username,
+            administrator=subject.user_id if self._scenarios.needs_login else NOBODY.user_id,
+            chat=self._chat,
+            seq=self._seq,
+            session=session_of(subject.token) if subject.token else 1,
+            text=f"Tea for @{MEMBER}, step {self._done}",
+            word="tea",
+            role="moderator",
+            flag=step.call == "set_topic",
+            password=PASSWORD,
+            new_password=PASSWORD,
+            txn={},
+            consistency="linearizable",
+            page={"after": None, "limit": None},
+            limit=self._rng.choice((2, 20, 250)),
+            get=self._get,
+        )
+        return replace(usual, **overrides)
+
+    async def _call(self, step: Step, client: Client, arguments: Arguments) -> None:
+        actor = self._identity(step.actor)
+        try:
+            result = await ALL_CALLS[step.call].make(_acting(client, actor), arguments)
+        except (RequestInvalid, RequestRejected):
+            return
+
+        match result:
+            case commands.UserCreated():
+                self._username = arguments.word
+                self._created[NEWCOMER] = Identity(result.user_id)
+            case Client():
+                self._created[OLD_DEVICE] = self._identity(NEWCOMER)
+                self._created[NEWCOMER] = _identity_of(result)
+            case str():
+                self._created[PROGRAM] = actor._replace(token=result)
+            case commands.ChatCreated():
+                self._chat = result.chat_id
+            case commands.Posted() if step.call in ("send", "reply"):
+                self._seq = result.seq
+
+    async def _get(self, client: Client, path: str) -> None:
+        service = self._scenarios.service
+        url = self._rng.choice([*service.urls.values()]) + path
+        response = await service.http.get(url, headers=credential_headers(client.user_id or 0, client.token))
+        if response.is_server_error:
+            response.raise_for_status()
+
+
+def _acting(client: Client, identity: Identity) -> Client:
+    return client.in_session(identity.token, identity.user_id)
+
+
+def _identity_of(session: Client) -> Identity:
+    assert session.user_id is not None
+    return Identity(session.user_id, session.token)
